@@ -26,6 +26,7 @@ mod leaf;
 #[cfg(test)]
 #[path = "../tests/tree/model.rs"]
 mod model_tests;
+mod path;
 mod range;
 #[cfg(test)]
 mod tests;
@@ -40,6 +41,7 @@ pub use cell::{Cell, INLINE_CELL_BYTES, OwnedCell, PinnedCell};
 use digest::fingerprint;
 use inner::Node;
 use leaf::Leaf;
+pub(crate) use path::Path;
 pub use range::{Range, prefix_end};
 
 /// A persistent ordered map from byte keys to byte cells. See the [module](self).
@@ -90,12 +92,29 @@ impl Tree {
         self.find(key).map(|(leaf, slot)| PinnedCell::new(leaf, slot))
     }
 
+    /// Returns the cell of `key`, and its path for [`replace_at`](Self::replace_at).
+    pub(crate) fn locate(&self, key: &[u8]) -> Option<(Cell<'_>, Path)> {
+        let mut path = Path::default();
+        let (leaf, slot) = self.search(key, |child| path.push(child))?;
+        path.push(slot);
+        Some((leaf.key_and_cell(slot).1, path))
+    }
+
     fn find(&self, key: &[u8]) -> Option<(&Arc<Leaf>, usize)> {
+        self.search(key, |_| {})
+    }
+
+    /// Returns the leaf and the slot of `key`. Calls `visit` with the index of each child on the way.
+    fn search(&self, key: &[u8], mut visit: impl FnMut(usize)) -> Option<(&Arc<Leaf>, usize)> {
         let print = fingerprint(key);
         let mut node = self.root.as_ref()?;
         loop {
             match node {
-                Node::Inner(inner) => node = inner.child(inner.child_index(key))?,
+                Node::Inner(inner) => {
+                    let at = inner.child_index(key);
+                    visit(at);
+                    node = inner.child(at)?;
+                }
                 Node::Leaf(leaf) => return leaf.find(key, print).map(|slot| (leaf, slot)),
             }
         }
@@ -130,6 +149,25 @@ impl Tree {
     /// and returns the result.
     pub fn replace<T>(&mut self, key: &[u8], cell: &[u8], take: impl FnOnce(Cell<'_>) -> T) -> Option<T> {
         self.put(key, cell.into(), take)
+    }
+
+    /// Like [`replace`](Self::replace), but does not search if `path` leads to `key`.
+    pub(crate) fn replace_at<T>(
+        &mut self,
+        path: Path,
+        key: &[u8],
+        cell: &[u8],
+        take: impl FnOnce(Cell<'_>) -> T,
+    ) -> Option<T> {
+        let cell = NewCell::from(cell);
+        if let Some((leaf, slot)) = self.root.as_mut().and_then(|root| path.follow(root, key))
+            && leaf.has_room_to_replace(slot, &cell)
+        {
+            let old = take(leaf.key_and_cell(slot).1);
+            edit::replace(leaf, slot, cell);
+            return Some(old);
+        }
+        self.put(key, cell, take)
     }
 
     /// Stores a cell. Passes the replaced one to `take` before it is removed.

@@ -65,7 +65,23 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads an unsigned LEB128 number in its shortest form.
+    #[inline]
     pub(crate) fn number(&mut self) -> Result<u64, DecodeError> {
+        // Most numbers have up to three bytes.
+        let (value, bytes) = match self.bytes.get(self.at..) {
+            Some(&[a @ ..0x80, ..]) => (u64::from(a), 1),
+            Some(&[a, b @ 1..0x80, ..]) => (u64::from(a & 0x7f) | u64::from(b) << 7, 2),
+            Some(&[a, b @ 0x80..=0xff, c @ 1..0x80, ..]) => (
+                u64::from(a & 0x7f) | u64::from(b & 0x7f) << 7 | u64::from(c) << 14,
+                3,
+            ),
+            _ => return self.any_number(),
+        };
+        self.at += bytes;
+        Ok(value)
+    }
+
+    fn any_number(&mut self) -> Result<u64, DecodeError> {
         let first = self.u8()?;
         if first < 0x80 {
             return Ok(first.into());

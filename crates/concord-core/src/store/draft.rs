@@ -300,6 +300,7 @@ impl Store {
                             header: *header,
                             value,
                             behind,
+                            path: None,
                         },
                     );
                 }

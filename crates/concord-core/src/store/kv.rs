@@ -31,7 +31,8 @@ impl Store {
         // A put also replaces the lifetime: without a TTL, the key no longer expires.
         let (expires_at, lease) = self.lifetime(lifetime)?;
 
-        let current = self.live(key);
+        let (cell, path) = self.state.live.locate(key.as_bytes()).unzip();
+        let current = cell.and_then(|cell| RecordRef::with_link(key.as_bytes(), VersionCell::alone(cell)));
         self.check_condition(condition, current.as_ref().map(|(record, _)| record))?;
         self.check_attach(lease, current.as_ref())?;
         let lineage = Lineage::of(current.as_ref());
@@ -57,6 +58,7 @@ impl Store {
                 header,
                 value: value.bytes(),
                 behind: lineage.link,
+                path,
             },
         );
         Ok(Reply::Written { revision, previous })
@@ -124,6 +126,7 @@ impl Store {
                 header,
                 value: &value,
                 behind: Some(link),
+                path: None,
             },
         );
         Ok(Reply::Touched { revision, expires_at })
@@ -179,6 +182,7 @@ impl Store {
                 header,
                 value: value.bytes(),
                 behind: lineage.link,
+                path: None,
             },
         );
         Ok(Reply::Incremented { revision, value: sum })

@@ -9,7 +9,7 @@ use crate::key::namespace_of;
 use crate::mutants::mutant;
 use crate::record::cell::{self, Header, Link, Place, StoredCell};
 use crate::state::{State, change};
-use crate::tree::OwnedCell;
+use crate::tree::{Cell, OwnedCell, Path};
 use crate::value::StoredRef;
 use crate::view::ChangeKind;
 
@@ -39,6 +39,8 @@ pub(super) enum Mutation<'a> {
         header: Header,
         value: &'a [u8],
         behind: Option<Link>,
+        /// The path to that record, if the request has read it.
+        path: Option<Path>,
     },
     /// The key is removed, by this kind of change. It must exist.
     Remove { kind: ChangeKind },
@@ -88,6 +90,7 @@ impl Store {
                 header,
                 value,
                 behind,
+                path,
             } => {
                 debug_assert_eq!(
                     header.mod_revision, place.revision,
@@ -107,7 +110,7 @@ impl Store {
                 let link = self.link(place, behind);
                 self.scratch.cell.clear();
                 cell::encode(&header, &link, value, &mut self.scratch.cell);
-                let replaced = self.store_live(place, key);
+                let replaced = self.store_live(place, key, path);
                 if replaced.is_none() {
                     self.log_change(place, ChangeKind::Put, key, tombstone.as_deref());
                 }
@@ -158,20 +161,24 @@ impl Store {
 
     /// Stores the cell in `scratch` as the live record of `key`. A replaced record is copied into the change
     /// log directly from its place in the tree.
-    fn store_live(&mut self, place: Place, key: &[u8]) -> Option<Outline> {
+    fn store_live(&mut self, place: Place, key: &[u8], path: Option<Path>) -> Option<Outline> {
         let State {
             live,
             changes,
             replaced: apart,
             ..
         } = &mut self.state;
-        let (replaced, grown) = live.replace(key, &self.scratch.cell, |old| {
+        let keep = |old: Cell<'_>| {
             if State::is_kept_apart(&old) {
                 apart.set_cell(&change::key(place), old);
             }
             let grown = append(changes, place, ChangeKind::Put, key, Some(&old));
             (replaced(&old), grown)
-        })?;
+        };
+        let (replaced, grown) = match path {
+            Some(path) => live.replace_at(path, key, &self.scratch.cell, keep),
+            None => live.replace(key, &self.scratch.cell, keep),
+        }?;
         self.grow_history(grown);
         Some(replaced)
     }

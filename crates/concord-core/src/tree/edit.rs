@@ -127,10 +127,7 @@ fn insert_in_leaf<T>(
     if let Some(slot) = leaf.find(record.key, record.print) {
         let old = take(leaf.key_and_cell(slot).1);
         if leaf.has_room_to_replace(slot, &record.cell) {
-            match Arc::get_mut(leaf) {
-                Some(leaf) => leaf.replace(slot, record.cell),
-                None => *leaf = Arc::new(leaf.copy_replacing(slot, record.cell)),
-            }
+            replace(leaf, slot, record.cell);
             return (Some(old), Siblings::new());
         }
         Arc::make_mut(leaf).remove(slot);
@@ -139,6 +136,14 @@ fn insert_in_leaf<T>(
     let (Ok(slot) | Err(slot)) = leaf.search(record.key);
     let at_edge = at_edge && slot == leaf.count();
     (None, insert_at(leaf, slot, record, at_edge))
+}
+
+/// Replaces the cell of `slot` by one that the leaf has room for.
+pub(super) fn replace(leaf: &mut Arc<Leaf>, slot: usize, cell: NewCell<'_>) {
+    match Arc::get_mut(leaf) {
+        Some(leaf) => leaf.replace(slot, cell),
+        None => *leaf = Arc::new(leaf.copy_replacing(slot, cell)),
+    }
 }
 
 /// Stores a new record as slot `slot`.

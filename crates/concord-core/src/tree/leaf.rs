@@ -157,6 +157,7 @@ impl Leaf {
     }
 
     /// Returns the positions of the key and the cell of `slot` in the page.
+    #[inline]
     fn key_and_cell_ranges(&self, slot: usize) -> (Range<usize>, Range<usize>) {
         let record = self.record_range(slot);
         let (header, key_bytes) = match &self.page[record.clone()] {
@@ -173,10 +174,12 @@ impl Leaf {
         (key..cell, cell..record.end)
     }
 
+    #[inline]
     pub(super) fn key(&self, slot: usize) -> &[u8] {
         &self.page[self.key_and_cell_ranges(slot).0]
     }
 
+    #[inline]
     pub(super) fn key_and_cell(&self, slot: usize) -> (&[u8], Cell<'_>) {
         let (key, cell) = self.key_and_cell_ranges(slot);
         let cell = match self.large(slot) {
@@ -224,7 +227,7 @@ impl Leaf {
     /// Returns the slot that contains `key`, whose fingerprint is `print`.
     pub(super) fn find(&self, key: &[u8], print: u8) -> Option<usize> {
         let mut candidates = matches(&self.fingerprints, print) & low_bits(self.count());
-        if candidates.count_ones() > 3 {
+        if candidates & candidates.wrapping_sub(1) != 0 && candidates.count_ones() > 3 {
             // Keys that were chosen to collide must not make the search linear.
             return self.search(key).ok();
         }

@@ -37,6 +37,42 @@ fn numbered(count: u32) -> Tree {
     tree
 }
 
+/// A path is a hint: the result is the same with the path of the key, an outdated one, or that of another key.
+#[test]
+fn a_replacement_is_right_with_any_path() {
+    let (mut hinted, mut plain) = (numbered(600), numbered(600));
+    let view = hinted.clone();
+    let path_of = |tree: &Tree, number: u32| tree.locate(&number.to_be_bytes()).unwrap().1;
+    for number in 0..700_u32 {
+        let path = match number % 3 {
+            0 => path_of(&hinted, number % 600),
+            1 => path_of(&view, number % 600),
+            _ => path_of(&hinted, number / 2),
+        };
+        // Some cells split their leaf, and some are stored outside it.
+        let (key, cell) = (number.to_be_bytes(), vec![1; number as usize * 37 % 700]);
+        let old = hinted.replace_at(path, &key, &cell, |old| old.to_vec());
+        assert_eq!(old, plain.replace(&key, &cell, |old| old.to_vec()));
+    }
+    hinted.check().unwrap();
+    let content = |tree: &Tree| -> Vec<_> {
+        tree.iter()
+            .map(|(key, cell)| (key.to_vec(), cell.to_vec()))
+            .collect()
+    };
+    assert_eq!(content(&hinted), content(&plain));
+    assert_eq!(content(&view), content(&numbered(600)));
+}
+
+#[test]
+fn the_path_of_a_key_leads_to_it() {
+    let mut tree = numbered(600);
+    for key in (0..600_u32).map(u32::to_be_bytes) {
+        let (_, path) = tree.locate(&key).unwrap();
+        assert!(path.follow(tree.root.as_mut().unwrap(), &key).is_some());
+    }
+}
+
 /// Appends and sets give the same tree, for trees and cells of all sizes.
 #[test]
 fn what_is_appended_in_order_is_found() {
