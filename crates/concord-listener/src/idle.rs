@@ -9,12 +9,13 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper::rt::{Sleep, Timer};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use crate::progress::Progress;
 
-/// The timer for the time between two requests of a connection.
+/// The limits for the time between two requests of a connection.
 #[derive(Clone, Debug)]
 pub(super) struct Between {
     pub(super) progress: Progress,
@@ -26,31 +27,63 @@ pub(super) struct Between {
     pub(super) permits: Arc<Semaphore>,
 }
 
-impl Timer for Between {
+impl Between {
+    /// Returns the timer for the HTTP library.
+    pub(super) fn into_timer(self) -> impl Timer + Send + Sync + 'static {
+        let timer = Mutex::new(Box::pin(sleep(self.first_look())));
+        Waits(Arc::new(Shared { between: self, timer }))
+    }
+
+    fn first_look(&self) -> Duration {
+        self.head_timeout.min(self.idle_timeout)
+    }
+}
+
+/// The waits of one connection, which follow each other.
+#[derive(Debug)]
+struct Waits(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    between: Between,
+    /// One timer for all waits. It may end earlier than the current wait needs, so most requests do not change it. A timer
+    /// for each request would take the lock of all timers twice.
+    timer: Mutex<Pin<Box<tokio::time::Sleep>>>,
+}
+
+impl Timer for Waits {
     fn sleep(&self, _: Duration) -> Pin<Box<dyn Sleep>> {
+        let (between, since) = (&self.0.between, Instant::now());
         Box::pin(Wait {
-            between: self.clone(),
-            since: Instant::now(),
-            reads: self.progress.reads(),
+            shared: Arc::clone(&self.0),
+            since,
+            reads: between.progress.reads(),
             has_begun: false,
-            look: Box::pin(sleep(self.head_timeout.min(self.idle_timeout))),
+            look_at: after(since, between.first_look()),
         })
     }
 
     fn sleep_until(&self, _: std::time::Instant) -> Pin<Box<dyn Sleep>> {
-        self.sleep(self.idle_timeout)
+        self.sleep(Duration::ZERO)
     }
+}
+
+/// Adds a time limit, which the settings allow to be longer than the clock can count.
+fn after(start: Instant, limit: Duration) -> Instant {
+    const YEAR: Duration = Duration::from_secs(365 * 24 * 3_600);
+    start + limit.min(YEAR)
 }
 
 /// Completes when the time limit is over. The library polls it whenever it has received a part of a head.
 #[derive(Debug)]
 struct Wait {
-    between: Between,
+    shared: Arc<Shared>,
     since: Instant,
     /// The number of reads of the connection at the start of the wait.
     reads: u64,
     has_begun: bool,
-    look: Pin<Box<tokio::time::Sleep>>,
+    /// When the limits are checked next.
+    look_at: Instant,
 }
 
 impl Sleep for Wait {}
@@ -65,17 +98,24 @@ impl Future for Wait {
             head_timeout,
             idle_timeout,
             permits,
-        } = &this.between;
+        } = &this.shared.between;
         if !this.has_begun && progress.reads() != this.reads {
             this.has_begun = true;
-            this.look = Box::pin(sleep(*head_timeout));
+            this.look_at = after(Instant::now(), *head_timeout);
         }
-        while this.look.as_mut().poll(context).is_ready() {
-            let left = idle_timeout.saturating_sub(this.since.elapsed());
-            if this.has_begun || left.is_zero() || permits.available_permits() == 0 {
-                return Poll::Ready(());
+        let mut timer = this.shared.timer.lock();
+        if timer.deadline() > this.look_at {
+            timer.as_mut().reset(this.look_at);
+        }
+        while timer.as_mut().poll(context).is_ready() {
+            if timer.deadline() == this.look_at {
+                let left = idle_timeout.saturating_sub(this.since.elapsed());
+                if this.has_begun || left.is_zero() || permits.available_permits() == 0 {
+                    return Poll::Ready(());
+                }
+                this.look_at = after(Instant::now(), left.min(*head_timeout));
             }
-            this.look = Box::pin(sleep(left.min(*head_timeout)));
+            timer.as_mut().reset(this.look_at);
         }
         Poll::Pending
     }
@@ -101,15 +141,27 @@ mod tests {
     async fn an_unused_connection_has_less_time_when_others_wait() {
         for (permits, time) in [(1, IDLE), (0, HEAD)] {
             let began = Instant::now();
-            between(permits).sleep(Duration::ZERO).await;
+            between(permits).into_timer().sleep(Duration::ZERO).await;
             assert_eq!(began.elapsed(), time, "{permits} left");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_wait_of_a_connection_has_its_whole_time() {
+        let timer = between(0).into_timer();
+        for earlier in [HEAD / 2, 3 * HEAD] {
+            assert!(futures::poll!(timer.sleep(Duration::ZERO)).is_pending());
+            tokio::time::advance(earlier).await;
+            let began = Instant::now();
+            timer.sleep(Duration::ZERO).await;
+            assert_eq!(began.elapsed(), HEAD);
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_head_that_has_begun_must_end_in_its_own_time() {
         let between = between(1);
-        let mut wait = between.sleep(Duration::ZERO);
+        let mut wait = between.clone().into_timer().sleep(Duration::ZERO);
         tokio::time::advance(IDLE / 2).await;
         assert!(futures::poll!(&mut wait).is_pending());
         between.progress.read();

@@ -153,7 +153,7 @@ fn builder(limits: &Limits, requests: Requests, between: Between) -> auto::Build
     let mut builder = auto::Builder::new(requests);
     builder
         .http1()
-        .timer(between)
+        .timer(between.into_timer())
         .header_read_timeout(limits.header_timeout)
         // Do not set `pipeline_flush`: with it, the library never sends its own rejections.
         .max_buf_size(limits::HTTP_HEAD_BYTES_MAX);
