@@ -4,48 +4,68 @@ use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::load::constant::{Constant, serve};
+use crate::load::grpc::{self, Grpc};
 use crate::load::{Consistency, KeySpace, Options, Outcome, Row, histogram, run};
 
 /// The size of a write to the disk.
 const BLOCK_BYTES: usize = 4_096;
 /// The blocks of the file that is written again and again.
 const BLOCKS: usize = 2_048;
+/// The nodes of a cluster, which share the disk here.
+const NODES: usize = 3;
 /// The callers of the constant page.
 const CALLERS: usize = 64;
 
-/// Measures the disk of `directory`, the loopback interface and a constant page.
+/// Measures the disk of `directory`, the loopback interface, and servers whose answer is constant.
 ///
 /// # Errors
 ///
 /// When one of them does not work.
 pub(super) async fn measure(directory: &Path, options: &Options) -> Result<Vec<(String, Row)>, String> {
     let length = Duration::from_secs_f64(options.seconds / 2.0);
-    let (disk, path) = (directory.to_owned(), directory.display());
-    let disk = blocking(move || sync_blocks(&disk, length))
-        .await
-        .map_err(|error| format!("{path}: {error}"))?;
-    let network = blocking(move || round_trips(length))
-        .await
-        .map_err(|error| format!("loopback: {error}"))?;
-    let address = serve(br#"{"status":"ok","data":{"revision":123456}}"#)
-        .await
-        .map_err(|error| format!("loopback: {error}"))?;
-    let page = Constant::new(address, Consistency::Leader);
+    let mut limits = Vec::new();
+    for (name, files) in [
+        ("fdatasync of 4 KiB", 1),
+        ("the same in three files at once", NODES),
+    ] {
+        let disk = directory.to_owned();
+        let row = blocking(move || sync_files(&disk, files, length)).await;
+        let row = row.map_err(|error| format!("{}: {error}", directory.display()))?;
+        limits.push((name.to_owned(), row));
+    }
+    let loopback = |error| format!("loopback: {error}");
+    let network = blocking(move || round_trips(length)).await.map_err(loopback)?;
+    limits.push(("round trip of a byte over loopback".to_owned(), network));
+
     let keys = Arc::new(KeySpace::new(1, options.value_bytes, options.seed));
-    let page = Row {
-        callers: CALLERS,
-        outcome: run(&page, &keys, options, CALLERS).await?,
-    };
-    Ok(vec![
-        ("fdatasync of 4 KiB".to_owned(), disk),
-        ("round trip of a byte over loopback".to_owned(), network),
-        (format!("constant page over HTTP, {CALLERS} callers"), page),
-    ])
+    let address = serve(br#"{"status":"ok","data":{"revision":123456}}"#).await;
+    let page = Constant::new(address.map_err(loopback)?, Consistency::Leader);
+    let (callers, outcome) = (CALLERS, run(&page, &keys, options, CALLERS).await?);
+    limits.push((
+        format!("constant page over HTTP, {callers} callers"),
+        Row { callers, outcome },
+    ));
+    let address = grpc::constant::serve().await.map_err(loopback)?;
+    let answer = Grpc::new(vec![address.to_string()], Consistency::Leader);
+    for (callers, name) in [
+        (1, "1 caller".to_owned()),
+        (CALLERS, format!("{CALLERS} callers")),
+    ] {
+        let outcome = run(&answer, &keys, options, callers).await?;
+        limits.push((
+            format!("constant answer over gRPC, {name}"),
+            Row { callers, outcome },
+        ));
+    }
+    match limits.iter().find(|(_, row)| !row.outcome.errors.is_empty()) {
+        Some((name, row)) => Err(format!("{name}: {:?}", row.outcome.errors)),
+        None => Ok(limits),
+    }
 }
 
 async fn blocking(work: impl FnOnce() -> io::Result<Row> + Send + 'static) -> io::Result<Row> {
@@ -76,12 +96,41 @@ fn repeat(length: Duration, mut operation: impl FnMut() -> io::Result<()>) -> io
     Ok(Row { callers: 1, outcome })
 }
 
-/// Writes blocks of a file that already has its length, like a log that was prepared.
-fn sync_blocks(directory: &Path, length: Duration) -> io::Result<Row> {
-    let mut file: File = tempfile::tempfile_in(directory)?;
+/// Syncs several files at the same time, as the nodes of a cluster do for each write. Returns the figures of one file.
+fn sync_files(directory: &Path, count: usize, length: Duration) -> io::Result<Row> {
+    let files: Vec<File> = (0..count)
+        .map(|_| prepared(directory))
+        .collect::<io::Result<_>>()?;
+    let begin = Barrier::new(count);
+    let sync = |file| {
+        begin.wait();
+        sync_blocks(file, length)
+    };
+    thread::scope(|scope| {
+        let threads: Vec<_> = files
+            .into_iter()
+            .map(|file| scope.spawn(move || sync(file)))
+            .collect();
+        let mut row = Err(io::Error::other("no file to sync"));
+        for thread in threads {
+            row = Ok(thread
+                .join()
+                .map_err(|_| io::Error::other("a thread panicked"))??);
+        }
+        row
+    })
+}
+
+/// Returns a file that already has its length, like a log that was prepared.
+fn prepared(directory: &Path) -> io::Result<File> {
+    let mut file = tempfile::tempfile_in(directory)?;
     file.write_all(&vec![0; BLOCK_BYTES * BLOCKS])?;
     file.sync_all()?;
     file.rewind()?;
+    Ok(file)
+}
+
+fn sync_blocks(mut file: File, length: Duration) -> io::Result<Row> {
     let block = [7; BLOCK_BYTES];
     let mut written = 0;
     repeat(length, || {
@@ -134,6 +183,7 @@ pub(super) fn memory_disk<'a>(mounts: &'a str, directory: &Path) -> Option<&'a s
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::load::driver::{Driver as _, Session as _};
 
     #[test]
     fn directory_in_memory_is_recognized() {
@@ -145,12 +195,24 @@ mod tests {
         assert_eq!(memory_disk("", Path::new("/")), None);
     }
 
+    #[tokio::test]
+    async fn the_driver_accepts_the_constant_answer_over_grpc() {
+        let address = grpc::constant::serve().await.unwrap();
+        let driver = Grpc::new(vec![address.to_string()], Consistency::Leader);
+        let mut session = driver.session(0).await.unwrap();
+        let keys = KeySpace::new(1, 100, 1);
+        // More than fits into the window of the connection.
+        for _ in 0..100 {
+            assert_eq!(session.put(&keys, 0, &[7; 1_000]).await, Ok(()));
+        }
+    }
+
     #[test]
     fn disk_and_loopback_are_measured() {
         let length = Duration::from_millis(5);
         let directory = tempfile::tempdir().unwrap();
-        assert!(sync_blocks(directory.path(), length).unwrap().is_clean());
+        assert!(sync_files(directory.path(), NODES, length).unwrap().is_clean());
         assert!(round_trips(length).unwrap().is_clean());
-        assert!(sync_blocks(Path::new("no/such/disk"), length).is_err());
+        assert!(sync_files(Path::new("no/such/disk"), 1, length).is_err());
     }
 }

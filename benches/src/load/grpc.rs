@@ -1,5 +1,6 @@
 //! Loads etcd's v3 API over gRPC. Concord serves it, too, so both are measured with the same client.
 
+pub(crate) mod constant;
 mod messages;
 
 use std::collections::BTreeMap;

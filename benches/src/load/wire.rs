@@ -140,7 +140,9 @@ pub(crate) async fn fill(stream: &mut TcpStream, buffer: &mut Vec<u8>) -> Result
 
 /// Where `needle` begins.
 pub(crate) fn find(bytes: &[u8], needle: &[u8]) -> Option<usize> {
-    bytes.windows(needle.len()).position(|window| window == needle)
+    // The first byte alone, because a comparison of slices is a call of a function.
+    let mut windows = bytes.windows(needle.len());
+    windows.position(|window| window.first() == needle.first() && window == needle)
 }
 
 struct Head {
@@ -153,7 +155,7 @@ struct Head {
 impl Head {
     fn parse(bytes: &[u8]) -> Result<Self, String> {
         let text = std::str::from_utf8(bytes).map_err(|_| "head is not text")?;
-        let mut lines = text.split("\r\n");
+        let mut lines = text.lines();
         let status = lines
             .next()
             .and_then(|line| line.split(' ').nth(1))
