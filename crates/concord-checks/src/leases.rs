@@ -32,7 +32,6 @@ pub fn look(view: &ReadView) -> Result<(), String> {
 pub fn check(requests: &[Request], ledger: &Ledger, clock: &BTreeMap<u64, u64>) -> Result<u64, String> {
     let mut ended: BTreeMap<LeaseId, u64> = BTreeMap::new();
     for revision in 2..=ledger.last() {
-        let seen_at = clock.range(revision..).map(|(_, now)| *now).min();
         for event in ledger.changes(revision) {
             let of_ended = event.record.as_ref().and_then(|record| record.lease);
             if let Some(end) = of_ended.and_then(|lease| ended.get(&lease)) {
@@ -48,7 +47,8 @@ pub fn check(requests: &[Request], ledger: &Ledger, clock: &BTreeMap<u64, u64>) 
                 continue;
             };
             let deadline = previous.expires_at.map(|deadline| deadline.get());
-            if let (Some(deadline), Some(seen_at)) = (deadline, seen_at)
+            if let Some(deadline) = deadline
+                && let Some(seen_at) = clock.range(revision..).map(|(_, now)| *now).min()
                 && seen_at < deadline
             {
                 return Err(format!(

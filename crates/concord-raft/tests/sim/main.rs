@@ -42,3 +42,7 @@ mod workload;
 mod world;
 
 mod tests;
+
+/// The allocator of the program `concord`. That of the system takes a tenth of the time of a run.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
