@@ -41,6 +41,7 @@ mod peer_stream;
 mod registry;
 mod serving;
 mod stream;
+mod work;
 
 #[cfg(test)]
 mod fuzz;

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_raft::ports::{Duplex, Lane, PeerAddress, TransportError};
+use concord_raft::tasks;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -137,7 +138,7 @@ impl Link {
         };
         let (duplex, ends) = stream::stream_ends();
         let open = OpenGuard::new(&self.dialer.counters);
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let end = stream::run(ends, dialled.wire, || true).await;
             drop(open);
             self.dialer.note_end(&self.peer.address, self.lane, &end);
@@ -205,7 +206,7 @@ impl Link {
         }
         let changes = self.state.subscribe();
         if begun {
-            tokio::spawn(Arc::clone(self).dial_for_calls());
+            tasks::spawn(Arc::clone(self).dial_for_calls());
         }
         Way::Wait(changes)
     }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use concord_raft::ports::{Inbound, PeerIdentity};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -24,6 +23,7 @@ use crate::pipe::{PipeEnd, Wire};
 use crate::proof::ClusterSecret;
 use crate::registry::{Admission, Proven, Registry, Unproven};
 use crate::stats::{Counters, NetStats, OpenGuard, RefusalReason, add};
+use crate::work::Work;
 use crate::{serving, stream};
 use concord_tls::{Tls, TlsFailure};
 
@@ -301,8 +301,25 @@ impl Reception {
         let hello = admitted.hello;
         let peer = hello.identity.node_id;
         tracing::debug!(%remote, %peer, lane = ?hello.lane, mode = ?hello.mode, version = admitted.version, "admitted a peer connection");
-        let mut work = JoinSet::new();
-        let end = self.serve(stream, &admitted, &mut work).await;
+        let inbound = Arc::clone(&self.inbound);
+        let connection = self.attend_admitted(stream, admitted, remote, open);
+        inbound.host(hello.lane, Box::pin(connection)).await;
+    }
+
+    /// Serves a connection after its handshake, and reports its end.
+    async fn attend_admitted<S>(
+        self: Arc<Self>,
+        stream: S,
+        admitted: Admitted<Proven>,
+        remote: SocketAddr,
+        open: OpenGuard,
+    ) where
+        S: AsyncRead + AsyncWrite + Send + 'static,
+    {
+        let hello = admitted.hello;
+        let peer = hello.identity.node_id;
+        let work = Work::new(&self.cancel);
+        let end = self.serve(stream, &admitted, &work).await;
         drop(open);
         match end.reason() {
             Some(reason) => {
@@ -314,9 +331,7 @@ impl Reception {
             None => tracing::debug!(%remote, %peer, lane = ?hello.lane, %end, "peer connection ended"),
         }
         // The peer keeps its place while the engine still works for it.
-        let finish = async { while work.join_next().await.is_some() {} };
-        self.cancel.run_until_cancelled(finish).await;
-        work.shutdown().await;
+        work.finish().await;
         drop(admitted.place);
     }
 
@@ -351,7 +366,7 @@ impl Reception {
     }
 
     /// Carries frames until the connection ends. The engine's tasks run in `work`.
-    async fn serve<S>(&self, stream: S, admitted: &Admitted<Proven>, work: &mut JoinSet<()>) -> PipeEnd
+    async fn serve<S>(&self, stream: S, admitted: &Admitted<Proven>, work: &Work) -> PipeEnd
     where
         S: AsyncRead + AsyncWrite + Send + 'static,
     {

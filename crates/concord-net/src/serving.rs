@@ -6,13 +6,13 @@ use bytes::Bytes;
 use concord_raft::ports::Inbound;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::task::JoinSet;
 
 use crate::frame::FrameKind;
 use crate::limits::WRITE_BYTES;
 use crate::pipe::{FrameSink, FrameSource, Next, PipeEnd, Progress, Wire, next_item, watch};
 use crate::registry::Admission;
 use crate::stats::add;
+use crate::work::Work;
 
 /// The unit for the total size of the requests in progress.
 const BUDGET_UNIT_BYTES: usize = 1024;
@@ -58,7 +58,7 @@ pub(crate) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
     inbound: &Arc<dyn Inbound>,
     admission: &Admission,
     wire: Wire<S>,
-    work: &mut JoinSet<()>,
+    work: &Work,
 ) -> PipeEnd {
     let progress = Arc::new(Progress::default());
     let patience = wire.patience(wire.config.call_stall_timeout);
@@ -103,11 +103,7 @@ struct Desk<'a> {
 impl Desk<'_> {
     /// Accepts a request only if there is a place for it. If a peer sends faster than the engine works, its data
     /// waits in its own send buffer.
-    async fn take_requests(
-        &self,
-        mut source: FrameSource<impl AsyncRead + Unpin>,
-        work: &mut JoinSet<()>,
-    ) -> PipeEnd {
+    async fn take_requests(&self, mut source: FrameSource<impl AsyncRead + Unpin>, work: &Work) -> PipeEnd {
         loop {
             let frame = match source.next().await {
                 Ok(frame) => frame,
@@ -137,7 +133,6 @@ impl Desk<'_> {
                 outbox: self.outbox.clone(),
             };
             let answer = Arc::clone(self.inbound).call(self.admission.peer, frame.lane, frame.payload);
-            while work.try_join_next().is_some() {}
             work.spawn(async move {
                 let payload = answer.await;
                 drop(budget);

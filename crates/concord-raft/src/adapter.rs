@@ -3,6 +3,7 @@
 
 pub(crate) mod append_stream;
 pub(crate) mod backlog;
+pub(crate) mod commit_pace;
 pub(crate) mod gated_log;
 pub(crate) mod history;
 pub(crate) mod network;

@@ -12,7 +12,7 @@ pub(crate) mod recovery;
 mod watcher;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use concord_core::batch::Batch;
@@ -31,6 +31,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::adapter::backlog::Backlog;
+use crate::adapter::commit_pace::News;
 use crate::adapter::history::History;
 use crate::adapter::network::AddressBook;
 use crate::adapter::serve::Raft;
@@ -44,7 +45,8 @@ use crate::runtime::hide_library_events;
 use crate::sole_voter::SoleVoter;
 use crate::stats::NodeStats;
 use crate::stop::Stop;
-use crate::types::{CommittedLeaderId, EncodedBatch, Runtime, StoredMembership, TypeConfig};
+use crate::tasks::TaskGroup;
+use crate::types::{CommittedLeaderId, EncodedBatch, StoredMembership, TypeConfig};
 use crate::versions::Versions;
 
 /// A running Raft node, shared by all parts that use it.
@@ -56,7 +58,8 @@ pub(crate) struct Engine<M: Machine> {
     pub(crate) backlog: Arc<Backlog>,
     pub(crate) versions: Versions,
     pub(crate) stop: Stop,
-    pub(crate) seeds: Seeds,
+    pub(crate) tasks: TaskGroup,
+    pub(crate) news: Arc<News>,
     pub(crate) votes: VoteGate,
     pub(crate) sole_voter: Arc<SoleVoter>,
     pub(crate) contact: Contact,
@@ -70,35 +73,6 @@ pub(crate) struct Engine<M: Machine> {
     metrics: WatchReceiverOf<TypeConfig<M>, RaftMetrics<TypeConfig<M>>>,
     /// Updated only when votes or memberships change.
     server: WatchReceiverOf<TypeConfig<M>, RaftServerMetrics<TypeConfig<M>>>,
-}
-
-/// Random seeds for the tasks that openraft spawns. Each task gets a different seed, derived from the node's own.
-#[derive(Debug)]
-pub(crate) struct Seeds {
-    base: u64,
-    used: AtomicU64,
-}
-
-impl Seeds {
-    pub(crate) const fn new(base: u64) -> Self {
-        Self {
-            base,
-            used: AtomicU64::new(0),
-        }
-    }
-
-    /// Returns a seed that was not returned before.
-    pub(crate) fn next(&self) -> u64 {
-        // Odd multiples of the golden ratio give very different seeds for consecutive numbers.
-        const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
-        let number = self.used.fetch_add(1, Ordering::Relaxed);
-        self.base ^ number.wrapping_mul(STEP)
-    }
-
-    /// Runs a future in which openraft may spawn tasks.
-    pub(crate) fn scope<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
-        Runtime::scope(self.next(), future)
-    }
 }
 
 /// Whether this node may vote.
@@ -263,7 +237,7 @@ impl<M: Machine> Consensus<M> for Engine<M> {
                 .map_or(0, |id| id.index);
             return async move { Ok(LogIndex::new(index)) }.boxed();
         }
-        self.seeds
+        self.tasks
             .scope(async move {
                 match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
                     Ok(_) if mutant!("read-index-is-what-is-applied") => {

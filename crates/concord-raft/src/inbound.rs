@@ -159,6 +159,7 @@ impl<M: Machine> Server<M> {
             }
             (Lane::Forward, Kind::Client(_)) => {
                 self.check_member(&peer).await?;
+                self.engine.news.follower_reads();
                 Ok(self.reads.answer(request.clone()).await)
             }
             (Lane::Control, kind) => {
@@ -273,52 +274,63 @@ impl<M: Machine> Inbound for Server<M> {
     }
 
     fn call(self: Arc<Self>, peer: PeerIdentity, lane: Lane, request: Bytes) -> BoxFuture<'static, Bytes> {
-        let seed = self.engine.seeds.next();
-        crate::types::Runtime::scope(seed, async move {
-            match self.answer(peer, lane, &request).await {
-                Ok(answer) => answer,
-                Err(refusal) => message::encode_answer::<Empty>(&Err(refusal)),
-            }
-        })
-        .boxed()
+        let tasks = self.engine.tasks.clone();
+        tasks
+            .scope(async move {
+                match self.answer(peer, lane, &request).await {
+                    Ok(answer) => answer,
+                    Err(refusal) => message::encode_answer::<Empty>(&Err(refusal)),
+                }
+            })
+            .boxed()
     }
 
     fn stream(self: Arc<Self>, peer: PeerIdentity, lane: Lane, duplex: Duplex) -> BoxFuture<'static, ()> {
-        let seed = self.engine.seeds.next();
-        crate::types::Runtime::scope(seed, async move {
-            let mut admitted = self.check_runs();
-            if admitted.is_ok() {
-                admitted = self.check_member(&peer).await;
-            }
-            if lane == Lane::Snapshot && admitted.is_ok() {
-                admitted = self.check_origin(&peer).await;
-            }
-            if let Err(refusal) = admitted {
-                let refused = message::encode_answer::<Empty>(&Err(refusal));
-                drop(duplex.sender.send(refused).await);
-                return;
-            }
-            let raft = self.engine.raft.clone();
-            match lane {
-                Lane::Append => {
-                    // A leader that replicates continuously sends no separate heartbeats.
-                    let heard = || self.engine.contact.heard();
-                    let history = Arc::clone(&self.engine.history);
-                    serve::append_stream(raft, history, peer.node_id, duplex, seed, heard).await;
-                    takeover::after_stream(&self.engine, &**self.members.transport(), peer.node_id).await;
+        let tasks = self.engine.tasks.clone();
+        tasks
+            .scope(async move {
+                let mut admitted = self.check_runs();
+                if admitted.is_ok() {
+                    admitted = self.check_member(&peer).await;
                 }
-                Lane::Snapshot => {
-                    let cluster_id = self.formation.identity().cluster_id.unwrap_or_default();
-                    let known = self.engine.versions.own().machine;
-                    Arc::clone(&self.inbox)
-                        .serve(raft, peer.node_id, cluster_id, known, duplex)
-                        .await;
+                if lane == Lane::Snapshot && admitted.is_ok() {
+                    admitted = self.check_origin(&peer).await;
                 }
-                Lane::Forward => self.proposer.serve(duplex).await,
-                Lane::Control => {}
-            }
-        })
-        .boxed()
+                if let Err(refusal) = admitted {
+                    let refused = message::encode_answer::<Empty>(&Err(refusal));
+                    drop(duplex.sender.send(refused).await);
+                    return;
+                }
+                let raft = self.engine.raft.clone();
+                match lane {
+                    Lane::Append => {
+                        // A leader that replicates continuously sends no separate heartbeats.
+                        let heard = || self.engine.contact.heard();
+                        let history = Arc::clone(&self.engine.history);
+                        serve::append_stream(raft, history, peer.node_id, duplex, &self.engine.tasks, heard)
+                            .await;
+                        takeover::after_stream(&self.engine, &**self.members.transport(), peer.node_id).await;
+                    }
+                    Lane::Snapshot => {
+                        let cluster_id = self.formation.identity().cluster_id.unwrap_or_default();
+                        let known = self.engine.versions.own().machine;
+                        Arc::clone(&self.inbox)
+                            .serve(raft, peer.node_id, cluster_id, known, duplex)
+                            .await;
+                    }
+                    Lane::Forward => self.proposer.serve(duplex).await,
+                    Lane::Control => {}
+                }
+            })
+            .boxed()
+    }
+
+    fn host(&self, lane: Lane, connection: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+        match lane {
+            Lane::Control | Lane::Append | Lane::Forward => self.engine.tasks.clone().run(connection).boxed(),
+            // Checksums and decryption of a whole snapshot would delay heartbeats.
+            Lane::Snapshot => connection,
+        }
     }
 
     fn identity(&self) -> PeerIdentity {

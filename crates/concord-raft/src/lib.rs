@@ -6,6 +6,7 @@
 //! The feature `test-util` adds `sim_disk`, an in-memory disk that can lose all bytes that were not synced.
 
 mod adapter;
+mod alarm;
 pub mod backup;
 pub mod blocking;
 mod bootstrap;
@@ -17,6 +18,7 @@ pub mod error;
 #[cfg(test)]
 mod fake;
 mod inbound;
+mod inbox;
 pub mod limits;
 mod membership;
 mod message;
@@ -34,6 +36,7 @@ mod sole_voter;
 pub mod status;
 mod stop;
 mod takeover;
+pub mod tasks;
 pub mod types;
 
 pub mod identity;

@@ -315,5 +315,9 @@ async fn write_requests(host: Host, mut writer: Writer, mut queue: mpsc::Receive
             return writer.finish();
         }
         writer.drain(&mut requests);
+        if host == Host::Thread {
+            // The answers may have run tasks of consensus. Those that have yielded must not wait for the next sync.
+            tokio::task::yield_now().await;
+        }
     }
 }

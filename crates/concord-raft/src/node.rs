@@ -33,7 +33,6 @@ use concord_core::machine::Machine;
 use concord_core::version::MachineVersion;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 pub use self::snapshots::SnapshotError;
@@ -55,6 +54,7 @@ use crate::read::{ReadError, ReadRequest, Reads};
 use crate::stats::{LogStats, NodeStats};
 use crate::status::NodeStatus;
 use crate::stop::Stop;
+use crate::tasks::Task;
 
 /// How long a stopping node waits for each of its parts before it continues without it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -77,7 +77,7 @@ struct Inner<M: Machine> {
     quit: watch::Sender<bool>,
     log: LogHandle,
     /// The tasks that serve proposals and reads.
-    clients: Mutex<Vec<JoinHandle<()>>>,
+    clients: Mutex<Vec<Task<()>>>,
     seeking_vote: AtomicBool,
     shut_down: tokio::sync::Mutex<bool>,
 }
@@ -148,6 +148,7 @@ impl<M: Machine> Node<M> {
             proposer,
             reads,
         });
+        let clients = vec![engine.tasks.spawn(proposing), engine.tasks.spawn(reading)];
         let node = Self {
             inner: Arc::new(Inner {
                 config,
@@ -157,7 +158,7 @@ impl<M: Machine> Node<M> {
                 server,
                 quit,
                 log: started.log,
-                clients: Mutex::new(vec![tokio::spawn(proposing), tokio::spawn(reading)]),
+                clients: Mutex::new(clients),
                 seeking_vote: AtomicBool::new(false),
                 shut_down: tokio::sync::Mutex::new(false),
             }),
@@ -420,7 +421,7 @@ impl<M: Machine> Inner<M> {
 
     async fn end_raft(&self) {
         let raft = self.engine.raft.clone();
-        let ended = self.engine.seeds.scope(async move { raft.shutdown().await });
+        let ended = self.engine.tasks.scope(async move { raft.shutdown().await });
         if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
             tracing::warn!("consensus did not end in time");
         }

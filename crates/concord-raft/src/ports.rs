@@ -288,6 +288,12 @@ pub trait Inbound: Send + Sync + 'static {
     fn call(self: Arc<Self>, peer: PeerIdentity, lane: Lane, request: Bytes) -> BoxFuture<'static, Bytes>;
     /// Serves one stream until either half ends.
     fn stream(self: Arc<Self>, peer: PeerIdentity, lane: Lane, duplex: Duplex) -> BoxFuture<'static, ()>;
+    /// Returns a future that runs the work for an admitted connection, including its calls or its stream. The node can
+    /// run it with its own [tasks](crate::tasks), which saves switches between threads.
+    fn host(&self, lane: Lane, connection: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+        let _ = lane;
+        connection
+    }
     /// Returns the current identity of this node. It changes once, when the node joins or forms a cluster.
     fn identity(&self) -> PeerIdentity;
 }

@@ -22,7 +22,6 @@
 mod entries;
 mod forward;
 mod frame;
-mod inbox;
 mod reach;
 mod session;
 mod task;
@@ -44,6 +43,7 @@ use tokio::time::Instant;
 
 use crate::consensus::Consensus;
 use crate::error::ErrorKind;
+use crate::inbox;
 use crate::limits;
 use crate::ports::{Duplex, Ports, TransportError};
 use reach::Reach;

@@ -24,11 +24,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use concord_core::ids::{LogIndex, Revision};
 use concord_core::machine::Machine;
-use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::Instant;
 
 use crate::consensus::{Consensus, Published, ReadIndexError, Views};
 use crate::error::ErrorKind;
+use crate::inbox;
 use crate::limits;
 use crate::ports::Ports;
 use crate::sole_voter::SoleVoter;
@@ -111,7 +112,7 @@ impl ReadError {
 /// Provides views to callers of this node. Cheap to clone.
 pub(crate) struct Reads<M: Machine> {
     /// The queue itself is unbounded; `places` limits the number of reads that wait in it and in the task.
-    waiters: mpsc::UnboundedSender<Waiter<M>>,
+    waiters: inbox::Sender<Waiter<M>>,
     places: Arc<Semaphore>,
     views: Views<M::View>,
     sole_voter: Arc<SoleVoter>,
@@ -142,7 +143,7 @@ impl<M: Machine> Reads<M> {
         ports: &Ports,
         stop: watch::Receiver<bool>,
     ) -> (Self, impl Future<Output = ()> + Send + use<M, C>) {
-        let (waiters, queue) = mpsc::unbounded_channel();
+        let (waiters, queue) = inbox::inbox();
         let (views, sole_voter) = (consensus.views(), consensus.sole_voter());
         let task = task::Task::new(consensus, Arc::clone(&ports.transport), queue, stop);
         let reads = Self {
@@ -208,7 +209,12 @@ impl<M: Machine> Reads<M> {
             deadline,
             reply: task::Reply::View(reply, place),
         };
-        self.waiters.send(waiter).map_err(|_| ReadError::ShuttingDown)?;
+        let sent = match goal {
+            // It does not depend on the round in progress.
+            Goal::AnyView => self.waiters.send_urgent(waiter),
+            Goal::FreshView | Goal::Index => self.waiters.send(waiter),
+        };
+        sent.map_err(|_| ReadError::ShuttingDown)?;
         answer.await.unwrap_or(Err(ReadError::ShuttingDown))
     }
 

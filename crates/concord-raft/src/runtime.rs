@@ -1,5 +1,5 @@
-//! The runtime of openraft's tasks: tokio, with random numbers from a seed, a cheaper [`watch`] channel, and without
-//! openraft's own log events.
+//! The runtime of openraft's tasks: tokio, with [task groups](crate::tasks), random numbers from a seed, a cheaper
+//! [`watch`] channel, and without openraft's own log events.
 
 mod library_events;
 mod watch;
@@ -15,6 +15,7 @@ pub(crate) use self::library_events::{
     hide as hide_library_events, without_events as without_library_events,
 };
 use self::watch::Watch;
+use crate::tasks::{self, Task, TaskError, TaskGroup};
 
 /// Tokio, with random numbers from a seed in a task-local scope, so that a simulated cluster is reproducible. In
 /// production the seed comes from `Entropy`.
@@ -32,8 +33,8 @@ impl Runtime {
 }
 
 impl AsyncRuntime for Runtime {
-    type JoinError = <Seeded as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <Seeded as AsyncRuntime>::JoinHandle<T>;
+    type JoinError = TaskError;
+    type JoinHandle<T: OptionalSend + 'static> = Task<T>;
     type Sleep = <Seeded as AsyncRuntime>::Sleep;
     type Instant = <Seeded as AsyncRuntime>::Instant;
     type TimeoutError = <Seeded as AsyncRuntime>::TimeoutError;
@@ -49,7 +50,12 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        Seeded::spawn(hide_library_events(future))
+        if let Some(group) = TaskGroup::current() {
+            return group.spawn(future);
+        }
+        let (future, task) = tasks::joinable(future);
+        drop(Seeded::spawn(hide_library_events(future)));
+        task
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -75,7 +81,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
-        Seeded::is_panic(join_error)
+        *join_error == TaskError::Panicked
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {

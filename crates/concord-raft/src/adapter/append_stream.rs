@@ -17,6 +17,7 @@
 //! answer carries the same match.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -26,7 +27,9 @@ use openraft::errors::RPCError;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use tokio::time::Instant;
 
+use super::commit_pace::{News, Pace};
 use super::network::{append_message, append_result, broken, unreachable};
+use crate::alarm::Alarm;
 use crate::limits;
 use crate::message::raft::{AppendAnswer, AppendOutcome};
 use crate::mutants::mutant;
@@ -79,6 +82,9 @@ struct Session<'a, S> {
     /// The largest match among the answers that were held back.
     held_back: Option<LogId>,
     stalled_at: Instant,
+    stall: Alarm,
+    pace: Pace,
+    commit_due: Alarm,
 }
 
 /// The entries that a request covers. Kept after the request was encoded.
@@ -112,6 +118,8 @@ enum Event<R> {
     /// There is room in the stream for the pending request.
     Room,
     Request(Option<R>),
+    /// openraft may have a request that is worth sending.
+    Due,
     Ended,
     Stalled,
 }
@@ -121,6 +129,7 @@ enum Event<R> {
 pub(crate) fn session<'a, M, S>(
     link: &'a mut AppendLink,
     input: S,
+    news: Arc<News>,
 ) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig<M>>, RPCError<TypeConfig<M>>>> + Send + 'a
 where
     M: Machine,
@@ -136,6 +145,9 @@ where
         in_flight_bytes: 0,
         held_back: None,
         stalled_at: Instant::now() + STALL,
+        stall: Alarm::default(),
+        pace: Pace::new(news),
+        commit_due: Alarm::default(),
     };
     futures::stream::unfold(session, |mut session| async move {
         if session.over {
@@ -185,13 +197,18 @@ impl<S> Session<'_, S> {
                     }
                 }
                 Event::Request(Some(request)) => {
+                    let now = Instant::now();
                     if self.in_flight.is_empty() {
-                        self.stalled_at = Instant::now() + STALL;
+                        self.stalled_at = now + STALL;
+                    }
+                    if let Some(last) = request.entries.last() {
+                        self.pace.sent(last.log_id.index.saturating_add(1), now);
                     }
                     let span = Span::of::<M>(&request);
                     self.pending = Some((span, append_message(self.link.session, request).encode()));
                 }
                 Event::Request(None) => self.input_ended = true,
+                Event::Due => {}
                 Event::Ended => return Some(Err(unreachable::<M>("append stream ended"))),
                 Event::Stalled => return Some(Err(unreachable::<M>("append stream stalled"))),
             }
@@ -205,7 +222,8 @@ impl<S> Session<'_, S> {
     {
         let sends = self.pending.is_some();
         let waits = sends || !self.in_flight.is_empty();
-        let takes = self.may_take();
+        let paused_until = self.pace.waits_until();
+        let takes = paused_until.is_none() && self.may_take();
         let Duplex { sender, receiver } = &mut self.link.duplex;
         tokio::select! {
             biased;
@@ -217,7 +235,9 @@ impl<S> Session<'_, S> {
                 Err(_) => Event::Ended,
             },
             request = self.input.next(), if takes => Event::Request(request),
-            () = tokio::time::sleep_until(self.stalled_at), if waits => Event::Stalled,
+            () = self.pace.news(), if paused_until.is_some() => Event::Due,
+            () = self.commit_due.at(paused_until) => Event::Due,
+            () = self.stall.at(waits.then_some(self.stalled_at)) => Event::Stalled,
         }
     }
 

@@ -7,11 +7,13 @@ use concord_core::machine::Machine;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 
+use super::commit_pace::News;
 use super::history::History;
 use crate::log::{LogReader, LogStore};
 use crate::observe::Watching;
 use crate::runtime::without_library_events;
 use crate::sole_voter::SoleVoter;
+use crate::tasks::TaskGroup;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Implements openraft's `RaftLogStorage` with [`LogStore`]. It reports votes and entries to [`SoleVoter`] before the
@@ -22,20 +24,26 @@ pub(crate) struct GatedLog {
     gate: Arc<SoleVoter>,
     watching: Option<Arc<Watching>>,
     history: Arc<History>,
+    news: Arc<News>,
+    tasks: TaskGroup,
 }
 
 impl GatedLog {
     pub(crate) fn new(
         log: LogStore,
-        gate: Arc<SoleVoter>,
+        gate: &Arc<SoleVoter>,
         watching: Option<Arc<Watching>>,
         history: &Arc<History>,
+        news: &Arc<News>,
+        tasks: &TaskGroup,
     ) -> Self {
         Self {
             log,
-            gate,
+            gate: Arc::clone(gate),
             watching,
             history: Arc::clone(history),
+            news: Arc::clone(news),
+            tasks: tasks.clone(),
         }
     }
 }
@@ -76,13 +84,19 @@ impl<M: Machine> RaftLogStorage<TypeConfig<M>> for GatedLog {
     {
         let entries: Vec<_> = entries.into_iter().collect();
         self.gate.appending(&entries);
-        let Some(watching) = &self.watching else {
-            return self.log.append(entries, callback).await;
-        };
-        let (taken, watching) = (watching.taken(&entries), Arc::clone(watching));
+        if let Some(last) = entries.last() {
+            self.news.appended(last.log_id.index.saturating_add(1));
+        }
+        let watched = self
+            .watching
+            .as_ref()
+            .map(|watching| (watching.taken(&entries), Arc::clone(watching)));
+        let tasks = self.tasks.clone();
         let done = move |result: Result<(), io::Error>| {
-            watching.synced(taken);
-            without_library_events(|| callback.io_completed(result));
+            if let Some((taken, watching)) = watched {
+                watching.synced(taken);
+            }
+            tasks.continue_after(|| without_library_events(|| callback.io_completed(result)));
         };
         Ok(self.log.append_entries(entries, Box::new(done)).await?)
     }

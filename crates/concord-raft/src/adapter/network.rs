@@ -31,6 +31,7 @@ use openraft::raft::{
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, Snapshot};
 
 use super::append_stream::{self, AppendLink};
+use super::commit_pace::News;
 use super::snapshot_stream;
 use crate::blocking::Blocking;
 use crate::message::raft::{
@@ -49,15 +50,22 @@ pub(crate) use book::AddressBook;
 pub(crate) struct Network<M> {
     transport: Arc<dyn Transport>,
     book: Arc<AddressBook>,
+    news: Arc<News>,
     blocking: Blocking,
     machine: PhantomData<fn() -> M>,
 }
 
 impl<M> Network<M> {
-    pub(crate) fn new(transport: Arc<dyn Transport>, book: Arc<AddressBook>, blocking: Blocking) -> Self {
+    pub(crate) fn new(
+        transport: &Arc<dyn Transport>,
+        book: &Arc<AddressBook>,
+        news: &Arc<News>,
+        blocking: Blocking,
+    ) -> Self {
         Self {
-            transport,
-            book,
+            transport: Arc::clone(transport),
+            book: Arc::clone(book),
+            news: Arc::clone(news),
             blocking,
             machine: PhantomData,
         }
@@ -70,6 +78,7 @@ impl<M> Network<M> {
             lane,
             transport: Arc::clone(&self.transport),
             book: Arc::clone(&self.book),
+            news: Arc::clone(&self.news),
             blocking: self.blocking,
             link: None,
             machine: PhantomData,
@@ -102,6 +111,7 @@ pub(crate) struct PeerClient<M> {
     lane: Lane,
     transport: Arc<dyn Transport>,
     book: Arc<AddressBook>,
+    news: Arc<News>,
     blocking: Blocking,
     /// The open append stream, which is reused by later sessions.
     link: Option<AppendLink>,
@@ -240,7 +250,7 @@ impl<M: Machine> RaftNetworkV2<TypeConfig<M>> for PeerClient<M> {
                 .await
                 .map_err(unreachable::<M>)?;
             let input = futures::stream::iter([first]).chain(input);
-            Ok(append_stream::session::<M, _>(link, input).boxed())
+            Ok(append_stream::session::<M, _>(link, input, Arc::clone(&self.news)).boxed())
         }
         .boxed()
     }
@@ -252,6 +262,8 @@ impl<M: Machine> RaftNetworkV2<TypeConfig<M>> for PeerClient<M> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<M>>, StreamingError<TypeConfig<M>>> {
+        // Checksums and encryption of a whole snapshot would delay the entries for other peers.
+        crate::tasks::leave().await;
         let address = self.address();
         let Snapshot { meta, snapshot: file } = snapshot;
         let sending = snapshot_stream::send(&*self.transport, &address, self.blocking, vote, meta, file);

@@ -30,7 +30,8 @@ use crate::mutants::mutant;
 use crate::ports::Duplex;
 use crate::snapshot_store::{SnapshotFile, SnapshotReceiver, SnapshotStore};
 use crate::status::SnapshotProgress;
-use crate::types::{Runtime, TypeConfig, Vote};
+use crate::tasks::TaskGroup;
+use crate::types::{TypeConfig, Vote};
 
 /// openraft with the types of a state machine.
 pub(crate) type Raft<M> = openraft::Raft<TypeConfig<M>, StateMachine<M>>;
@@ -142,14 +143,13 @@ pub(crate) async fn transfer<M: Machine>(
     )
 }
 
-/// Serves a leader's append stream until it ends. `seed` is for the tasks that it spawns, and `heard` is called at
-/// each request.
+/// Serves a leader's append stream until it ends. `heard` is called at each request.
 pub(crate) async fn append_stream<M: Machine>(
     raft: Raft<M>,
     history: Arc<History>,
     peer: NodeId,
     mut duplex: Duplex,
-    seed: u64,
+    tasks: &TaskGroup,
     heard: impl Fn(),
 ) {
     let mut current: Option<(u64, mpsc::Sender<AppendRequest>)> = None;
@@ -170,7 +170,7 @@ pub(crate) async fn append_stream<M: Machine>(
                 let (queue, requests) = mpsc::channel(limits::APPEND_IN_FLIGHT);
                 let (history, answers) = (Arc::clone(&history), duplex.sender.clone());
                 let session = answer_session(raft.clone(), history, request.session, requests, answers);
-                tokio::spawn(Runtime::scope(seed.wrapping_add(request.session), session));
+                tasks.spawn(session);
                 current = Some((request.session, queue.clone()));
                 queue
             }

@@ -426,6 +426,8 @@ impl<M: Machine> RaftStateMachine<TypeConfig<M>> for StateMachine<M> {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig<M>>, io::Error>> + Unpin + OptionalSend,
     {
+        // An entry can take long, and heartbeats must not wait for it.
+        crate::tasks::leave().await;
         let mut burst = Burst::new();
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;

@@ -128,7 +128,7 @@ impl<M: Machine> Formation<M> {
         let raft = self.engine.raft.clone();
         let initialised = self
             .engine
-            .seeds
+            .tasks
             .scope(async move { raft.initialize(nodes).await })
             .await;
         match initialised {

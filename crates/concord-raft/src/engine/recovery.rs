@@ -10,8 +10,9 @@ use openraft::{Config, SnapshotPolicy};
 use tokio::sync::watch;
 
 use super::reconcile::reconcile;
-use super::{Engine, Seeds, VoteGate, watcher};
+use super::{Engine, VoteGate, watcher};
 use crate::adapter::backlog::Backlog;
+use crate::adapter::commit_pace::News;
 use crate::adapter::gated_log::GatedLog;
 use crate::adapter::history::{History, Marker, Terms};
 use crate::adapter::network::{AddressBook, Network};
@@ -31,6 +32,7 @@ use crate::roster::Roster;
 use crate::snapshot_store::SnapshotStore;
 use crate::sole_voter::SoleVoter;
 use crate::stop::Stop;
+use crate::tasks::TaskGroup;
 use crate::versions::Versions;
 
 /// The parts of a started node.
@@ -81,20 +83,14 @@ pub(crate) async fn start<M: Machine>(
         files,
     );
     let (log, log_handle, machine) = read_back(config, directory, ports, machine, stop).await?;
-    let log = GatedLog::new(log, Arc::clone(&sole_voter), watching.clone(), &opened.history);
-    let (book, seeds) = (Arc::new(AddressBook::default()), draw_seeds(ports));
-    let network = Network::<M>::new(Arc::clone(&ports.transport), Arc::clone(&book), blocking);
-    let raft = seeds
-        .scope(openraft::Raft::build(
-            node_id.get(),
-            Arc::new(raft_config(config)?),
-            network,
-            log,
-            machine,
-        ))
-        .boxed()
-        .await
-        .map_err(|fatal| start_error(stop, &fatal))?;
+    let (book, news) = (Arc::new(AddressBook::default()), Arc::new(News::default()));
+    let tasks = TaskGroup::new(draw_seed(ports));
+    let log = GatedLog::new(log, &sole_voter, watching.clone(), &opened.history, &news, &tasks);
+    let network = Network::<M>::new(&ports.transport, &book, &news, blocking);
+    let settings = Arc::new(raft_config(config)?);
+    let building = openraft::Raft::build(node_id.get(), settings, network, log, machine);
+    let built = tasks.scope(building).boxed().await;
+    let raft = built.map_err(|fatal| start_error(stop, &fatal))?;
     let engine = Arc::new(Engine {
         node_id,
         metrics: raft.metrics(),
@@ -105,7 +101,8 @@ pub(crate) async fn start<M: Machine>(
         backlog,
         versions,
         stop: stop.clone(),
-        seeds,
+        tasks,
+        news,
         votes: VoteGate::default(),
         sole_voter,
         contact: Contact::new(),
@@ -155,10 +152,10 @@ async fn recovered<M: Machine>(
     recovering.await.map_err(|error| start_error(stop, &error))
 }
 
-fn draw_seeds(ports: &Ports) -> Seeds {
+fn draw_seed(ports: &Ports) -> u64 {
     let mut seed = [0; 8];
     ports.entropy.fill(&mut seed);
-    Seeds::new(u64::from_le_bytes(seed))
+    u64::from_le_bytes(seed)
 }
 
 async fn open(

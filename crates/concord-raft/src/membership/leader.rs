@@ -507,7 +507,7 @@ impl<M: Machine> Members<M> {
         let raft = self.engine.raft.clone();
         let changed = self
             .engine
-            .seeds
+            .tasks
             .scope(async move { raft.change_membership_if(change, retain, [unchanged]).await })
             .boxed()
             .await;

@@ -76,7 +76,7 @@ impl<M: Machine> Inner<M> {
         }
         let raft = self.engine.raft.clone();
         let purging = async move { raft.trigger().purge_log(upto).await };
-        if let Err(error) = self.engine.seeds.scope(purging).await {
+        if let Err(error) = self.engine.tasks.scope(purging).await {
             tracing::debug!(%error, "consensus has stopped");
         }
     }

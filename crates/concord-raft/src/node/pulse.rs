@@ -21,7 +21,7 @@ impl<M: Machine> Node<M> {
         let engine = &self.inner.engine;
         let raft = engine.raft.clone();
         let answer = engine
-            .seeds
+            .tasks
             .scope(async move { raft.with_raft_state(|_| ()).await.is_ok() });
         is_working(answer, || self.inner.log.busy_for() >= STALLED_AFTER).await
     }

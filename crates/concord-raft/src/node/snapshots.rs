@@ -67,7 +67,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
             inner.purgeable(taken)
         };
         let raft = engine.raft.clone();
-        let asked = engine.seeds.scope(async move {
+        let asked = engine.tasks.scope(async move {
             if is_due {
                 raft.trigger().snapshot().await?;
             }
@@ -90,7 +90,7 @@ impl<M: Machine> Inner<M> {
         let engine = &self.engine;
         loop {
             let raft = engine.raft.clone();
-            let asked = engine.seeds.scope(async move { raft.trigger().snapshot().await });
+            let asked = engine.tasks.scope(async move { raft.trigger().snapshot().await });
             if asked.await.is_err() {
                 return false;
             }

@@ -47,7 +47,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         }
         let raft = engine.raft.clone();
         let pre_vote = async move { raft.trigger().elect(true).await };
-        if engine.seeds.scope(pre_vote).await.is_err() {
+        if engine.tasks.scope(pre_vote).await.is_err() {
             // openraft has stopped, which another task detects.
             return;
         }

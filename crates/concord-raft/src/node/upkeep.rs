@@ -39,7 +39,7 @@ pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {
         // just started would look like that of an empty one.
         raft.is_initialized().await
     };
-    if let Err(error) = inner.engine.seeds.scope(running).await {
+    if let Err(error) = inner.engine.tasks.scope(running).await {
         tracing::warn!(%error, "consensus stopped while it started");
     }
     if is_restart {
@@ -56,7 +56,7 @@ pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {
     tokio::spawn(stand_down::run(Arc::clone(inner)));
     tokio::spawn(succession::run(Arc::clone(inner)));
     tokio::spawn(ticks::run(Arc::clone(inner)));
-    tokio::spawn(heartbeats::run(Arc::clone(inner)));
+    inner.engine.tasks.spawn(heartbeats::run(Arc::clone(inner)));
     tokio::spawn(file_check::run(Arc::clone(inner)));
     tokio::spawn(stalled_disk::run(Arc::clone(inner)));
     tokio::spawn(supervise(Arc::clone(inner)));
@@ -104,7 +104,7 @@ async fn open_votes<M: Machine>(inner: Arc<Inner<M>>) {
         // detects.
         let raft = engine.raft.clone();
         let electing = async move { raft.trigger().elect(false).await };
-        let _ = engine.seeds.scope(electing).await;
+        let _ = engine.tasks.scope(electing).await;
     }
 }
 

@@ -11,17 +11,18 @@ use concord_core::machine::Machine;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use super::entries::{self, Entries, Finished, Origin};
 use super::forward::{self, ForwardedGroup};
 use super::frame;
-use super::inbox;
 use super::reach::Reach;
 use super::session::{Budget, Pending, Session};
 use super::time::{LeaderTime, Mark, Moment};
+use crate::alarm::Alarm;
 use crate::consensus::{AppendError, Consensus, LeaderRef, Leadership, Views};
 use crate::identity;
+use crate::inbox;
 use crate::limits;
 use crate::mutants::mutant;
 use crate::ports::{Clock, Duplex, Entropy, Lane, Ports, Transport, TransportError};
@@ -103,6 +104,7 @@ pub(super) struct Task<M: Machine, C> {
     forwarded_buffer: Vec<ForwardedGroup<M>>,
     last_entry_at: Instant,
     next_sweep_at: Instant,
+    alarm: Alarm,
     /// When a stopping task ends, even if callers still wait.
     ends_at: Option<Instant>,
 }
@@ -156,6 +158,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             forwarded_buffer: Vec::with_capacity(TAKE_AT_ONCE),
             last_entry_at: now,
             next_sweep_at: now,
+            alarm: Alarm::default(),
             ends_at: None,
         }
     }
@@ -225,7 +228,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 _ => Event::Forwarded,
             },
             is_open = self.requests.wait(enough), if !is_stopping => if is_open { Event::Requests } else { Event::Stop },
-            () = optional(timer, sleep_until) => Event::Timer,
+            () = self.alarm.at(timer) => Event::Timer,
         }
     }
 

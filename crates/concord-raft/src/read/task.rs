@@ -8,11 +8,13 @@ use concord_core::ids::{LogIndex, Revision};
 use concord_core::machine::Machine;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
+use tokio::time::{Instant, timeout};
 
 use super::{ReadError, message};
+use crate::alarm::Alarm;
 use crate::consensus::{Consensus, LeaderRef, Leadership, Published, ReadIndexError, Views};
+use crate::inbox;
 use crate::limits;
 use crate::mutants::mutant;
 use crate::ports::{Lane, PeerAddress, Transport};
@@ -22,8 +24,6 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
 /// The first pause after a failed round. It doubles up to the maximum.
 const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(5);
 const RETRY_PAUSE_LAST: Duration = Duration::from_millis(100);
-/// The largest number of waiters taken from the queue at once.
-const TAKE_AT_ONCE: usize = 1_024;
 
 /// The first thing that a waiter needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,7 +100,7 @@ enum Event {
 pub(super) struct Task<M: Machine, C> {
     consensus: Arc<C>,
     transport: Arc<dyn Transport>,
-    queue: mpsc::UnboundedReceiver<Waiter<M>>,
+    queue: inbox::Receiver<Waiter<M>>,
     stop: watch::Receiver<bool>,
     leadership: watch::Receiver<Leadership>,
     leader: Leadership,
@@ -117,13 +117,14 @@ pub(super) struct Task<M: Machine, C> {
     early: Vec<Waiter<M>>,
     buffer: Vec<Waiter<M>>,
     next_sweep_at: Instant,
+    alarm: Alarm,
 }
 
 impl<M: Machine, C: Consensus<M>> Task<M, C> {
     pub(super) fn new(
         consensus: Arc<C>,
         transport: Arc<dyn Transport>,
-        queue: mpsc::UnboundedReceiver<Waiter<M>>,
+        queue: inbox::Receiver<Waiter<M>>,
         stop: watch::Receiver<bool>,
     ) -> Self {
         let leadership = consensus.leadership();
@@ -143,24 +144,32 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             retry_pause: RETRY_PAUSE_FIRST,
             settling: Vec::new(),
             early: Vec::new(),
-            buffer: Vec::with_capacity(TAKE_AT_ONCE),
+            buffer: Vec::new(),
             next_sweep_at: Instant::now(),
+            alarm: Alarm::default(),
         }
     }
 
     /// Runs until `stop` becomes true or consensus has stopped.
     pub(super) async fn run(mut self) {
         loop {
+            self.take_waiters();
             self.look_at_the_time();
             self.begin_round();
             match self.next_event().await {
                 Event::Stop => break,
                 Event::LeaderChanged => self.leader_changed(),
                 Event::RoundEnded(Err(ReadIndexError::Stopped)) => break,
-                Event::RoundEnded(outcome) => self.round_ended(outcome),
+                Event::RoundEnded(outcome) => {
+                    let was_shared = self.round.as_ref().is_some_and(|round| round.waiters.len() > 1);
+                    self.round_ended(outcome);
+                    if was_shared {
+                        // A round costs as much as many reads. Those that have already arrived share the next one.
+                        tokio::task::yield_now().await;
+                    }
+                }
                 Event::Published => self.published(),
-                Event::Waiters => self.waiters_arrived(),
-                Event::Timer => {}
+                Event::Waiters | Event::Timer => {}
             }
         }
         self.shut_down();
@@ -169,6 +178,12 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     async fn next_event(&mut self) -> Event {
         let timer = self.next_timer();
         let waits_for_views = !self.settling.is_empty() || !self.early.is_empty();
+        // During a round, new waiters stay in the queue until the round ends or the timer sweeps.
+        let enough = if self.round.is_some() && !mutant!("read-joins-an-earlier-round") {
+            usize::MAX
+        } else {
+            1
+        };
         tokio::select! {
             // Order of the branches: events that end a wait come before those that add one.
             biased;
@@ -184,16 +199,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 }
             } => Event::RoundEnded(index),
             more = self.views.changed(), if waits_for_views => if more { Event::Published } else { Event::Stop },
-            taken = self.queue.recv_many(&mut self.buffer, TAKE_AT_ONCE) => match taken {
-                0 => Event::Stop,
-                _ => Event::Waiters,
-            },
-            () = async {
-                match timer {
-                    Some(at) => sleep_until(at).await,
-                    None => std::future::pending().await,
-                }
-            } => Event::Timer,
+            is_open = self.queue.wait(enough) => if is_open { Event::Waiters } else { Event::Stop },
+            () = self.alarm.at(timer) => Event::Timer,
         }
     }
 
@@ -315,7 +322,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         }
     }
 
-    fn waiters_arrived(&mut self) {
+    fn take_waiters(&mut self) {
+        self.queue.take(&mut self.buffer);
         let leads = self.leader.leader == Some(LeaderRef::Local);
         let mut any_view = false;
         let mut refused = Vec::new();
@@ -362,9 +370,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
 
     fn shut_down(mut self) {
         self.queue.close();
-        while let Ok(waiter) = self.queue.try_recv() {
-            self.buffer.push(waiter);
-        }
+        self.queue.take(&mut self.buffer);
         let now = Instant::now();
         let in_round = self.round.into_iter().flat_map(|round| round.waiters);
         let settling = self.settling.into_iter().flat_map(|(_, waiters)| waiters);

@@ -1,7 +1,7 @@
 //! Tests of a session whose peer is simulated by the test.
 
 use concord_core::store::Store;
-use futures::stream::BoxStream;
+use futures::stream::{BoxStream, PollNext, select_with_strategy};
 use openraft::raft::StreamAppendError;
 
 use super::*;
@@ -52,6 +52,13 @@ fn link(session: u64) -> (AppendLink, Peer) {
     )
 }
 
+fn start<'a>(
+    link: &'a mut AppendLink,
+    input: impl Stream<Item = Request> + Send + Unpin + 'static,
+) -> impl Stream<Item = Answer> + 'a {
+    session::<Store, _>(link, input, Arc::default())
+}
+
 fn request(index: u64) -> Request {
     let entry = Entry {
         log_id: log_id(1, index),
@@ -91,7 +98,7 @@ fn acked(item: Option<Answer>) -> Option<LogId> {
 #[tokio::test(start_paused = true)]
 async fn the_number_of_requests_in_flight_is_limited() {
     let (mut link, mut peer) = link(1);
-    let mut session = Box::pin(session::<Store, _>(&mut link, requests(100)));
+    let mut session = Box::pin(start(&mut link, requests(100)));
     assert!(settle(&mut session).await.is_none(), "nothing was answered");
     let sent = std::iter::from_fn(|| peer.next()).count();
     assert_eq!(sent, limits::APPEND_IN_FLIGHT);
@@ -114,7 +121,7 @@ async fn a_session_ends_when_all_is_answered_and_the_link_stays() {
             peer.answer(1, matched(index));
         }
     };
-    let session = session::<Store, _>(&mut link, requests(3)).collect::<Vec<_>>();
+    let session = start(&mut link, requests(3)).collect::<Vec<_>>();
     let (answers, ()) = tokio::join!(session, answering);
     assert_eq!(answers.len(), 3);
     assert!(!link.broken);
@@ -130,7 +137,7 @@ async fn a_refusal_ends_the_session_and_its_late_answers_are_ignored() {
         peer.answer(1, matched(90));
         peer.answer(1, matched(91));
     };
-    let session = session::<Store, _>(&mut slot, requests(3)).collect::<Vec<_>>();
+    let session = start(&mut slot, requests(3)).collect::<Vec<_>>();
     let (first, ()) = tokio::join!(session, answering);
     assert!(
         matches!(first.as_slice(), [Ok(Err(StreamAppendError::Conflict(_)))]),
@@ -141,7 +148,7 @@ async fn a_refusal_ends_the_session_and_its_late_answers_are_ignored() {
         peer.take(1).await;
         peer.answer(2, matched(0));
     };
-    let session = super::session::<Store, _>(&mut slot, requests(1)).collect::<Vec<_>>();
+    let session = start(&mut slot, requests(1)).collect::<Vec<_>>();
     let (second, ()) = tokio::join!(session, answering);
     assert!(
         matches!(second.as_slice(), [Ok(Ok(Some(id)))] if *id == log_id(1, 0)),
@@ -155,7 +162,7 @@ async fn an_answer_without_a_request_breaks_the_link() {
     peer.answer(1, matched(0));
     peer.answer(1, matched(1));
     let pending = futures::stream::iter([request(0)]).chain(futures::stream::pending());
-    let mut session = Box::pin(session::<Store, _>(&mut link, pending));
+    let mut session = Box::pin(start(&mut link, pending));
     // The first answer may be read before its request was sent, which is also an error.
     let mut failed = false;
     while let Some(answer) = session.next().await {
@@ -169,7 +176,7 @@ async fn an_answer_without_a_request_breaks_the_link() {
 async fn a_silent_peer_breaks_the_link() {
     let (mut link, _peer) = link(1);
     let began = Instant::now();
-    let answers: Vec<_> = session::<Store, _>(&mut link, requests(1)).collect().await;
+    let answers: Vec<_> = start(&mut link, requests(1)).collect().await;
     assert!(
         matches!(answers.as_slice(), [Err(RPCError::Unreachable(_))]),
         "{answers:?}"
@@ -181,10 +188,7 @@ async fn a_silent_peer_breaks_the_link() {
 #[tokio::test(start_paused = true)]
 async fn an_idle_session_has_no_timeout() {
     let (mut link, _peer) = link(1);
-    let mut session = Box::pin(session::<Store, _>(
-        &mut link,
-        futures::stream::pending::<Request>().boxed(),
-    ));
+    let mut session = Box::pin(start(&mut link, futures::stream::pending::<Request>().boxed()));
     let waited = tokio::time::timeout(STALL * 10, session.next()).await;
     assert!(waited.is_err(), "{waited:?}");
 }
@@ -205,7 +209,7 @@ async fn a_late_answer_does_not_count_for_the_request_behind_it() {
     let (mut link, peer) = link(1);
     let input = [request(1), request_without_entries(1), request_without_entries(1)];
     let input = futures::stream::iter(input).chain(futures::stream::pending());
-    let mut session = Box::pin(session::<Store, _>(&mut link, input));
+    let mut session = Box::pin(start(&mut link, input));
     assert!(settle(&mut session).await.is_none(), "nothing was answered");
     for _ in 0..2 {
         peer.answer(1, matched(1));
@@ -223,7 +227,7 @@ async fn an_answer_passes_at_once_if_only_entries_are_behind_it() {
     let (mut link, peer) = link(1);
     let input = [request(1), request_without_entries(1), request(2)];
     let input = futures::stream::iter(input).chain(futures::stream::pending());
-    let mut session = Box::pin(session::<Store, _>(&mut link, input));
+    let mut session = Box::pin(start(&mut link, input));
     assert!(settle(&mut session).await.is_none());
     peer.answer(1, matched(1));
     assert!(settle(&mut session).await.is_none());
@@ -231,4 +235,84 @@ async fn an_answer_passes_at_once_if_only_entries_are_behind_it() {
     assert_eq!(acked(session.next().await), Some(log_id(1, 1)));
     peer.answer(1, matched(2));
     assert_eq!(acked(session.next().await), Some(log_id(1, 2)));
+}
+
+/// A leader whose log and commit index the test changes. Like openraft, it prefers entries to the commit index.
+struct Leader {
+    news: Arc<News>,
+    entries: futures::channel::mpsc::UnboundedSender<Request>,
+    commits: futures::channel::mpsc::UnboundedSender<Request>,
+    peer: Peer,
+    last: u64,
+}
+
+impl Leader {
+    fn start() -> Self {
+        let (mut link, peer) = link(1);
+        let news = Arc::new(News::default());
+        let (entries, appended) = futures::channel::mpsc::unbounded();
+        let (commits, committed) = futures::channel::mpsc::unbounded();
+        let input = select_with_strategy(appended, committed, |(): &mut ()| PollNext::Left);
+        let shared = Arc::clone(&news);
+        tokio::spawn(async move { session::<Store, _>(&mut link, input, shared).count().await });
+        Self {
+            news,
+            entries,
+            commits,
+            peer,
+            last: 0,
+        }
+    }
+
+    /// Appends entries one after the other. The peer receives and answers each at once.
+    async fn append(&mut self, count: u64) {
+        for _ in 0..count {
+            self.last += 1;
+            self.entries.unbounded_send(request(self.last)).unwrap();
+            self.news.appended(self.last + 1);
+            assert_eq!(self.received().await, (1, Duration::ZERO));
+        }
+    }
+
+    fn commit(&self) {
+        let request = request_without_entries(self.last);
+        self.commits.unbounded_send(request).unwrap();
+    }
+
+    /// Answers the next request. Returns the number of its entries, and how long the peer has waited for it.
+    async fn received(&mut self) -> (usize, Duration) {
+        let began = Instant::now();
+        let request: AppendRequest = decode(&self.peer.requests.recv().await.unwrap()).unwrap();
+        self.peer.answer(1, matched(self.last));
+        (request.entries.len(), began.elapsed())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_commit_index_waits_only_while_entries_follow_each_other_closely() {
+    let mut leader = Leader::start();
+    for (entries, delay_ms) in [(3, 0), (30, 2), (3, 0)] {
+        leader.append(entries).await;
+        leader.commit();
+        assert_eq!(leader.received().await, (0, Duration::from_millis(delay_ms)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_next_entry_goes_before_a_waiting_commit_index() {
+    let mut leader = Leader::start();
+    leader.append(30).await;
+    leader.commit();
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    leader.append(1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_of_a_follower_does_not_wait_for_the_commit_index() {
+    let mut leader = Leader::start();
+    leader.append(30).await;
+    leader.commit();
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    leader.news.follower_reads();
+    assert_eq!(leader.received().await, (0, Duration::ZERO));
 }

@@ -1,8 +1,8 @@
-//! The queue between callers and the proposer task.
+//! The queue between callers and the task that serves them: the proposer, or the task behind reads.
 //!
-//! An ordinary channel would wake the task for each request. Here the task sets how many items it waits for. While
-//! its entries are in flight and it needs no more requests, callers only push. The task then takes all of them when
-//! another event wakes it.
+//! An ordinary channel would wake the task for each request. Here the task sets how many items it waits for. While it
+//! waits for consensus and needs no more requests, callers only push. The task then takes all of them when another event
+//! wakes it.
 
 use std::sync::Arc;
 
@@ -10,11 +10,12 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// Creates both ends. The queue itself is unbounded; the senders must limit its content.
-pub(super) fn inbox<T>() -> (Sender<T>, Receiver<T>) {
+pub(crate) fn inbox<T>() -> (Sender<T>, Receiver<T>) {
     let shared = Arc::new(Shared {
         state: Mutex::new(State {
             items: Vec::new(),
             wake_at: 1,
+            is_urgent: false,
             is_open: true,
         }),
         wake: Notify::new(),
@@ -32,18 +33,20 @@ struct State<T> {
     items: Vec<T>,
     /// The number of items at which the receiver is woken.
     wake_at: usize,
+    /// Whether an item cannot wait for others.
+    is_urgent: bool,
     /// Whether both ends still exist.
     is_open: bool,
 }
 
 /// The end for callers.
-pub(super) struct Sender<T>(Arc<SenderEnd<T>>);
+pub(crate) struct Sender<T>(Arc<SenderEnd<T>>);
 
 /// Closes the queue when the last clone of the sender is dropped.
 struct SenderEnd<T>(Arc<Shared<T>>);
 
 /// The end for the task.
-pub(super) struct Receiver<T>(Arc<Shared<T>>);
+pub(crate) struct Receiver<T>(Arc<Shared<T>>);
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
@@ -53,14 +56,24 @@ impl<T> Clone for Sender<T> {
 
 impl<T> Sender<T> {
     /// Adds an item. Returns it as `Err` if the receiver is closed.
-    pub(super) fn send(&self, item: T) -> Result<(), T> {
+    pub(crate) fn send(&self, item: T) -> Result<(), T> {
+        self.push(item, false)
+    }
+
+    /// Like [`Sender::send`], but wakes the receiver whatever number of items it waits for.
+    pub(crate) fn send_urgent(&self, item: T) -> Result<(), T> {
+        self.push(item, true)
+    }
+
+    fn push(&self, item: T, is_urgent: bool) -> Result<(), T> {
         let SenderEnd(shared) = &*self.0;
         let mut state = shared.state.lock();
         if !state.is_open {
             return Err(item);
         }
         state.items.push(item);
-        let is_due = state.items.len() == state.wake_at;
+        state.is_urgent |= is_urgent;
+        let is_due = is_urgent || state.items.len() == state.wake_at;
         drop(state);
         if is_due {
             shared.wake.notify_one();
@@ -77,17 +90,17 @@ impl<T> Drop for SenderEnd<T> {
 }
 
 impl<T> Receiver<T> {
-    /// Waits until the queue holds `count` items. Returns `false` when all senders are gone.
+    /// Waits until the queue holds `count` items, or an urgent one. Returns `false` when all senders are gone.
     ///
     /// Cancel safe. After a cancelled call, the next one may wake once without need.
-    pub(super) async fn wait(&self, count: usize) -> bool {
+    pub(crate) async fn wait(&self, count: usize) -> bool {
         loop {
             {
                 let mut state = self.0.state.lock();
                 if !state.is_open {
                     return false;
                 }
-                if state.items.len() >= count {
+                if state.is_urgent || state.items.len() >= count {
                     return true;
                 }
                 state.wake_at = count;
@@ -98,8 +111,9 @@ impl<T> Receiver<T> {
     }
 
     /// Moves all items to the end of `taken`, oldest first.
-    pub(super) fn take(&self, taken: &mut Vec<T>) {
+    pub(crate) fn take(&self, taken: &mut Vec<T>) {
         let mut state = self.0.state.lock();
+        state.is_urgent = false;
         if taken.is_empty() {
             std::mem::swap(&mut state.items, taken);
         } else {
@@ -108,7 +122,7 @@ impl<T> Receiver<T> {
     }
 
     /// Closes the queue for new items.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.0.state.lock().is_open = false;
     }
 }
@@ -140,6 +154,16 @@ mod tests {
         receiver.take(&mut taken);
         assert_eq!(taken, [9, 0, 1, 2]);
         assert!(receiver.wait(1).now_or_never().is_none());
+    }
+
+    #[test]
+    fn an_urgent_item_wakes_the_receiver_once() {
+        let (sender, receiver) = inbox();
+        sender.send_urgent(1).unwrap();
+        assert_eq!(receiver.wait(usize::MAX).now_or_never(), Some(true));
+        receiver.take(&mut Vec::new());
+        sender.send(2).unwrap();
+        assert!(receiver.wait(usize::MAX).now_or_never().is_none());
     }
 
     #[tokio::test]
