@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use concord_core::ids::LeaseId;
+use concord_core::ids::{LeaseId, Revision};
 use concord_core::view::ChangeKind;
 use concord_core::{Command, Lifetime, ReadView, Rejection, Reply};
 
@@ -24,6 +24,21 @@ pub fn look(view: &ReadView) -> Result<(), String> {
     }
     match view.leases(None).find(|lease| lease.expires_at <= now) {
         Some(lease) => Err(format!("I19: at {now} there is {lease:?}")),
+        None => Ok(()),
+    }
+}
+
+/// Checks that no request has changed a record that had expired. `view` is the result of one batch, which began at the
+/// revision `before`.
+pub fn look_at_batch(view: &ReadView, before: Revision) -> Result<(), String> {
+    // The batch may have compacted its own changes, for example by a restore.
+    let changes = view.changes(before).into_iter().flatten();
+    let now = view.now();
+    let mut replaced = changes
+        .filter(|change| change.kind() != ChangeKind::Expire)
+        .filter_map(|change| change.previous());
+    match replaced.find(|record| record.expires_at().is_some_and(|deadline| deadline <= now)) {
+        Some(record) => Err(format!("I17: at {now} a request found {:?}", record.to_record())),
         None => Ok(()),
     }
 }

@@ -592,6 +592,24 @@ fn after_expiry() -> Watches {
 }
 
 #[test]
+fn a_request_that_finds_an_expired_record_is_found() {
+    let expiring = Command::Put {
+        key: Key::try_from("a").unwrap(),
+        value: Value::text("x").into(),
+        lifetime: Lifetime::Ttl(Millis::new(500)),
+        condition: None,
+        return_previous: false,
+    };
+    // As if the requests and the later time were one batch.
+    let look =
+        |commands: &[Command], now| leases::look_at_batch(&store_at(commands, now).0, Revision::new(1));
+    let commands = [expiring, put_of("a", "y")];
+    assert_eq!(look(&commands, 400), Ok(()));
+    assert_eq!(look(&commands[..1], 5_000), Ok(()));
+    assert!(look(&commands, 5_000).unwrap_err().starts_with("I17"));
+}
+
+#[test]
 fn an_early_expiry_is_found() {
     let watches = after_expiry();
     let ledger = watches.with(|observed| Ledger::new(observed)).unwrap();

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
+use concord_checks::leases;
 use concord_core::batch::Batch;
 use concord_core::codec::DecodeError;
 use concord_core::ids::{Revision, Timestamp};
@@ -81,7 +82,15 @@ impl Machine for TestStore {
     }
 
     fn apply(&mut self, meta: Meta, batch: &Batch) -> Vec<Reply> {
+        let is_due = self
+            .0
+            .next_deadline()
+            .is_some_and(|deadline| deadline <= batch.proposed_at);
+        let before = is_due.then(|| self.0.view().revision());
         let replies = self.apply_batch(meta, batch);
+        if let Some(Err(violation)) = before.map(|before| leases::look_at_batch(&self.0.view(), before)) {
+            panics::violated(format!("{violation}, in entry {}", meta.index));
+        }
         if meta.index.get().is_multiple_of(CHECKED_EVERY)
             && let Err(violation) = invariants::check(&self.0)
         {

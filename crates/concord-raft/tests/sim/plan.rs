@@ -11,12 +11,13 @@ use crate::workload::data::Data;
 const RESTORES_EVERY: u64 = 8;
 const RESTORES_AT: u64 = 2;
 /// One of this many seeds tries only one situation, depending on the remainder: late answers, older copies of a data
-/// directory, rotting bytes, or a single node that grows into a cluster.
+/// directory, rotting bytes, removals, or a single node that grows into a cluster.
 const SPECIAL_EVERY: u64 = 16;
 const LATE_ANSWERS_AT: u64 = 9;
 const OLDER_COPIES_AT: u64 = 5;
 const GROWTH_AT: u64 = 13;
 const ROTTING_AT: u64 = 1;
+const REMOVALS_AT: u64 = 7;
 
 /// The shortest maximum pause of a client whose node is alone.
 const SINGLE_NODE_THINK_MS: u64 = 50;
@@ -191,6 +192,7 @@ impl Plan {
             OLDER_COPIES_AT => plan.copy_directories(),
             GROWTH_AT => plan.grow(),
             ROTTING_AT => plan.rot(),
+            REMOVALS_AT => plan.shrink(),
             _ => {}
         }
         plan
@@ -222,6 +224,16 @@ impl Plan {
         self.unsafe_for = Duration::from_secs(12);
         (self.snapshot_after_entries, self.segment_bytes) = (100, 8 << 10);
         self.workload.think_ms = self.workload.think_ms.max(50);
+    }
+
+    /// Restricts the plan to removals, half of which a power cut interrupts. The network is slow, so that a new leader
+    /// needs long to apply its log.
+    fn shrink(&mut self) {
+        (self.nodes, self.spares, self.clients_per_node) = (5, 2, 1);
+        self.faults = vec![Fault::Join, Fault::Remove, Fault::Remove, Fault::Remove];
+        (self.fault_every_ms, self.latency_ms_max) = (2_500, 30);
+        self.unsafe_for = Duration::from_secs(20);
+        self.workload.think_ms = self.workload.think_ms.max(200);
     }
 
     /// Restricts the plan to a single node that two others join. It is then cut off, and they continue without it.

@@ -694,8 +694,6 @@ fn status_of<M: StoreLike>(runtime: Option<&Runtime>, node: &Node<M>) -> NodeSta
     node.status()
 }
 
-/// A runtime with paused time. Tokio's own choices (which of several waiters is woken first)
-/// come from the seed only in a build with `--cfg tokio_unstable`, as `cargo xtask sim` makes it.
 /// Describes the members, for example `0001v 0002v 0003`: the last digits of each id, with `v` for a voter.
 fn members_of(status: &NodeStatus) -> String {
     let describe = |member: &concord_raft::status::MemberStatus| {
@@ -705,6 +703,8 @@ fn members_of(status: &NodeStatus) -> String {
     status.members.iter().map(describe).collect::<Vec<_>>().join(" ")
 }
 
+/// A runtime with paused time. Tokio's own choices (which of several waiters is woken first)
+/// come from the seed only in a build with `--cfg tokio_unstable`, as `cargo xtask sim` makes it.
 fn new_runtime(seed: u64) -> Runtime {
     let mut builder = Builder::new_current_thread();
     builder.enable_time().start_paused(true);
