@@ -35,7 +35,9 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     let dist = target().join("dist");
     let program = if is_guided {
         let flags = guided::flags(&dist, |flags| serve_load(&dist.join("counting"), flags))?;
-        build(&dist.join("guided"), Some(&flags))?
+        let program = build(&dist.join("guided"), Some(&flags))?;
+        guided::check_used(&dist, &program)?;
+        program
     } else {
         build(&target(), None)?
     };
@@ -86,16 +88,13 @@ fn build(target: &Path, flags: Option<&str>) -> Result<PathBuf, Failure> {
 
 /// Builds the program with these flags, and puts it under the load of `bench compare`.
 fn serve_load(target: &Path, flags: &str) -> Result<(), Failure> {
-    let mut build = shell::cargo(&["build", "--release", "--locked", "--bins"]);
-    build
-        .args(["--package", "concord-server", "--package", "concord-benches"])
-        .args(["--features", "concord-server/s3"])
-        .env("CARGO_TARGET_DIR", target)
-        .env("RUSTFLAGS", flags);
-    shell::run(&mut build)?;
-    // It starts the program beside itself.
-    let load = target.join("release/concord-bench");
-    shell::run(std::process::Command::new(load).args(["compare", "--stores", "concord", "--seconds", "2"]))
+    // With another profile or other features, its functions would have other names than those of the final program.
+    let program = build(target, Some(flags))?;
+    let mut load = shell::cargo(&["build", "--release", "--locked", "--bins"]);
+    shell::run(load.args(["--package", "concord-server", "--package", "concord-benches"]))?;
+    let mut load = std::process::Command::new(self::target().join("release/concord-bench"));
+    load.args(["compare", "--stores", "concord", "--seconds", "2", "--concord"]);
+    shell::run(load.arg(program))
 }
 
 /// Copies the contents of the archive into a directory.

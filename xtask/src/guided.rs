@@ -13,6 +13,9 @@ use std::process::Command;
 
 use crate::{Failure, shell};
 
+/// The file with the counts of all processes.
+const MERGED: &str = "load.profdata";
+
 /// Measures a program under load, and returns the flags with which the compiler uses the counts. `load` gets flags, builds
 /// the program with them, and runs it.
 pub(crate) fn flags(
@@ -23,7 +26,7 @@ pub(crate) fn flags(
     let counts = directory.join("counts");
     shell::remove(&counts)?;
     load(&with(&format!("-Cprofile-generate={}", counts.display())))?;
-    let merged = directory.join("load.profdata");
+    let merged = directory.join(MERGED);
     let counted =
         fs::read_dir(&counts).map_err(|error| format!("cannot read {}: {error}", counts.display()))?;
     let counted = counted.filter_map(|file| Some(file.ok()?.path()));
@@ -35,6 +38,28 @@ pub(crate) fn flags(
             .args(counted),
     )?;
     Ok(with(&format!("-Cprofile-use={}", merged.display())))
+}
+
+/// Checks that the counts in `directory` belong to the functions of a program. The compiler finds them by name, and silently
+/// ignores the others.
+pub(crate) fn check_used(directory: &Path, program: &Path) -> Result<(), Failure> {
+    let mut show = Command::new(llvm_profdata()?);
+    let counted = shell::output(show.args(["show", "--topn=1000"]).arg(directory.join(MERGED)))?;
+    let bytes = fs::read(program).map_err(|error| format!("cannot read {}: {error}", program.display()))?;
+    if has_counted_function(&String::from_utf8_lossy(&bytes), &counted) {
+        return Ok(());
+    }
+    Err(format!(
+        "{} has none of the functions that were counted: build it with the same profile and features as the program \
+         that counts",
+        program.display()
+    ))
+}
+
+/// Returns whether a program has one of Concord's functions in a list of `llvm-profdata`. It has inlined many of them.
+fn has_counted_function(program: &str, counted: &str) -> bool {
+    let mut names = counted.split([' ', ';', ',', '\n']);
+    names.any(|name| name.starts_with('_') && name.contains("concord") && program.contains(name))
 }
 
 /// Adds a flag to those that the developer has set.
@@ -94,6 +119,14 @@ fn release(text: &str) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn counts_of_another_build_are_recognized() {
+        let counted = "Top 2 functions:\n  concord_core.1a-cgu.0;_ZN12concord_core4find17h01E, max count = 9\n  _ZN3std4copy17h02E, max count = 8\n";
+        assert!(has_counted_function("\0_ZN12concord_core4find17h01E\0", counted));
+        let other = "\0concord_core.1a-cgu.0\0_ZN12concord_core4find17hffE\0_ZN3std4copy17h02E\0";
+        assert!(!has_counted_function(other, counted));
+    }
 
     #[test]
     fn the_tool_must_know_the_format_of_the_compiler() {
