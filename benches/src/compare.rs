@@ -199,7 +199,9 @@ impl Bench {
         let [over_http, over_etcd] = BASES;
         let subject = |name| Subject { name, nodes };
         self.all(subject(over_http), http).await?;
-        self.all(subject(over_etcd), grpc).await
+        self.all(subject(over_etcd), grpc).await?;
+        cluster.stop().await;
+        Ok(())
     }
 
     /// Waits until the store accepts a write, and then writes every key.

@@ -4,8 +4,8 @@
 //!   build with counters ──> load ──> llvm-profdata ──> build for these counts
 //! ```
 //!
-//! Concord runs through little of much code, so it mostly waits for the processor's caches. A guided program uses about a
-//! fifth less processor time for a request. A simulated run takes half of the time.
+//! Concord runs through little of much code, so it mostly waits for the processor's caches. A guided program uses less
+//! processor time for a request. A simulated run takes half of the time.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -50,16 +50,17 @@ pub(crate) fn check_used(directory: &Path, program: &Path) -> Result<(), Failure
         return Ok(());
     }
     Err(format!(
-        "{} has none of the functions that were counted: build it with the same profile and features as the program \
-         that counts",
+        "the counts do not fit {}: the program that counts must serve requests, stop by itself, and have the same \
+         profile and features",
         program.display()
     ))
 }
 
-/// Returns whether a program has one of Concord's functions in a list of `llvm-profdata`. It has inlined many of them.
+/// Returns whether a program has one of the store's functions in a list of `llvm-profdata`. It has inlined many of them.
+/// Functions of other crates prove nothing: they also run in `concord --version`.
 fn has_counted_function(program: &str, counted: &str) -> bool {
     let mut names = counted.split([' ', ';', ',', '\n']);
-    names.any(|name| name.starts_with('_') && name.contains("concord") && program.contains(name))
+    names.any(|name| name.starts_with('_') && name.contains("concord_core") && program.contains(name))
 }
 
 /// Adds a flag to those that the developer has set.

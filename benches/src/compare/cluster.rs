@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::options::StoreKind;
@@ -17,6 +18,8 @@ use crate::load::ports;
 const READY_WITHIN: Duration = Duration::from_secs(30);
 /// The time between two attempts to reach a new store.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
+/// The time in which nodes may stop by themselves.
+const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// The bytes of the log that an error shows.
 const LOG_BYTES_SHOWN: usize = 1_000;
 
@@ -109,6 +112,20 @@ impl Cluster {
             if Instant::now() + RETRY_AFTER > deadline {
                 return Err(format!("not ready after {} s: {why}", READY_WITHIN.as_secs()));
             }
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+    }
+
+    /// Lets the nodes stop by themselves, for a limited time. A program that counts for a profile-guided build writes its
+    /// counts only then.
+    pub(super) async fn stop(mut self) {
+        self.nodes.retain_mut(|node| node.check().is_ok());
+        for node in &self.nodes {
+            // This fails only if the process has ended.
+            let _ = kill_process(Pid::from_child(&node.child), Signal::TERM);
+        }
+        let deadline = Instant::now() + STOP_WITHIN;
+        while Instant::now() < deadline && self.nodes.iter_mut().any(|node| node.check().is_ok()) {
             tokio::time::sleep(RETRY_AFTER).await;
         }
     }
@@ -255,6 +272,20 @@ mod tests {
         let data = cluster.directory.path().to_owned();
         drop(cluster);
         assert!(!data.exists());
+    }
+
+    #[tokio::test]
+    async fn a_stop_lets_a_node_finish_its_work() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut cluster = Cluster::start(&program("true"), 1, directory.path()).unwrap();
+        let mut command = Command::new("sh");
+        let script = "trap 'touch stopped; exit' TERM; touch started; while :; do sleep 0.05; done";
+        command.args(["-c", script]).current_dir(directory.path());
+        cluster.nodes = vec![Node::start(command, directory.path().join("log")).unwrap()];
+        let exists = |name| fs::metadata(directory.path().join(name)).map_err(|error| error.to_string());
+        cluster.ready(async || exists("started")).await.unwrap();
+        cluster.stop().await;
+        assert!(exists("stopped").is_ok());
     }
 
     #[test]
