@@ -74,6 +74,8 @@ struct Seat<M: StoreLike> {
     last_term: Option<(NodeId, Term)>,
     /// Its removal from the cluster was requested.
     removal_requested: bool,
+    /// An earlier process of the node belonged to the cluster.
+    was_formed: bool,
     /// The node was removed, and does not start again.
     retired: bool,
     /// The node has the previous release.
@@ -157,6 +159,7 @@ impl<M: StoreLike> World<M> {
                     node_id: None,
                     last_term: None,
                     removal_requested: false,
+                    was_formed: false,
                     retired: false,
                     is_old: plan.rolling && number < plan.nodes,
                     has_older_copy: false,
@@ -230,7 +233,14 @@ impl<M: StoreLike> World<M> {
                 .copied()
                 .filter(|other| !self.may_be_removed(*other))
                 .collect();
-            let members = if staying.is_empty() { present } else { staying };
+            // A member that has joined may be stopped, or may just be starting.
+            let returns = |other: &usize| {
+                let seat = &self.seats[*other];
+                *other != number && seat.was_formed && !seat.retired && !self.may_be_removed(*other)
+            };
+            let returning = (0..self.seats.len()).filter(returns).collect();
+            let mut choices = [staying, returning, present].into_iter();
+            let members = choices.find(|members| !members.is_empty()).unwrap_or_default();
             // There is no other member only if this node is the last one. It then belongs to the cluster already, and
             // does not use the address.
             let through = if members.is_empty() {
@@ -327,6 +337,7 @@ impl<M: StoreLike> World<M> {
             let status = status_of(Some(&runtime), node);
             seat.last_term = Some((status.node_id, status.term));
         }
+        seat.was_formed |= slot.formed;
         drop(slot);
         self.network.detach(number);
         // First the disk, because the ending process must not write any more.
