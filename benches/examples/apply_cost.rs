@@ -29,6 +29,8 @@ fn main() {
     let (mut store, mut log) = loaded(KEYS);
     for _ in 0..ENTRIES_BEFORE {
         let (meta, batch) = log.overwrites(KEYS);
+        // With views, the leaves get as many patches as in a running node.
+        let _view = store.view();
         store.apply(meta, &batch);
     }
     let entries: Vec<_> = (0..ENTRIES)

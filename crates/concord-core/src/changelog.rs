@@ -167,6 +167,7 @@ impl ChangeLog {
     }
 
     /// Returns the tail for modification. If a view shares it, it is copied first (I15).
+    #[inline]
     fn tail_mut(&mut self) -> &mut Tail {
         if Arc::get_mut(&mut self.tail).is_none() {
             let mut copy = Tail::with_room();

@@ -13,7 +13,7 @@ use crate::policy::PolicyChange;
 use crate::reply::{BatchUnit, InvalidRequestReason, Rejection, RequestPart};
 use crate::restore::RestoreStep;
 use crate::txn::{Operation, Txn};
-use crate::value::StoredValue;
+use crate::value::StoredRef;
 
 impl Command {
     /// Checks sizes, counts and lifetimes. A request that passes may still be rejected at apply.
@@ -24,7 +24,7 @@ impl Command {
     pub fn check(&self, value_bytes_max: u64) -> Result<(), Rejection> {
         match self {
             Self::Put { value, lifetime, .. } => {
-                check_value_size(value, value_bytes_max)?;
+                check_value_size(value.as_ref(), value_bytes_max)?;
                 check_lifetime(*lifetime)
             }
             Self::Touch { lifetime, .. } => check_lifetime(*lifetime),
@@ -121,7 +121,7 @@ pub(crate) fn check_count(unit: BatchUnit, count: usize, limit: usize) -> Result
 }
 
 /// The limit applies to the size before compression.
-pub(crate) fn check_value_size(value: &StoredValue, limit_bytes: u64) -> Result<(), Rejection> {
+pub(crate) fn check_value_size(value: StoredRef<'_>, limit_bytes: u64) -> Result<(), Rejection> {
     let size_bytes = u64::try_from(value.raw_len()).unwrap_or(u64::MAX);
     if size_bytes <= limit_bytes {
         return Ok(());
@@ -143,7 +143,7 @@ pub(crate) fn check_lifetime(lifetime: Lifetime) -> Result<(), Rejection> {
 }
 
 fn check_put(item: &PutItem, value_bytes_max: u64) -> Result<(), Rejection> {
-    check_value_size(&item.value, value_bytes_max)?;
+    check_value_size(item.value.as_ref(), value_bytes_max)?;
     check_lifetime(item.lifetime)
 }
 

@@ -17,7 +17,7 @@ use crate::restore::{RestoreId, RestoreStep};
 use crate::settings::Settings;
 use crate::subscription::SubscriptionName;
 use crate::txn::Txn;
-use crate::value::{StoredValue, Value};
+use crate::value::{StoredRef, StoredValue, Value};
 
 /// A request to change the store.
 ///
@@ -249,4 +249,15 @@ pub enum Condition {
     /// The expression is true for the record. It counts as false if there is no record or if its evaluation
     /// fails.
     Predicate(Expression),
+}
+
+/// A [`Command::Put`] that borrows its key and value from the request. Puts are the most frequent requests, and in this
+/// form they change no reference counts.
+#[derive(Debug)]
+pub(crate) struct Put<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) value: StoredRef<'a>,
+    pub(crate) lifetime: Lifetime,
+    pub(crate) condition: Option<Condition>,
+    pub(crate) return_previous: bool,
 }

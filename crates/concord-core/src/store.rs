@@ -41,7 +41,7 @@ use bytes::Bytes;
 use crate::batch::{Batch, Group};
 use crate::codec::command::raise;
 use crate::codec::{CommandError, DecodeError, SnapshotChunks, StoreRestorer};
-use crate::command::Command;
+use crate::command::{Command, Put};
 use crate::ids::{Revision, Timestamp};
 use crate::index::Index;
 use crate::machine::{Machine, Meta};
@@ -172,8 +172,15 @@ impl Store {
     }
 
     fn plain_request(&mut self, request: &Bytes) -> Reply {
-        // Decoding checks keys and values again, whatever the interfaces have accepted (D-DATA-3). I24: it
-        // supports only what the machine version of the state supports.
+        // Decoding checks keys and values again, whatever the interfaces have accepted (D-DATA-3).
+        if let Some(put) = Put::decode(request) {
+            let outcome = match &put {
+                Ok(put) => self.put(put),
+                Err(error) => Err(error.clone().into()),
+            };
+            return outcome.unwrap_or_else(Reply::Rejected);
+        }
+        // I24: only what the machine version of the state supports is decoded.
         let outcome = match Command::decode_at(request, self.state.version.version) {
             Ok(Command::Idempotent { key, command }) => return self.once(&key, request, *command),
             Ok(command) => self.command(command),
@@ -206,7 +213,13 @@ impl Store {
                 lifetime,
                 condition,
                 return_previous,
-            } => self.put(&key, &value, lifetime, condition.as_ref(), return_previous),
+            } => self.put(&Put {
+                key: key.as_bytes(),
+                value: value.as_ref(),
+                lifetime,
+                condition,
+                return_previous,
+            }),
             Command::Delete {
                 key,
                 condition,
@@ -382,7 +395,7 @@ impl Machine for Store {
     }
 
     fn snapshot(view: &ReadView) -> SnapshotChunks {
-        SnapshotChunks::new(view.clone())
+        SnapshotChunks::new(view.state().clone())
     }
 
     /// Extends leases only. The deadline of a key is a point in time and stays.

@@ -14,18 +14,20 @@
 //!
 //! This is a B+tree with reference-counted nodes. The writer changes a node in place if nothing else refers
 //! to it, and copies it if a view does. A batch of writes between two views therefore copies each leaf at
-//! most once. The records of a leaf lie in one buffer. Copying a leaf is a single block copy without
+//! most once. Four of five overwrites copy nothing: they add a [patch](patches) to the shared leaf. The records of a leaf lie in one buffer. Copying a leaf is a single block copy without
 //! reference counts, and a read touches few cache lines. `docs/adr/0003-packed-persistent-tree.md` lists the
 //! alternatives that this was measured against.
 
 mod cell;
 mod digest;
+mod drain;
 mod edit;
 mod inner;
 mod leaf;
 #[cfg(test)]
 #[path = "../tests/tree/model.rs"]
 mod model_tests;
+mod patches;
 mod path;
 mod range;
 #[cfg(test)]
@@ -39,25 +41,46 @@ use core::ops::Bound;
 use cell::NewCell;
 pub use cell::{Cell, INLINE_CELL_BYTES, OwnedCell, PinnedCell};
 use digest::fingerprint;
+pub(crate) use drain::Drain;
 use inner::Node;
 use leaf::Leaf;
+use patches::Seen;
 pub(crate) use path::Path;
 pub use range::{Range, prefix_end};
 
 /// A persistent ordered map from byte keys to byte cells. See the [module](self).
 ///
 /// Keys may have any length, including zero. The tree limits neither keys nor cells.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub struct Tree {
     root: Option<Node>,
     len: usize,
+    seen: Seen,
+    /// A clone adds no patches, because the original could add others with the same numbers. It copies the leaves that
+    /// it changes.
+    is_clone: bool,
+}
+
+impl Clone for Tree {
+    fn clone(&self) -> Self {
+        Self {
+            root: self.root.clone(),
+            is_clone: true,
+            ..*self
+        }
+    }
 }
 
 impl Tree {
     /// Creates an empty tree. Allocates nothing.
     #[must_use]
     pub const fn new() -> Self {
-        Self { root: None, len: 0 }
+        Self {
+            root: None,
+            len: 0,
+            seen: Seen::NONE,
+            is_clone: false,
+        }
     }
 
     /// Returns the number of keys.
@@ -81,7 +104,8 @@ impl Tree {
     /// Returns the cell of `key`.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<Cell<'_>> {
-        self.find(key).map(|(leaf, slot)| leaf.key_and_cell(slot).1)
+        self.find(key)
+            .map(|(leaf, slot)| leaf.key_and_cell(slot, self.seen).1)
     }
 
     /// Returns the cell of `key` in a handle that outlives the borrow. The handle keeps the leaf in memory,
@@ -89,7 +113,8 @@ impl Tree {
     /// written.
     #[must_use]
     pub fn get_pinned(&self, key: &[u8]) -> Option<PinnedCell> {
-        self.find(key).map(|(leaf, slot)| PinnedCell::new(leaf, slot))
+        self.find(key)
+            .map(|(leaf, slot)| PinnedCell::new(leaf, slot, self.seen))
     }
 
     /// Returns the cell of `key`, and its path for [`replace_at`](Self::replace_at).
@@ -97,7 +122,7 @@ impl Tree {
         let mut path = Path::default();
         let (leaf, slot) = self.search(key, |child| path.push(child))?;
         path.push(slot);
-        Some((leaf.key_and_cell(slot).1, path))
+        Some((leaf.key_and_cell(slot, self.seen).1, path))
     }
 
     fn find(&self, key: &[u8]) -> Option<(&Arc<Leaf>, usize)> {
@@ -146,12 +171,13 @@ impl Tree {
     }
 
     /// Stores `cell` under `key`. Passes the replaced cell to `take` in place, so that it need not be copied,
-    /// and returns the result.
+    /// and returns the result. This is the cheapest way to overwrite a key while views exist.
     pub fn replace<T>(&mut self, key: &[u8], cell: &[u8], take: impl FnOnce(Cell<'_>) -> T) -> Option<T> {
-        self.put(key, cell.into(), take)
+        let path = self.locate(key).map(|(_, path)| path);
+        self.replace_at(path.unwrap_or_default(), key, cell, take)
     }
 
-    /// Like [`replace`](Self::replace), but does not search if `path` leads to `key`.
+    /// Like [`replace`](Self::replace), with the path of `key`. Another path only makes it slower.
     pub(crate) fn replace_at<T>(
         &mut self,
         path: Path,
@@ -159,15 +185,22 @@ impl Tree {
         cell: &[u8],
         take: impl FnOnce(Cell<'_>) -> T,
     ) -> Option<T> {
-        let cell = NewCell::from(cell);
-        if let Some((leaf, slot)) = self.root.as_mut().and_then(|root| path.follow(root, key))
-            && leaf.has_room_to_replace(slot, &cell)
-        {
-            let old = take(leaf.key_and_cell(slot).1);
-            edit::replace(leaf, slot, cell);
-            return Some(old);
+        let Some((leaf, slot, is_shared)) = self.root.as_ref().and_then(|root| path.follow(root)) else {
+            return self.put(key, cell.into(), take);
+        };
+        let (found, old) = leaf.key_and_cell(slot, self.seen);
+        if found != key || !leaf.can_take(slot, cell) {
+            return self.put(key, cell.into(), take);
         }
-        self.put(key, cell, take)
+        let taken = take(old);
+        if let Some(number) = self.seen.next().filter(|_| is_shared && !self.is_clone)
+            && leaf.patch(slot, cell, number)
+        {
+            self.seen = number;
+        } else if let Some(leaf) = self.root.as_mut().and_then(|root| path.follow_mut(root)) {
+            edit::replace_small(leaf, slot, cell, self.seen);
+        }
+        Some(taken)
     }
 
     /// Stores a cell. Passes the replaced one to `take` before it is removed.
@@ -176,6 +209,7 @@ impl Tree {
             key,
             print: fingerprint(key),
             cell,
+            seen: self.seen,
         };
         let old = edit::insert(&mut self.root, record, take);
         if old.is_none() {
@@ -184,7 +218,8 @@ impl Tree {
         old
     }
 
-    /// Stores `cell` under a key that must be greater than all existing keys. This needs no search.
+    /// Stores `cell` under a key that must be greater than all existing keys. This needs no search. The leaves
+    /// get different sizes: see [`Leaf::is_filled`].
     pub(crate) fn append(&mut self, key: &[u8], cell: &[u8]) {
         debug_assert!(
             self.last().is_none_or(|(last, _)| last < key),
@@ -194,6 +229,7 @@ impl Tree {
             key,
             print: fingerprint(key),
             cell: cell.into(),
+            seen: self.seen,
         };
         edit::append(&mut self.root, record);
         self.len = self.len.saturating_add(1);
@@ -203,7 +239,7 @@ impl Tree {
     pub fn remove(&mut self, key: &[u8]) -> Option<OwnedCell> {
         // A removal copies all nodes on its path, so check first whether the key exists.
         let old = self.get(key)?.to_owned();
-        edit::remove(&mut self.root, key);
+        edit::remove(&mut self.root, key, self.seen);
         self.len = self.len.saturating_sub(1);
         Some(old)
     }
@@ -212,7 +248,7 @@ impl Tree {
     pub fn pop_first(&mut self) -> Option<(Vec<u8>, OwnedCell)> {
         let (key, cell) = self.first()?;
         let (key, cell) = (key.to_vec(), cell.to_owned());
-        edit::remove(&mut self.root, &key);
+        edit::remove(&mut self.root, &key, self.seen);
         self.len = self.len.saturating_sub(1);
         Some((key, cell))
     }
@@ -244,7 +280,7 @@ impl Tree {
     /// lies after its end is empty.
     #[must_use]
     pub fn range(&self, range: (Bound<&[u8]>, Bound<&[u8]>)) -> Range<'_> {
-        Range::new(self.root.as_ref(), range)
+        Range::new(self.root.as_ref(), self.seen, range)
     }
 
     /// Returns the keys that start with `prefix` and their cells in key order, from either end.
@@ -256,13 +292,18 @@ impl Tree {
         }
     }
 
+    /// Returns all keys and cells in key order, and releases each leaf after its last key.
+    pub(crate) fn drain(self) -> Drain {
+        Drain::new(self.root, self.seen)
+    }
+
     /// Checks every node of the tree. O(n).
     ///
     /// # Errors
     ///
     /// A description of the first violated invariant.
     pub fn check(&self) -> Result<(), &'static str> {
-        edit::check(self.root.as_ref(), self.len)
+        edit::check(self.root.as_ref(), self.len, self.seen)
     }
 }
 

@@ -33,9 +33,9 @@ pub const LOG_POSITION_EVERY_BYTES: u64 = 32 << 10;
 /// The largest size of the entries returned by one read for replication. The first entry may be larger.
 pub const LOG_READ_ENTRIES_BYTES: usize = 2 << 20;
 
-/// The size of the newest entries that stay in memory unless configured otherwise. This is twice what may be in
-/// flight to a follower. Followers further behind are served from the page cache.
-pub const LOG_TAIL_BYTES: usize = 2 * APPEND_IN_FLIGHT_BYTES;
+/// The size of the newest entries that stay in memory unless configured otherwise. This is what may be in flight
+/// to a follower. Followers further behind are served from the page cache.
+pub const LOG_TAIL_BYTES: usize = APPEND_IN_FLIGHT_BYTES;
 
 /// The largest size of a small file such as the identity, and of a snapshot's header.
 pub const SMALL_FILE_BYTES: usize = 1 << 20;

@@ -124,7 +124,7 @@ const FOR_TESTS: [(&str, &[&str]); 5] = [
 pub(super) const PURE: [&str; 3] = ["concord-core", "concord-auth", "concord-query"];
 
 /// The only external crates that pure crates may use.
-const OUTSIDE_OF_PURE: [&str; 3] = ["bytes", "thiserror", "zstd-safe"];
+const OUTSIDE_OF_PURE: [&str; 4] = ["bytes", "spin", "thiserror", "zstd-safe"];
 
 /// Further external crates for one of them: `concord-auth` hashes secrets, compares hashes, seals cursors and writes
 /// records.

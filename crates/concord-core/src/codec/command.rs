@@ -17,14 +17,14 @@ use bytes::Bytes;
 
 use super::reader::Reader;
 use super::{DecodeError, writer};
-use crate::command::{Command, Condition, Lifetime};
+use crate::command::{Command, Condition, Lifetime, Put};
 use crate::filter::Filter;
 use crate::idempotency::{IdempotencyKey, InvalidIdempotencyKey};
 use crate::ids::{LeaseId, Millis, Revision};
-use crate::key::{InvalidKey, Key};
+use crate::key::{InvalidKey, Key, check_key};
 use crate::reply::{BatchUnit, InvalidRequestReason, Rejection, RequestPart};
 use crate::settings::{Compaction, Settings};
-use crate::value::{InvalidValue, StoredValue, Value, ValueFormat};
+use crate::value::{InvalidValue, StoredRef, StoredValue, ValueFormat, check_packed, check_value};
 use crate::version::MachineVersion;
 
 const VERSION: u8 = 1;
@@ -266,19 +266,19 @@ impl Command {
         let mut reader = Reader::new(bytes);
         let (version, code) = kind(&mut reader, machine)?;
         let command = match code {
-            PUT => put(&mut reader, bytes)?,
+            PUT => Put::read(&mut reader, bytes)?.into_command(bytes),
             DELETE => {
                 let head = Head::decode(&mut reader, bytes, RETURN_PREVIOUS | HAS_CONDITION)?;
                 Self::Delete {
                     return_previous: head.flags & RETURN_PREVIOUS != 0,
-                    key: head.key,
+                    key: Key::trusted(bytes.slice_ref(head.key)),
                     condition: head.condition,
                 }
             }
             TOUCH => {
                 let head = Head::decode(&mut reader, bytes, LIFETIME)?;
                 Self::Touch {
-                    key: head.key,
+                    key: Key::trusted(bytes.slice_ref(head.key)),
                     lifetime: head.lifetime,
                 }
             }
@@ -289,7 +289,7 @@ impl Command {
                     Lifetime::Forever | Lifetime::Lease(_) => None,
                 };
                 Self::Increment {
-                    key: head.key,
+                    key: Key::trusted(bytes.slice_ref(head.key)),
                     delta: reader.signed()?,
                     ttl,
                 }
@@ -412,17 +412,19 @@ fn decode_lifetime(flags: u8, reader: &mut Reader<'_>) -> Result<Lifetime, Decod
     })
 }
 
-struct Head {
+struct Head<'a> {
     flags: u8,
-    key: Key,
+    key: &'a [u8],
     lifetime: Lifetime,
     condition: Option<Condition>,
 }
 
-impl Head {
-    fn decode(reader: &mut Reader<'_>, whole: &Bytes, known_flags: u8) -> Result<Self, CommandError> {
+impl<'a> Head<'a> {
+    #[inline]
+    fn decode(reader: &mut Reader<'a>, whole: &Bytes, known_flags: u8) -> Result<Self, CommandError> {
         let flags = decode_flags(reader, known_flags)?;
-        let key = Key::new(reader.shared(whole)?)?;
+        let key = reader.bytes()?;
+        check_key(key)?;
         let lifetime = decode_lifetime(flags, reader)?;
         let condition = if flags & HAS_CONDITION != 0 {
             Some(Condition::decode(reader, whole)?)
@@ -446,14 +448,25 @@ fn decode_flags(reader: &mut Reader<'_>, known_flags: u8) -> Result<u8, DecodeEr
     Ok(flags)
 }
 
-/// Decodes a value to store; `flags` contain its format and whether it is compressed.
-fn decode_stored(flags: u8, bytes: Bytes, reader: &Reader<'_>) -> Result<StoredValue, CommandError> {
+/// Checks a value to store; `flags` contain its format and whether it is compressed.
+#[inline]
+fn check_stored<'a>(flags: u8, bytes: &'a [u8], reader: &Reader<'_>) -> Result<StoredRef<'a>, CommandError> {
     let format = ValueFormat::from_code(flags & FORMAT_MASK);
     let format = format.ok_or_else(|| reader.error("unknown value format"))?;
-    if flags & PACKED == 0 {
-        return Ok(Value::new(format, bytes)?.into());
+    let is_packed = flags & PACKED != 0;
+    if is_packed {
+        check_packed(bytes).map_err(|error| reader.error(error.what))?;
+    } else {
+        check_value(format, bytes)?;
     }
-    StoredValue::packed(format, bytes).map_err(|error| reader.error(error.what).into())
+    Ok(StoredRef::new(format, is_packed, bytes))
+}
+
+/// Like [`check_stored`], for a value that owns its bytes.
+fn decode_stored(flags: u8, bytes: Bytes, reader: &Reader<'_>) -> Result<StoredValue, CommandError> {
+    let checked = check_stored(flags, &bytes, reader)?;
+    let (format, is_packed) = (checked.format(), checked.is_packed());
+    Ok(StoredValue::trusted(format, is_packed, bytes))
 }
 
 /// Decodes a request with an idempotency key. The rest of the bytes is the inner request.
@@ -474,18 +487,39 @@ fn idempotent(
     Ok(Command::Idempotent { key, command })
 }
 
-fn put(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Command, CommandError> {
-    let known_flags = FORMAT_MASK | PACKED | LIFETIME | RETURN_PREVIOUS | HAS_CONDITION;
-    let head = Head::decode(reader, whole, known_flags)?;
-    let value = decode_stored(head.flags, whole.slice_ref(reader.rest()), reader)?;
-    let return_previous = head.flags & RETURN_PREVIOUS != 0;
-    Ok(Command::Put {
-        key: head.key,
-        value,
-        lifetime: head.lifetime,
-        condition: head.condition,
-        return_previous,
-    })
+impl<'a> Put<'a> {
+    /// Decodes a request like [`Command::decode`], if it is a put. Every machine version supports puts.
+    #[inline]
+    pub(crate) fn decode(request: &'a Bytes) -> Option<Result<Self, CommandError>> {
+        let mut reader = Reader::new(request);
+        (reader.array() == Ok([VERSION, PUT])).then(|| Self::read(&mut reader, request))
+    }
+
+    /// Reads all bytes after the kind of the request.
+    #[inline]
+    fn read(reader: &mut Reader<'a>, whole: &Bytes) -> Result<Self, CommandError> {
+        let known_flags = FORMAT_MASK | PACKED | LIFETIME | RETURN_PREVIOUS | HAS_CONDITION;
+        let head = Head::decode(reader, whole, known_flags)?;
+        Ok(Self {
+            key: head.key,
+            value: check_stored(head.flags, reader.rest(), reader)?,
+            lifetime: head.lifetime,
+            condition: head.condition,
+            return_previous: head.flags & RETURN_PREVIOUS != 0,
+        })
+    }
+
+    /// Returns the command, whose key and value are slices of `whole`.
+    fn into_command(self, whole: &Bytes) -> Command {
+        let bytes = whole.slice_ref(self.value.bytes());
+        Command::Put {
+            key: Key::trusted(whole.slice_ref(self.key)),
+            value: StoredValue::trusted(self.value.format(), self.value.is_packed(), bytes),
+            lifetime: self.lifetime,
+            condition: self.condition,
+            return_previous: self.return_previous,
+        }
+    }
 }
 
 impl Settings {

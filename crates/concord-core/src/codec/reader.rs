@@ -34,6 +34,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     pub(crate) fn u8(&mut self) -> Result<u8, DecodeError> {
         let byte = *self
             .bytes
@@ -43,6 +44,7 @@ impl<'a> Reader<'a> {
         Ok(byte)
     }
 
+    #[inline]
     pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
         let rest = self.bytes.get(self.at..).unwrap_or_default();
         let (taken, _) = rest
@@ -135,6 +137,7 @@ impl<'a> Reader<'a> {
 
     /// Reads a count of items that take at least `bytes_each`. Rejects a count that the remaining bytes
     /// cannot contain.
+    #[inline]
     pub(crate) fn count(&mut self, bytes_each: usize) -> Result<usize, DecodeError> {
         let start = self.at;
         let count = self.number()?;
@@ -148,13 +151,26 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a length and a byte string.
+    #[inline]
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
+        // Most strings are shorter than 128 bytes.
+        if let Some([length @ ..0x80, rest @ ..]) = self.bytes.get(self.at..)
+            && let Some(bytes) = rest.get(..usize::from(*length))
+        {
+            self.at += 1 + bytes.len();
+            return Ok(bytes);
+        }
+        self.any_bytes()
+    }
+
+    fn any_bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         let count = self.count(1)?;
         self.take(count)
     }
 
     /// Reads a length and a byte string, and returns it as a slice of `whole`, which must be the input of
     /// this reader.
+    #[inline]
     pub(crate) fn shared(&mut self, whole: &Bytes) -> Result<Bytes, DecodeError> {
         Ok(whole.slice_ref(self.bytes()?))
     }

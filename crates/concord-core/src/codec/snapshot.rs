@@ -16,7 +16,6 @@ mod restore;
 
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
@@ -28,9 +27,8 @@ use super::writer;
 use crate::limits::SNAPSHOT_CHUNK_BYTES;
 use crate::restore::Staged;
 use crate::state::{State, change};
-use crate::tree::Tree;
+use crate::tree::{Drain, Tree};
 use crate::version::MachineVersion;
-use crate::view::ReadView;
 
 /// Begins with the machine version, as all later formats must.
 const VERSION: u8 = 3;
@@ -57,7 +55,12 @@ const STAGED: u8 = 64;
 /// An iterator over the chunks of a snapshot. Each is encoded when it is requested.
 #[derive(Debug)]
 pub struct SnapshotChunks {
-    view: ReadView,
+    /// The state without its live records.
+    state: State,
+    /// The live records that are not written yet.
+    live: Drain,
+    /// The number of all live records.
+    live_len: usize,
     number: u64,
     stage: Stage,
     /// The last written key of the current section.
@@ -188,9 +191,12 @@ impl Section {
 }
 
 impl SnapshotChunks {
-    pub(crate) fn new(view: ReadView) -> Self {
+    pub(crate) fn new(mut state: State) -> Self {
+        let live = core::mem::take(&mut state.live);
         Self {
-            view,
+            state,
+            live_len: live.len(),
+            live: live.drain(),
             number: 0,
             stage: Stage::Head,
             last: None,
@@ -201,7 +207,6 @@ impl SnapshotChunks {
 
     /// Returns the data restored so far, in chunks from which a restore can continue.
     fn of_staged(staged: &Staged) -> Self {
-        let view = ReadView::new(Arc::new(staged.state.clone()));
         Self {
             is_partial: staged.indexed.is_none(),
             stage: if staged.chunks == 0 {
@@ -209,13 +214,13 @@ impl SnapshotChunks {
             } else {
                 Stage::Head
             },
-            ..Self::new(view)
+            ..Self::new(staged.state.clone())
         }
     }
 
     /// Appends the staged data: its head under an empty key, then its chunks under their numbers.
     fn staged(&mut self, out: &mut Vec<u8>) {
-        let Some(staged) = &self.view.state().staged else {
+        let Some(staged) = &self.state.staged else {
             self.stage = Section::Staged.next();
             return;
         };
@@ -243,10 +248,10 @@ impl SnapshotChunks {
             self.staged(out);
             return;
         }
-        let state = self.view.state();
+        let state = &self.state;
         let last = self.last.as_deref();
         self.last = match section {
-            Section::Live => items(section, behind(&state.live, last), out),
+            Section::Live => live_items(&mut self.live, out),
             Section::Tombstones => items(section, behind(&state.tombstones, last), out),
             Section::Changes => {
                 let behind = match last {
@@ -293,27 +298,21 @@ impl Iterator for SnapshotChunks {
         if self.stage == Stage::Done {
             return None;
         }
-        let expected = self
-            .view
-            .state()
-            .live
-            .len()
-            .saturating_mul(64)
-            .saturating_add(1024);
+        let expected = self.live_len.saturating_mul(64).saturating_add(1024);
         let mut out = Vec::with_capacity(SNAPSHOT_CHUNK_BYTES.min(expected));
-        out.push(version(self.view.state()));
+        out.push(version(&self.state));
         writer::number(self.number, &mut out);
         self.number += 1;
         while out.len() < SNAPSHOT_CHUNK_BYTES && self.stage != Stage::Done {
             match self.stage {
                 Stage::Head => {
-                    head(self.view.state(), &mut out);
+                    head(&self.state, &mut out);
                     self.stage = Stage::Section(Section::Live);
                 }
                 Stage::Section(section) => self.section(section, &mut out),
                 Stage::End => {
                     if !self.is_partial {
-                        end(self.view.state(), &mut out);
+                        end(&self.state, self.live_len, &mut out);
                     }
                     self.stage = Stage::Done;
                 }
@@ -351,14 +350,29 @@ fn items<K: AsRef<[u8]>, C: AsRef<[u8]>>(
     out: &mut Vec<u8>,
 ) -> Option<Vec<u8>> {
     for (key, cell) in items {
-        out.push(section.tag());
-        writer::bytes(key.as_ref(), out);
-        writer::bytes(cell.as_ref(), out);
-        if out.len() >= SNAPSHOT_CHUNK_BYTES {
+        if item(section, key.as_ref(), cell.as_ref(), out) {
             return Some(key.as_ref().to_vec());
         }
     }
     None
+}
+
+/// Like [`items`], for the live records.
+fn live_items(live: &mut Drain, out: &mut Vec<u8>) -> Option<Vec<u8>> {
+    loop {
+        let (key, cell) = live.next()?;
+        if item(Section::Live, key, cell, out) {
+            return Some(key.to_vec());
+        }
+    }
+}
+
+/// Appends an item. Returns whether the chunk is full.
+fn item(section: Section, key: &[u8], cell: &[u8], out: &mut Vec<u8>) -> bool {
+    out.push(section.tag());
+    writer::bytes(key, out);
+    writer::bytes(cell, out);
+    out.len() >= SNAPSHOT_CHUNK_BYTES
 }
 
 /// I24: returns the format that a machine of the state's version writes and reads.
@@ -390,18 +404,25 @@ fn head(state: &State, out: &mut Vec<u8>) {
 }
 
 /// Appends the number of items in each section.
-fn end(state: &State, out: &mut Vec<u8>) {
+fn end(state: &State, live_len: usize, out: &mut Vec<u8>) {
+    let len = |section: Section| {
+        if section == Section::Live {
+            live_len
+        } else {
+            section.len(state)
+        }
+    };
     out.push(END);
     // Later sections are counted only from the first one that has items on. Without such items, a snapshot
     // keeps its earlier form.
     let mut count = Section::COUNT_ALWAYS;
     for (place, section) in Section::ALL.into_iter().enumerate() {
-        if section.len(state) > 0 {
+        if len(section) > 0 {
             count = count.max(place.saturating_add(1));
         }
     }
     writer::count(count, out);
     for section in Section::ALL.into_iter().take(count) {
-        writer::count(section.len(state), out);
+        writer::count(len(section), out);
     }
 }

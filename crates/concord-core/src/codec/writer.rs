@@ -3,7 +3,26 @@
 use alloc::vec::Vec;
 
 /// Appends an unsigned LEB128 number.
+#[inline]
 pub(crate) fn number(value: u64, out: &mut Vec<u8>) {
+    if value < 0x80 {
+        out.push(low_bits(value));
+    } else {
+        long_number(value, out);
+    }
+}
+
+fn long_number(value: u64, out: &mut Vec<u8>) {
+    // Revisions and positions mostly have up to three bytes.
+    let more = |shift: u32| low_bits(value >> shift) | 0x80;
+    match value {
+        ..0x4000 => out.extend_from_slice(&[more(0), low_bits(value >> 7)]),
+        0x4000..0x20_0000 => out.extend_from_slice(&[more(0), more(7), low_bits(value >> 14)]),
+        _ => any_number(value, out),
+    }
+}
+
+fn any_number(value: u64, out: &mut Vec<u8>) {
     let mut left = value;
     loop {
         let low = low_bits(left);
@@ -29,12 +48,14 @@ pub(crate) fn number_len(value: u64) -> usize {
 }
 
 /// Appends a length and a byte string.
+#[inline]
 pub(crate) fn bytes(value: &[u8], out: &mut Vec<u8>) {
     count(value.len(), out);
     out.extend_from_slice(value);
 }
 
 /// Appends a count or length.
+#[inline]
 pub(crate) fn count(value: usize, out: &mut Vec<u8>) {
     number(u64::try_from(value).unwrap_or(u64::MAX), out);
 }

@@ -102,6 +102,7 @@ impl Link {
         order | depth
     }
 
+    #[inline]
     fn encode(&self, out: &mut Vec<u8>) {
         if self.place.order != 0 {
             writer::number(self.place.order.into(), out);
@@ -118,6 +119,7 @@ impl Link {
         }
     }
 
+    #[inline]
     fn decode(flags: u8, revision: Revision, reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let mut link = Self::first(Place { revision, order: 0 });
         if flags & HAS_ORDER != 0 {

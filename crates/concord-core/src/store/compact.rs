@@ -6,6 +6,7 @@
 //! own tombstone unreachable. Both are removed together with the change.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use super::Store;
 use super::mutate::bytes;
@@ -39,6 +40,28 @@ pub(super) fn ages_at(state: &State) -> Option<Timestamp> {
         .iter()
         .find(|mark| mark.revision > state.compact_revision)?;
     Some(next.at.plus(keep))
+}
+
+/// What the removal of the oldest change needs of it.
+struct Oldest {
+    place: Place,
+    cell_bytes: usize,
+    /// Whether the version that it replaced is stored apart.
+    is_apart: bool,
+    /// Its key, if it is a removal.
+    removed: Option<Vec<u8>>,
+}
+
+impl Oldest {
+    fn of(place: Place, cell: &[u8]) -> Self {
+        let entry = change::stored(cell);
+        Self {
+            place,
+            cell_bytes: cell.len(),
+            is_apart: matches!(entry.before, change::Before::Apart),
+            removed: entry.kind.is_removal().then(|| entry.key.to_vec()),
+        }
+    }
 }
 
 impl Store {
@@ -152,9 +175,10 @@ impl Store {
         // Twice the number of new changes, so that a backlog shrinks even under load.
         let budget = COMPACTIONS_PER_BATCH.saturating_add(self.batch_changes.saturating_mul(2));
         for _ in 0..budget {
-            let Some(revision) = self.oldest_change() else {
+            let Some((place, cell)) = self.state.changes.first() else {
                 return;
             };
+            let revision = place.revision;
             let is_over_bytes = keep_bytes.is_some_and(|keep| self.state.history_bytes > keep);
             let drops_next = mutant!("compaction-drops-the-next-delete") && self.is_next_a_delete();
             if revision > self.state.compact_revision && !drops_next {
@@ -163,7 +187,8 @@ impl Store {
                 }
                 self.state.compact_revision = revision;
             }
-            self.remove_oldest_change();
+            let oldest = Oldest::of(place, cell);
+            self.remove_oldest_change(oldest);
         }
     }
 
@@ -186,21 +211,20 @@ impl Store {
         oldest.is_some_and(|(place, cell)| place.revision == next && change::stored(cell).kind.is_removal())
     }
 
-    fn remove_oldest_change(&mut self) {
-        let Some((place, cell)) = self.state.changes.first() else {
-            return;
-        };
-        let entry = change::stored(cell);
-        let is_apart = matches!(entry.before, change::Before::Apart);
-        let removed = entry.kind.is_removal().then(|| entry.key.to_vec());
-        let key = change::key(place);
-        let mut freed = key.len() + cell.len();
+    fn remove_oldest_change(&mut self, oldest: Oldest) {
+        let key = change::key(oldest.place);
+        let mut freed = key.len() + oldest.cell_bytes;
         self.state.changes.drop_first();
-        if is_apart && let Some(version) = self.state.replaced.remove(&key) {
+        if oldest.is_apart
+            && let Some(version) = self.state.replaced.remove(&key)
+        {
             freed += key.len() + version.len();
         }
         self.shrink_history(freed);
-        if let Some(removed) = removed.filter(|removed| self.is_tombstone_of(removed, place)) {
+        if let Some(removed) = oldest
+            .removed
+            .filter(|removed| self.is_tombstone_of(removed, oldest.place))
+        {
             self.take_tombstone(&removed);
         }
     }

@@ -128,7 +128,7 @@ impl Store {
                 Some(RecordRef::staged(key.as_bytes(), *header, value))
             }
             Some(Staged::Absent) => None,
-            None => self.live(key).map(|(record, _)| record),
+            None => self.live(key),
         }
     }
 
@@ -171,7 +171,7 @@ impl Store {
     /// Drafts a put.
     pub(super) fn draft_put(&self, draft: &mut Draft, item: &PutItem) -> Result<(), Rejection> {
         let PutItem { key, value, lifetime } = item;
-        self.check_value(value)?;
+        self.check_value(value.as_ref())?;
         let (expires_at, lease) = self.lifetime(*lifetime)?;
         let revision = self.state.revision.next();
         let current = self.drafted(draft, key);
@@ -270,7 +270,7 @@ impl Store {
         if self.state.version.version < MachineVersion::THIRD {
             return None;
         }
-        let (record, _) = self.live(key)?;
+        let record = self.live(key)?;
         ((record.expires_at(), record.lease()) == ends).then(|| record.header())
     }
 
@@ -293,14 +293,13 @@ impl Store {
         for key in &draft.order {
             match draft.staged.get(key) {
                 Some(Staged::Record { header, value, .. }) => {
-                    let behind = self.live(key).map(|(_, link)| link);
+                    let behind = self.current(key.as_bytes()).map(|current| current.behind());
                     self.mutate(
                         key.as_bytes(),
                         Mutation::Put {
                             header: *header,
                             value,
                             behind,
-                            path: None,
                         },
                     );
                 }

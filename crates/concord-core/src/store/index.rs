@@ -111,13 +111,13 @@ impl Store {
     /// Checks one write against the quota of its namespace and against all unique indexes.
     pub(super) fn check_write(
         &mut self,
-        key: &Key,
+        key: &[u8],
         header: Header,
         value: &[u8],
         before: Option<usize>,
     ) -> Result<(), Rejection> {
         self.check_quota(key, before, value.len())?;
-        self.check_unique([(key.as_bytes(), header, value)].into_iter(), |_| false)
+        self.check_unique([(key, header, value)].into_iter(), |_| false)
     }
 
     /// I20: updates the index entries of a key that is about to contain `after`, or to be deleted.

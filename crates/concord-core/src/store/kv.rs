@@ -4,64 +4,80 @@ use alloc::boxed::Box;
 use alloc::string::ToString;
 
 use super::Store;
-use super::mutate::Mutation;
+use super::mutate::{Behind, Current, Mutation};
 use crate::check::{check_lifetime, check_value_size};
-use crate::command::{Condition, Lifetime};
+use crate::command::{Condition, Lifetime, Put};
 use crate::document;
 use crate::expr::Scope;
 use crate::ids::{LeaseId, Millis, Revision, Timestamp};
 use crate::key::Key;
 use crate::record::RecordRef;
-use crate::record::cell::{Header, Link};
+use crate::record::cell::Header;
 use crate::reply::{InvalidValueReason, Rejection, Reply};
-use crate::state::VersionCell;
-use crate::value::{StoredValue, Value, ValueFormat};
+use crate::value::{StoredRef, StoredValue, Value, ValueFormat};
 use crate::view::ChangeKind;
 
 impl Store {
-    pub(super) fn put(
-        &mut self,
-        key: &Key,
-        value: &StoredValue,
-        lifetime: Lifetime,
-        condition: Option<&Condition>,
-        return_previous: bool,
-    ) -> Result<Reply, Rejection> {
+    pub(super) fn put(&mut self, put: &Put<'_>) -> Result<Reply, Rejection> {
+        let &Put { key, value, .. } = put;
         self.check_value(value)?;
         // A put also replaces the lifetime: without a TTL, the key no longer expires.
-        let (expires_at, lease) = self.lifetime(lifetime)?;
+        let (expires_at, lease) = self.lifetime(put.lifetime)?;
 
-        let (cell, path) = self.state.live.locate(key.as_bytes()).unzip();
-        let current = cell.and_then(|cell| RecordRef::with_link(key.as_bytes(), VersionCell::alone(cell)));
-        self.check_condition(condition, current.as_ref().map(|(record, _)| record))?;
-        self.check_attach(lease, current.as_ref())?;
-        let lineage = Lineage::of(current.as_ref());
-        let before = stored_bytes(current.as_ref());
-        let previous = current
-            .filter(|_| return_previous)
-            .map(|(record, _)| record.to_stored_record());
+        let current = self.current(key);
+        let record = current.as_ref().map(|current| &current.record);
+        if let Some(condition) = &put.condition {
+            self.check_condition(condition, record)?;
+        }
+        self.check_attach(lease, record)?;
+        let previous = record
+            .filter(|_| put.return_previous)
+            .map(RecordRef::to_stored_record);
+        let header = self.next_header(record, value, (expires_at, lease));
+        let behind = current.as_ref().map(Current::behind);
+        let revision = self.write(key, header, value.bytes(), behind)?;
+        Ok(Reply::Written { revision, previous })
+    }
+
+    /// Returns the header of the version that follows `current` at the next revision.
+    fn next_header(
+        &self,
+        current: Option<&RecordRef<'_>>,
+        value: StoredRef<'_>,
+        (expires_at, lease): Ends,
+    ) -> Header {
         let revision = self.state.revision.next();
-        let header = Header {
+        Header {
             format: value.format(),
             is_packed: value.is_packed(),
-            create_revision: lineage.create_revision.unwrap_or(revision),
+            create_revision: current.map_or(revision, RecordRef::create_revision),
             mod_revision: revision,
-            version: lineage.version.saturating_add(1),
+            version: current.map_or(0, RecordRef::version).saturating_add(1),
             expires_at,
             lease,
-        };
-        self.check_write(key, header, value.bytes(), before)?;
-        self.open_revision();
+        }
+    }
+
+    /// Checks quotas and unique indexes, and stores a record at a new revision.
+    #[inline]
+    fn write(
+        &mut self,
+        key: &[u8],
+        header: Header,
+        value: &[u8],
+        behind: Option<Behind>,
+    ) -> Result<Revision, Rejection> {
+        self.check_write(key, header, value, behind.as_ref().map(Behind::value_bytes))?;
+        let revision = self.open_revision();
         self.mutate(
-            key.as_bytes(),
+            key,
             Mutation::Put {
                 header,
-                value: value.bytes(),
-                behind: lineage.link,
-                path,
+                value,
+                behind,
             },
         );
-        Ok(Reply::Written { revision, previous })
+        Ok(revision)
     }
 
     pub(super) fn delete(
@@ -70,8 +86,10 @@ impl Store {
         condition: Option<&Condition>,
         return_previous: bool,
     ) -> Result<Reply, Rejection> {
-        let current = self.live(key).map(|(record, _)| record);
-        self.check_condition(condition, current.as_ref())?;
+        let current = self.live(key);
+        if let Some(condition) = condition {
+            self.check_condition(condition, current.as_ref())?;
+        }
         let Some(current) = current else {
             // A delete of an absent key succeeds and creates no revision.
             return Ok(Reply::Deleted {
@@ -97,7 +115,8 @@ impl Store {
 
     pub(super) fn touch(&mut self, key: &Key, lifetime: Lifetime) -> Result<Reply, Rejection> {
         let wanted = self.wanted(lifetime)?;
-        let (current, link) = self.live(key).ok_or(Rejection::NotFound)?;
+        let found = self.current(key.as_bytes()).ok_or(Rejection::NotFound)?;
+        let current = found.record;
         if (current.expires_at(), current.lease()) == wanted {
             // Nothing would change, so this creates no revision.
             return Ok(Reply::Touched {
@@ -110,25 +129,9 @@ impl Store {
             self.check_room(lease, 0)?;
         }
         let value = current.stored().bytes().to_vec();
-        let header = Header {
-            mod_revision: self.state.revision.next(),
-            version: current.version().saturating_add(1),
-            expires_at,
-            lease,
-            ..current.header()
-        };
-        let before = Some(value.len());
-        self.check_write(key, header, &value, before)?;
-        let revision = self.open_revision();
-        self.mutate(
-            key.as_bytes(),
-            Mutation::Put {
-                header,
-                value: &value,
-                behind: Some(link),
-                path: None,
-            },
-        );
+        let header = self.next_header(Some(&current), current.stored(), (expires_at, lease));
+        let behind = Some(found.behind());
+        let revision = self.write(key.as_bytes(), header, &value, behind)?;
         Ok(Reply::Touched { revision, expires_at })
     }
 
@@ -142,9 +145,10 @@ impl Store {
             Some(ttl) => Some(self.lifetime(Lifetime::Ttl(ttl))?),
             None => None,
         };
-        let current = self.live(key);
-        let (format, number) = match &current {
-            Some((record, _)) => (record.format(), stored_number(record)?),
+        let current = self.current(key.as_bytes());
+        let record = current.as_ref().map(|current| &current.record);
+        let (format, number) = match record {
+            Some(record) => (record.format(), stored_number(record)?),
             None => (ValueFormat::Document, 0),
         };
         let overflow = Rejection::InvalidValue {
@@ -156,35 +160,13 @@ impl Store {
             ValueFormat::Document | ValueFormat::Binary => Value::integer(sum),
         };
         let value = StoredValue::from(value);
-        self.check_value(&value)?;
+        self.check_value(value.as_ref())?;
 
-        let lineage = Lineage::of(current.as_ref());
-        let before = stored_bytes(current.as_ref());
         // Without a TTL the lifetime stays as it is: an increment does not extend it.
-        let (expires_at, lease) = new_lifetime.unwrap_or_else(|| {
-            current.map_or((None, None), |(record, _)| (record.expires_at(), record.lease()))
-        });
-        let revision = self.state.revision.next();
-        let header = Header {
-            format,
-            is_packed: false,
-            create_revision: lineage.create_revision.unwrap_or(revision),
-            mod_revision: revision,
-            version: lineage.version.saturating_add(1),
-            expires_at,
-            lease,
-        };
-        self.check_write(key, header, value.bytes(), before)?;
-        self.open_revision();
-        self.mutate(
-            key.as_bytes(),
-            Mutation::Put {
-                header,
-                value: value.bytes(),
-                behind: lineage.link,
-                path: None,
-            },
-        );
+        let kept = record.map_or((None, None), |record| (record.expires_at(), record.lease()));
+        let header = self.next_header(record, value.as_ref(), new_lifetime.unwrap_or(kept));
+        let behind = current.as_ref().map(Current::behind);
+        let revision = self.write(key.as_bytes(), header, value.bytes(), behind)?;
         Ok(Reply::Incremented { revision, value: sum })
     }
 
@@ -194,35 +176,24 @@ impl Store {
     }
 
     /// Checks that a key can be attached to a lease.
-    fn check_attach(
-        &self,
-        lease: Option<LeaseId>,
-        current: Option<&(RecordRef<'_>, Link)>,
-    ) -> Result<(), Rejection> {
+    fn check_attach(&self, lease: Option<LeaseId>, current: Option<&RecordRef<'_>>) -> Result<(), Rejection> {
         match lease {
-            Some(new) if current.and_then(|(record, _)| record.lease()) != Some(new) => {
-                self.check_room(new, 0)
-            }
+            Some(new) if current.and_then(RecordRef::lease) != Some(new) => self.check_room(new, 0),
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Returns the record of a key and its link to the earlier versions.
-    pub(super) fn live<'a>(&'a self, key: &'a Key) -> Option<(RecordRef<'a>, Link)> {
-        // I17: expired keys were removed when the clock advanced, so every key that is present is live.
-        let cell = self.state.live.get(key.as_bytes())?;
-        RecordRef::with_link(key.as_bytes(), VersionCell::alone(cell))
+    /// Returns the record of a key.
+    pub(super) fn live<'a>(&'a self, key: &'a Key) -> Option<RecordRef<'a>> {
+        self.current(key.as_bytes()).map(|current| current.record)
     }
 
     /// Checks a condition against the stored record.
     fn check_condition(
         &self,
-        condition: Option<&Condition>,
+        condition: &Condition,
         current: Option<&RecordRef<'_>>,
     ) -> Result<(), Rejection> {
-        let Some(condition) = condition else {
-            return Ok(());
-        };
         let holds = match (condition, current) {
             (Condition::Absent, current) => current.is_none(),
             (_, None) => false,
@@ -244,7 +215,7 @@ impl Store {
         }
     }
 
-    pub(super) fn check_value(&self, value: &StoredValue) -> Result<(), Rejection> {
+    pub(super) fn check_value(&self, value: StoredRef<'_>) -> Result<(), Rejection> {
         check_value_size(value, self.state.settings.value_bytes_max)
     }
 
@@ -273,28 +244,6 @@ impl Store {
 
 /// When a key ends: at a deadline or with a lease.
 pub(super) type Ends = (Option<Timestamp>, Option<LeaseId>);
-
-/// The metadata that a new version inherits from the previous one.
-struct Lineage {
-    create_revision: Option<Revision>,
-    version: u64,
-    link: Option<Link>,
-}
-
-impl Lineage {
-    fn of(current: Option<&(RecordRef<'_>, Link)>) -> Self {
-        Self {
-            create_revision: current.map(|(record, _)| record.create_revision()),
-            version: current.map_or(0, |(record, _)| record.version()),
-            link: current.map(|(_, link)| *link),
-        }
-    }
-}
-
-/// Returns the stored size of a record's value, if there is a record.
-fn stored_bytes(current: Option<&(RecordRef<'_>, Link)>) -> Option<usize> {
-    current.map(|(record, _)| record.stored().bytes().len())
-}
 
 /// Returns the number in a record, or a rejection if its value is not a number.
 fn stored_number(record: &RecordRef<'_>) -> Result<i64, Rejection> {

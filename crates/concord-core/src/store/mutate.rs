@@ -5,10 +5,12 @@ use alloc::vec::Vec;
 
 use super::Store;
 use crate::changelog::ChangeLog;
+use crate::ids::{LeaseId, Timestamp};
 use crate::key::namespace_of;
 use crate::mutants::mutant;
+use crate::record::RecordRef;
 use crate::record::cell::{self, Header, Link, Place, StoredCell};
-use crate::state::{State, change};
+use crate::state::{State, VersionCell, change};
 use crate::tree::{Cell, OwnedCell, Path};
 use crate::value::StoredRef;
 use crate::view::ChangeKind;
@@ -34,42 +36,84 @@ impl Scratch {
 /// The new state of a key.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Mutation<'a> {
-    /// The key has this record. `behind` is the link of the live record that it replaces, if there is one.
+    /// The key has this record. `behind` is the live record that it replaces, if there is one.
     Put {
         header: Header,
         value: &'a [u8],
-        behind: Option<Link>,
-        /// The path to that record, if the request has read it.
-        path: Option<Path>,
+        behind: Option<Behind>,
     },
     /// The key is removed, by this kind of change. It must exist.
     Remove { kind: ChangeKind },
 }
 
+/// The live record of a key, read by a request that may replace it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Current<'a> {
+    pub(super) record: RecordRef<'a>,
+    link: Link,
+    path: Path,
+}
+
+impl Current<'_> {
+    /// Returns what a mutation needs of the record. It then neither searches nor decodes the record again.
+    #[inline]
+    pub(super) fn behind(&self) -> Behind {
+        Behind {
+            outline: Outline::of(&self.record.header(), self.record.stored().bytes()),
+            link: self.link,
+            path: self.path,
+        }
+    }
+}
+
+/// The live record that a mutation replaces.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Behind {
+    outline: Outline,
+    link: Link,
+    path: Path,
+}
+
+impl Behind {
+    /// Returns the stored size of the value.
+    pub(super) const fn value_bytes(&self) -> usize {
+        self.outline.value_bytes
+    }
+}
+
 /// The properties of an added or removed record that the derived data depends on.
+#[derive(Clone, Copy, Debug)]
 struct Outline {
-    header: Header,
+    expires_at: Option<Timestamp>,
+    lease: Option<LeaseId>,
     value_bytes: usize,
-    /// The size of a compressed value after decompression; 0 if the value is not compressed.
-    unpacked_bytes: usize,
+    /// The size after decompression, if the value is compressed.
+    unpacked_bytes: Option<usize>,
 }
 
 impl Outline {
-    fn of(header: Header, value: &[u8]) -> Self {
-        let unpacked_bytes = if header.is_packed {
-            StoredRef::new(header.format, true, value).raw_len()
-        } else {
-            0
-        };
+    #[inline]
+    fn of(header: &Header, value: &[u8]) -> Self {
+        let unpacked_bytes = || StoredRef::new(header.format, true, value).raw_len();
         Self {
-            header,
+            expires_at: header.expires_at,
+            lease: header.lease,
             value_bytes: value.len(),
-            unpacked_bytes,
+            unpacked_bytes: header.is_packed.then(unpacked_bytes),
         }
     }
 }
 
 impl Store {
+    /// Reads the live record of a key before a mutation.
+    #[inline]
+    pub(super) fn current<'a>(&'a self, key: &'a [u8]) -> Option<Current<'a>> {
+        // I17: expired keys were removed when the clock advanced, so every key that is present is live.
+        let (cell, path) = self.state.live.locate(key)?;
+        let (record, link) = RecordRef::with_link(key, VersionCell::alone(cell))?;
+        Some(Current { record, link, path })
+    }
+
     /// Changes one key at the open revision. A request changes each key at most once.
     pub(super) fn mutate(&mut self, key: &[u8], mutation: Mutation<'_>) {
         let place = Place {
@@ -85,59 +129,84 @@ impl Store {
             };
             self.update_indexes(key, after);
         }
-        match mutation {
+        match &mutation {
             Mutation::Put {
                 header,
                 value,
                 behind,
-                path,
             } => {
                 debug_assert_eq!(
                     header.mod_revision, place.revision,
                     "a version bears the open revision"
                 );
-                // A key that is created again links to the tombstone of its removal.
-                let tombstone = if behind.is_none() {
-                    self.take_tombstone(key)
-                } else {
-                    None
-                };
-                let behind = behind.or_else(|| {
-                    tombstone
-                        .as_deref()
-                        .map(|tombstone| *cell::stored(tombstone).link())
-                });
-                let link = self.link(place, behind);
-                self.scratch.cell.clear();
-                cell::encode(&header, &link, value, &mut self.scratch.cell);
-                let replaced = self.store_live(place, key, path);
-                if replaced.is_none() {
-                    self.log_change(place, ChangeKind::Put, key, tombstone.as_deref());
+                match behind {
+                    Some(behind) => self.overwrite(place, key, header, value, behind),
+                    None => self.create(place, key, header, value),
                 }
-                self.follow_up(key, Some(Outline::of(header, value)), replaced);
+                let replaced = behind.as_ref().map(|behind| &behind.outline);
+                self.follow_up(key, Some(&Outline::of(header, value)), replaced);
             }
-            Mutation::Remove { kind } => {
-                let old = self.state.live.remove(key);
-                let link = self.link(place, old.as_deref().map(|old| *cell::stored(old).link()));
-                self.scratch.cell.clear();
-                cell::encode_tombstone(kind, &link, &mut self.scratch.cell);
-                self.state.tombstones.set(key, &self.scratch.cell);
-                self.grow_history(key.len() + self.scratch.cell.len());
-                let replaced = old.as_deref().map(replaced);
-                self.log_change(place, kind, key, old.as_deref());
-                if let Some(version) = old.filter(|version| State::is_kept_apart(version)) {
-                    self.state.replaced.insert_owned(&change::key(place), version);
-                }
-                self.follow_up(key, None, replaced);
-            }
+            Mutation::Remove { kind } => self.leave_tombstone(place, key, *kind),
         }
     }
 
+    /// Stores the record of a key that has none.
+    fn create(&mut self, place: Place, key: &[u8], header: &Header, value: &[u8]) {
+        // A key that is created again links to the tombstone of its removal.
+        let tombstone = self.take_tombstone(key);
+        let behind = tombstone.as_deref().map(cell::stored);
+        let link = self.link(place, behind.as_ref().map(StoredCell::link));
+        self.scratch.cell.clear();
+        cell::encode(header, &link, value, &mut self.scratch.cell);
+        let existed = self.state.live.set(key, &self.scratch.cell);
+        debug_assert!(!existed, "a request passes the record that it replaces");
+        self.log_change(place, ChangeKind::Put, key, tombstone.as_deref());
+    }
+
+    /// Replaces the record of a key. The old record is copied into the change log directly from its place in the tree.
+    fn overwrite(&mut self, place: Place, key: &[u8], header: &Header, value: &[u8], behind: &Behind) {
+        let link = self.link(place, Some(&behind.link));
+        self.scratch.cell.clear();
+        cell::encode(header, &link, value, &mut self.scratch.cell);
+        let State {
+            live,
+            changes,
+            replaced: apart,
+            ..
+        } = &mut self.state;
+        let keep = |old: Cell<'_>| {
+            if State::is_kept_apart(&old) {
+                apart.set_cell(&change::key(place), old);
+            }
+            append(changes, place, ChangeKind::Put, key, Some(&old))
+        };
+        let grown = live.replace_at(behind.path, key, &self.scratch.cell, keep);
+        debug_assert!(grown.is_some(), "the replaced record is live");
+        self.grow_history(grown.unwrap_or(0));
+    }
+
+    /// Replaces the record of a key by a tombstone.
+    fn leave_tombstone(&mut self, place: Place, key: &[u8], kind: ChangeKind) {
+        let old = self.state.live.remove(key);
+        let behind = old.as_deref().map(cell::stored);
+        let link = self.link(place, behind.as_ref().map(StoredCell::link));
+        let replaced = behind.as_ref().map(outline);
+        self.scratch.cell.clear();
+        cell::encode_tombstone(kind, &link, &mut self.scratch.cell);
+        self.state.tombstones.set(key, &self.scratch.cell);
+        self.grow_history(key.len() + self.scratch.cell.len());
+        self.log_change(place, kind, key, old.as_deref());
+        if let Some(version) = old.filter(|version| State::is_kept_apart(version)) {
+            self.state.replaced.insert_owned(&change::key(place), version);
+        }
+        self.follow_up(key, None, replaced.as_ref());
+    }
+
     /// Returns the link of the version that is created at `place`.
-    fn link(&self, place: Place, behind: Option<Link>) -> Link {
+    fn link(&self, place: Place, behind: Option<&Link>) -> Link {
         // Compacted versions are never read. The chain therefore starts again after them and stays short.
         match behind.filter(|behind| behind.place.revision > self.state.compact_revision) {
-            Some(behind) => Link::following(&behind, place),
+            Some(behind) => Link::following(behind, place),
             None => Link::first(place),
         }
     }
@@ -159,30 +228,6 @@ impl Store {
         self.grow_history(grown);
     }
 
-    /// Stores the cell in `scratch` as the live record of `key`. A replaced record is copied into the change
-    /// log directly from its place in the tree.
-    fn store_live(&mut self, place: Place, key: &[u8], path: Option<Path>) -> Option<Outline> {
-        let State {
-            live,
-            changes,
-            replaced: apart,
-            ..
-        } = &mut self.state;
-        let keep = |old: Cell<'_>| {
-            if State::is_kept_apart(&old) {
-                apart.set_cell(&change::key(place), old);
-            }
-            let grown = append(changes, place, ChangeKind::Put, key, Some(&old));
-            (replaced(&old), grown)
-        };
-        let (replaced, grown) = match path {
-            Some(path) => live.replace_at(path, key, &self.scratch.cell, keep),
-            None => live.replace(key, &self.scratch.cell, keep),
-        }?;
-        self.grow_history(grown);
-        Some(replaced)
-    }
-
     fn grow_history(&mut self, len: usize) {
         self.state.history_bytes = self.state.history_bytes.saturating_add(bytes(len));
     }
@@ -192,9 +237,9 @@ impl Store {
     }
 
     /// Updates the data that is derived from live records: expiry queue, keys of leases, and usage.
-    fn follow_up(&mut self, key: &[u8], written: Option<Outline>, replaced: Option<Outline>) {
-        let deadline_before = replaced.as_ref().and_then(|replaced| replaced.header.expires_at);
-        let deadline = written.as_ref().and_then(|written| written.header.expires_at);
+    fn follow_up(&mut self, key: &[u8], written: Option<&Outline>, replaced: Option<&Outline>) {
+        let deadline_before = replaced.and_then(|replaced| replaced.expires_at);
+        let deadline = written.and_then(|written| written.expires_at);
         if deadline_before != deadline {
             if let Some(deadline) = deadline_before
                 && !mutant!("old-deadline-ends-the-new-record")
@@ -206,8 +251,8 @@ impl Store {
             }
         }
 
-        let lease_before = replaced.as_ref().and_then(|replaced| replaced.header.lease);
-        let lease = written.as_ref().and_then(|written| written.header.lease);
+        let lease_before = replaced.and_then(|replaced| replaced.lease);
+        let lease = written.and_then(|written| written.lease);
         if lease_before != lease {
             self.follow_lease(key, lease_before, lease);
         }
@@ -215,8 +260,8 @@ impl Store {
         // I10: usage follows from the actual change, never from what a caller states.
         let keys = i64::from(written.is_some()) - i64::from(replaced.is_some());
         let size = |value_bytes: usize| signed(key.len().saturating_add(value_bytes));
-        let after = written.as_ref().map_or(0, |written| size(written.value_bytes));
-        let before = match &replaced {
+        let after = written.map_or(0, |written| size(written.value_bytes));
+        let before = match replaced {
             Some(_) if mutant!("usage-counts-old-values") => 0,
             Some(replaced) => size(replaced.value_bytes),
             None => 0,
@@ -224,11 +269,15 @@ impl Store {
         if keys != 0 || after != before {
             self.count_usage(namespace_of(key), keys, after.saturating_sub(before));
         }
-        if let Some(gone) = replaced.filter(|replaced| replaced.header.is_packed) {
-            self.state.packed.remove(gone.value_bytes, gone.unpacked_bytes);
+        if let Some(gone) = replaced
+            && let Some(unpacked_bytes) = gone.unpacked_bytes
+        {
+            self.state.packed.remove(gone.value_bytes, unpacked_bytes);
         }
-        if let Some(come) = written.filter(|written| written.header.is_packed) {
-            self.state.packed.add(come.value_bytes, come.unpacked_bytes);
+        if let Some(come) = written
+            && let Some(unpacked_bytes) = come.unpacked_bytes
+        {
+            self.state.packed.add(come.value_bytes, unpacked_bytes);
         }
     }
 }
@@ -252,8 +301,8 @@ fn append(
     changes.push(place, |out| change::encode(entry, out)) + apart
 }
 
-fn replaced(cell: &[u8]) -> Outline {
-    match cell::stored(cell) {
+fn outline(cell: &StoredCell<'_>) -> Outline {
+    match cell {
         StoredCell::Record { header, value, .. } => Outline::of(header, value),
         StoredCell::Tombstone { .. } => unreachable!("the live tree holds records only; a restore checks it"),
     }

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use super::Store;
 use super::draft::Draft;
 use super::mutate::{bytes, signed};
-use crate::key::Key;
+use crate::key::namespace_of;
 use crate::limits::{NAMESPACE_KEYS_EMPTIED_PER_BATCH, NAMESPACES_MAX};
 use crate::namespace::{NamespaceCell, NamespaceEdit, is_namespace};
 use crate::record::RecordRef;
@@ -39,7 +39,7 @@ impl Store {
     /// value that it replaces, if there is one.
     pub(super) fn check_quota(
         &mut self,
-        key: &Key,
+        key: &[u8],
         before: Option<usize>,
         value_bytes: usize,
     ) -> Result<(), Rejection> {
@@ -47,8 +47,8 @@ impl Store {
             return Ok(());
         }
         let mut delta = Delta::default();
-        delta.add(key.as_bytes(), before, Some(value_bytes));
-        self.check_delta(key.namespace(), delta)
+        delta.add(key, before, Some(value_bytes));
+        self.check_delta(namespace_of(key), delta)
     }
 
     /// Checks that every namespace has room for the result of a draft.
@@ -58,7 +58,7 @@ impl Store {
         }
         let mut deltas: BTreeMap<&[u8], Delta> = BTreeMap::new();
         for (key, after) in draft.outcome() {
-            let before = self.live(key).map(|(record, _)| stored_bytes(&record));
+            let before = self.live(key).map(|record| stored_bytes(&record));
             let delta = deltas.entry(key.namespace()).or_default();
             delta.add(key.as_bytes(), before, after);
         }

@@ -4,9 +4,10 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
-use core::ops::{Deref, Range};
+use core::ops::Deref;
 
 use super::leaf::Leaf;
+use super::patches::Seen;
 
 /// Longer cells are stored outside the leaf, each in its own `Arc<[u8]>`. Leaves therefore stay cheap to
 /// copy, and such a cell can move from one tree to another without being copied.
@@ -165,15 +166,15 @@ pub struct PinnedCell(Pin);
 
 #[derive(Clone)]
 enum Pin {
-    Leaf(Arc<Leaf>, Range<usize>),
+    Leaf(Arc<Leaf>, usize, Seen),
     Shared(Arc<[u8]>),
 }
 
 impl PinnedCell {
-    pub(super) fn new(leaf: &Arc<Leaf>, slot: usize) -> Self {
-        match leaf.locate(slot) {
-            Ok(range) => Self(Pin::Leaf(Arc::clone(leaf), range)),
-            Err(shared) => Self(Pin::Shared(Arc::clone(shared))),
+    pub(super) fn new(leaf: &Arc<Leaf>, slot: usize, seen: Seen) -> Self {
+        match leaf.large(slot) {
+            None => Self(Pin::Leaf(Arc::clone(leaf), slot, seen)),
+            Some(shared) => Self(Pin::Shared(Arc::clone(shared))),
         }
     }
 
@@ -192,7 +193,7 @@ impl Deref for PinnedCell {
 
     fn deref(&self) -> &[u8] {
         match &self.0 {
-            Pin::Leaf(leaf, range) => leaf.bytes(range.clone()),
+            Pin::Leaf(leaf, slot, seen) => leaf.key_and_cell(*slot, *seen).1.as_bytes(),
             Pin::Shared(bytes) => bytes,
         }
     }

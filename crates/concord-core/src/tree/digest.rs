@@ -44,3 +44,14 @@ pub(super) fn fingerprint(key: &[u8]) -> u8 {
     let [_, .., top] = step(step(a, b), step(c, d)).to_le_bytes();
     top
 }
+
+/// Returns one bit for each of the eight bytes of `word` that equals `byte`, the lowest for the lowest byte.
+#[inline]
+pub(super) fn matches(word: u64, byte: u8) -> u32 {
+    const LOW: u64 = 0x7F7F_7F7F_7F7F_7F7F;
+    let differing = word ^ u64::from(byte).wrapping_mul(0x0101_0101_0101_0101);
+    // Sets 0x80 in exactly the bytes that are zero, then gathers these bits in the top byte.
+    let zero = !((differing & LOW).wrapping_add(LOW) | differing | LOW);
+    let [.., gathered] = (zero >> 7).wrapping_mul(0x0102_0408_1020_4080).to_le_bytes();
+    gathered.into()
+}

@@ -7,12 +7,15 @@ use super::cell::{Cell, NewCell};
 use super::digest::{common_prefix, fingerprint};
 use super::inner::{Inner, Node, Sibling};
 use super::leaf::{Leaf, record_bytes};
+use super::patches::Seen;
 
 /// A record to be stored in a leaf.
 pub(super) struct Record<'a> {
     pub(super) key: &'a [u8],
     pub(super) print: u8,
     pub(super) cell: NewCell<'a>,
+    /// The patches that the tree has seen.
+    pub(super) seen: Seen,
 }
 
 /// New right neighbours of a node, in key order. There are two if a record that fills a leaf is inserted in
@@ -53,7 +56,10 @@ fn grow(root: &mut Option<Node>, siblings: Siblings) {
 fn append_below(node: &mut Node, record: Record<'_>) -> Siblings {
     match node {
         Node::Leaf(leaf) => {
-            let slot = leaf.count();
+            let (slot, bytes) = (leaf.count(), record_bytes(record.key, &record.cell));
+            if leaf.is_filled(bytes) {
+                return split(leaf, slot, record, true);
+            }
             insert_at(leaf, slot, record, true)
         }
         Node::Inner(inner) => {
@@ -125,12 +131,19 @@ fn insert_in_leaf<T>(
     take: impl FnOnce(Cell<'_>) -> T,
 ) -> (Option<T>, Siblings) {
     if let Some(slot) = leaf.find(record.key, record.print) {
-        let old = take(leaf.key_and_cell(slot).1);
-        if leaf.has_room_to_replace(slot, &record.cell) {
-            replace(leaf, slot, record.cell);
+        let old = take(leaf.key_and_cell(slot, record.seen).1);
+        if let NewCell::Inline(cell) = record.cell
+            && leaf.can_take(slot, cell)
+        {
+            replace_small(leaf, slot, cell, record.seen);
             return (Some(old), Siblings::new());
         }
-        Arc::make_mut(leaf).remove(slot);
+        let own = own(leaf, record.seen, 0);
+        if own.has_room_to_replace(slot, &record.cell) {
+            own.replace(slot, record.cell);
+            return (Some(old), Siblings::new());
+        }
+        own.remove(slot);
         return (Some(old), split(leaf, slot, record, false));
     }
     let (Ok(slot) | Err(slot)) = leaf.search(record.key);
@@ -138,26 +151,40 @@ fn insert_in_leaf<T>(
     (None, insert_at(leaf, slot, record, at_edge))
 }
 
-/// Replaces the cell of `slot` by one that the leaf has room for.
-pub(super) fn replace(leaf: &mut Arc<Leaf>, slot: usize, cell: NewCell<'_>) {
-    match Arc::get_mut(leaf) {
-        Some(leaf) => leaf.replace(slot, cell),
-        None => *leaf = Arc::new(leaf.copy_replacing(slot, cell)),
+/// Replaces the cell of `slot` by one that the leaf [can take](Leaf::can_take).
+pub(super) fn replace_small(leaf: &mut Arc<Leaf>, slot: usize, cell: &[u8], seen: Seen) {
+    if needs_copy(leaf) {
+        *leaf = Arc::new(leaf.settled_with(seen, slot, cell));
+    } else {
+        Arc::make_mut(leaf).replace(slot, NewCell::Inline(cell));
     }
+}
+
+/// Returns whether a leaf cannot be changed in place.
+fn needs_copy(leaf: &Arc<Leaf>) -> bool {
+    Arc::strong_count(leaf) > 1 || leaf.is_patched()
+}
+
+/// Returns the leaf for a change. If it is copied for that, the copy has room for `extra` more bytes.
+fn own(leaf: &mut Arc<Leaf>, seen: Seen, extra: usize) -> &mut Leaf {
+    if needs_copy(leaf) {
+        *leaf = Arc::new(leaf.settled(seen, extra));
+    }
+    Arc::make_mut(leaf)
 }
 
 /// Stores a new record as slot `slot`.
 fn insert_at(leaf: &mut Arc<Leaf>, slot: usize, record: Record<'_>, at_edge: bool) -> Siblings {
     let bytes = record_bytes(record.key, &record.cell);
-    if !leaf.has_room(bytes) {
-        return split(leaf, slot, record, at_edge);
+    // Patches change the length of the page, so the room is certain only after they are settled.
+    if leaf.has_room(bytes) || leaf.is_patched() {
+        let own = own(leaf, record.seen, bytes);
+        if own.has_room(bytes) {
+            own.insert(slot, record.key, record.print, record.cell, at_edge);
+            return Siblings::new();
+        }
     }
-    if Arc::strong_count(leaf) > 1 {
-        // `make_mut` would copy the leaf without extra room, and the insert would copy it again.
-        *leaf = Arc::new(leaf.copy_with_room(bytes));
-    }
-    Arc::make_mut(leaf).insert(slot, record.key, record.print, record.cell, at_edge);
-    Siblings::new()
+    split(leaf, slot, record, at_edge)
 }
 
 /// Splits a leaf to store a record as slot `slot`, for which there is no room.
@@ -165,14 +192,13 @@ fn split(leaf: &mut Arc<Leaf>, slot: usize, record: Record<'_>, at_edge: bool) -
     if at_edge {
         // Keys that arrive in order leave full leaves behind.
         if let Some(leaf) = Arc::get_mut(leaf) {
-            leaf.shrink();
+            leaf.shrink(0);
         }
         return [sibling_of(leaf, single(record, true))].into_iter().collect();
     }
     let bytes = record_bytes(record.key, &record.cell);
-    let cut = leaf.best_cut(slot, bytes);
-    let leaf = Arc::make_mut(leaf);
-    let Some(cut) = cut else {
+    let leaf = own(leaf, record.seen, 0);
+    let Some(cut) = leaf.best_cut(slot, bytes) else {
         let right = leaf.split_off(slot, 0, 0);
         let middle = single(record, false);
         let right = sibling_of(&middle, right);
@@ -214,9 +240,9 @@ fn sibling_of(left: &Leaf, right: Leaf) -> Sibling {
 }
 
 /// Removes `key`, which must exist.
-pub(super) fn remove(root: &mut Option<Node>, key: &[u8]) {
+pub(super) fn remove(root: &mut Option<Node>, key: &[u8], seen: Seen) {
     let Some(node) = root else { return };
-    remove_below(node, key, fingerprint(key));
+    remove_below(node, key, fingerprint(key), seen);
     while let Some(node) = root {
         let only_child = match node {
             Node::Inner(inner) if inner.len() == 1 => inner.child(0).cloned(),
@@ -227,19 +253,19 @@ pub(super) fn remove(root: &mut Option<Node>, key: &[u8]) {
     }
 }
 
-fn remove_below(node: &mut Node, key: &[u8], print: u8) {
+fn remove_below(node: &mut Node, key: &[u8], print: u8, seen: Seen) {
     match node {
         Node::Leaf(leaf) => {
             if let Some(slot) = leaf.find(key, print) {
-                Arc::make_mut(leaf).remove(slot);
+                own(leaf, seen, 0).remove(slot);
             }
         }
         Node::Inner(inner) => {
             let inner = Arc::make_mut(inner);
             let at = inner.child_index(key);
             if let Some(child) = inner.child_mut(at) {
-                remove_below(child, key, print);
-                tidy(inner, at);
+                remove_below(child, key, print, seen);
+                tidy(inner, at, seen);
             }
         }
     }
@@ -261,25 +287,33 @@ fn is_underfull(node: &Node) -> bool {
 
 /// Repairs `inner` after a removal below child `at`: removes the child if it is empty, or merges it with a
 /// neighbour if it is nearly empty and both fit.
-fn tidy(inner: &mut Inner, at: usize) {
+fn tidy(inner: &mut Inner, at: usize, seen: Seen) {
     let Some(child) = inner.child(at) else { return };
     if is_empty(child) {
         inner.remove_child(at);
-    } else if is_underfull(child) && !merge(inner, at) && at > 0 {
-        merge(inner, at.saturating_sub(1));
+    } else if is_underfull(child) && !merge(inner, at, seen) && at > 0 {
+        merge(inner, at.saturating_sub(1), seen);
     }
 }
 
 /// Merges child `at` with the next one, if there is one and both fit into one node.
-fn merge(inner: &mut Inner, at: usize) -> bool {
+fn merge(inner: &mut Inner, at: usize, seen: Seen) -> bool {
     if at.saturating_add(1) >= inner.len() {
         return false;
     }
     let separator = inner.separator_after(at);
     let merged = match inner.pair_mut(at) {
         Some((Node::Leaf(left), Node::Leaf(right))) if left.can_merge(right) => {
-            Arc::make_mut(left).append(right);
-            true
+            if right.is_patched() {
+                own(right, seen, 0);
+            }
+            // The settled pages can be longer.
+            let left = own(left, seen, 0);
+            let fits = left.can_merge(right);
+            if fits {
+                left.append(right);
+            }
+            fits
         }
         Some((Node::Inner(left), Node::Inner(right))) if left.can_merge(right) => {
             Arc::make_mut(left).append(&separator, right);
@@ -294,7 +328,7 @@ fn merge(inner: &mut Inner, at: usize) -> bool {
 }
 
 /// Checks a tree that should have `len` keys. Returns a description of the first problem.
-pub(super) fn check(root: Option<&Node>, len: usize) -> Result<(), &'static str> {
+pub(super) fn check(root: Option<&Node>, len: usize, seen: Seen) -> Result<(), &'static str> {
     let Some(root) = root else {
         return if len == 0 {
             Ok(())
@@ -305,7 +339,7 @@ pub(super) fn check(root: Option<&Node>, len: usize) -> Result<(), &'static str>
     if matches!(root, Node::Inner(inner) if inner.len() == 1) {
         return Err("root with one child");
     }
-    let (count, _) = check_below(root, (None, None))?;
+    let (count, _) = check_below(root, (None, None), seen)?;
     if count == len {
         Ok(())
     } else {
@@ -314,10 +348,14 @@ pub(super) fn check(root: Option<&Node>, len: usize) -> Result<(), &'static str>
 }
 
 /// Checks a subtree. Returns the number of its keys and its height.
-fn check_below(node: &Node, fences: (Option<&[u8]>, Option<&[u8]>)) -> Result<(usize, usize), &'static str> {
+fn check_below(
+    node: &Node,
+    fences: (Option<&[u8]>, Option<&[u8]>),
+    seen: Seen,
+) -> Result<(usize, usize), &'static str> {
     match node {
         Node::Leaf(leaf) => {
-            leaf.check()?;
+            leaf.check(seen)?;
             let (first, last) = (leaf.key(0), leaf.key(leaf.count().saturating_sub(1)));
             if fences.0.is_some_and(|low| first < low) || fences.1.is_some_and(|high| last >= high) {
                 return Err("key outside its fences");
@@ -332,7 +370,7 @@ fn check_below(node: &Node, fences: (Option<&[u8]>, Option<&[u8]>)) -> Result<(u
                     return Err("child missing");
                 };
                 let (low, high) = inner.fences(at);
-                let (keys, child_height) = check_below(child, (low.or(fences.0), high.or(fences.1)))?;
+                let (keys, child_height) = check_below(child, (low.or(fences.0), high.or(fences.1)), seen)?;
                 if height.is_some_and(|height| height != child_height) {
                     return Err("leaves at different depths");
                 }

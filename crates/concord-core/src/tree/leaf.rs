@@ -8,6 +8,9 @@
 //! The records in a page are in key order. A walk reads forward, a split is one copy, and there is never
 //! garbage to collect. An insert moves the bytes after it, which costs less than the cache miss of finding
 //! them. A point read compares one byte for each slot, then usually one key.
+//!
+//! A leaf that views share can have [patches](super::patches), which replace cells of its page. Functions that change
+//! a leaf ignore them, so the leaf must be [settled](Leaf::settled) first.
 #![expect(
     clippy::indexing_slicing,
     reason = "slots below `count` and their offsets lie in the page"
@@ -20,14 +23,15 @@ use core::cmp::Ordering;
 use core::ops::Range;
 
 use super::cell::{Cell, NewCell};
-use super::digest::fingerprint;
+use super::digest::{fingerprint, matches};
+use super::patches::{PATCHES, Patches, Seen};
 
 /// A leaf is split when its page would exceed this size, unless it has only one record. Unit tests use small
 /// nodes, so that few keys make a tall tree.
 pub(super) const LEAF_BYTES: usize = if cfg!(test) { 512 } else { 4096 };
 
 /// A leaf is split when it would contain more records than this.
-pub(super) const SLOTS: usize = if cfg!(test) { 8 } else { 24 };
+pub(super) const SLOTS: usize = if cfg!(test) { 8 } else { 32 };
 
 /// Page capacity is a multiple of this, so that not every insert reallocates the page.
 const PAGE_STEP: usize = 128;
@@ -39,16 +43,19 @@ const KEY_LENGTH_U64: u8 = 255;
 
 /// Records in key order. Only a leaf outside a tree can be empty.
 ///
-/// Together with its reference counts, a leaf takes two cache lines. A point read needs both.
+/// Together with its reference counts, a leaf takes four cache lines. The fields are in the order in which a point read
+/// needs them.
 #[derive(Clone)]
+#[repr(C)]
 pub(super) struct Leaf {
-    page: Vec<u8>,
-    large: Option<Box<LargeCells>>,
-    /// The start of each record. The last record may be long, but its start always fits.
-    starts: [u16; SLOTS],
+    count: u8,
     /// One byte of hash for each key. It shows which slots to search, and usually that a key does not exist.
     fingerprints: [u8; SLOTS],
-    count: u8,
+    /// The start of each record. The last record may be long, but its start always fits.
+    starts: [u16; SLOTS],
+    page: Vec<u8>,
+    large: Option<Box<LargeCells>>,
+    patches: Patches,
 }
 
 /// The cells that are stored outside the page.
@@ -87,13 +94,14 @@ impl LargeCells {
 }
 
 impl Leaf {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
+            count: 0,
+            fingerprints: [0; SLOTS],
+            starts: [0; SLOTS],
             page: Vec::new(),
             large: None,
-            starts: [0; SLOTS],
-            fingerprints: [0; SLOTS],
-            count: 0,
+            patches: Patches::default(),
         }
     }
 
@@ -106,47 +114,73 @@ impl Leaf {
         self.count = u8::try_from(count).unwrap_or(u8::MAX);
     }
 
-    /// Returns a copy with room for `extra` more bytes.
-    pub(super) fn copy_with_room(&self, extra: usize) -> Self {
-        let mut page = Vec::with_capacity(page_capacity(self.page.len().saturating_add(extra)));
-        page.extend_from_slice(&self.page);
+    /// Returns whether the leaf has patches, even if they are too new for the tree that asks.
+    pub(super) fn is_patched(&self) -> bool {
+        !self.patches.is_empty()
+    }
+
+    /// Adds a patch with a cell that the leaf [can take](Self::can_take). Returns `false` if it has no free place.
+    pub(super) fn patch(&self, slot: usize, cell: &[u8], number: Seen) -> bool {
+        self.patches.add(slot, cell, number)
+    }
+
+    /// Returns whether `cell` may be a patch for `slot`.
+    ///
+    /// Large cells are never patched, because a leaf would keep several of them in memory. Each patch, and the write
+    /// that settles them, may use an equal part of the free bytes. So the settled page always fits.
+    #[inline]
+    pub(super) fn can_take(&self, slot: usize, cell: &[u8]) -> bool {
+        let room = LEAF_BYTES.saturating_sub(self.page.len()) / (PATCHES + 1);
+        cell.len() <= super::INLINE_CELL_BYTES
+            && self.large(slot).is_none()
+            && cell.len() <= self.in_page(slot).1.len() + room
+    }
+
+    /// Returns a copy whose page contains the patches in `seen`, and has room for `extra` more bytes.
+    pub(super) fn settled(&self, seen: Seen, extra: usize) -> Self {
+        self.copy_with(self.patches.upto(seen), extra)
+    }
+
+    /// Like [`settled`](Self::settled), with another cell in `slot`, which the leaf [can take](Self::can_take).
+    pub(super) fn settled_with(&self, seen: Seen, slot: usize, cell: &[u8]) -> Self {
+        self.copy_with(self.patches.upto(seen).chain([(slot, cell)]), 0)
+    }
+
+    /// Returns a copy with other small cells. The last cell for a slot counts.
+    fn copy_with<'a>(&self, cells: impl Iterator<Item = (usize, &'a [u8])>, extra: usize) -> Self {
+        let (mut new, mut changed) = ([&[][..]; SLOTS], 0);
+        let mut bytes = self.page.len() + extra;
+        for (slot, cell) in cells {
+            let old = match changed & bit(slot) {
+                0 => self.in_page(slot).1.len(),
+                _ => new[slot].len(),
+            };
+            bytes = bytes - old + cell.len();
+            new[slot] = cell;
+            changed |= bit(slot);
+        }
+        let mut page = Vec::with_capacity(page_capacity(bytes));
+        let (mut starts, mut copied) = (self.starts, 0);
+        while changed != 0 {
+            let slot = changed.trailing_zeros() as usize;
+            changed &= changed - 1;
+            let old = self.cell_range(slot);
+            page.extend_from_slice(&self.page[copied..old.start]);
+            page.extend_from_slice(new[slot]);
+            copied = old.end;
+            shift(&mut starts[slot + 1..self.count()], old.len(), new[slot].len());
+        }
+        page.extend_from_slice(&self.page[copied..]);
         Self {
+            starts,
             page,
             large: self.large.clone(),
+            patches: Patches::default(),
             ..*self
         }
     }
 
-    /// Returns a copy with another cell in `slot`.
-    pub(super) fn copy_replacing(&self, slot: usize, cell: NewCell<'_>) -> Self {
-        let old = self.key_and_cell_ranges(slot).1;
-        let new_bytes = match &cell {
-            NewCell::Inline(bytes) => bytes,
-            NewCell::Shared(_) => &[][..],
-        };
-        let len = self.page.len() - old.len() + new_bytes.len();
-        let mut page = Vec::with_capacity(len);
-        page.extend_from_slice(&self.page[..old.start]);
-        page.extend_from_slice(new_bytes);
-        page.extend_from_slice(&self.page[old.end..]);
-        let mut copy = Self {
-            page,
-            large: self.large.clone(),
-            ..*self
-        };
-        if new_bytes.len() != old.len() {
-            let count = copy.count();
-            for start in &mut copy.starts[slot + 1..count] {
-                *start = narrow(usize::from(*start) - old.len() + new_bytes.len());
-            }
-        }
-        copy.remove_large(slot);
-        if let NewCell::Shared(cell) = cell {
-            copy.set_large(slot, cell);
-        }
-        copy
-    }
-
+    #[inline]
     fn record_range(&self, slot: usize) -> Range<usize> {
         let end = if slot + 1 < self.count() {
             usize::from(self.starts[slot + 1])
@@ -156,52 +190,40 @@ impl Leaf {
         usize::from(self.starts[slot])..end
     }
 
-    /// Returns the positions of the key and the cell of `slot` in the page.
-    #[inline]
-    fn key_and_cell_ranges(&self, slot: usize) -> (Range<usize>, Range<usize>) {
-        let record = self.record_range(slot);
-        let (header, key_bytes) = match &self.page[record.clone()] {
-            &[KEY_LENGTH_U16, a, b, ..] => (3, usize::from(u16::from_le_bytes([a, b]))),
-            &[KEY_LENGTH_U64, a, b, c, d, e, f, g, h, ..] => {
-                let bytes = u64::from_le_bytes([a, b, c, d, e, f, g, h]);
-                (9, usize::try_from(bytes).unwrap_or(usize::MAX))
-            }
-            &[bytes, ..] => (1, usize::from(bytes)),
-            [] => (0, 0),
-        };
-        let key = record.start + header;
-        let cell = key + key_bytes;
-        (key..cell, cell..record.end)
+    /// Returns the key of `slot`, and its cell in the page.
+    #[inline(always)]
+    fn in_page(&self, slot: usize) -> (&[u8], &[u8]) {
+        match &self.page[self.record_range(slot)] {
+            [bytes @ ..KEY_LENGTH_U16, rest @ ..] => rest.split_at(usize::from(*bytes)),
+            record => long_key_and_cell(record),
+        }
+    }
+
+    /// Returns the position of the cell of `slot` in the page.
+    fn cell_range(&self, slot: usize) -> Range<usize> {
+        let end = self.record_range(slot).end;
+        end - self.in_page(slot).1.len()..end
     }
 
     #[inline]
     pub(super) fn key(&self, slot: usize) -> &[u8] {
-        &self.page[self.key_and_cell_ranges(slot).0]
+        self.in_page(slot).0
     }
 
+    /// Returns the record of `slot` for a tree that has seen these patches.
     #[inline]
-    pub(super) fn key_and_cell(&self, slot: usize) -> (&[u8], Cell<'_>) {
-        let (key, cell) = self.key_and_cell_ranges(slot);
+    pub(super) fn key_and_cell(&self, slot: usize, seen: Seen) -> (&[u8], Cell<'_>) {
+        let (key, cell) = self.in_page(slot);
         let cell = match self.large(slot) {
             Some(large) => Cell::shared(large),
-            None => Cell::inline(&self.page[cell]),
+            None => Cell::inline(self.patches.newest(slot, seen).unwrap_or(cell)),
         };
-        (&self.page[key], cell)
+        (key, cell)
     }
 
-    /// Returns the position of the cell of `slot` in the page, or the large cell.
-    pub(super) fn locate(&self, slot: usize) -> Result<Range<usize>, &Arc<[u8]>> {
-        match self.large(slot) {
-            Some(large) => Err(large),
-            None => Ok(self.key_and_cell_ranges(slot).1),
-        }
-    }
-
-    pub(super) fn bytes(&self, range: Range<usize>) -> &[u8] {
-        self.page.get(range).unwrap_or_default()
-    }
-
-    fn large(&self, slot: usize) -> Option<&Arc<[u8]>> {
+    /// Returns the cell of `slot` if it is large.
+    #[inline]
+    pub(super) fn large(&self, slot: usize) -> Option<&Arc<[u8]>> {
         self.large.as_ref()?.get(slot)
     }
 
@@ -226,7 +248,11 @@ impl Leaf {
 
     /// Returns the slot that contains `key`, whose fingerprint is `print`.
     pub(super) fn find(&self, key: &[u8], print: u8) -> Option<usize> {
-        let mut candidates = matches(&self.fingerprints, print) & low_bits(self.count());
+        let mut candidates = 0;
+        for (index, word) in self.fingerprints.as_chunks::<8>().0.iter().enumerate() {
+            candidates |= matches(u64::from_le_bytes(*word), print) << (index * 8);
+        }
+        candidates &= low_bits(self.count());
         if candidates & candidates.wrapping_sub(1) != 0 && candidates.count_ones() > 3 {
             // Keys that were chosen to collide must not make the search linear.
             return self.search(key).ok();
@@ -260,15 +286,25 @@ impl Leaf {
         self.count() == 0 || (self.count() < SLOTS && self.page.len() + record_bytes <= LEAF_BYTES)
     }
 
+    /// Returns whether a record that a snapshot appends should begin the next leaf, although it may fit.
+    ///
+    /// Full leaves would all split at the next inserts. Their halves would then grow together through the size classes
+    /// of the allocator, and leave unused memory in each class. So the leaves get the sizes that random inserts keep
+    /// up: between half and all of the limit, more often small than large. The hash of the first key decides.
+    pub(super) fn is_filled(&self, record_bytes: usize) -> bool {
+        let part = |limit: usize| limit * 256 / (256 + usize::from(self.fingerprints[0]));
+        self.count() > 0 && (self.count() >= part(SLOTS) || self.page.len() + record_bytes > part(LEAF_BYTES))
+    }
+
     /// Returns whether `cell` can replace the cell of `slot` without a split.
     pub(super) fn has_room_to_replace(&self, slot: usize, cell: &NewCell<'_>) -> bool {
-        let old = self.key_and_cell_ranges(slot).1.len();
+        let old = self.in_page(slot).1.len();
         self.count() == 1 || self.page.len() - old + cell.page_bytes() <= LEAF_BYTES
     }
 
     /// Replaces the cell of `slot`. A cell of the same size is written in place.
     pub(super) fn replace(&mut self, slot: usize, cell: NewCell<'_>) {
-        let range = self.key_and_cell_ranges(slot).1;
+        let range = self.cell_range(slot);
         self.remove_large(slot);
         match cell {
             NewCell::Inline(bytes) => {
@@ -347,14 +383,12 @@ impl Leaf {
                 self.page.copy_within(range.end..old_len, new.end);
                 self.page.truncate(old_len - range.len() + bytes);
                 if self.page.capacity() > self.page.len() + LEAF_BYTES / 4 {
-                    self.page.shrink_to(page_capacity(self.page.len()));
+                    self.shrink(0);
                 }
             }
         }
         let count = self.count();
-        for start in &mut self.starts[slot + 1..count] {
-            *start = narrow(usize::from(*start) - range.len() + bytes);
-        }
+        shift(&mut self.starts[slot + 1..count], range.len(), bytes);
         new
     }
 
@@ -400,13 +434,19 @@ impl Leaf {
             self.page.truncate(from);
             self.set_count(at);
         }
-        self.page.shrink_to(page_capacity(self.page.len() + left_extra));
+        self.shrink(left_extra);
         right
     }
 
-    /// Releases the capacity that appends have reserved.
-    pub(super) fn shrink(&mut self) {
-        self.page.shrink_to_fit();
+    /// Releases the capacity of the page beyond `extra` more bytes. This copies the page, because allocators keep a
+    /// block that shrinks by less than half.
+    pub(super) fn shrink(&mut self, extra: usize) {
+        let capacity = page_capacity(self.page.len() + extra);
+        if capacity < self.page.capacity() {
+            let mut page = Vec::with_capacity(capacity);
+            page.extend_from_slice(&self.page);
+            self.page = page;
+        }
     }
 
     /// Adds all records of `right`, whose keys must all be greater.
@@ -461,9 +501,15 @@ impl Leaf {
         best
     }
 
-    /// Checks the leaf. Returns a description of the first problem.
-    pub(super) fn check(&self) -> Result<(), &'static str> {
+    /// Checks the leaf and the patches in `seen`. Returns a description of the first problem.
+    pub(super) fn check(&self, seen: Seen) -> Result<(), &'static str> {
         let ensure = |ok: bool, what: &'static str| if ok { Ok(()) } else { Err(what) };
+        for (slot, cell) in self.patches.upto(seen) {
+            ensure(
+                slot < self.count() && self.can_take(slot, cell),
+                "patch does not fit",
+            )?;
+        }
         ensure(self.count() > 0, "empty leaf")?;
         ensure(self.count() <= SLOTS, "too many slots")?;
         ensure(
@@ -487,8 +533,7 @@ impl Leaf {
             "page wastes memory",
         )?;
         for slot in 0..self.count() {
-            let (key, cell) = self.key_and_cell_ranges(slot);
-            ensure(key.end <= cell.end, "record shorter than its key")?;
+            let (_, cell) = self.in_page(slot);
             let large = self.large(slot).is_some();
             ensure(!large || cell.is_empty(), "large cell in the page")?;
             ensure(
@@ -499,7 +544,7 @@ impl Leaf {
                 slot == 0 || self.key(slot - 1) < self.key(slot),
                 "keys out of order",
             )?;
-            let (_, cell) = self.key_and_cell(slot);
+            let (_, cell) = self.key_and_cell(slot, seen);
             ensure(
                 large == (cell.len() > super::INLINE_CELL_BYTES),
                 "cell on the wrong side of the threshold",
@@ -517,6 +562,19 @@ pub(super) fn record_bytes(key: &[u8], cell: &NewCell<'_>) -> usize {
         _ => 9,
     };
     header + key.len() + cell.page_bytes()
+}
+
+/// Splits a record whose key has more than one byte of length.
+#[cold]
+fn long_key_and_cell(record: &[u8]) -> (&[u8], &[u8]) {
+    match record {
+        [KEY_LENGTH_U16, a, b, rest @ ..] => rest.split_at(usize::from(u16::from_le_bytes([*a, *b]))),
+        [KEY_LENGTH_U64, a, b, c, d, e, f, g, h, rest @ ..] => {
+            let bytes = u64::from_le_bytes([*a, *b, *c, *d, *e, *f, *g, *h]);
+            rest.split_at(usize::try_from(bytes).unwrap_or(usize::MAX))
+        }
+        _ => (&[], &[]),
+    }
 }
 
 fn write_record(record: &mut [u8], key: &[u8], cell: &[u8]) {
@@ -545,6 +603,16 @@ const fn page_capacity(bytes: usize) -> usize {
     bytes.next_multiple_of(PAGE_STEP)
 }
 
+/// Moves the starts of the records after a part of the page whose length changes.
+fn shift(starts: &mut [u16], old_bytes: usize, new_bytes: usize) {
+    if old_bytes != new_bytes && !starts.is_empty() {
+        let by = narrow(new_bytes).wrapping_sub(narrow(old_bytes));
+        for start in starts {
+            *start = start.wrapping_add(by);
+        }
+    }
+}
+
 /// Converts the start of a record. Records start within [`LEAF_BYTES`], so no bits are lost.
 fn narrow(start: usize) -> u16 {
     debug_assert!(start <= LEAF_BYTES, "record starts at {start}");
@@ -558,19 +626,4 @@ const fn bit(slot: usize) -> u32 {
 /// Returns the bits of all slots before `slot`, which may be the number of slots.
 const fn low_bits(slot: usize) -> u32 {
     if slot < 32 { (1 << slot) - 1 } else { u32::MAX }
-}
-
-/// Returns one bit for each byte of `bytes` that equals `byte`. Compares eight bytes at a time.
-fn matches(bytes: &[u8; SLOTS], byte: u8) -> u32 {
-    const LOW: u64 = 0x7F7F_7F7F_7F7F_7F7F;
-    let pattern = u64::from(byte).wrapping_mul(0x0101_0101_0101_0101);
-    let mut mask = 0;
-    for (index, word) in bytes.as_chunks::<8>().0.iter().enumerate() {
-        let differing = u64::from_le_bytes(*word) ^ pattern;
-        // Sets 0x80 in exactly the bytes that are zero, then gathers these bits in the top byte.
-        let zero = !((differing & LOW).wrapping_add(LOW) | differing | LOW);
-        let gathered = (zero >> 7).wrapping_mul(0x0102_0408_1020_4080) >> 56;
-        mask |= gathered << (index * 8);
-    }
-    u32::try_from(mask).unwrap_or(u32::MAX)
 }

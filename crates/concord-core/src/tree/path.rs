@@ -33,17 +33,31 @@ impl Path {
         step.into()
     }
 
-    /// Returns the leaf and the slot at the end of the path, if `key` is there. Copies the inner nodes on the way that a
-    /// view shares.
-    pub(super) fn follow<'a>(mut self, root: &'a mut Node, key: &[u8]) -> Option<(&'a mut Arc<Leaf>, usize)> {
-        let mut node = root;
+    /// Returns the leaf and the slot at the end of the path, and whether a view shares the leaf or a node above it.
+    pub(super) fn follow(mut self, root: &Node) -> Option<(&Leaf, usize, bool)> {
+        let (mut node, mut is_shared) = (root, false);
         loop {
             let step = self.pop();
             match node {
-                Node::Inner(inner) => node = Arc::make_mut(inner).child_mut(step)?,
-                Node::Leaf(leaf) => {
-                    return (step < leaf.count() && leaf.key(step) == key).then_some((leaf, step));
+                Node::Inner(inner) => {
+                    is_shared |= Arc::strong_count(inner) > 1;
+                    node = inner.child(step)?;
                 }
+                Node::Leaf(leaf) => {
+                    is_shared |= Arc::strong_count(leaf) > 1;
+                    return (step < leaf.count()).then_some((leaf, step, is_shared));
+                }
+            }
+        }
+    }
+
+    /// Returns the leaf at the end of the path. Copies the inner nodes on the way that a view shares.
+    pub(super) fn follow_mut(mut self, root: &mut Node) -> Option<&mut Arc<Leaf>> {
+        let mut node = root;
+        loop {
+            match node {
+                Node::Inner(inner) => node = Arc::make_mut(inner).child_mut(self.pop())?,
+                Node::Leaf(leaf) => return Some(leaf),
             }
         }
     }

@@ -9,6 +9,7 @@ use core::ptr;
 use super::cell::Cell;
 use super::inner::{Inner, Node};
 use super::leaf::Leaf;
+use super::patches::Seen;
 
 /// Returns the first key after all keys that start with `prefix`; `None` if `prefix` consists of 0xff bytes
 /// only. Appending 0xff to the prefix instead would miss keys (D-V3-7).
@@ -26,6 +27,7 @@ pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
 #[derive(Clone)]
 pub struct Range<'a> {
     root: Option<&'a Node>,
+    seen: Seen,
     /// The next records from both ends; `None` when all records were returned.
     ends: Option<(Cursor<'a>, Cursor<'a>)>,
 }
@@ -47,7 +49,11 @@ enum Direction {
 }
 
 impl<'a> Range<'a> {
-    pub(super) fn new(root: Option<&'a Node>, (start, end): (Bound<&[u8]>, Bound<&[u8]>)) -> Self {
+    pub(super) fn new(
+        root: Option<&'a Node>,
+        seen: Seen,
+        (start, end): (Bound<&[u8]>, Bound<&[u8]>),
+    ) -> Self {
         let ends = root.and_then(|root| {
             let first = Cursor::seek(root, start, Direction::Up)?;
             let last = Cursor::seek(root, end, Direction::Down)?;
@@ -59,7 +65,7 @@ impl<'a> Range<'a> {
             };
             (!crossed).then_some((first, last))
         });
-        Self { root, ends }
+        Self { root, seen, ends }
     }
 }
 
@@ -73,7 +79,7 @@ impl<'a> Iterator for Range<'a> {
         } else {
             first.step(self.root, Direction::Up).map(|first| (first, last))
         };
-        Some(first.leaf.key_and_cell(first.slot))
+        Some(first.leaf.key_and_cell(first.slot, self.seen))
     }
 }
 
@@ -85,7 +91,7 @@ impl DoubleEndedIterator for Range<'_> {
         } else {
             last.step(self.root, Direction::Down).map(|last| (first, last))
         };
-        Some(last.leaf.key_and_cell(last.slot))
+        Some(last.leaf.key_and_cell(last.slot, self.seen))
     }
 }
 

@@ -12,6 +12,7 @@ use super::digest::fingerprint;
 use super::edit::adopt;
 use super::inner::{FANOUT, Inner, Node, Sibling};
 use super::leaf::{LEAF_BYTES, Leaf, SLOTS};
+use super::patches::PATCHES;
 
 fn leaves(node: &Node, out: &mut Vec<*const Leaf>, records: &mut Vec<usize>) {
     match node {
@@ -66,10 +67,11 @@ fn a_replacement_is_right_with_any_path() {
 
 #[test]
 fn the_path_of_a_key_leads_to_it() {
-    let mut tree = numbered(600);
+    let tree = numbered(600);
     for key in (0..600_u32).map(u32::to_be_bytes) {
         let (_, path) = tree.locate(&key).unwrap();
-        assert!(path.follow(tree.root.as_mut().unwrap(), &key).is_some());
+        let (leaf, slot, _) = path.follow(tree.root.as_ref().unwrap()).unwrap();
+        assert_eq!(leaf.key(slot), key);
     }
 }
 
@@ -145,6 +147,115 @@ fn write_copies_one_leaf_of_a_viewed_tree_and_none_of_another() {
         .filter(|(new, old)| new != old)
         .count();
     assert_eq!(copied, 1);
+}
+
+/// Overwrites key 500 with a view before each write. Returns the views.
+fn overwritten(tree: &mut Tree, times: usize) -> Vec<Tree> {
+    let write = |fill| {
+        let view = tree.clone();
+        tree.replace(&500_u32.to_be_bytes(), &[fill; 4], |_| ());
+        view
+    };
+    (1..).take(times).map(write).collect()
+}
+
+#[test]
+fn overwrites_copy_a_leaf_only_when_its_patches_are_used_up() {
+    let mut tree = numbered(1000);
+    let (before, _) = leaves_of(&tree);
+    let mut views = overwritten(&mut tree, PATCHES + 1);
+    assert_eq!(leaves_of(&views[PATCHES]).0, before);
+    assert_ne!(leaves_of(&tree).0, before);
+    views.push(tree);
+    // I15: each view has the cell of its time.
+    for (fill, view) in (0..).zip(&views) {
+        assert_eq!(
+            view.get(&500_u32.to_be_bytes()).as_deref(),
+            Some([fill; 4].as_slice())
+        );
+    }
+}
+
+/// The original and a clone change the same leaf in turn. Neither sees the writes of the other.
+#[test]
+fn a_clone_that_is_changed_leaves_the_original_alone() {
+    let key = |number: u32| number.to_be_bytes();
+    let mut original = numbered(1000);
+    let mut clone = overwritten(&mut original, 2).remove(1);
+    original.replace(&key(501), b"original", |_| ());
+    clone.replace(&key(502), b"clone", |_| ());
+    original.replace(&key(503), b"original", |_| ());
+    let cells = |tree: &Tree| [500, 501, 502, 503].map(|number| tree.get(&key(number)).unwrap().to_vec());
+    assert_eq!(cells(&original), [&[2; 4][..], b"original", &[0; 4], b"original"]);
+    assert_eq!(cells(&clone), [&[1; 4][..], &[0; 4], b"clone", &[0; 4]]);
+}
+
+#[test]
+fn a_pinned_cell_keeps_its_bytes_when_its_leaf_is_patched() {
+    let mut tree = numbered(1000);
+    overwritten(&mut tree, 1);
+    let pinned = tree.get_pinned(&500_u32.to_be_bytes()).unwrap();
+    tree.replace(&500_u32.to_be_bytes(), b"next", |_| ());
+    assert_eq!(*pinned, [1; 4]);
+}
+
+/// Claim: a reader on another thread sees its view unchanged while the writer patches its leaves. Method: all cells of
+/// a view are equal, and those of the next view differ.
+#[test]
+fn a_view_does_not_change_while_another_thread_adds_patches() {
+    extern crate std;
+    let (views, taken) = std::sync::mpsc::sync_channel::<(u32, Tree)>(1);
+    let reader = std::thread::spawn(move || {
+        let is_whole =
+            |(round, view): &(u32, Tree)| view.iter().all(|(_, cell)| *cell == round.to_be_bytes());
+        taken.into_iter().filter(is_whole).count()
+    });
+    let mut tree = numbered(3);
+    for round in 0..5_000_u32 {
+        for key in 0..3_u32 {
+            tree.replace(&key.to_be_bytes(), &round.to_be_bytes(), |_| ());
+        }
+        views.send((round, tree.clone())).unwrap();
+    }
+    drop(views);
+    assert_eq!(reader.join().unwrap(), 5_000);
+}
+
+#[test]
+fn a_drain_releases_the_leaves_that_it_has_passed() {
+    fn first_leaf(node: &Node) -> &Arc<Leaf> {
+        match node {
+            Node::Leaf(leaf) => leaf,
+            Node::Inner(inner) => first_leaf(inner.child(0).unwrap()),
+        }
+    }
+    let mut tree = numbered(1000);
+    overwritten(&mut tree, 2);
+    let expected: Vec<_> = tree
+        .iter()
+        .map(|(key, cell)| (key.to_vec(), cell.to_vec()))
+        .collect();
+    let first = Arc::downgrade(first_leaf(tree.root.as_ref().unwrap()));
+    let mut drain = tree.drain();
+    for (number, (key, cell)) in expected.iter().enumerate() {
+        assert_eq!(drain.next(), Some((key.as_slice(), cell.as_slice())));
+        assert_eq!(first.strong_count() > 0, number < SLOTS, "at key {number}");
+    }
+    assert_eq!(drain.next(), None);
+}
+
+#[test]
+fn appended_leaves_are_between_half_full_and_full() {
+    let mut tree = Tree::new();
+    (0..2_000_u32).for_each(|number| tree.append(&number.to_be_bytes(), &[0; 4]));
+    let (_, mut records) = leaves_of(&tree);
+    records.pop();
+    records.sort_unstable();
+    records.dedup();
+    assert!(
+        records.len() >= SLOTS / 2 && records[0] == SLOTS / 2,
+        "{records:?}"
+    );
 }
 
 #[test]

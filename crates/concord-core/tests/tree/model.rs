@@ -59,6 +59,8 @@ enum Op {
     InsertOwned(usize, usize, u8),
     Set(usize, usize, u8),
     SetCell(usize, usize),
+    /// Overwrites some neighbouring keys, each after a view was taken. This adds patches.
+    Replace(usize, usize, u8),
     Remove(usize),
     RemoveRun(usize, usize),
     PopFirst,
@@ -84,6 +86,7 @@ fn arb_op() -> impl Strategy<Value = Op> {
         8 => (key.clone(), size.clone(), fill).prop_map(|(k, s, f)| Op::Insert(k, s, f)),
         3 => (key.clone(), size.clone(), fill).prop_map(|(k, s, f)| Op::InsertOwned(k, s, f)),
         8 => (key.clone(), size, fill).prop_map(|(k, s, f)| Op::Set(k, s, f)),
+        8 => (key.clone(), 1..7_usize, fill).prop_map(|(k, n, f)| Op::Replace(k, n, f)),
         3 => (key.clone(), key.clone()).prop_map(|(k, from)| Op::SetCell(k, from)),
         6 => key.clone().prop_map(Op::Remove),
         1 => (key.clone(), 0..KEYS).prop_map(|(k, n)| Op::RemoveRun(k, n)),
@@ -130,6 +133,16 @@ impl Pair {
                 if let Some(cell) = view.get(&key_of(from)) {
                     let expected = model.insert(key_of(key), cell.to_vec()).is_some();
                     assert_eq!(tree.set_cell(&key_of(key), cell), expected);
+                }
+            }
+            Op::Replace(from, count, fill) => {
+                let near = model.range(key_of(from)..).take(3).map(|(key, _)| key.clone());
+                let near: Vec<_> = near.collect();
+                for (turn, key) in near.iter().cycle().take(count).enumerate() {
+                    let (view, cell) = (tree.clone(), cell_of(usize::from(fill) + turn, fill));
+                    let old = model.insert(key.clone(), cell.clone());
+                    assert_eq!(tree.replace(key, &cell, |old| old.to_vec()), old);
+                    assert_eq!(view.get(key).as_deref(), old.as_deref());
                 }
             }
             Op::Remove(key) => {
@@ -289,9 +302,10 @@ fn thousands_of_keys_come_and_go() {
         // First mostly inserts, then as many removals, at last only removals.
         if random.below(40_000) > step {
             let cell = vec![key[7]; random.below(260)];
+            let _view = tree.clone();
             assert_eq!(
-                tree.insert(&key, &cell).as_deref(),
-                model.insert(key, cell).as_deref()
+                tree.replace(&key, &cell, |old| old.to_vec()),
+                model.insert(key, cell)
             );
         } else {
             assert_eq!(tree.remove(&key).as_deref(), model.remove(&key).as_deref());

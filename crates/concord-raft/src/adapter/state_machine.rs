@@ -10,6 +10,7 @@
 //! request. This module upholds I1 (order without gaps) and I16 (views never go back). If a committed entry cannot be
 //! read, the node stops: the other nodes could read it, or will stop as well.
 
+mod builder;
 pub(crate) mod recover;
 
 use std::io;
@@ -28,6 +29,7 @@ use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use self::builder::{Builders, Cut, SnapshotBuilder};
 use crate::adapter::backlog::Backlog;
 use crate::blocking::Blocking;
 use crate::consensus::Publisher;
@@ -36,7 +38,7 @@ use crate::identity::Identity;
 use crate::limits;
 use crate::observe::{AppliedEntry, SnapshotTaken, Watching};
 use crate::roster::Roster;
-use crate::snapshot_store::{SnapshotFile, SnapshotHeader, SnapshotStore};
+use crate::snapshot_store::{SnapshotFile, SnapshotStore};
 use crate::sole_voter::SoleVoter;
 use crate::stats::NodeStats;
 use crate::stop::Stop;
@@ -69,9 +71,6 @@ impl Deadline {
 
 /// The pause before work is retried that failed because the disk was full or too many files were open.
 const RETRY: Duration = Duration::from_secs(2);
-/// The shortest pause before a snapshot is retried for lack of space, as a multiple of the time that the failed
-/// attempt took.
-const RETRY_PART: u32 = 5;
 
 type Built = Snapshot<CommittedLeaderId, u64, Peer, SnapshotFile>;
 
@@ -189,7 +188,7 @@ pub(crate) struct StateMachine<M: Machine> {
     roster: Arc<Roster>,
     sole_voter: Arc<SoleVoter>,
     backlog: Arc<Backlog>,
-    newest: Arc<Newest<M::View>>,
+    builders: Builders<M::View>,
     files: Files,
 }
 
@@ -272,7 +271,7 @@ impl<M: Machine> StateMachine<M> {
             roster,
             sole_voter,
             backlog,
-            newest: Arc::new(Newest(Mutex::new(Wanted::No))),
+            builders: Builders::new(),
             files,
         }
     }
@@ -385,9 +384,9 @@ impl<M: Machine> StateMachine<M> {
             stats.applied_entries.add(burst.entries as u64);
         }
         (burst.entries, burst.bytes) = (0, 0);
-        if self.newest.is_wanted() {
+        if !self.builders.is_empty() {
             let cut = self.cut();
-            self.newest.set(cut);
+            self.builders.update(&cut);
         }
     }
 
@@ -403,13 +402,8 @@ impl<M: Machine> StateMachine<M> {
     }
 
     fn builder(&mut self) -> SnapshotBuilder<M> {
-        self.newest.want();
-        SnapshotBuilder {
-            cut: self.cut(),
-            newest: Arc::clone(&self.newest),
-            backlog: Arc::clone(&self.backlog),
-            files: self.files.clone(),
-        }
+        let (cut, backlog) = (self.cut(), Arc::clone(&self.backlog));
+        SnapshotBuilder::new(cut, &mut self.builders, backlog, self.files.clone())
     }
 }
 
@@ -523,137 +517,6 @@ pub(crate) fn with_meta(file: SnapshotFile) -> Built {
         last_membership: header.membership.clone(),
     };
     Snapshot { meta, snapshot: file }
-}
-
-/// The content of a snapshot.
-struct Cut<V> {
-    view: V,
-    meta: SnapshotMeta,
-    /// The number of backlog bytes that the snapshot covers.
-    covers: u64,
-}
-
-/// The newest state, for a snapshot that must start again. Only recorded while a snapshot is being written.
-struct Newest<V>(Mutex<Wanted<V>>);
-
-enum Wanted<V> {
-    No,
-    Yes(Option<Cut<V>>),
-}
-
-impl<V> Newest<V> {
-    fn want(&self) {
-        *self.0.lock() = Wanted::Yes(None);
-    }
-
-    fn is_wanted(&self) -> bool {
-        matches!(*self.0.lock(), Wanted::Yes(_))
-    }
-
-    fn set(&self, cut: Cut<V>) {
-        if let Wanted::Yes(newest) = &mut *self.0.lock() {
-            *newest = Some(cut);
-        }
-    }
-
-    /// Returns the state if anything was applied since the last call.
-    fn take(&self) -> Option<Cut<V>> {
-        match &mut *self.0.lock() {
-            Wanted::Yes(newest) => newest.take(),
-            Wanted::No => None,
-        }
-    }
-}
-
-/// Writes a snapshot of one view while the state machine continues.
-pub(crate) struct SnapshotBuilder<M: Machine> {
-    cut: Cut<M::View>,
-    newest: Arc<Newest<M::View>>,
-    backlog: Arc<Backlog>,
-    files: Files,
-}
-
-impl<M: Machine> Drop for SnapshotBuilder<M> {
-    fn drop(&mut self) {
-        *self.newest.0.lock() = Wanted::No;
-    }
-}
-
-impl<M: Machine> RaftSnapshotBuilder<TypeConfig<M>> for SnapshotBuilder<M> {
-    type SnapshotData = SnapshotFile;
-
-    async fn build_snapshot(&mut self) -> Result<Built, io::Error> {
-        loop {
-            let began = Instant::now();
-            let header = SnapshotHeader {
-                cluster_id: self.files.cluster_id(),
-                last_log_id: self.cut.meta.last_log_id,
-                membership: self.cut.meta.last_membership.clone(),
-            };
-            let (store, view) = (self.files.store.clone(), self.cut.view.clone());
-            let built = self
-                .files
-                .blocking
-                .run_standing_back(move || build::<M>(&store, header, &view))
-                .await;
-            match built {
-                Ok(file) => {
-                    self.note(&file, began.elapsed());
-                    return Ok(with_meta(file));
-                }
-                // openraft treats any failure here as fatal. A full disk is not fatal: reads continue, and space may
-                // become available.
-                Err(error) if error.passes() && self.files.stop.reason().is_none() => {
-                    self.wait(&error, began.elapsed()).await;
-                }
-                Err(error) => return Err(self.files.failed(error)),
-            }
-        }
-    }
-}
-
-impl<M: Machine> SnapshotBuilder<M> {
-    fn note(&self, file: &SnapshotFile, took: Duration) {
-        let last = self.cut.meta.last_log_id;
-        self.files.stats.snapshot_micros.record_time(took);
-        self.files.report_snapshot(last, file.file_bytes(), Some(took));
-        self.backlog.note_took(took);
-        let index = last.map_or(0, |last| last.index);
-        self.backlog.covered(self.cut.covers, index, file.file_bytes());
-    }
-
-    /// Waits before the next attempt, which uses the state at that time. The data that did not fit may have been
-    /// deleted meanwhile, which is how space becomes available.
-    async fn wait(&mut self, error: &StorageError, took: Duration) {
-        let reason = error.with_cause();
-        tracing::warn!(error = reason, "cannot write a snapshot: retrying");
-        self.backlog.note_obstacle(reason);
-        tokio::select! {
-            biased;
-            _ = self.files.stop.stopped() => {}
-            () = self.backlog.hurried() => {}
-            () = tokio::time::sleep(RETRY.max(took * RETRY_PART)) => {}
-        }
-        if let Some(newest) = self.newest.take() {
-            self.cut = newest;
-        }
-    }
-}
-
-fn build<M: Machine>(
-    store: &SnapshotStore,
-    header: SnapshotHeader,
-    view: &M::View,
-) -> Result<SnapshotFile, StorageError> {
-    let mut writer = store.create(header)?;
-    for chunk in M::snapshot(view) {
-        writer.write(&chunk)?;
-    }
-    let file = writer.finish()?;
-    // Verify the file before openraft purges the log entries that it replaces.
-    file.verify()?;
-    store.keep_newest(limits::SNAPSHOTS_KEPT)?;
-    Ok(file)
 }
 
 #[cfg(test)]

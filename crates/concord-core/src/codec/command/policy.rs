@@ -142,10 +142,17 @@ fn decode_guard(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Guard, DecodeE
 
 impl Guard {
     /// Removes the guard from an encoded request. Returns the guard, if there was one, and the inner request.
+    #[inline]
     pub(crate) fn take_off(request: &Bytes) -> Result<Option<(Self, Bytes)>, CommandError> {
-        if !request.starts_with(&[VERSION, GUARDED]) {
-            return Ok(None);
+        if request.starts_with(&[VERSION, GUARDED]) {
+            Self::split(request).map(Some)
+        } else {
+            Ok(None)
         }
+    }
+
+    /// Splits a guarded request into its guard and the rest.
+    fn split(request: &Bytes) -> Result<(Self, Bytes), CommandError> {
         let mut reader = Reader::new(request);
         reader.take(2)?;
         let guard = decode_guard(&mut reader, request)?;
@@ -153,7 +160,7 @@ impl Guard {
         if request.get(1) == Some(&GUARDED) {
             return Err(reader.error("nested guard").into());
         }
-        Ok(Some((guard, request)))
+        Ok((guard, request))
     }
 }
 

@@ -18,10 +18,16 @@ pub(crate) fn encode_head(context: TraceContext, out: &mut Vec<u8>) {
 }
 
 /// Costs only two comparisons for a request without a trace context.
+#[inline]
 pub(crate) fn take_off(request: &Bytes) -> Result<Option<(TraceContext, Bytes)>, CommandError> {
-    if !request.starts_with(&[VERSION, TRACED]) {
-        return Ok(None);
+    if request.starts_with(&[VERSION, TRACED]) {
+        decode(request).map(Some)
+    } else {
+        Ok(None)
     }
+}
+
+fn decode(request: &Bytes) -> Result<(TraceContext, Bytes), CommandError> {
     let mut reader = Reader::new(request);
     reader.take(2)?;
     let trace_id = u128::from_be_bytes(reader.array()?);
@@ -33,5 +39,5 @@ pub(crate) fn take_off(request: &Bytes) -> Result<Option<(TraceContext, Bytes)>,
     if request.starts_with(&[VERSION, TRACED]) {
         return Err(reader.error("nested trace").into());
     }
-    Ok(Some((context, request)))
+    Ok((context, request))
 }

@@ -1,0 +1,150 @@
+//! Writes a snapshot of one view while the state machine continues.
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use concord_core::machine::Machine;
+use openraft::RaftSnapshotBuilder;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{Built, Files, RETRY, with_meta};
+use crate::adapter::backlog::Backlog;
+use crate::limits;
+use crate::snapshot_store::{SnapshotFile, SnapshotHeader, SnapshotStore};
+use crate::storage_error::StorageError;
+use crate::types::{LogId, SnapshotMeta, TypeConfig};
+
+/// The shortest pause before a snapshot is retried for lack of space, as a multiple of the time that the failed
+/// attempt took.
+const RETRY_PART: u32 = 5;
+
+/// The content of a snapshot.
+#[derive(Clone)]
+pub(super) struct Cut<V> {
+    pub(super) view: V,
+    pub(super) meta: SnapshotMeta,
+    /// The number of backlog bytes that the snapshot covers.
+    pub(super) covers: u64,
+}
+
+/// The builders that exist. Each gets the newest state, in case it must start again.
+pub(super) struct Builders<V>(Vec<Weak<Mutex<Cut<V>>>>);
+
+impl<V: Clone> Builders<V> {
+    pub(super) const fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Passes the newest state to the builders, and forgets those that have ended.
+    pub(super) fn update(&mut self, cut: &Cut<V>) {
+        self.0.retain(|newest| {
+            let newest = newest.upgrade();
+            newest.map(|newest| *newest.lock() = cut.clone()).is_some()
+        });
+    }
+}
+
+/// Writes a snapshot. It does not keep the view that it writes, so the state machine can release the written part.
+pub(crate) struct SnapshotBuilder<M: Machine> {
+    /// The state for the first attempt.
+    first: Option<Cut<M::View>>,
+    /// The state for a later attempt. The data that did not fit may have been deleted meanwhile, which is how space
+    /// becomes available.
+    newest: Arc<Mutex<Cut<M::View>>>,
+    backlog: Arc<Backlog>,
+    files: Files,
+}
+
+impl<M: Machine> RaftSnapshotBuilder<TypeConfig<M>> for SnapshotBuilder<M> {
+    type SnapshotData = SnapshotFile;
+
+    async fn build_snapshot(&mut self) -> Result<Built, io::Error> {
+        loop {
+            let began = Instant::now();
+            let Cut { view, meta, covers } = self.first.take().unwrap_or_else(|| self.newest.lock().clone());
+            let header = SnapshotHeader {
+                cluster_id: self.files.cluster_id(),
+                last_log_id: meta.last_log_id,
+                membership: meta.last_membership,
+            };
+            let store = self.files.store.clone();
+            let work = move || build::<M>(&store, header, view);
+            match self.files.blocking.run_standing_back(work).await {
+                Ok(file) => {
+                    self.note(&file, meta.last_log_id, covers, began.elapsed());
+                    return Ok(with_meta(file));
+                }
+                // openraft treats any failure here as fatal. A full disk is not fatal: reads continue, and space may
+                // become available.
+                Err(error) if error.passes() && self.files.stop.reason().is_none() => {
+                    self.wait(&error, began.elapsed()).await;
+                }
+                Err(error) => return Err(self.files.failed(error)),
+            }
+        }
+    }
+}
+
+impl<M: Machine> SnapshotBuilder<M> {
+    pub(super) fn new(
+        cut: Cut<M::View>,
+        builders: &mut Builders<M::View>,
+        backlog: Arc<Backlog>,
+        files: Files,
+    ) -> Self {
+        let newest = Arc::new(Mutex::new(cut.clone()));
+        builders.0.retain(|other| other.strong_count() > 0);
+        builders.0.push(Arc::downgrade(&newest));
+        Self {
+            first: Some(cut),
+            newest,
+            backlog,
+            files,
+        }
+    }
+
+    fn note(&self, file: &SnapshotFile, last: Option<LogId>, covers: u64, took: Duration) {
+        self.files.stats.snapshot_micros.record_time(took);
+        self.files.report_snapshot(last, file.file_bytes(), Some(took));
+        self.backlog.note_took(took);
+        let index = last.map_or(0, |last| last.index);
+        self.backlog.covered(covers, index, file.file_bytes());
+    }
+
+    /// Waits before the next attempt.
+    async fn wait(&mut self, error: &StorageError, took: Duration) {
+        let reason = error.with_cause();
+        tracing::warn!(error = reason, "cannot write a snapshot: retrying");
+        self.backlog.note_obstacle(reason);
+        tokio::select! {
+            biased;
+            _ = self.files.stop.stopped() => {}
+            () = self.backlog.hurried() => {}
+            () = tokio::time::sleep(RETRY.max(took * RETRY_PART)) => {}
+        }
+    }
+}
+
+fn build<M: Machine>(
+    store: &SnapshotStore,
+    header: SnapshotHeader,
+    view: M::View,
+) -> Result<SnapshotFile, StorageError> {
+    let chunks = M::snapshot(&view);
+    drop(view);
+    let mut writer = store.create(header)?;
+    for chunk in chunks {
+        writer.write(&chunk)?;
+    }
+    let file = writer.finish()?;
+    // Verify the file before openraft purges the log entries that it replaces.
+    file.verify()?;
+    store.keep_newest(limits::SNAPSHOTS_KEPT)?;
+    Ok(file)
+}
