@@ -14,9 +14,10 @@
 //!
 //! This is a B+tree with reference-counted nodes. The writer changes a node in place if nothing else refers
 //! to it, and copies it if a view does. A batch of writes between two views therefore copies each leaf at
-//! most once. Four of five overwrites copy nothing: they add a [patch](patches) to the shared leaf. The records of a leaf lie in one buffer. Copying a leaf is a single block copy without
-//! reference counts, and a read touches few cache lines. `docs/adr/0003-packed-persistent-tree.md` lists the
-//! alternatives that this was measured against.
+//! most once. Most overwrites copy nothing: they add a patch to the shared leaf (`tree/patches.rs`). The records
+//! of a leaf lie in one buffer. Copying a leaf is a single block copy without reference counts, and a read
+//! touches few cache lines. `docs/adr/0003-packed-persistent-tree.md` lists the alternatives that this was
+//! measured against.
 
 mod cell;
 mod digest;

@@ -55,9 +55,11 @@ fn state() -> Result<(), Failure> {
     settings.compaction.keep_revisions = Some(REVISIONS);
     let (meta, batch) = entry(1, vec![Command::Configure(settings).to_bytes()]);
     store.apply(meta, &batch);
-    let measured_from = 2 + KEYS.div_ceil(BATCH);
+    // The overwrites of a second pass leave as many patches in the leaves as a running node has.
+    let measured_from = 2 + 2 * KEYS.div_ceil(BATCH);
     for index in 2..measured_from {
         let (meta, batch) = puts(index);
+        let _view = store.view();
         store.apply(meta, &batch);
     }
     let entries: Vec<_> = (measured_from..)

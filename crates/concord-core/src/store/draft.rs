@@ -299,7 +299,7 @@ impl Store {
                         Mutation::Put {
                             header: *header,
                             value,
-                            behind,
+                            behind: behind.as_ref(),
                         },
                     );
                 }

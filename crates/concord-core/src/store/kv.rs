@@ -35,7 +35,7 @@ impl Store {
             .map(RecordRef::to_stored_record);
         let header = self.next_header(record, value, (expires_at, lease));
         let behind = current.as_ref().map(Current::behind);
-        let revision = self.write(key, header, value.bytes(), behind)?;
+        let revision = self.write(key, header, value.bytes(), behind.as_ref())?;
         Ok(Reply::Written { revision, previous })
     }
 
@@ -65,9 +65,9 @@ impl Store {
         key: &[u8],
         header: Header,
         value: &[u8],
-        behind: Option<Behind>,
+        behind: Option<&Behind>,
     ) -> Result<Revision, Rejection> {
-        self.check_write(key, header, value, behind.as_ref().map(Behind::value_bytes))?;
+        self.check_write(key, header, value, behind.map(Behind::value_bytes))?;
         let revision = self.open_revision();
         self.mutate(
             key,
@@ -131,7 +131,7 @@ impl Store {
         let value = current.stored().bytes().to_vec();
         let header = self.next_header(Some(&current), current.stored(), (expires_at, lease));
         let behind = Some(found.behind());
-        let revision = self.write(key.as_bytes(), header, &value, behind)?;
+        let revision = self.write(key.as_bytes(), header, &value, behind.as_ref())?;
         Ok(Reply::Touched { revision, expires_at })
     }
 
@@ -166,7 +166,7 @@ impl Store {
         let kept = record.map_or((None, None), |record| (record.expires_at(), record.lease()));
         let header = self.next_header(record, value.as_ref(), new_lifetime.unwrap_or(kept));
         let behind = current.as_ref().map(Current::behind);
-        let revision = self.write(key.as_bytes(), header, value.bytes(), behind)?;
+        let revision = self.write(key.as_bytes(), header, value.bytes(), behind.as_ref())?;
         Ok(Reply::Incremented { revision, value: sum })
     }
 

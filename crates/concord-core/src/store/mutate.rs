@@ -40,7 +40,7 @@ pub(super) enum Mutation<'a> {
     Put {
         header: Header,
         value: &'a [u8],
-        behind: Option<Behind>,
+        behind: Option<&'a Behind>,
     },
     /// The key is removed, by this kind of change. It must exist.
     Remove { kind: ChangeKind },
@@ -143,7 +143,7 @@ impl Store {
                     Some(behind) => self.overwrite(place, key, header, value, behind),
                     None => self.create(place, key, header, value),
                 }
-                let replaced = behind.as_ref().map(|behind| &behind.outline);
+                let replaced = behind.map(|behind| &behind.outline);
                 self.follow_up(key, Some(&Outline::of(header, value)), replaced);
             }
             Mutation::Remove { kind } => self.leave_tombstone(place, key, *kind),

@@ -135,16 +135,7 @@ impl Pair {
                     assert_eq!(tree.set_cell(&key_of(key), cell), expected);
                 }
             }
-            Op::Replace(from, count, fill) => {
-                let near = model.range(key_of(from)..).take(3).map(|(key, _)| key.clone());
-                let near: Vec<_> = near.collect();
-                for (turn, key) in near.iter().cycle().take(count).enumerate() {
-                    let (view, cell) = (tree.clone(), cell_of(usize::from(fill) + turn, fill));
-                    let old = model.insert(key.clone(), cell.clone());
-                    assert_eq!(tree.replace(key, &cell, |old| old.to_vec()), old);
-                    assert_eq!(view.get(key).as_deref(), old.as_deref());
-                }
-            }
+            Op::Replace(from, count, fill) => replace(tree, model, key_of(from), count, fill),
             Op::Remove(key) => {
                 let key = key_of(key);
                 assert_eq!(tree.remove(&key).as_deref(), model.remove(&key).as_deref());
@@ -196,6 +187,16 @@ impl Pair {
         for (tree, model) in &self.kept {
             assert_same(tree, model);
         }
+    }
+}
+
+fn replace(tree: &mut Tree, model: &mut Model, from: Vec<u8>, count: usize, fill: u8) {
+    let near: Vec<_> = model.range(from..).take(3).map(|(key, _)| key.clone()).collect();
+    for (turn, key) in near.iter().cycle().take(count).enumerate() {
+        let (view, cell) = (tree.clone(), cell_of(usize::from(fill) + turn, fill));
+        let old = model.insert(key.clone(), cell.clone());
+        assert_eq!(tree.replace(key, &cell, |old| old.to_vec()), old);
+        assert_eq!(view.get(key).as_deref(), old.as_deref());
     }
 }
 
