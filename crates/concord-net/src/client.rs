@@ -62,6 +62,7 @@ impl TcpTransport {
             counters: Arc::default(),
             cancel: CancellationToken::new(),
             log: LogLimiter::default(),
+            created: tokio::time::Instant::now(),
         };
         Self {
             dialer: Arc::new(dialer),

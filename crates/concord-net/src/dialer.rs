@@ -31,6 +31,7 @@ pub(crate) struct Dialer {
     pub(crate) counters: Arc<Counters>,
     pub(crate) cancel: CancellationToken,
     pub(crate) log: LogLimiter,
+    pub(crate) created: tokio::time::Instant,
 }
 
 impl fmt::Debug for Dialer {
@@ -112,6 +113,7 @@ impl Dialer {
                     config: self.config.clone(),
                     counters: Arc::clone(&self.counters),
                     cancel: self.cancel.clone(),
+                    origin: self.created,
                 };
                 Ok(Dialled { own, wire })
             }

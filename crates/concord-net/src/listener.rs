@@ -94,6 +94,7 @@ impl Listener {
             cancel: CancellationToken::new(),
             tasks: TaskTracker::new(),
             log: LogLimiter::default(),
+            created: tokio::time::Instant::now(),
         });
         reception
             .tasks
@@ -171,6 +172,7 @@ pub(crate) struct Reception {
     cancel: CancellationToken,
     tasks: TaskTracker,
     log: LogLimiter,
+    created: tokio::time::Instant,
 }
 
 impl std::fmt::Debug for Reception {
@@ -378,6 +380,7 @@ impl Reception {
             config: self.config.clone(),
             counters: Arc::clone(&self.counters),
             cancel: self.cancel.clone(),
+            origin: self.created,
         };
         match hello.mode {
             Mode::Call => serving::run(&self.inbound, &admission, wire, work).await,

@@ -15,6 +15,7 @@ use bytes::{BufMut, Bytes};
 use concord_raft::ports::Lane;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use concord_tls::is_peers_end;
@@ -252,6 +253,15 @@ pub(crate) struct Patience {
     pub(crate) keepalive: Duration,
     pub(crate) dead_after: Duration,
     pub(crate) stall: Duration,
+    /// See [`Wire::origin`].
+    pub(crate) origin: Instant,
+}
+
+/// Returns the first time that is a whole number of ticks after `origin`, and more than half a tick after `now`.
+fn next_tick(origin: Instant, now: Instant, tick: Duration) -> Instant {
+    let earliest = now + tick / 2;
+    let passed = earliest.saturating_duration_since(origin).as_nanos() % tick.as_nanos();
+    earliest + (tick - Duration::from_nanos(u64::try_from(passed).unwrap_or(0)))
 }
 
 /// Returns when the peer is gone. It is polled before the writer, in the same task, so an `alive` frame that it
@@ -262,13 +272,11 @@ pub(crate) async fn watch(
     mut each_tick: impl FnMut(Duration) -> Option<&'static str>,
 ) -> PipeEnd {
     let tick = (patience.keepalive / 2).max(Duration::from_millis(1));
-    let mut ticks = tokio::time::interval(tick);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    ticks.tick().await;
     let (mut seen_reads, mut seen_writes) = (0, 0);
     let (mut silent, mut quiet) = (Duration::ZERO, Duration::ZERO);
     loop {
-        ticks.tick().await;
+        // A tick that is late counts once, so a pause of this process does not make the peer appear silent.
+        tokio::time::sleep_until(next_tick(patience.origin, Instant::now(), tick)).await;
         let reads = progress.reads.load(Ordering::Relaxed);
         let writes = progress.writes.load(Ordering::Relaxed);
         let waits = progress.reading.load(Ordering::Relaxed) && reads == seen_reads;
@@ -316,6 +324,9 @@ pub(crate) struct Wire<S> {
     pub(crate) config: NetConfig,
     pub(crate) counters: Arc<Counters>,
     pub(crate) cancel: CancellationToken,
+    /// The time from which the ticks of the watch count. All connections of a transport or listener have the same one,
+    /// so an idle node wakes once for all of them.
+    pub(crate) origin: Instant,
 }
 
 impl<S> Wire<S> {
@@ -324,6 +335,21 @@ impl<S> Wire<S> {
             keepalive: self.config.keepalive_interval,
             dead_after: self.config.dead_after,
             stall,
+            origin: self.origin,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_tick_together_and_never_in_quick_succession() {
+        let (origin, tick) = (Instant::now(), Duration::from_millis(400));
+        let next_ms =
+            |now_ms| (next_tick(origin, origin + Duration::from_millis(now_ms), tick) - origin).as_millis();
+        assert_eq!([0, 1, 199].map(next_ms), [400; 3]);
+        assert_eq!([201, 399, 401].map(next_ms), [800; 3]);
     }
 }
