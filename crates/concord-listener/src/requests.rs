@@ -13,13 +13,13 @@ use std::mem;
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Waker};
 
+use concord_raft::tasks::Signal;
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, CatchUnwind, FutureExt as _};
 use futures::stream::FuturesUnordered;
-use futures::task::AtomicWaker;
 use hyper::rt::Executor;
 use parking_lot::Mutex;
 
@@ -52,6 +52,7 @@ pub(super) struct Running {
     received: Requests,
     /// Like a task of its own, a request that panics does not end the others.
     requests: FuturesUnordered<CatchUnwind<AssertUnwindSafe<BoxFuture<'static, ()>>>>,
+    /// Says whether the HTTP library or the socket must be polled again.
     signal: Arc<Signal>,
     /// The waker of `signal`.
     waker: Waker,
@@ -59,10 +60,7 @@ pub(super) struct Running {
 
 impl Running {
     pub(super) fn new(received: Requests) -> Self {
-        let signal = Arc::new(Signal {
-            state: AtomicU8::new(Signal::WOKEN),
-            task: AtomicWaker::new(),
-        });
+        let signal = Arc::new(Signal::default());
         Self {
             received,
             requests: FuturesUnordered::new(),
@@ -82,7 +80,7 @@ impl Running {
         mut send: impl FnMut(&mut Context<'_>),
         context: &mut Context<'_>,
     ) -> Poll<C::Output> {
-        self.signal.task.register(context.waker());
+        self.signal.register(context.waker());
         let mut signalled = Context::from_waker(&self.waker);
         for _ in 0..ROUNDS_MAX {
             if self.signal.begin_round() {
@@ -113,47 +111,6 @@ impl Running {
 
 /// The number of times that a connection is polled before other tasks get their turn.
 const ROUNDS_MAX: usize = 8;
-
-/// Says whether the HTTP library or the socket must be polled again. It wakes the task of the connection only if that is
-/// not being polled already.
-struct Signal {
-    state: AtomicU8,
-    task: AtomicWaker,
-}
-
-impl Signal {
-    const WAITING: u8 = 0;
-    const POLLED: u8 = 1;
-    const WOKEN: u8 = 2;
-
-    /// Returns whether the connection was woken.
-    fn begin_round(&self) -> bool {
-        self.state.swap(Self::POLLED, Ordering::SeqCst) == Self::WOKEN
-    }
-
-    fn is_woken(&self) -> bool {
-        self.state.load(Ordering::SeqCst) == Self::WOKEN
-    }
-
-    /// Returns false if the connection was woken during the round.
-    fn end_round(&self) -> bool {
-        self.state
-            .compare_exchange(Self::POLLED, Self::WAITING, Ordering::SeqCst, Ordering::SeqCst)
-            .is_ok()
-    }
-}
-
-impl Wake for Signal {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        if self.state.swap(Self::WOKEN, Ordering::SeqCst) == Self::WAITING {
-            self.task.wake();
-        }
-    }
-}
 
 #[cfg(test)]
 mod tests {

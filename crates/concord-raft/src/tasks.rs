@@ -13,6 +13,7 @@
 //!
 //! The tasks of a group delay each other. A task that may compute for long calls `leave` first.
 
+mod signal;
 #[cfg(test)]
 mod tests;
 
@@ -22,18 +23,18 @@ use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Wake, Waker, ready};
 
 use futures::future::{BoxFuture, select};
 use futures::stream::FuturesUnordered;
-use futures::task::AtomicWaker;
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use crate::runtime::Runtime;
+pub use signal::Signal;
 
 /// How often a group polls its woken tasks before other tasks of the runtime get their turn.
 const ROUNDS_MAX: usize = 32;
@@ -173,7 +174,7 @@ impl TaskGroup {
         wake();
         if running.poll().is_ready() {
             *place = None;
-            self.0.signal.task.wake();
+            self.0.signal.wake_task();
         }
     }
 
@@ -195,7 +196,7 @@ struct Driver {
 impl Driver {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let shared = &*self.group.0;
-        shared.signal.task.register(context.waker());
+        shared.signal.register(context.waker());
         let mut place = shared.running.lock();
         ready!(place.get_or_insert_with(|| Running::new(&self.group)).poll());
         *place = None;
@@ -267,7 +268,7 @@ fn poll_rounds(
             return Poll::Pending;
         }
     }
-    signal.task.wake();
+    signal.wake_task();
     Poll::Pending
 }
 
@@ -289,43 +290,6 @@ impl Future for Member {
             Ok(Poll::Pending) if leaves => Poll::Ready(self.0.take()),
             Ok(Poll::Pending) => Poll::Pending,
             Ok(Poll::Ready(())) | Err(_) => Poll::Ready(None),
-        }
-    }
-}
-
-/// Says whether a task of the group was woken. It wakes the task of the runtime only if that is not being polled, because
-/// the runtime would otherwise wake another thread for it.
-#[derive(Default)]
-struct Signal {
-    state: AtomicU8,
-    task: AtomicWaker,
-}
-
-impl Signal {
-    const WAITING: u8 = 0;
-    const POLLED: u8 = 1;
-    const WOKEN: u8 = 2;
-
-    fn begin_round(&self) {
-        self.state.store(Self::POLLED, Ordering::SeqCst);
-    }
-
-    /// Returns `false` if a task was woken during the round.
-    fn end_round(&self) -> bool {
-        self.state
-            .compare_exchange(Self::POLLED, Self::WAITING, Ordering::SeqCst, Ordering::SeqCst)
-            .is_ok()
-    }
-}
-
-impl Wake for Signal {
-    fn wake(self: Arc<Self>) {
-        self.wake_by_ref();
-    }
-
-    fn wake_by_ref(self: &Arc<Self>) {
-        if self.state.swap(Self::WOKEN, Ordering::SeqCst) == Self::WAITING {
-            self.task.wake();
         }
     }
 }
