@@ -37,6 +37,7 @@ use crate::message::admin::{
 };
 use crate::message::{self, Body, Kind, Refusal};
 use crate::ports::{Entropy, Lane, PeerAddress, PeerIdentity, Transport};
+use crate::storage_error::StorageError;
 use crate::types::Peer;
 use promise::PromiseBook;
 
@@ -310,9 +311,8 @@ impl<M: Machine> Formation<M> {
         let joined: Joined = self
             .ask(address, member, message::encode(Kind::Join, &join))
             .await?;
-        self.engine
-            .roster
-            .note(joined.removed.iter().copied())
+        self.note_removed(joined.removed.into_iter().collect())
+            .await
             .map_err(|error| Setback::Wait(error.to_string()))?;
         self.belong(joined.cluster_id).await.map_err(Setback::Refused)
     }
@@ -339,6 +339,16 @@ impl<M: Machine> Formation<M> {
     /// Sends one administrative request.
     async fn ask<T: Body>(&self, address: &str, node: Option<NodeId>, request: Bytes) -> Result<T, Setback> {
         ask(&*self.transport, address, node, request).await
+    }
+
+    /// Records removed node ids durably. The write does not delay the task group of the caller, which may send heartbeats.
+    pub(crate) async fn note_removed(&self, mut ids: Vec<u64>) -> Result<(), StorageError> {
+        let roster = Arc::clone(&self.engine.roster);
+        ids.retain(|id| !roster.is_removed(NodeId::new(*id)));
+        if ids.is_empty() {
+            return Ok(());
+        }
+        self.blocking.run(move || roster.note(ids)).await
     }
 
     /// Records durably and permanently that the node belongs to a cluster.
@@ -432,9 +442,8 @@ impl<M: Machine> Formation<M> {
                 "it was started to form or join a cluster by itself",
             ));
         }
-        self.engine
-            .roster
-            .note(into.removed.iter().copied())
+        self.note_removed(into.removed.into_iter().collect())
+            .await
             .map_err(|error| Refusal::for_now(error.to_string()))?;
         self.belong(into.cluster_id).await.map_err(Refusal::for_now)
     }

@@ -216,7 +216,7 @@ impl<M: Machine> Members<M> {
         if !join_all(asked).await.contains(&Some(true)) {
             return Ok(());
         }
-        if let Err(error) = self.engine.roster.note([seat.node_id.get()]) {
+        if let Err(error) = self.formation.note_removed(vec![seat.node_id.get()]).await {
             tracing::warn!(%error, node = %seat.node_id, "cannot record a removed node id");
         }
         Err(conflict(bootstrap::removed(seat.node_id)))

@@ -25,7 +25,8 @@ impl<M: Machine> Members<M> {
         let answered = answers.iter().flatten().count();
         let is_member = |id: &u64| membership.membership().get_node(id).is_some();
         let removed = answers.iter().flatten().flatten().copied();
-        if let Err(error) = self.engine.roster.note(removed.filter(|id| !is_member(id))) {
+        let removed = removed.filter(|id| !is_member(id)).collect();
+        if let Err(error) = self.formation.note_removed(removed).await {
             tracing::warn!(%error, "cannot record removed node ids");
             return false;
         }
