@@ -153,17 +153,6 @@ impl<'a> Reader<'a> {
     /// Reads a length and a byte string.
     #[inline]
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
-        // Most strings are shorter than 128 bytes.
-        if let Some([length @ ..0x80, rest @ ..]) = self.bytes.get(self.at..)
-            && let Some(bytes) = rest.get(..usize::from(*length))
-        {
-            self.at += 1 + bytes.len();
-            return Ok(bytes);
-        }
-        self.any_bytes()
-    }
-
-    fn any_bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         let count = self.count(1)?;
         self.take(count)
     }
