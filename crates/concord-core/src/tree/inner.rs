@@ -107,13 +107,7 @@ impl Inner {
         if self.prefix > 0 {
             let prefix = &self.separators[..self.prefix];
             let head = &key[..key.len().min(self.prefix)];
-            // Most prefixes are short. Their comparison then costs less than a call of `memcmp`.
-            let order = if prefix.len() <= 4 {
-                head.iter().cmp(prefix)
-            } else {
-                head.cmp(prefix)
-            };
-            match order {
+            match head.cmp(prefix) {
                 Ordering::Less => return 0,
                 Ordering::Greater => return count,
                 Ordering::Equal => rest = &key[self.prefix..],
