@@ -255,7 +255,7 @@ fn verify(path: &Path, config: Option<&Path>, local: LocalArgs) -> Result<(), Cl
             "created by",
             format!("node {}, concord {}", header.node_id, header.product),
         ),
-        ("created at", time(header)),
+        ("created at", time(header.created_at)),
         (
             "machine version",
             format!("{version}, needs concord {release} or newer"),
@@ -270,19 +270,20 @@ fn verify(path: &Path, config: Option<&Path>, local: LocalArgs) -> Result<(), Cl
     out.flush()
 }
 
+/// The note for a new cluster that skips no revisions.
+pub(super) const REVISIONS_REPEAT: &str = "note: the revisions of lost writes will be used again. If clients of the old \
+                                           cluster still have fencing tokens or revisions, use --skip-revisions";
+
 fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
     let file = place::open(&args.file, args.config.as_deref())?;
     let mut progress = Progress::new("checking", Some(file.file_bytes()));
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
-    let restored = offline::restore::<Store>(
-        &file,
-        data_dir,
-        args.node_id.map(NodeId::new),
-        OsClock.now(),
-        &disk,
-        &OsEntropy,
-        |done| progress.show(done),
-    );
+    let mut target = offline::RestoreTarget::new(data_dir);
+    target.node_id = args.node_id.map(NodeId::new);
+    target.skipped_revisions = args.skip_revisions.unwrap_or(0);
+    let restored = offline::restore_to::<Store>(&file, target, OsClock.now(), &disk, &OsEntropy, |done| {
+        progress.show(done)
+    });
     progress.end();
     let restored = restored.map_err(refused)?;
     let cluster_id = format!("{:032x}", restored.identity.cluster_id.unwrap_or_default());
@@ -305,6 +306,9 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
         ("cluster", cluster_id),
         ("revision", restored.revision.to_string()),
     ])?;
+    if args.skip_revisions.is_none() {
+        out.line(REVISIONS_REPEAT)?;
+    }
     out.line(format!("start it with: concord start --data-dir {directory}"))?;
     out.flush()
 }
@@ -335,8 +339,9 @@ fn described(file: &BackupFile) -> Value {
     })
 }
 
-fn time(header: &BackupHeader) -> String {
-    let millis = i64::try_from(header.created_at.get()).unwrap_or(i64::MAX);
+/// Formats a time of the cluster.
+pub(super) fn time(at: concord_core::ids::Timestamp) -> String {
+    let millis = i64::try_from(at.get()).unwrap_or(i64::MAX);
     jiff::Timestamp::from_millisecond(millis).map_or_else(|_| millis.to_string(), |time| time.to_string())
 }
 
@@ -361,6 +366,7 @@ pub(super) fn refused(error: OfflineError) -> CliError {
     let code = match error {
         OfflineError::Storage(error) => return storage(error),
         OfflineError::NotEmpty { .. } => "already_exists",
+        OfflineError::NothingIntact { .. } => "corrupt",
         // Includes variants that later versions may add.
         OfflineError::NoMember { .. } | _ => "not_found",
     };

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::{fs, io};
 
-use concord_raft::offline::{Examination, LogFacts, Severity, examine};
+use concord_core::Store;
+use concord_raft::offline::{self, Examination, LogFacts, Loss, Severity, examine};
 use concord_raft::os::OsDisk;
 use serde_json::{Value, json};
 
@@ -27,11 +28,15 @@ pub(super) fn run(args: &DoctorArgs) -> Result<(), CliError> {
         CliError::Request { code, message }
     })?;
     let found = examine(&args.data_dir, Arc::new(OsDisk));
+    // The findings name the damage even if the rest of the directory cannot be read.
+    let loss = (found.severity() == Some(Severity::Damage))
+        .then(|| offline::loss::<Store>(&args.data_dir, Arc::new(OsDisk)).ok())
+        .flatten();
     let mut out = Out::new(args.local.output);
     if args.local.output == Output::Json {
-        out.json(&as_json(&found))?;
+        out.json(&as_json(&found, loss.as_ref()))?;
     } else {
-        print(&mut out, &found)?;
+        print(&mut out, &found, loss.as_ref())?;
     }
     out.flush()?;
     match found.severity() {
@@ -41,7 +46,7 @@ pub(super) fn run(args: &DoctorArgs) -> Result<(), CliError> {
     }
 }
 
-fn print(out: &mut Out, found: &Examination) -> Result<(), CliError> {
+fn print(out: &mut Out, found: &Examination, loss: Option<&Loss>) -> Result<(), CliError> {
     if let Some(identity) = found.identity {
         let cluster = identity.cluster_id.map(|id| format!("{id:032x}"));
         out.facts([
@@ -82,6 +87,9 @@ fn print(out: &mut Out, found: &Examination) -> Result<(), CliError> {
             name(finding.severity),
             finding.what
         ))?;
+    }
+    if let Some(loss) = loss {
+        super::loss::print(out, loss)?;
     }
     let verdict = match found.severity() {
         None | Some(Severity::Note) => "no damage found",
@@ -135,7 +143,7 @@ const fn name(severity: Severity) -> &'static str {
     }
 }
 
-fn as_json(found: &Examination) -> Value {
+fn as_json(found: &Examination, loss: Option<&Loss>) -> Value {
     let position = |at: Option<(u64, u64)>| at.map(|(term, index)| json!({ "term": term, "index": index }));
     let identity = found.identity.map(|identity| {
         json!({
@@ -192,5 +200,6 @@ fn as_json(found: &Examination) -> Value {
         "snapshots": snapshots.collect::<Vec<_>>(),
         "backups": backups.collect::<Vec<_>>(),
         "findings": findings.collect::<Vec<_>>(),
+        "loss": loss.map(super::loss::as_json),
     })
 }

@@ -26,6 +26,7 @@ mod keyspace;
 mod lease;
 mod lines;
 mod lock;
+mod loss;
 mod manual;
 mod node;
 mod output;

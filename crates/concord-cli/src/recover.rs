@@ -3,19 +3,21 @@
 use std::sync::Arc;
 
 use concord_core::Store;
-use concord_raft::offline::{Forced, Survivor, SurvivorFacts};
+use concord_raft::StorageError;
+use concord_raft::offline::{Forced, Loss, OfflineError, Survivor, SurvivorFacts};
 use concord_raft::os::{OsClock, OsDisk, OsEntropy};
 use concord_raft::ports::Clock as _;
 use serde_json::{Value, json};
 
 use super::args::{Output, RecoverArgs};
-use super::backup::refused;
+use super::backup::{REVISIONS_REPEAT, refused};
 use super::error::CliError;
 use super::output::Out;
 
 /// `concord recover --force-new-cluster ...`
 pub(super) fn run(args: &RecoverArgs) -> Result<(), CliError> {
-    let survivor = Survivor::<Store>::open(&args.data_dir, Arc::new(OsDisk)).map_err(refused)?;
+    let (mut survivor, loss) = open(args).map_err(refused)?;
+    survivor.skip_revisions(args.skip_revisions.unwrap_or(0));
     let facts = survivor.facts().clone();
     let forced = args
         .yes
@@ -24,9 +26,15 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), CliError> {
         .map_err(refused)?;
     let mut out = Out::new(args.local.output);
     if args.local.output == Output::Json {
-        out.json(&as_json(&facts, forced.as_ref()))?;
+        out.json(&as_json(&facts, loss.as_ref(), forced.as_ref()))?;
     } else {
-        print(&mut out, &facts, forced.as_ref())?;
+        print(&mut out, &facts, loss.as_ref())?;
+        if args.skip_revisions.is_none() && forced.is_none() {
+            out.line(REVISIONS_REPEAT)?;
+        }
+        if let Some(forced) = &forced {
+            print_forced(&mut out, forced)?;
+        }
     }
     out.flush()?;
     match forced {
@@ -37,7 +45,22 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), CliError> {
     }
 }
 
-fn print(out: &mut Out, facts: &SurvivorFacts, forced: Option<&Forced>) -> Result<(), CliError> {
+/// Reads the directory. Also returns what is lost, if it is damaged and that is accepted.
+fn open(args: &RecoverArgs) -> Result<(Survivor<Store>, Option<Loss>), OfflineError> {
+    match Survivor::open(&args.data_dir, Arc::new(OsDisk)) {
+        Err(OfflineError::Storage(StorageError::Corrupt { .. })) if args.up_to_damage => {
+            let (survivor, loss) = Survivor::open_up_to_damage(&args.data_dir, Arc::new(OsDisk))?;
+            Ok((survivor, Some(loss)))
+        }
+        Err(OfflineError::Storage(StorageError::Corrupt { file, offset, what })) => {
+            let what = format!("{what}. To keep the data before the damage, add --up-to-damage");
+            Err(StorageError::Corrupt { file, offset, what }.into())
+        }
+        opened => opened.map(|survivor| (survivor, None)),
+    }
+}
+
+fn print(out: &mut Out, facts: &SurvivorFacts, loss: Option<&Loss>) -> Result<(), CliError> {
     let index = |index: Option<concord_core::ids::LogIndex>| {
         index.map_or_else(|| "none".to_owned(), |index| index.to_string())
     };
@@ -45,7 +68,7 @@ fn print(out: &mut Out, facts: &SurvivorFacts, forced: Option<&Forced>) -> Resul
         ("node", facts.identity.node_id.to_string()),
         (
             "old cluster",
-            format!("{:032x}", facts.identity.cluster_id.unwrap_or_default()),
+            old_cluster(facts).unwrap_or_else(|| "unknown".to_owned()),
         ),
         ("snapshot up to", index(facts.snapshot)),
         ("known committed", index(facts.committed)),
@@ -56,22 +79,25 @@ fn print(out: &mut Out, facts: &SurvivorFacts, forced: Option<&Forced>) -> Resul
     for (node, address) in &facts.members {
         out.line(format!("{:<18} {node} at {address}", "old member"))?;
     }
-    for line in losses(facts) {
-        out.line(line)?;
+    if let Some(loss) = loss {
+        super::loss::print(out, loss)?;
     }
-    if let Some(forced) = forced {
-        let cluster_id = forced.identity.cluster_id.unwrap_or_default();
-        out.line(format!(
-            "done: node {} is now the only member of cluster {cluster_id:032x}",
-            forced.identity.node_id
-        ))?;
-        out.line(format!(
-            "the previous data was moved to {}",
-            forced.saved.display()
-        ))?;
-        out.line("do not start the old members again: clear their data directories and let them join")?;
-    }
-    Ok(())
+    losses(facts).into_iter().try_for_each(|line| out.line(line))
+}
+
+fn print_forced(out: &mut Out, forced: &Forced) -> Result<(), CliError> {
+    let (node_id, cluster_id) = (
+        forced.identity.node_id,
+        forced.identity.cluster_id.unwrap_or_default(),
+    );
+    out.line(format!(
+        "done: node {node_id} is now the only member of cluster {cluster_id:032x}"
+    ))?;
+    out.line(format!(
+        "the previous data was moved to {}",
+        forced.saved.display()
+    ))?;
+    out.line("do not start the old members again: clear their data directories and let them join")
 }
 
 /// Lists the data that may be lost, and uncommitted data that may appear.
@@ -99,14 +125,19 @@ fn losses(facts: &SurvivorFacts) -> Vec<String> {
     lines
 }
 
-fn as_json(facts: &SurvivorFacts, forced: Option<&Forced>) -> Value {
+/// Returns the id of the old cluster. It is unknown if the identity is damaged and there is no snapshot.
+fn old_cluster(facts: &SurvivorFacts) -> Option<String> {
+    facts.identity.cluster_id.map(|id| format!("{id:032x}"))
+}
+
+fn as_json(facts: &SurvivorFacts, loss: Option<&Loss>, forced: Option<&Forced>) -> Value {
     let members = facts.members.iter();
     let members: Vec<Value> = members
         .map(|(node, address)| json!({ "node_id": node.get(), "address": address }))
         .collect();
     json!({
         "node_id": facts.identity.node_id.get(),
-        "old_cluster_id": format!("{:032x}", facts.identity.cluster_id.unwrap_or_default()),
+        "old_cluster_id": old_cluster(facts),
         "old_members": members,
         "snapshot_index": facts.snapshot.map(concord_core::ids::LogIndex::get),
         "committed_index": facts.committed.map(concord_core::ids::LogIndex::get),
@@ -116,6 +147,7 @@ fn as_json(facts: &SurvivorFacts, forced: Option<&Forced>) -> Value {
         "unconfirmed_entries": facts.unconfirmed_entries,
         "unconfirmed_requests": facts.unconfirmed_requests,
         "revision": facts.revision.get(),
+        "loss": loss.map(super::loss::as_json),
         "done": forced.is_some(),
         "cluster_id": forced.map(|forced| format!("{:032x}", forced.identity.cluster_id.unwrap_or_default())),
         "saved": forced.map(|forced| forced.saved.to_string_lossy().into_owned()),

@@ -103,6 +103,13 @@ pub trait Machine: Send + 'static {
         let _ = to;
     }
 
+    /// Raises the revision by `count`, and compacts the history before it. Does nothing if `count` is 0. For a
+    /// machine that replaces one whose later revisions are lost: clients may still know them, for example as
+    /// fencing tokens. Called outside the log, like [`Machine::resume_at`].
+    fn skip_revisions(&mut self, count: u64) {
+        let _ = count;
+    }
+
     /// Returns whether a batch that begins with [`Group::resumption`](crate::Group::resumption) advances the
     /// clock without ending anything that clients could not renew in the meantime.
     fn keeps_leases(view: &Self::View) -> bool {

@@ -409,6 +409,12 @@ impl Machine for Store {
         }
     }
 
+    fn skip_revisions(&mut self, count: u64) {
+        if count > 0 {
+            self.continue_at(Revision::new(self.state.revision.get().saturating_add(count)));
+        }
+    }
+
     fn keeps_leases(view: &ReadView) -> bool {
         view.version().version >= MachineVersion::THIRD
     }

@@ -71,6 +71,9 @@ pub(crate) fn open(config: Config) -> BoxFuture<'static, Result<Concord, OpenErr
                 repair::set_aside(&config, error).await?;
                 open_node(&config).boxed().await
             }
+            Err(error) if error.kind() == OpenErrorKind::Corrupt => {
+                Err(repair::with_loss(&config, error).await)
+            }
             opened => opened,
         }
     }

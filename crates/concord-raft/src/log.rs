@@ -21,6 +21,7 @@
 
 #[cfg(test)]
 mod fuzz;
+mod inventory;
 mod janitor;
 mod reader;
 mod record;
@@ -42,6 +43,7 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot, watch};
 
+pub(crate) use inventory::{Inventory, owner};
 pub(crate) use reader::LogPieces;
 pub use reader::LogReader;
 pub use store::LogStore;

@@ -1,5 +1,5 @@
 //! Operations on a data directory while no node runs in it: create one from a backup, turn a survivor's into a new
-//! cluster, examine one.
+//! cluster, examine one, list what damage has cost.
 //!
 //! Not here: the contents of the machine. The calls block, so do not make them on a thread that runs async tasks.
 //!
@@ -14,7 +14,9 @@
 
 mod doctor;
 mod found;
+mod loss;
 mod readonly;
+mod rebuilt;
 mod recover;
 mod restore;
 
@@ -24,8 +26,9 @@ use concord_core::ids::Timestamp;
 use concord_core::machine::Machine;
 
 pub use doctor::{Examination, Finding, LogFacts, SegmentFacts, Severity, SnapshotFacts, examine};
+pub use loss::{Intact, Loss, loss};
 pub use recover::{Forced, Survivor, SurvivorFacts};
-pub use restore::{Restored, restore};
+pub use restore::{RestoreTarget, Restored, restore, restore_to};
 
 use crate::storage_error::StorageError;
 
@@ -58,5 +61,13 @@ pub enum OfflineError {
     NoMember {
         /// The directory.
         directory: PathBuf,
+    },
+    /// The directory is damaged, and no state can be rebuilt from it.
+    #[error("{}: {loss}", directory.display())]
+    NothingIntact {
+        /// The directory.
+        directory: PathBuf,
+        /// What it has lost.
+        loss: Box<Loss>,
     },
 }

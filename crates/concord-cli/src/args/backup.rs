@@ -6,6 +6,9 @@ use clap::{Args, Subcommand};
 
 use super::{ClientArgs, Consistency, Output};
 
+/// The most revisions that one command skips. Revisions then stay exact in clients that read numbers as 64-bit floats.
+const SKIPPED_MAX: u64 = 1_000_000_000_000;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
     /// Create a backup in the directory or bucket of the node, or in a local file with `--to`.
@@ -55,6 +58,10 @@ pub(crate) struct RestoreArgs {
     /// The id of the new node. Without it, the id is random.
     #[arg(long, requires = "data_dir", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) node_id: Option<u64>,
+    /// Start this number of revisions later, so that the revisions of lost writes are not used again. Fencing tokens then
+    /// keep their order.
+    #[arg(long, value_name = "N", requires = "data_dir", value_parser = clap::value_parser!(u64).range(..=SKIPPED_MAX))]
+    pub(crate) skip_revisions: Option<u64>,
     /// FILE is the name of a backup in the directory or bucket of the node.
     #[arg(long)]
     pub(crate) on_node: bool,
@@ -106,6 +113,13 @@ pub(crate) struct RecoverArgs {
     /// Create a new cluster of one node. Required, to prevent accidents.
     #[arg(long, required = true)]
     pub(crate) force_new_cluster: bool,
+    /// If the directory is damaged, keep the data before the damage, and lose all later writes.
+    #[arg(long)]
+    pub(crate) up_to_damage: bool,
+    /// Start this number of revisions later, so that the revisions of lost writes are not used again. Fencing tokens then
+    /// keep their order.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=SKIPPED_MAX))]
+    pub(crate) skip_revisions: Option<u64>,
     /// Perform the recovery. Without it, the command only shows what it would do and what would be lost.
     #[arg(long)]
     pub(crate) yes: bool,

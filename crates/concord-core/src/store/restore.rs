@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::{Store, UsageDelta, index_entries};
 use crate::codec::StoreRestorer;
 use crate::idempotency::Remembered;
-use crate::ids::{Millis, Timestamp};
+use crate::ids::{Millis, Revision, Timestamp};
 use crate::limits::{
     IDEMPOTENCY_BYTES_MAX, IDEMPOTENCY_KEYS_MAX, REQUEST_BYTES_MAX, RESTORE_IDLE_MS, RESTORE_PIECE_BYTES_MAX,
     SNAPSHOT_CHUNK_BYTES,
@@ -199,18 +199,10 @@ impl Store {
         // I2: the clock of this cluster continues. The clock of the backup is not ahead of it, except before
         // machine version 3.
         state.now = old.now.max(state.now);
-        // The new revision is later than both histories, and both are compacted. Watchers therefore receive
-        // `compacted`.
+        // The new revision is later than both histories.
         if !mutant!("restore-turns-revision-back") {
             state.revision = old.revision.max(state.revision);
         }
-        state.revision = state.revision.next();
-        state.compact_revision = state.revision;
-        state.tombstones = Tree::new();
-        state.changes = crate::changelog::ChangeLog::default();
-        state.replaced = Tree::new();
-        state.history_bytes = 0;
-        state.marks = Arc::default();
         // This cluster never assigns an id twice.
         state.last_lease = old.last_lease.max(state.last_lease);
         // I7: the sessions belong to the running nodes, and one of them sent this request.
@@ -227,8 +219,21 @@ impl Store {
         let names = mem::replace(&mut state.idempotency, old.idempotency);
         self.expiry = restored.expiry;
         self.usage_delta = UsageDelta::default();
-        self.next_order = 0;
+        self.continue_at(self.state.revision.next());
         self.remember_names(&names);
+    }
+
+    /// Continues at a later revision, without the history before it. Watchers therefore receive `compacted`.
+    pub(super) fn continue_at(&mut self, revision: Revision) {
+        let state = &mut self.state;
+        state.revision = revision;
+        state.compact_revision = revision;
+        state.tombstones = Tree::new();
+        state.changes = crate::changelog::ChangeLog::default();
+        state.replaced = Tree::new();
+        state.history_bytes = 0;
+        state.marks = Arc::default();
+        self.next_order = 0;
     }
 
     /// I21: the replies remembered in the backup stay valid, in addition to those remembered since.

@@ -1,8 +1,9 @@
-//! Decides whether a member with damaged data returns to its cluster as a new member. See [`concord_raft::repair`].
+//! Decides whether a member with damaged data returns to its cluster as a new member (see [`concord_raft::repair`]), or
+//! stops and says what it has lost.
 
-use concord_raft::StorageError;
+use concord_core::Store;
 use concord_raft::os::OsEntropy;
-use concord_raft::repair;
+use concord_raft::{StartError, StorageError, offline, repair};
 
 use super::{OpenError, OpenErrorKind, disk};
 use crate::config::{Config, Start};
@@ -44,7 +45,30 @@ pub(super) async fn set_aside(config: &Config, damage: OpenError) -> Result<(), 
         Ok(Err(repair::RepairError::Storage(StorageError::Locked { .. }))) | Err(_) => Err(damage),
         Ok(Err(error)) => {
             tracing::error!(%error, "the damaged data of this node cannot be replaced by that of its cluster");
-            Err(damage)
+            Err(with_loss(config, damage).await)
         }
     }
+}
+
+/// Adds what is lost, and what to do, to an error that reports damage.
+pub(super) async fn with_loss(config: &Config, mut damage: OpenError) -> OpenError {
+    let (OpenError::Storage(StorageError::Corrupt { what: text, .. })
+    | OpenError::Start(StartError::Corrupt { reason: text })) = &mut damage
+    else {
+        return damage;
+    };
+    let (root, disk) = (config.data_dir.clone(), disk(config));
+    // The error names the damage even if the rest of the directory cannot be read.
+    if let Ok(Ok(loss)) = tokio::task::spawn_blocking(move || offline::loss::<Store>(&root, disk)).await {
+        let remedy = match (knows_others(config), loss.intact) {
+            (true, _) => "The other members may have all data: see docs/operations.md, \"Damaged data\"",
+            (false, Some(_)) => {
+                "If this is the only node, restore a backup, or keep the intact data with `concord recover \
+                 --force-new-cluster --up-to-damage`"
+            }
+            (false, None) => "If this is the only node, restore a backup",
+        };
+        *text = format!("{text}. In this directory, {loss}. {remedy}");
+    }
+    damage
 }

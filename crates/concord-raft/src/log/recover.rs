@@ -343,7 +343,7 @@ impl Replay {
     }
 }
 
-fn decode(segment: &Segment, offset: u64, record: &RawRecord<'_>) -> Result<Record, StorageError> {
+pub(super) fn decode(segment: &Segment, offset: u64, record: &RawRecord<'_>) -> Result<Record, StorageError> {
     record.decode().map_err(|error| match error {
         Unreadable::Version(found) => StorageError::Version {
             file: segment.path.clone(),

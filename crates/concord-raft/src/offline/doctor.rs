@@ -331,10 +331,7 @@ fn log_facts(survey: &Survey, directory: &Path, found: &mut Examination) -> LogF
                 continue;
             };
             match Batch::decode(batch.bytes()) {
-                Ok(batch) => {
-                    let requests = batch.groups.iter().map(|group| group.requests.len() as u64);
-                    facts.requests += requests.sum::<u64>();
-                }
+                Ok(batch) => facts.requests += super::rebuilt::requests(&batch),
                 Err(error) => {
                     let what = format!("entry {} cannot be read: {error}", entry.log_id.index);
                     found.note(Severity::Damage, directory, None, what);

@@ -6,8 +6,9 @@
 //!
 //! ```text
 //!   DIR/recovering/   receives the complete new state first
-//!   DIR/before-<ms>/  receives the old identity, promise, removed and snapshots; the new snapshots
-//!                     replace them, then the new log replaces the old one; the new identity comes last
+//!   DIR/before-<ms>/  receives the old identity, promise, removed, terms and snapshots; the new
+//!                     snapshots replace them, then the new log replaces the old one; the new identity
+//!                     comes last
 //! ```
 //!
 //! Between these steps the directory has data and no identity, and no node starts in it.
@@ -15,20 +16,19 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use concord_core::batch::Batch;
 use concord_core::ids::{LogIndex, NodeId, Revision, Term, Timestamp};
-use concord_core::machine::{Machine, Meta};
+use concord_core::machine::Machine;
 
+use super::loss::{Loss, Remains};
 use super::readonly::ReadOnly;
+use super::rebuilt::Rebuilt;
 use super::{OfflineError, found};
-use crate::adapter::state_machine::recover;
+use crate::adapter::history::TERMS;
 use crate::identity::{self, IDENTITY, LOG, SNAPSHOTS};
-use crate::log::{self, Host, Survey};
+use crate::log;
 use crate::ports::{Disk, DiskLock, Entropy, PeerIdentity};
-use crate::snapshot_store::SnapshotStore;
 use crate::storage_error::StorageError;
-use crate::types::{Entry, LogId, Membership, Payload, log_id};
-use crate::versions;
+use crate::types::{LogId, Vote, log_id};
 
 pub(super) const WORKSHOP: &str = "recovering";
 
@@ -95,30 +95,53 @@ impl<M: Machine> Survivor<M> {
     /// [`StorageError::Locked`] while a node runs in the directory, [`OfflineError::NoMember`] if it holds no
     /// member's data, or the storage error if the data is damaged.
     pub fn open(root: &Path, disk: Arc<dyn Disk>) -> Result<Self, OfflineError> {
-        let no_member = || OfflineError::NoMember {
-            directory: root.to_path_buf(),
-        };
-        let exists = disk.exists(&root.join(IDENTITY));
-        if !exists.map_err(|e| StorageError::io("look for", &root.join(IDENTITY), 0, e))? {
-            return Err(no_member());
-        }
-        let lock = identity::lock(&*disk, root)?;
-        let identity = identity::read_identity(&*disk, root)?.ok_or_else(no_member)?;
-        let cluster_id = identity.cluster_id.ok_or_else(no_member)?;
+        let lock = lock(root, &*disk)?;
+        let identity = identity::read_identity(&*disk, root)?.ok_or_else(|| no_member(root))?;
+        let cluster_id = identity.cluster_id.ok_or_else(|| no_member(root))?;
         let reading: Arc<dyn Disk> = Arc::new(ReadOnly(Arc::clone(&disk)));
         let log = log::survey(&root.join(LOG), identity.store_id, &reading)?;
-        let mut rebuilt = Rebuilt::<M>::from_snapshot(root, &reading, cluster_id)?;
-        let snapshot = rebuilt.applied.map(|applied| LogIndex::new(applied.index));
+        let mut rebuilt = Rebuilt::<M>::from_snapshot(root, &reading, Some(cluster_id))?;
         rebuilt.replay(root, &log)?;
-        let Some(applied) = rebuilt.applied else {
-            return Err(no_member());
-        };
-        let latest_term = log.vote.map_or(0, |vote| vote.leader_id.term);
+        Self::new(root, disk, lock, identity, rebuilt, (log.vote, log.committed))
+    }
+
+    /// Reads the data of a stopped node up to its first damage. Also returns what is lost.
+    ///
+    /// # Errors
+    ///
+    /// As [`Survivor::open`], and [`OfflineError::NothingIntact`] instead of an error that reports damage.
+    pub fn open_up_to_damage(root: &Path, disk: Arc<dyn Disk>) -> Result<(Self, Loss), OfflineError> {
+        let lock = lock(root, &*disk)?;
+        let Remains {
+            rebuilt,
+            log,
+            loss,
+            identity,
+        } = Remains::<M>::read(root, Arc::clone(&disk))?;
+        if loss.intact.is_none() {
+            let (directory, loss) = (root.to_path_buf(), Box::new(loss));
+            return Err(OfflineError::NothingIntact { directory, loss });
+        }
+        let identity = identity.ok_or_else(|| no_member(root))?;
+        let survivor = Self::new(root, disk, lock, identity, rebuilt, (log.vote, log.committed))?;
+        Ok((survivor, loss))
+    }
+
+    fn new(
+        root: &Path,
+        disk: Arc<dyn Disk>,
+        lock: Box<dyn DiskLock>,
+        identity: PeerIdentity,
+        rebuilt: Rebuilt<M>,
+        (vote, committed): (Option<Vote>, Option<LogId>),
+    ) -> Result<Self, OfflineError> {
+        let applied = rebuilt.applied.ok_or_else(|| no_member(root))?;
+        let latest_term = vote.map_or(0, |vote| vote.leader_id.term);
         let facts = SurvivorFacts {
             identity,
             members: rebuilt.members(),
-            snapshot,
-            committed: log.committed.map(|id| LogIndex::new(id.index)),
+            snapshot: rebuilt.snapshot.map(|id| LogIndex::new(id.index)),
+            committed: committed.map(|id| LogIndex::new(id.index)),
             last: LogIndex::new(applied.index),
             term: Term::new(applied.leader_id.term),
             unconfirmed_entries: rebuilt.unconfirmed_entries,
@@ -134,6 +157,12 @@ impl<M: Machine> Survivor<M> {
             facts,
             _lock: lock,
         })
+    }
+
+    /// Lets the new cluster start this number of revisions later: see [`Machine::skip_revisions`].
+    pub fn skip_revisions(&mut self, count: u64) {
+        self.machine.skip_revisions(count);
+        self.facts.revision = M::revision_of(&self.machine.view());
     }
 
     /// Returns the data that the survivor has, and the facts that show what may be lost.
@@ -172,7 +201,8 @@ impl<M: Machine> Survivor<M> {
         found::write_state::<M>(&workshop, &self.disk, &identity, applied, &view)?;
         let saved = self.root.join(format!("before-{:013}", now.get()));
         self.make_directory(&saved)?;
-        for name in [IDENTITY, "promise", "removed", SNAPSHOTS] {
+        // The terms can name entries that were lost. The new cluster uses their log indexes again.
+        for name in [IDENTITY, "promise", "removed", TERMS, SNAPSHOTS] {
             self.move_over(&self.root, &saved, name)?;
         }
         self.move_over(&workshop, &self.root, SNAPSHOTS)?;
@@ -212,107 +242,24 @@ impl<M: Machine> Survivor<M> {
     }
 }
 
+/// Locks a directory, if it is a data directory. The lock would otherwise leave a file in it.
+fn lock(root: &Path, disk: &dyn Disk) -> Result<Box<dyn DiskLock>, OfflineError> {
+    let path = root.join(IDENTITY);
+    if !disk
+        .exists(&path)
+        .map_err(|e| StorageError::io("look for", &path, 0, e))?
+    {
+        return Err(no_member(root));
+    }
+    Ok(identity::lock(disk, root)?)
+}
+
+fn no_member(root: &Path) -> OfflineError {
+    let directory = root.to_path_buf();
+    OfflineError::NoMember { directory }
+}
+
 /// Returns whether a directory is readable and empty.
 pub(super) fn is_empty(disk: &dyn Disk, directory: &Path) -> bool {
     disk.list(directory).is_ok_and(|entries| entries.is_empty())
-}
-
-/// A machine that is being rebuilt from a snapshot and the log.
-struct Rebuilt<M> {
-    machine: M,
-    applied: Option<LogId>,
-    membership: Membership,
-    unconfirmed_entries: u64,
-    unconfirmed_requests: u64,
-}
-
-impl<M: Machine> Rebuilt<M> {
-    fn from_snapshot(root: &Path, disk: &Arc<dyn Disk>, cluster_id: u128) -> Result<Self, StorageError> {
-        let mut rebuilt = Self {
-            machine: M::empty(),
-            applied: None,
-            membership: Membership::default(),
-            unconfirmed_entries: 0,
-            unconfirmed_requests: 0,
-        };
-        let store = SnapshotStore::as_is(&root.join(SNAPSHOTS), Arc::clone(disk));
-        let Some(file) = store.newest()? else {
-            return Ok(rebuilt);
-        };
-        if file.header().cluster_id != cluster_id {
-            return Err(StorageError::Foreign {
-                file: file.path().to_path_buf(),
-                found: file.header().cluster_id,
-                expected: cluster_id,
-            });
-        }
-        rebuilt.machine = recover::restore::<M>(&file, Host::Thread, M::NEWEST)?;
-        rebuilt.applied = file.header().last_log_id;
-        rebuilt.membership = file.header().membership.membership().clone();
-        Ok(rebuilt)
-    }
-
-    /// Applies all entries that the log has after the snapshot.
-    fn replay(&mut self, root: &Path, log: &Survey) -> Result<(), StorageError> {
-        let first = self.applied.map_or(0, |applied| applied.index + 1);
-        let end = log.last.map_or(0, |last| last.index + 1);
-        if first >= end {
-            return Ok(());
-        }
-        if log.reader.readable().start > first {
-            let what = format!("entry {first} and later ones are neither in the log nor in a snapshot");
-            return Err(StorageError::corrupt(&root.join(LOG), 0, what));
-        }
-        let committed = log.committed.map(|committed| committed.index);
-        for piece in log.reader.pieces_blocking(first..end) {
-            for entry in piece? {
-                let is_confirmed = committed.is_some_and(|committed| entry.log_id.index <= committed);
-                let requests = self.apply(root, entry)?;
-                if !is_confirmed {
-                    self.unconfirmed_entries += 1;
-                    self.unconfirmed_requests += requests;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn apply(&mut self, root: &Path, entry: Entry) -> Result<u64, StorageError> {
-        let log_id = entry.log_id;
-        self.applied = Some(log_id);
-        match entry.payload {
-            Payload::Blank => Ok(0),
-            Payload::Membership(membership) => {
-                self.membership = membership;
-                Ok(0)
-            }
-            Payload::Normal(batch) => {
-                let batch = Batch::decode(batch.bytes()).map_err(|error| {
-                    let what = format!("entry {} cannot be read: {error}", log_id.index);
-                    StorageError::corrupt(&root.join(LOG), 0, what)
-                })?;
-                let meta = Meta {
-                    index: LogIndex::new(log_id.index),
-                    term: Term::new(log_id.leader_id.term),
-                };
-                drop(self.machine.apply(meta, &batch));
-                if let Some(needs) = versions::newer(&self.machine, M::NEWEST) {
-                    return Err(StorageError::NewerMachine {
-                        file: root.join(LOG),
-                        what: format!("the log after entry {}", log_id.index),
-                        needs,
-                        known: M::NEWEST,
-                    });
-                }
-                Ok(batch.groups.iter().map(|group| group.requests.len() as u64).sum())
-            }
-        }
-    }
-
-    fn members(&self) -> Vec<(NodeId, String)> {
-        let nodes = self.membership.nodes();
-        nodes
-            .map(|(id, peer)| (NodeId::new(*id), peer.address.clone()))
-            .collect()
-    }
 }

@@ -22,6 +22,29 @@ pub struct Restored {
     pub revision: Revision,
 }
 
+/// The cluster that a restore creates.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct RestoreTarget<'a> {
+    /// The data directory of its only member.
+    pub root: &'a Path,
+    /// The id of this member. `None`: a random one.
+    pub node_id: Option<NodeId>,
+    /// The number of revisions that it skips: see [`Machine::skip_revisions`].
+    pub skipped_revisions: u64,
+}
+
+impl<'a> RestoreTarget<'a> {
+    /// Returns a target with a random node id and the revision of the backup.
+    pub const fn new(root: &'a Path) -> Self {
+        Self {
+            root,
+            node_id: None,
+            skipped_revisions: 0,
+        }
+    }
+}
+
 /// Creates the data directory of a new cluster that has one member and the state of the backup. When the node starts
 /// to lead, leases have the remaining time that they had in the backup. If the clock of the backup is ahead of `now`,
 /// it is set back. The whole backup is verified before anything is written.
@@ -39,6 +62,27 @@ pub fn restore<M: Machine>(
     entropy: &dyn Entropy,
     progress: impl FnMut(u64),
 ) -> Result<Restored, OfflineError> {
+    let target = RestoreTarget {
+        node_id,
+        ..RestoreTarget::new(root)
+    };
+    restore_to::<M>(backup, target, now, disk, entropy, progress)
+}
+
+/// Does the same as [`restore()`], with all options.
+///
+/// # Errors
+///
+/// As [`restore()`].
+pub fn restore_to<M: Machine>(
+    backup: &BackupFile,
+    target: RestoreTarget<'_>,
+    now: Timestamp,
+    disk: &Arc<dyn Disk>,
+    entropy: &dyn Entropy,
+    progress: impl FnMut(u64),
+) -> Result<Restored, OfflineError> {
+    let RestoreTarget { root, node_id, .. } = target;
     if identity::is_restoring(&**disk, root)? {
         // Another restore may still run.
         let _lock = identity::lock(&**disk, root)?;
@@ -46,6 +90,7 @@ pub fn restore<M: Machine>(
     }
     check_empty(root, &**disk)?;
     let mut machine = backup.machine::<M>(progress)?;
+    machine.skip_revisions(target.skipped_revisions);
     super::take_over(&mut machine, now);
     let view = machine.view();
     disk.create_dir_all(root)

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use concord_core::Store;
+use concord_raft::offline::Survivor;
 use concord_raft::sim_disk::SimDisk;
 use concord_raft::{StartError, StopReason};
 use tokio::time::Instant;
@@ -189,6 +191,23 @@ async fn a_received_snapshot_is_enough_to_start_from() {
     let snapshot = snapshot_of(&cluster.nodes[leader].disk);
     let bytes = cluster.nodes[leader].disk.contents(&snapshot).unwrap();
     cluster.nodes[cut_off].disk.set_contents(&snapshot, &bytes);
+    // A recovery from this directory does not apply the replaced entries either.
+    let (root, disk) = (Path::new("/data"), Arc::new(cluster.nodes[cut_off].disk.fork(1)));
+    let facts = Survivor::<Store>::open(root, disk.clone())
+        .unwrap()
+        .facts()
+        .clone();
+    assert!(
+        Some(facts.last) == facts.snapshot && facts.last.get() < lost,
+        "{facts:?}"
+    );
+    assert_eq!(
+        Survivor::<Store>::open_up_to_damage(root, disk)
+            .unwrap()
+            .0
+            .facts(),
+        &facts
+    );
     cluster.network.heal();
     cluster.start(cut_off).await.unwrap();
     cluster.converge().await;

@@ -14,6 +14,7 @@ mod discovery;
 mod formation;
 mod full_disk;
 mod images;
+mod loss;
 mod membership;
 mod moved;
 mod network;

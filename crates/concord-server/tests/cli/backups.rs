@@ -222,6 +222,99 @@ async fn a_recovery_names_possible_losses_and_needs_confirmation() {
     assert_eq!(ok(&cluster.nodes[0], &["get", "k"]), "v\n");
 }
 
+/// A single node has no other copy. It refuses to start, and the start and the doctor say what is lost.
+#[tokio::test]
+async fn damage_without_another_copy_is_listed_and_the_rest_can_be_recovered() {
+    let mut cluster = Cluster::start(1).await;
+    for key in ["kept", "damaged", "later"] {
+        ok(&cluster.nodes[0], &["put", key, &format!("the {key} value")]);
+    }
+    let root = cluster.nodes[0].data_dir().to_path_buf();
+    cluster.node(1).kill();
+    let segment = root.join("log/0000000000000001.wal");
+    let mut bytes = std::fs::read(&segment).unwrap();
+    let at = bytes
+        .windows(13)
+        .position(|part| part == b"damaged value")
+        .unwrap();
+    bytes[at] ^= 1;
+    std::fs::write(&segment, bytes).unwrap();
+
+    let lost = "the writes after revision 2 (entry ";
+    let (exit, _, said) = here(&["start", "--http", "127.0.0.1:0", "--data-dir", text(&root)]);
+    let parts = [
+        text(&segment),
+        " at byte ",
+        lost,
+        "with 1 requests",
+        "--up-to-damage",
+    ];
+    assert!(
+        exit == 10 && parts.iter().all(|part| said.contains(part)),
+        "{exit} {said}"
+    );
+    let (exit, printed, _) = here(&["doctor", text(&root), "--output", "json"]);
+    let loss = serde_json::from_str::<Value>(&printed).unwrap()["loss"].take();
+    let first = loss["intact"]["entry"].as_u64().unwrap() + 1;
+    assert_eq!((exit, &loss["intact"]["revision"]), (10, &2.into()), "{printed}");
+    assert_eq!(
+        loss["unreadable_entries"],
+        serde_json::json!([{ "first": first, "last": first }])
+    );
+
+    let words = [
+        "recover",
+        "--data-dir",
+        text(&root),
+        "--force-new-cluster",
+        "--yes",
+    ];
+    let (exit, _, said) = here(&words);
+    assert!(exit == 10 && said.contains("add --up-to-damage"), "{exit} {said}");
+    let (exit, printed, said) = here(&[&words[..], &["--up-to-damage", "--skip-revisions", "1000"]].concat());
+    assert!(exit == 0 && printed.contains(lost), "{printed}{said}");
+    cluster.node(1).start();
+    cluster.ready().await;
+    let node = &cluster.nodes[0];
+    assert_eq!(ok(node, &["get", "kept"]), "the kept value\n");
+    fails(node, &["get", "later"], 3, "not_found");
+    assert!(ok(node, &["put", "new", "v", "--output", "json"]).contains("1003"));
+}
+
+/// Fencing tokens are revisions. Those of the old cluster must stay below the new ones.
+#[tokio::test]
+async fn a_restore_without_a_cluster_can_skip_revisions() {
+    let mut cluster = Cluster::start(1).await;
+    let dir = TempDir::new().unwrap();
+    let file = dir.path().join("now.backup");
+    ok(&cluster.nodes[0], &["put", "k", "v"]);
+    ok(&cluster.nodes[0], &["backup", "create", "--to", text(&file)]);
+    let root = cluster.nodes[0].data_dir().to_path_buf();
+    cluster.node(1).kill();
+    std::fs::remove_dir_all(&root).unwrap();
+    let words = [
+        "backup",
+        "restore",
+        text(&file),
+        "--data-dir",
+        text(&root),
+        "--node-id",
+        "1",
+        "--skip-revisions",
+    ];
+    let (exit, _, said) = here(&[&words[..], &["18446744073709551615"]].concat());
+    assert!(exit == 2 && said.contains("--skip-revisions"), "{exit} {said}");
+    let (exit, printed, said) = here(&[&words[..], &["5000"]].concat());
+    assert!(exit == 0 && printed.contains("5002"), "{printed}{said}");
+    cluster.node(1).start();
+    cluster.ready().await;
+    let node = &cluster.nodes[0];
+    assert_eq!(ok(node, &["get", "k"]), "v\n");
+    assert!(ok(node, &["put", "new", "v", "--output", "json"]).contains("5003"));
+    let old = run(node, &["get", "k", "--revision", "3"]);
+    assert!(stderr(&old).contains("compacted"), "{}", stderr(&old));
+}
+
 #[test]
 fn the_doctor_exits_with_1_for_no_directory_and_10_for_damage() {
     let dir = TempDir::new().unwrap();
