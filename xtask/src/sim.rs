@@ -3,6 +3,7 @@
 //! The budget reaches it by environment: `CONCORD_SIM_SEED` runs one seed,
 //! `CONCORD_SIM_SEEDS` that many beside the committed ones, `CONCORD_SIM_MINUTES` for that
 //! long; they count up from `CONCORD_SIM_BASE_SEED`. `CONCORD_SIM_MUTANTS` names the mutant to search for, or `all`.
+//! `CONCORD_SIM_FLIPS` flips all bits of `tests/crash_images/flips.rs` instead of a sample.
 //!
 //! The gate of CI always runs the same seeds, so that the result of a commit does not change. `--seeds` and
 //! `--minutes` run new seeds. With `--profile-guided`, the build takes ten minutes longer, and twice as many seeds run in an
@@ -34,6 +35,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     let mutant: Option<String> = args.value("--mutant")?;
     let mutant = mutant.or_else(|| args.flag("--mutants").then(|| "all".to_owned()));
     let is_guided = args.flag("--profile-guided");
+    let has_flips = args.flag("--flips");
     args.finish()?;
     let build = || {
         if is_guided {
@@ -43,6 +45,12 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
         }
     };
     match (seed, seeds, minutes, mutant) {
+        (None, None, None, None) if has_flips && !is_guided => Build::usual().simulate(
+            &["crash_images"],
+            Some("flips::"),
+            &[("CONCORD_SIM_FLIPS", "all")],
+        ),
+        _ if has_flips => Err("--flips takes no other option".to_owned()),
         (None, None, None, None) if is_guided => {
             Err("--profile-guided needs one of --seed, --seeds, --minutes, --mutant and --mutants".to_owned())
         }

@@ -11,11 +11,13 @@
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,
-    reason = "a test stops where its assumptions do"
+    clippy::print_stdout,
+    reason = "a test stops where its assumptions do, and reports what it did"
 )]
 
 mod crashes;
 mod damage;
 mod faults;
+mod flips;
 mod harness;
 mod model;

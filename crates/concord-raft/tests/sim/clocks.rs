@@ -1,4 +1,4 @@
-//! Wall clocks jump by up to an hour while leaders change and whole clusters stop. Leases must still last for their
+//! Wall clocks jump by hours while leaders change and whole clusters stop. Leases must still last for their
 //! whole time (I25).
 
 use crate::machines::TestStore;

@@ -25,6 +25,7 @@
 
 mod checks;
 mod clocks;
+mod cuts;
 mod machines;
 #[cfg(concord_mutants)]
 mod mutants;

@@ -45,7 +45,7 @@ pub(crate) enum Fault {
     Resets,
     /// Messages take long or are lost.
     Turbulence,
-    /// A wall clock jumps, by up to an hour in either direction.
+    /// A wall clock jumps, in either direction.
     ClockJump,
     /// An administrator transfers leadership.
     Transfer,
@@ -133,6 +133,8 @@ pub(crate) struct Plan {
     pub(crate) election_spread_ms: u64,
     /// The number of revisions that the cluster keeps.
     pub(crate) kept_revisions: u64,
+    /// The largest jump of a wall clock.
+    pub(crate) clock_jump_hours: i64,
     /// The founders start with the previous release, and are upgraded by their first restart.
     pub(crate) rolling: bool,
 }
@@ -161,6 +163,7 @@ impl Plan {
             workload: Workload::draw(&mut random),
             election_spread_ms: 0,
             kept_revisions: 0,
+            clock_jump_hours: 0,
             rolling: seed.is_multiple_of(2),
         };
         plan.workload.featured = plan.rolling;
@@ -187,6 +190,7 @@ impl Plan {
             let data = &mut plan.workload.data;
             data.has_packed_values = data.quota.max_storage_bytes.is_none() && random.chance(40);
         }
+        plan.clock_jump_hours = *random.pick(&[1, 12]);
         match seed % SPECIAL_EVERY {
             LATE_ANSWERS_AT => plan.answer_late(),
             OLDER_COPIES_AT => plan.copy_directories(),

@@ -22,6 +22,9 @@ use crate::world::World;
 /// How long the cluster may take to form, and to serve again after all faults have ended.
 const LIVENESS_BOUND: Duration = Duration::from_secs(30);
 
+/// How long the clients continue after the cluster has recovered. Time without faults costs most and finds least.
+const CALM: Duration = Duration::from_millis(500);
+
 /// How long after all other activity the last lease must have expired.
 const LEASES_BOUND: Duration = Duration::from_secs(4);
 
@@ -98,7 +101,7 @@ fn run_phases<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
         world.is_raised()
     })?;
     // First with clients and without faults, then without clients.
-    world.run_for(Duration::from_secs(2))?;
+    world.run_for(CALM)?;
     use_all_nodes(world)?;
     settle(world)
 }

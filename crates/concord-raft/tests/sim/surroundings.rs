@@ -28,7 +28,7 @@ pub(crate) struct SimClock {
     drift_per_mille: i64,
 }
 
-/// The start of simulated time, far enough from zero that a clock can be an hour behind.
+/// The start of simulated time, far enough from zero that a clock can be days behind.
 const EPOCH_MS: u64 = 1_700_000_000_000;
 
 impl SimClock {

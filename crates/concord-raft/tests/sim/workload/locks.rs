@@ -1,5 +1,5 @@
 //! Clients that use locks in the same way as clients of etcd. Each contender creates a key with a lease, and the oldest key
-//! holds the lock. The holder writes its fencing token.
+//! holds the lock. The holder writes its fencing token. An election uses the same keys and requests.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::Ordering;

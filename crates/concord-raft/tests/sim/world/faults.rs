@@ -73,7 +73,7 @@ impl<M: StoreLike> World<M> {
             }
             Fault::ClockJump => {
                 let by = i64::try_from(self.random.within(0..7_200_000)).expect("small") - 3_600_000;
-                self.seats[victim].clock.jump(by);
+                self.seats[victim].clock.jump(by * self.plan.clock_jump_hours);
                 true
             }
             Fault::Transfer | Fault::Snapshot => self.administer(fault, victim),
