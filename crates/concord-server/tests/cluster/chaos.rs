@@ -15,6 +15,8 @@
 
 #[path = "chaos/clients.rs"]
 mod clients;
+#[path = "chaos/clock.rs"]
+mod clock;
 #[path = "chaos/disk.rs"]
 mod disk;
 #[path = "chaos/faults.rs"]
@@ -38,7 +40,7 @@ mod watchers;
 
 use std::time::{Duration, Instant};
 
-use self::plan::Plan;
+use self::plan::{Equipment, Plan};
 use self::run::Run;
 use self::tally::Tally;
 use crate::alone;
@@ -64,7 +66,10 @@ const NEEDED: [&str; 5] = [
 async fn nodes_under_faults_keep_their_promises() {
     let _alone = alone().await;
     let minutes: Option<u64> = setting("CONCORD_CHAOS_MINUTES");
-    let has_small_disks = setting("CONCORD_CHAOS_SMALL_DISKS").unwrap_or(false);
+    let equipment = Equipment {
+        has_small_disks: setting("CONCORD_CHAOS_SMALL_DISKS").unwrap_or(false),
+        faketime: setting("CONCORD_CHAOS_FAKETIME"),
+    };
     let first = setting("CONCORD_CHAOS_SEED").unwrap_or(SEED);
     let faults_for = minutes.map_or(FAULTS_IN_TEST, |_| FAULTS_IN_CAMPAIGN);
     let end = Instant::now() + Duration::from_secs(60 * minutes.unwrap_or(0));
@@ -73,8 +78,8 @@ async fn nodes_under_faults_keep_their_promises() {
     let mut longest = Duration::ZERO;
     for seed in first.. {
         let started = Instant::now();
-        let plan = Plan::from_seed(seed, faults_for, has_small_disks);
-        let (tally, silence) = Run::start(plan, has_small_disks).await.finish().await;
+        let plan = Plan::from_seed(seed, faults_for, &equipment);
+        let (tally, silence) = Run::start(plan, &equipment).await.finish().await;
         println!(
             "seed {seed}: {:.0} s, {} requests answered, {} kills, {} pauses, longest time without a write {:.1} s",
             started.elapsed().as_secs_f64(),

@@ -13,10 +13,11 @@ use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, Signal, prlimit};
 
 use super::clients::Shared;
+use super::clock::WrongClock;
 use super::disk::SmallDisk;
 use super::links::Links;
 use super::observer::Leaders;
-use super::plan::{Fault, Plan};
+use super::plan::{Equipment, Fault, Plan};
 use crate::process::{Cluster, Node, eventually};
 
 /// How often the processes are checked, and due faults begin and end.
@@ -28,6 +29,9 @@ const DOWN_MS: [u64; 5] = [0, 1, 50, 500, 2_500];
 const PAUSED_MS: [u64; 5] = [5, 50, 300, 1_500, 5_000];
 /// The size limit of files while writes fail, and of the space on a full disk.
 const FILE_BYTES_MAX: u64 = 1 << 20;
+/// The largest error of a clock. The clocks differ by less than the hour for which the history is kept, which the watchers
+/// need.
+const CLOCK_ERROR_SECONDS_MAX: u64 = 25 * 60;
 
 /// The state of one node.
 #[derive(Debug, Default)]
@@ -42,6 +46,24 @@ struct Seat {
     /// It was asked to stop.
     stops: bool,
     disk: Option<SmallDisk>,
+    clock: Option<WrongClock>,
+    /// The id of its last process.
+    process: Option<i32>,
+}
+
+impl Seat {
+    /// Removes what its last process has left behind.
+    fn clean_up(&mut self) {
+        if let Some(process) = self.process.take().filter(|_| self.clock.is_some()) {
+            WrongClock::clean_up_after(process);
+        }
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        self.clean_up();
+    }
 }
 
 /// The nodes with everything that can happen to them.
@@ -63,12 +85,16 @@ impl Victims {
         cluster: Cluster,
         links: Links,
         (shared, leaders): (Arc<Shared>, Leaders),
-        has_small_disks: bool,
+        equipment: &Equipment,
         random: Random,
     ) -> Self {
-        let seat = |node: &Node| Seat {
-            disk: has_small_disks.then(|| SmallDisk::mount(node.data_dir())),
-            ..Seat::default()
+        let seat = |node: &Node| {
+            let (mut seat, faketime) = (Seat::default(), equipment.faketime.as_ref());
+            seat.disk = equipment
+                .has_small_disks
+                .then(|| SmallDisk::mount(node.data_dir()));
+            seat.clock = faketime.map(|library| WrongClock::new(library, node.data_dir()));
+            seat
         };
         let mut victims = Self {
             seats: cluster.nodes.iter().map(seat).collect(),
@@ -181,13 +207,18 @@ impl Victims {
     }
 
     fn start(&mut self, node: usize) {
-        let node = &mut self.cluster.nodes[node];
+        let (seat, node) = (&mut self.seats[node], &mut self.cluster.nodes[node]);
+        seat.clean_up();
         // Its output passes through a pipe, because a limit for files would also apply to a file.
         let (mut reader, writer) = io::pipe().unwrap();
         let mut file = node.log_file();
         std::thread::spawn(move || io::copy(&mut reader, &mut file));
-        let command = with_ignored_limit(&node.command());
+        let mut command = with_ignored_limit(&node.command());
+        if let Some(clock) = &seat.clock {
+            clock.use_in(&mut command);
+        }
         node.start_with_output(command, writer.try_clone().unwrap(), writer);
+        seat.process = Some(node.pid().as_raw_nonzero().get());
     }
 
     /// Ends the faults that have lasted long enough.
@@ -243,7 +274,8 @@ impl Victims {
             | Fault::Slow
             | Fault::Reset
             | Fault::FileLimit
-            | Fault::FullDisk => self.any(),
+            | Fault::FullDisk
+            | Fault::ClockJump => self.any(),
         };
         let Some(victim) = victim else { return };
         match fault {
@@ -263,6 +295,7 @@ impl Victims {
             Fault::FileLimit | Fault::FullDisk if self.seats[victim].writes_at.is_some() => {}
             Fault::FileLimit => self.limit_files(victim),
             Fault::FullDisk => self.fill_disk(victim),
+            Fault::ClockJump => self.set_clock(victim),
         }
     }
 
@@ -329,6 +362,13 @@ impl Victims {
         seat.was_limited = true;
         seat.writes_at = Some(Instant::now() + self.random.millis(100..4_000));
         self.shared.tally.count("fault: failing writes");
+    }
+
+    fn set_clock(&mut self, node: usize) {
+        let drawn = self.random.within(0..2 * CLOCK_ERROR_SECONDS_MAX);
+        let offset = drawn.cast_signed() - CLOCK_ERROR_SECONDS_MAX.cast_signed();
+        self.seats[node].clock.iter().for_each(|clock| clock.set(offset));
+        self.shared.tally.count("fault: clock jump");
     }
 
     fn fill_disk(&mut self, node: usize) {

@@ -2,6 +2,7 @@
 //!
 //! The seed does not determine the order in which the processes run. A repeated run is therefore similar, not the same.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use concord_checks::random::Random;
@@ -37,10 +38,12 @@ pub(super) enum Fault {
     FileLimit,
     /// The disk of a node has no space.
     FullDisk,
+    /// The wall clock of a node jumps.
+    ClockJump,
 }
 
 impl Fault {
-    /// All faults with their weights. Kills and pauses are the most frequent.
+    /// The faults that a seed chooses from, with their weights. Kills and pauses are the most frequent.
     const ALL: [(Self, u64); 14] = [
         (Self::Kill, 10),
         (Self::KillLeader, 10),
@@ -62,6 +65,14 @@ impl Fault {
     const ALWAYS: [Self; 4] = [Self::Kill, Self::KillLeader, Self::Pause, Self::PauseLeader];
 }
 
+/// What some faults need from the machine.
+#[derive(Debug)]
+pub(super) struct Equipment {
+    pub(super) has_small_disks: bool,
+    /// The library that changes the clock of a process.
+    pub(super) faketime: Option<PathBuf>,
+}
+
 /// The settings of a run.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
@@ -78,14 +89,15 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    pub(super) fn from_seed(seed: u64, faults_for: Duration, has_small_disks: bool) -> Self {
+    pub(super) fn from_seed(seed: u64, faults_for: Duration, equipment: &Equipment) -> Self {
         let mut random = Random::new(seed);
         let mut faults = Fault::ALL.to_vec();
         faults.retain(|(fault, _)| {
             // Each fault takes part in the draw, so that the rest of the plan does not depend on the disks.
             let is_drawn = random.chance(60) || Fault::ALWAYS.contains(fault);
-            is_drawn && (*fault != Fault::FullDisk || has_small_disks)
+            is_drawn && (*fault != Fault::FullDisk || equipment.has_small_disks)
         });
+        faults.extend(equipment.faketime.as_ref().map(|_| (Fault::ClockJump, 10)));
         Self {
             seed,
             nodes: *random.pick(&[3, 3, 5]),

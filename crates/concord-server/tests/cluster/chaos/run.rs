@@ -21,7 +21,7 @@ use super::clients::{Client, Shared};
 use super::faults::Victims;
 use super::links::Links;
 use super::observer::Leaders;
-use super::plan::Plan;
+use super::plan::{Equipment, Plan};
 use super::tally::Tally;
 use super::{verdict, watchers};
 use crate::process::{Cluster, Node, PATIENCE, eventually, free_address};
@@ -52,7 +52,7 @@ pub(super) struct Run {
 
 impl Run {
     /// Forms the cluster of a plan, and starts the clients.
-    pub(super) async fn start(plan: Plan, has_small_disks: bool) -> Self {
+    pub(super) async fn start(plan: Plan, equipment: &Equipment) -> Self {
         let mut random = Random::new(plan.seed);
         let mut links = Links::open(plan.nodes).await;
         let peers: Vec<SocketAddr> = (0..plan.nodes).map(|_| free_address()).collect();
@@ -67,7 +67,7 @@ impl Run {
         let shared = Shared::new(plan.nodes, History::new(clock), Tally::default());
         let leaders = Leaders::default();
         let around = (Arc::clone(&shared), leaders.clone());
-        let victims = Victims::new(cluster, links, around, has_small_disks, random.fork());
+        let victims = Victims::new(cluster, links, around, equipment, random.fork());
         let mut run = Self {
             plan,
             victims,
