@@ -9,11 +9,12 @@ use std::ffi::OsStr;
 use std::fs;
 use std::num::NonZero;
 use std::path::PathBuf;
-use std::thread::available_parallelism;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, available_parallelism};
 use std::time::Instant;
 
 use crate::args::Args;
-use crate::{Failure, bench, check, deps, shell, sim, tidy};
+use crate::{Failure, bench, check, deps, fuzz, shell, sim, tidy};
 
 type Gate = (&'static str, fn() -> Result<(), Failure>);
 
@@ -39,18 +40,39 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     args.finish()?;
     let started = Instant::now();
     let mut took = Vec::new();
-    let tests: Option<Gate> = (!is_tested).then_some(("tests", || run_tests(false)));
-    for (name, gate) in tests.into_iter().chain(GATES) {
-        shell::say(&format!("\n== {name}"));
-        let at = Instant::now();
-        gate().map_err(|failure| format!("gate `{name}`: {failure}"))?;
-        took.push(format!("{name} {:.0} s", at.elapsed().as_secs_f64()));
+    if !is_tested {
+        pass("tests", || run_tests(false), &mut took)?;
     }
+    // The parsers use the processor time that the other gates leave, and then the rest of their time.
+    let (parsers, is_cancelled) = (fuzz::of_ci()?, AtomicBool::new(false));
+    thread::scope(|scope| {
+        let fuzzing = scope.spawn(|| parsers.run(&is_cancelled));
+        let passed = GATES
+            .into_iter()
+            .try_for_each(|(name, gate)| pass(name, gate, &mut took));
+        is_cancelled.store(passed.is_err(), Ordering::Relaxed);
+        passed?;
+        let ended = || fuzzing.join().map_err(|_| "a thread has panicked".to_owned())?;
+        pass("fuzz", ended, &mut took)
+    })?;
     shell::say(&format!(
         "\nAll gates passed in {:.0} s: {}",
         started.elapsed().as_secs_f64(),
         took.join(", ")
     ));
+    Ok(())
+}
+
+/// Runs a gate, and notes how long it took.
+fn pass(
+    name: &str,
+    gate: impl FnOnce() -> Result<(), Failure>,
+    took: &mut Vec<String>,
+) -> Result<(), Failure> {
+    shell::say(&format!("\n== {name}"));
+    let at = Instant::now();
+    gate().map_err(|failure| format!("gate `{name}`: {failure}"))?;
+    took.push(format!("{name} {:.0} s", at.elapsed().as_secs_f64()));
     Ok(())
 }
 

@@ -35,11 +35,12 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   check                     the fast half: tidy, deps, fmt, clippy
   tidy                      style rules that the compiler cannot check
   deps                      rules for dependencies, licences and sources
-  sim [--seed N | --seeds N | --minutes M | --mutants | --mutant NAME] [--profile-guided]
+  sim [--seed N | --seeds N | --minutes M | --mutants | --mutant NAME | --flips] [--profile-guided]
                             the simulated cluster: the seeds of CI, one seed, fresh ones, or planted bugs
-  chaos [--minutes M] [--seed N] [--small-disks] [--program PATH]
+  chaos [--minutes M] [--seed N] [--small-disks] [--clocks] [--program PATH]
                             real nodes under faults: one run, or runs for that long
-  fuzz [--minutes M]        generated input for each parser, for a minute or M
+  fuzz [--minutes M] [--seed N] [--parser NAME]
+                            generated input for each parser, for a minute of processor time or M
   dist [--profile-guided]   a release for Linux: an archive and a Debian package, in target/dist
   golden [--update] [--hashes]
                             the hashes of formats in documents, and golden files

@@ -5,7 +5,8 @@
 //! input: without a panic, and within limits of time and memory. Time is that of the processor, so other work on the
 //! machine does not matter.
 //!
-//! A test run tries each parser for a moment. `cargo xtask fuzz --minutes 1` tries each for a minute.
+//! A test run tries each parser for a moment. `cargo xtask fuzz --minutes 1` tries each for a minute of processor time,
+//! in a process of its own. The memory of this process is then limited too.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
@@ -16,6 +17,9 @@ use crate::random::Random;
 
 /// How long each parser is tried in a test run.
 const IN_TEST: Duration = Duration::from_millis(400);
+/// The memory that a process may have if it tries only one parser, and after how many inputs this is checked.
+const PROCESS_KIB_MAX: u64 = 1 << 20;
+const INPUTS_BETWEEN_LOOKS: u64 = 256;
 /// The least number of inputs, however slow the machine is.
 const INPUTS_MIN: u64 = 20;
 /// How long one input may take. Builds for tests are slow.
@@ -87,10 +91,8 @@ impl Fuzz {
     /// If the parser panics or exceeds a limit. The message contains the input.
     #[expect(clippy::print_stdout, reason = "a test run reports what it did")]
     pub fn run(mut self, mut parse: impl FnMut(&[u8]) -> bool) {
-        let seconds: Option<u64> = std::env::var("CONCORD_FUZZ_SECONDS")
-            .ok()
-            .and_then(|text| text.parse().ok());
-        let mut random = Random::new(1);
+        let budget = Budget::new(setting("CONCORD_FUZZ_SECONDS"));
+        let mut random = Random::new(setting("CONCORD_FUZZ_SEED").unwrap_or(1));
         for sample in &self.samples {
             assert!(
                 parse(sample),
@@ -99,10 +101,9 @@ impl Fuzz {
                 sample.escape_ascii()
             );
         }
-        let end = Instant::now() + seconds.map_or(IN_TEST, Duration::from_secs);
         let longest = self.samples.iter().map(Vec::len).max().unwrap_or(0) + ACCEPTED_LONGER;
         let (mut tried, mut accepted) = (0_u64, 0_u64);
-        while tried < INPUTS_MIN || Instant::now() < end {
+        while tried < INPUTS_MIN || budget.allows(tried) {
             let input = self.input(&mut random);
             let is_accepted = self.try_one(&input, &mut parse);
             tried += 1;
@@ -119,7 +120,8 @@ impl Fuzz {
                 }
             }
         }
-        println!("{}: {tried} inputs, {accepted} accepted", self.name);
+        let (name, seconds) = (self.name, budget.used().as_secs());
+        println!("fuzzed {name} for {seconds} s: {tried} inputs, {accepted} accepted");
     }
 
     fn try_one(&self, input: &[u8], parse: &mut impl FnMut(&[u8]) -> bool) -> bool {
@@ -217,6 +219,63 @@ impl Fuzz {
             }
         }
     }
+}
+
+/// How long a parser is tried.
+enum Budget {
+    /// A moment from this time on.
+    Moment(Instant),
+    /// This processor time of the whole process, because a parser may run in another thread.
+    Process(Duration),
+}
+
+impl Budget {
+    fn new(seconds: Option<u64>) -> Self {
+        match seconds {
+            Some(seconds) => Self::Process(Duration::from_secs(seconds)),
+            None => Self::Moment(Instant::now()),
+        }
+    }
+
+    fn used(&self) -> Duration {
+        match self {
+            Self::Moment(start) => start.elapsed(),
+            Self::Process(_) => {
+                Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
+            }
+        }
+    }
+
+    /// Returns whether another input is tried after this number of them.
+    fn allows(&self, tried: u64) -> bool {
+        let Self::Process(time) = self else {
+            return self.used() < IN_TEST;
+        };
+        if !tried.is_multiple_of(INPUTS_BETWEEN_LOOKS) {
+            return true;
+        }
+        let kib = peak_kib().unwrap_or(0);
+        assert!(
+            kib <= PROCESS_KIB_MAX,
+            "the process had {kib} KiB within {tried} inputs"
+        );
+        self.used() < *time
+    }
+}
+
+/// Returns the most memory that this process has had, if the system says so.
+fn peak_kib() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
+    peak.split_whitespace().next()?.parse().ok()
+}
+
+fn setting(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    Some(
+        text.parse()
+            .unwrap_or_else(|_| panic!("{name}: `{text}` is not a number")),
+    )
 }
 
 fn byte(random: &mut Random) -> u8 {

@@ -7,7 +7,7 @@ use concord_core::{Batch, Command, Group, Key, Lifetime, Machine, Meta, ReadView
 
 use crate::query::{Output, Query, Start};
 use crate::watch::{Filter, Position};
-use crate::{Cursor, IndexCursor, QueryCursor, duration, expression, extractor, pattern};
+use crate::{Cursor, IndexCursor, QueryCursor, duration, expression, extractor};
 
 /// Much more than any text of this length needs.
 const MEMORY_MAX: u64 = 16 << 20;
@@ -146,12 +146,11 @@ fn any_query_is_answered_or_refused() {
 }
 
 #[test]
-fn any_text_is_an_expression_a_pattern_or_refused() {
+fn any_text_is_an_expression_or_refused() {
     let samples = [
         "value.a[0].b == 'x' && !(1 < 2)",
         "$.tags[*]",
         "$[\"first name\"]",
-        "^a(b|c)*[d-f]{2,}\\w$",
         "1h30m",
     ];
     Fuzz::new("expressions", samples)
@@ -167,10 +166,59 @@ fn any_text_is_an_expression_a_pattern_or_refused() {
             let found = [
                 parsed.is_ok(),
                 extractor::parse(&text).is_ok(),
-                pattern::parse(&text).is_ok(),
                 duration::parse(&text).is_some(),
             ];
             found.contains(&true)
+        });
+}
+
+/// An accepted pattern is also matched with keys.
+#[test]
+fn any_text_is_a_pattern_or_refused() {
+    let view = view();
+    let samples = [
+        "^a(b|c)*[d-f]{2,}\\w$",
+        "(?i)(?:u|\\d[^c-e]){1,3}?.+",
+        "user:*:?",
+        "^user:\\d$",
+    ];
+    Fuzz::new("patterns", samples)
+        .words(
+            WORDS
+                .into_iter()
+                .chain(["(", "(?:", "[", "]", "-", "\\", "{1000}", "^", "é"]),
+        )
+        .memory(MEMORY_MAX, MEASURE)
+        .run(|input| {
+            let text = String::from_utf8_lossy(input);
+            let (mut by_pattern, mut by_glob) = (Query::all(10), Query::all(10));
+            let is_pattern = by_pattern.pattern(&text).is_ok();
+            let _ = by_glob.glob(&text);
+            for query in [by_pattern, by_glob] {
+                let _ = query.run(&view, Output::Pairs, &Start::Now, || false);
+            }
+            is_pattern
+        });
+}
+
+/// A caller can change a cursor, so its position can be anything.
+#[test]
+fn any_cursor_continues_a_query_or_is_refused() {
+    let view = view();
+    let (by_key, mut by_value) = (Query::all(1), Query::all(1));
+    by_value.order_by("$.n").unwrap();
+    let queries = [by_key, by_value];
+    let run = |query: &Query, start: &Start| query.run(&view, Output::Pairs, start, || false);
+    let cursor = |query| run(query, &Start::Now).unwrap().cursor.unwrap().to_string();
+    Fuzz::new("cursors of queries", queries.iter().map(cursor))
+        .words(["0", "1", "7f", "80", "ff", "ffffffffffffffff", "A", "_"])
+        .memory(MEMORY_MAX, MEASURE)
+        .run(|input| {
+            let Ok(cursor) = String::from_utf8_lossy(input).parse::<QueryCursor>() else {
+                return false;
+            };
+            let start = Start::Behind(cursor);
+            queries.iter().any(|query| run(query, &start).is_ok())
         });
 }
 

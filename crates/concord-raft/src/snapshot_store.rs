@@ -14,6 +14,8 @@
 //! process may have ended between the two steps. File format: `docs/log-format.md`.
 
 mod format;
+#[cfg(test)]
+mod fuzz;
 mod read;
 mod write;
 

@@ -8,7 +8,7 @@ use concord_checks::fuzz::{Fuzz, Measure};
 
 use super::record::{ALIGNMENT, RawRecord, Record, Seed, put, put_record};
 use super::tests::{DIRECTORY, append, as_dyn, block_on, entry, options};
-use super::{open, recover};
+use super::{Inventory, open, recover};
 use crate::sim_disk::SimDisk;
 use crate::types::{Membership, Payload, Peer, Vote, log_id};
 
@@ -84,6 +84,12 @@ fn any_log_file_is_recovered_or_refused() {
             let mut bytes = input.to_vec();
             bytes.resize(whole.len().max(input.len()), 0);
             image.set_contents(&path, &bytes);
+            let inventory = Inventory::take(Path::new(DIRECTORY), options().store_id, &image).unwrap();
+            assert!(
+                inventory
+                    .indexes(0)
+                    .all(|index| inventory.entry(index).unwrap().is_some())
+            );
             let recover = || recover::recover(&as_dyn(&image), Path::new(DIRECTORY), &options());
             let Ok(recovered) = recover() else {
                 return false;

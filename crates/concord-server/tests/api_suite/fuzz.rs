@@ -56,7 +56,44 @@ fn any_configuration_file_is_loaded_or_refused() {
         });
 }
 
-/// The first line of the input is the method and the path, the rest is the body.
+/// The first line of a request is the method and the path, the rest is the body.
+const REQUESTS: [&str; 18] = [
+    "PUT /api/v1/kv/a%2Fb?absent&return_previous\n{\"value\": {\"n\": [1, 2.5, null]}, \"ttl\": \"1h30m\"}",
+    "GET /api/v1/kv/a%2Fb?consistency=eventual&min_revision=1&with_ttl\n",
+    "GET /api/v1/kv?prefix=a&limit=10&order=desc&keys_only\n",
+    "POST /api/v1/kv/a/increment\n{\"delta\": -5, \"ttl\": 30}",
+    "POST /api/v1/kv/bulk\n{\"operations\": [{\"key\": \"a\", \"value\": \"AAE=\", \"format\": \"binary\"}]}",
+    "POST /api/v1/txn\n{\"compare\": [{\"key\": \"a\", \"version\": 1, \"op\": \">\"}], \"success\": [{\"put\": {\"key\": \"b\", \"value\": 1}}], \"failure\": [{\"get\": {\"prefix\": \"\"}}]}",
+    "POST /api/v1/query\n{\"where\": \"value.n > 1\", \"order_by\": \"$.n\", \"limit\": 5, \"select\": {\"n\": \"value.n\"}}",
+    "POST /api/v1/leases\n{\"ttl\": \"30s\", \"id\": 7}",
+    "GET /api/v1/leases?limit=5&after=1\n",
+    "POST /api/v1/indexes\n{\"name\": \"n\", \"extractor\": \"$.n[*]\", \"prefix\": \"a\", \"unique\": false}",
+    "GET /api/v1/indexes/n/lookup?value=1&limit=3\n",
+    "POST /api/v1/subscriptions\n{\"name\": \"s\", \"glob\": \"a*\", \"where\": \"value.n > 1\"}",
+    "POST /api/v1/subscriptions/s/ack\n{\"revision\": 2}",
+    "GET /api/v1/kv/a/history?limit=2&order=asc&after=1\n",
+    "POST /api/v1/kv/bulk/touch\n{\"operations\": [{\"key\": \"a\", \"ttl\": \"2m\"}]}",
+    "POST /api/v1/kv/bulk/get?revision=2\n{\"keys\": [\"a\", \"b\"]}",
+    "PUT /api/v1/services/web/instances/one\n{\"value\": {\"port\": 80}, \"ttl\": \"10s\"}",
+    "DELETE /api/v1/kv/b?return_previous\n",
+];
+const WORDS: [&str; 12] = [
+    "&",
+    "=",
+    "%00",
+    "\"key\": ",
+    "\"\\ud800\"",
+    "{",
+    "}",
+    "[",
+    ", ",
+    "1e400",
+    "18446744073709551616",
+    "null",
+];
+/// After so many requests, a new node begins. Otherwise its data would grow without a limit.
+const REQUESTS_OF_A_NODE: u64 = 20_000;
+
 #[test]
 fn any_request_is_answered() {
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -64,41 +101,22 @@ fn any_request_is_answered() {
         .enable_all()
         .build()
         .unwrap();
-    let cluster = runtime.block_on(Cluster::start(1));
-    let address: SocketAddr = cluster.url(0).trim_start_matches("http://").parse().unwrap();
-    let requests = [
-        "PUT /api/v1/kv/a%2Fb?absent&return_previous\n{\"value\": {\"n\": [1, 2.5, null]}, \"ttl\": \"1h30m\"}",
-        "GET /api/v1/kv/a%2Fb?consistency=eventual&min_revision=1&with_ttl\n",
-        "GET /api/v1/kv?prefix=a&limit=10&order=desc&keys_only\n",
-        "POST /api/v1/kv/a/increment\n{\"delta\": -5, \"ttl\": 30}",
-        "POST /api/v1/kv/bulk\n{\"operations\": [{\"key\": \"a\", \"value\": \"AAE=\", \"format\": \"binary\"}]}",
-        "POST /api/v1/txn\n{\"compare\": [{\"key\": \"a\", \"version\": 1, \"op\": \">\"}], \"success\": [{\"put\": {\"key\": \"b\", \"value\": 1}}], \"failure\": [{\"get\": {\"prefix\": \"\"}}]}",
-        "POST /api/v1/query\n{\"where\": \"value.n > 1\", \"order_by\": \"$.n\", \"limit\": 5, \"select\": {\"n\": \"value.n\"}}",
-        "POST /api/v1/leases\n{\"ttl\": \"30s\", \"id\": 7}",
-    ];
-    let words = [
-        "&",
-        "=",
-        "%00",
-        "\"key\": ",
-        "\"\\ud800\"",
-        "{",
-        "}",
-        "[",
-        ", ",
-        "1e400",
-        "18446744073709551616",
-        "null",
-    ];
-    let mut connection = connect(address);
-    Fuzz::new("requests over HTTP", requests)
-        .words(words)
+    let mut cluster = runtime.block_on(Cluster::start(1));
+    let (mut connection, mut sent) = (connect(&cluster), 0_u64);
+    Fuzz::new("requests over HTTP", REQUESTS)
+        .words(WORDS)
         .run(|input| {
+            sent += 1;
+            if sent.is_multiple_of(REQUESTS_OF_A_NODE) {
+                let old = std::mem::replace(&mut cluster, runtime.block_on(Cluster::start(1)));
+                connection = connect(&cluster);
+                runtime.block_on(old.stop());
+            }
             let request = http(input);
             // A node may close a connection after an error.
             let mut status = ask(&mut connection, &request);
             if status.is_none() {
-                connection = connect(address);
+                connection = connect(&cluster);
                 status = ask(&mut connection, &request);
             }
             let status = status.expect("the node answers on a new connection");
@@ -108,7 +126,8 @@ fn any_request_is_answered() {
     runtime.block_on(cluster.stop());
 }
 
-fn connect(address: SocketAddr) -> BufReader<TcpStream> {
+fn connect(cluster: &Cluster) -> BufReader<TcpStream> {
+    let address: SocketAddr = cluster.url(0).trim_start_matches("http://").parse().unwrap();
     let stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     stream.set_nodelay(true).unwrap();
