@@ -81,6 +81,10 @@ fn print(out: &mut Out, facts: &SurvivorFacts, loss: Option<&Loss>) -> Result<()
     }
     if let Some(loss) = loss {
         super::loss::print(out, loss)?;
+        // Without other members, the list is complete.
+        if facts.members.len() == 1 {
+            return Ok(());
+        }
     }
     losses(facts).into_iter().try_for_each(|line| out.line(line))
 }
