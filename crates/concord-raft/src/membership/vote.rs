@@ -36,9 +36,14 @@ impl<M: Machine> Members<M> {
         let mut said = Vec::new();
         let mut since = Instant::now();
         while self.is_member_known().await {
-            let membership = self.engine.membership();
-            if membership.voter_ids().any(|id| id == own.get()) {
-                return;
+            let metrics = self.engine.metrics();
+            if metrics.membership_config.voter_ids().any(|id| id == own.get()) {
+                // Until the promotion is committed, a new leader can remove it from the log.
+                if metrics.last_applied >= *metrics.membership_config.log_id() {
+                    return;
+                }
+                tokio::time::sleep(self.timing.election_min).await;
+                continue;
             }
             let silent = self.silent_voters().await;
             if silent != said {

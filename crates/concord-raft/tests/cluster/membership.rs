@@ -36,6 +36,37 @@ async fn a_joining_node_is_a_learner_and_then_a_voter() {
     assert_eq!(cluster.get(new, "k").await.as_deref(), Some("v"));
 }
 
+/// The node restarts with a promotion in its log that no other member has.
+#[tokio::test(start_paused = true)]
+async fn a_node_asks_for_its_vote_again_if_a_new_leader_lacks_its_promotion() {
+    let mut cluster = Cluster::of_three().await;
+    let (leader, new) = (cluster.leader().await, cluster.add_node());
+    cluster.start(new).await.unwrap();
+    let (addresses, node) = (cluster.addresses(), cluster.node(leader).clone());
+    let id = node.add_learner(addresses[new].clone()).await.unwrap();
+    cluster.converge().await;
+    cluster.network.isolate(&addresses[leader], &addresses[..new]);
+    let promoting = tokio::spawn(async move { node.promote(id).await });
+    let is_voter = |status: &NodeStatus| status.voters().any(|voter| voter.node_id == id);
+    cluster.until(new, "promoted in its log", is_voter).await;
+    // The request would be sent again to the next leader.
+    promoting.abort();
+    for n in [leader, new] {
+        cluster.stop(n).await;
+    }
+
+    cluster.network.isolate(&addresses[new], &addresses);
+    cluster.start(leader).await.unwrap();
+    let successor = cluster.leader_other_than(leader).await;
+    cluster.start(new).await.unwrap();
+    let join = StartMode::Join(addresses[successor].clone());
+    cluster.node(new).form(join).await.unwrap();
+    pass(Duration::from_millis(100)).await;
+    assert!(is_voter(&cluster.node(new).status()) && !is_voter(&cluster.node(successor).status()));
+    cluster.network.heal();
+    cluster.until(successor, "promoted again", is_voter).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_cluster_of_one_grows_to_three() {
     let mut cluster = Cluster::new(3);
