@@ -96,7 +96,7 @@ fn run_phases<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
     set_quotas(world)?;
     world.inject_faults()?;
     world.heal();
-    world.run_until("all nodes are ready", LIVENESS_BOUND, World::is_whole)?;
+    recover(world)?;
     world.run_until("all are the newest machine", LIVENESS_BOUND, |world| {
         world.is_raised()
     })?;
@@ -104,6 +104,15 @@ fn run_phases<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
     world.run_for(CALM)?;
     use_all_nodes(world)?;
     settle(world)
+}
+
+/// Waits until all nodes are ready after the faults.
+fn recover<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
+    let wait = |world: &mut World<M>| world.run_until("all nodes are ready", LIVENESS_BOUND, World::is_whole);
+    match wait(world) {
+        Err(reason) if reason.starts_with("liveness") && world.redirect_joiners() => wait(world),
+        waited => waited,
+    }
 }
 
 /// Sets how many revisions the cluster keeps. Every run then has automatic compactions, and its snapshots stay small.

@@ -82,6 +82,8 @@ struct Seat<M: StoreLike> {
     is_old: bool,
     /// The node restarts, or has restarted, with an older copy of its directory.
     has_older_copy: bool,
+    /// The address through which its process joins the cluster.
+    joins_through: Option<String>,
     /// The damage on its disk.
     damage: Option<Damage>,
 }
@@ -163,6 +165,7 @@ impl<M: StoreLike> World<M> {
                     retired: false,
                     is_old: plan.rolling && number < plan.nodes,
                     has_older_copy: false,
+                    joins_through: None,
                     damage: None,
                 }
             })
@@ -253,7 +256,7 @@ impl<M: StoreLike> World<M> {
             // The settings of a lone founder name no other member. If its data is damaged, the operator adds one.
             let mut others = (founders..self.seats.len()).filter(|other| {
                 let seat = &self.seats[*other];
-                !seat.retired && seat.is_formed() && !self.may_be_removed(*other)
+                !seat.retired && (seat.is_formed() || seat.was_formed) && !self.may_be_removed(*other)
             });
             match others.next_back().filter(|_| self.seats[number].damage.is_some()) {
                 Some(other) => StartMode::Join(address_of(other)),
@@ -271,6 +274,11 @@ impl<M: StoreLike> World<M> {
         let mode = self.mode_of(number);
         let seat = &mut self.seats[number];
         seat.incarnation += 1;
+        seat.joins_through = if let StartMode::Join(address) = &mode {
+            Some(address.clone())
+        } else {
+            None
+        };
         seat.is_old &= seat.incarnation == 1;
         seat.slot = new_slot();
         seat.disk_stopped = false;
@@ -644,6 +652,32 @@ impl<M: StoreLike> World<M> {
                 self.start(number);
             }
         }
+    }
+
+    /// Restarts the nodes that try to join through a member that was removed meanwhile. They know no other address, so an
+    /// operator must give them one. Returns whether there were any.
+    pub(crate) fn redirect_joiners(&mut self) -> bool {
+        let seats = || self.seats.iter().enumerate();
+        let gone: Vec<_> = seats()
+            .filter(|(_, seat)| seat.retired)
+            .map(|(number, _)| address_of(number))
+            .collect();
+        let is_stranded = |seat: &Seat<M>| {
+            let asks_in_vain = seat
+                .joins_through
+                .as_ref()
+                .is_some_and(|address| gone.contains(address));
+            asks_in_vain && !seat.retired && !seat.is_formed()
+        };
+        let stranded: Vec<_> = seats()
+            .filter(|(_, seat)| is_stranded(seat))
+            .map(|(number, _)| number)
+            .collect();
+        for number in &stranded {
+            self.crash(*number, false);
+            self.start(*number);
+        }
+        !stranded.is_empty()
     }
 
     /// Stops the clients after their current requests.
