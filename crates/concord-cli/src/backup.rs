@@ -307,7 +307,9 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
         ("revision", restored.revision.to_string()),
     ])?;
     if args.skip_revisions.is_none() {
-        out.line(REVISIONS_REPEAT)?;
+        out.line(format!(
+            "{REVISIONS_REPEAT}: delete the directory, and restore the backup again"
+        ))?;
     }
     out.line(format!("start it with: concord start --data-dir {directory}"))?;
     out.flush()

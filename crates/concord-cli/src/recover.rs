@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use concord_core::Store;
 use concord_raft::StorageError;
-use concord_raft::offline::{Forced, Loss, OfflineError, Survivor, SurvivorFacts};
+use concord_raft::offline::{Forced, Loss, OfflineError, Survivor, SurvivorFacts, resume_recovery};
 use concord_raft::os::{OsClock, OsDisk, OsEntropy};
 use concord_raft::ports::Clock as _;
 use serde_json::{Value, json};
@@ -16,7 +16,10 @@ use super::output::Out;
 
 /// `concord recover --force-new-cluster ...`
 pub(super) fn run(args: &RecoverArgs) -> Result<(), CliError> {
-    let (mut survivor, loss) = open(args).map_err(refused)?;
+    let (mut survivor, loss) = match open(args) {
+        Err(OfflineError::Storage(StorageError::HalfRecovered { .. })) if args.yes => return resume(args),
+        opened => opened.map_err(refused)?,
+    };
     survivor.skip_revisions(args.skip_revisions.unwrap_or(0));
     let facts = survivor.facts().clone();
     let forced = args
@@ -43,6 +46,25 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), CliError> {
             "nothing was changed; to perform the recovery, add --yes".to_owned(),
         )),
     }
+}
+
+/// Completes a recovery that was interrupted after it had written the new state.
+fn resume(args: &RecoverArgs) -> Result<(), CliError> {
+    let forced = resume_recovery(&args.data_dir, &OsDisk, OsClock.now()).map_err(refused)?;
+    let mut out = Out::new(args.local.output);
+    if args.local.output == Output::Json {
+        out.json(&json!({
+            "node_id": forced.identity.node_id.get(),
+            "done": true,
+            "resumed": true,
+            "cluster_id": new_cluster(&forced),
+            "saved": forced.saved.to_string_lossy(),
+        }))?;
+    } else {
+        out.line("an interrupted recovery was completed, with the options that it was started with")?;
+        print_forced(&mut out, &forced)?;
+    }
+    out.flush()
 }
 
 /// Reads the directory. Also returns what is lost, if it is damaged and that is accepted.
@@ -90,12 +112,9 @@ fn print(out: &mut Out, facts: &SurvivorFacts, loss: Option<&Loss>) -> Result<()
 }
 
 fn print_forced(out: &mut Out, forced: &Forced) -> Result<(), CliError> {
-    let (node_id, cluster_id) = (
-        forced.identity.node_id,
-        forced.identity.cluster_id.unwrap_or_default(),
-    );
+    let (node_id, cluster_id) = (forced.identity.node_id, new_cluster(forced));
     out.line(format!(
-        "done: node {node_id} is now the only member of cluster {cluster_id:032x}"
+        "done: node {node_id} is now the only member of cluster {cluster_id}"
     ))?;
     out.line(format!(
         "the previous data was moved to {}",
@@ -134,6 +153,10 @@ fn old_cluster(facts: &SurvivorFacts) -> Option<String> {
     facts.identity.cluster_id.map(|id| format!("{id:032x}"))
 }
 
+fn new_cluster(forced: &Forced) -> String {
+    format!("{:032x}", forced.identity.cluster_id.unwrap_or_default())
+}
+
 fn as_json(facts: &SurvivorFacts, loss: Option<&Loss>, forced: Option<&Forced>) -> Value {
     let members = facts.members.iter();
     let members: Vec<Value> = members
@@ -153,7 +176,7 @@ fn as_json(facts: &SurvivorFacts, loss: Option<&Loss>, forced: Option<&Forced>) 
         "revision": facts.revision.get(),
         "loss": loss.map(super::loss::as_json),
         "done": forced.is_some(),
-        "cluster_id": forced.map(|forced| format!("{:032x}", forced.identity.cluster_id.unwrap_or_default())),
+        "cluster_id": forced.map(new_cluster),
         "saved": forced.map(|forced| forced.saved.to_string_lossy().into_owned()),
     })
 }

@@ -248,9 +248,11 @@ impl From<crate::storage_error::StorageError> for StartError {
         match error {
             E::Version { .. } | E::NewerMachine { .. } => Self::TooOld { reason },
             E::Corrupt { .. } | E::Foreign { .. } => Self::Corrupt { reason },
-            E::Locked { .. } | E::OtherNode { .. } | E::OtherCluster { .. } | E::HalfRestored { .. } => {
-                Self::Directory { reason }
-            }
+            E::Locked { .. }
+            | E::OtherNode { .. }
+            | E::OtherCluster { .. }
+            | E::HalfRecovered { .. }
+            | E::HalfRestored { .. } => Self::Directory { reason },
             E::Full { .. } | E::Io { .. } | E::TooLarge { .. } | E::Misuse { .. } | E::Closed => {
                 Self::Storage { reason }
             }

@@ -7,6 +7,7 @@
 //! snapshots/    snapshot files
 //! damaged/      the data of a damaged member, which this node replaces
 //! restoring     while a restore creates the directory from a backup
+//! recovering/   the new state, while a recovery replaces the old one
 //! ```
 //!
 //! The store id is random and is created with the directory. After a disk was wiped, the node therefore has a new
@@ -39,6 +40,8 @@ pub(crate) const SNAPSHOTS: &str = "snapshots";
 /// The subdirectory with the data of a damaged member.
 pub(crate) const DAMAGED: &str = "damaged";
 pub(crate) const RESTORING: &str = "restoring";
+/// The subdirectory in which a recovery writes the new state.
+pub(crate) const RECOVERING: &str = "recovering";
 
 /// The identity of this node, shared by all parts that need it. It changes once.
 #[derive(Debug)]
@@ -71,8 +74,8 @@ impl DataDirectory {
     /// # Errors
     ///
     /// Returns [`StorageError::Locked`] if another process uses the directory, [`StorageError::OtherNode`] if the id
-    /// does not match, [`StorageError::HalfRestored`] after an interrupted restore, and [`StorageError::Corrupt`] if
-    /// the identity is damaged, or missing although there is a log.
+    /// does not match, [`StorageError::HalfRestored`] or [`StorageError::HalfRecovered`] after an interrupted restore
+    /// or recovery, and [`StorageError::Corrupt`] if the identity is damaged, or missing although there is a log.
     pub fn open(
         root: &Path,
         node_id: Option<NodeId>,
@@ -232,6 +235,13 @@ pub(crate) fn is_restoring(disk: &dyn Disk, root: &Path) -> Result<bool, Storage
         .map_err(|e| StorageError::io("look for", &path, 0, e))
 }
 
+/// Returns whether a recovery has written the new state of a directory, but has not put all of it in place.
+pub(crate) fn is_recovering(disk: &dyn Disk, root: &Path) -> Result<bool, StorageError> {
+    let path = root.join(RECOVERING).join(IDENTITY);
+    disk.exists(&path)
+        .map_err(|e| StorageError::io("look for", &path, 0, e))
+}
+
 /// Returns a random 128-bit id, for a store, a cluster or a session.
 pub(crate) fn random_id(entropy: &dyn Entropy) -> u128 {
     let mut id = [0; 16];
@@ -291,6 +301,10 @@ pub(crate) fn read_identity(disk: &dyn Disk, root: &Path) -> Result<Option<PeerI
 
 /// Does the same, and returns the only cluster that the node may join.
 fn read_stored(disk: &dyn Disk, root: &Path) -> Result<Option<(PeerIdentity, Option<u128>)>, StorageError> {
+    if is_recovering(disk, root)? {
+        let directory = root.to_path_buf();
+        return Err(StorageError::HalfRecovered { directory });
+    }
     let path = root.join(IDENTITY);
     let Some(body) = small_file::read(disk, &path, KIND)? else {
         if is_restoring(disk, root)? {

@@ -13,6 +13,7 @@
 //! uses a directory that was only half written (I13).
 
 mod doctor;
+mod exchange;
 mod found;
 mod loss;
 mod readonly;
@@ -27,7 +28,7 @@ use concord_core::machine::Machine;
 
 pub use doctor::{Examination, Finding, LogFacts, SegmentFacts, Severity, SnapshotFacts, examine};
 pub use loss::{Intact, Loss, loss};
-pub use recover::{Forced, Survivor, SurvivorFacts};
+pub use recover::{Forced, Survivor, SurvivorFacts, resume_recovery};
 pub use restore::{RestoreTarget, Restored, restore, restore_to};
 
 use crate::storage_error::StorageError;

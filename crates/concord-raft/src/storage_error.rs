@@ -122,6 +122,16 @@ pub enum StorageError {
         /// The directory.
         directory: PathBuf,
     },
+    /// A recovery has written a new state, but has not put all of it in place. Nothing was changed.
+    #[error(
+        "the recovery of {0} has not finished: to complete it, run `concord recover --data-dir {0} \
+         --force-new-cluster --yes`",
+        directory.display()
+    )]
+    HalfRecovered {
+        /// The directory.
+        directory: PathBuf,
+    },
     /// The data is larger than the file format allows. Nothing was written.
     #[error("{what} is {size_bytes} bytes, limit is {limit_bytes}")]
     TooLarge {
@@ -200,6 +210,7 @@ impl StorageError {
             | Self::Locked { .. }
             | Self::OtherNode { .. }
             | Self::OtherCluster { .. }
+            | Self::HalfRecovered { .. }
             | Self::HalfRestored { .. }
             | Self::TooLarge { .. }
             | Self::Misuse { .. }
@@ -224,6 +235,7 @@ impl From<StorageError> for io::Error {
             | StorageError::Version { .. }
             | StorageError::NewerMachine { .. }
             | StorageError::Foreign { .. }
+            | StorageError::HalfRecovered { .. }
             | StorageError::HalfRestored { .. } => io::ErrorKind::InvalidData,
             StorageError::Full { .. } => io::ErrorKind::StorageFull,
             StorageError::Io { source, .. } => source.kind(),

@@ -116,6 +116,7 @@ fn storage_kind(error: &StorageError) -> OpenErrorKind {
         StorageError::Foreign { .. }
         | StorageError::OtherNode { .. }
         | StorageError::OtherCluster { .. }
+        | StorageError::HalfRecovered { .. }
         | StorageError::HalfRestored { .. } => OpenErrorKind::Refused,
         StorageError::Full { .. }
         | StorageError::Io { .. }

@@ -127,6 +127,7 @@ impl Files {
             | StorageError::Locked { .. }
             | StorageError::OtherNode { .. }
             | StorageError::OtherCluster { .. }
+            | StorageError::HalfRecovered { .. }
             | StorageError::HalfRestored { .. }
             | StorageError::TooLarge { .. }
             | StorageError::Misuse { .. }

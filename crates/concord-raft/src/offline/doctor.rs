@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use concord_core::batch::Batch;
 
+use super::exchange::SAVED_PREFIX;
 use super::readonly::ReadOnly;
-use super::recover::{WORKSHOP, is_empty};
 use crate::adapter::history::{self, OUTDATED, TERMS};
 use crate::backup::{BackupHeader, BackupRepository};
 use crate::bootstrap::promise;
-use crate::identity::{self, IDENTITY, LOCK, LOG, RESTORING, SNAPSHOTS};
+use crate::identity::{self, IDENTITY, LOCK, LOG, RECOVERING, RESTORING, SNAPSHOTS};
 use crate::log::{self, Survey};
 use crate::ports::{Disk, PeerIdentity};
 use crate::roster::Roster;
@@ -126,6 +126,7 @@ impl Examination {
             StorageError::Version { file, .. }
             | StorageError::NewerMachine { file, .. }
             | StorageError::Foreign { file, .. }
+            | StorageError::HalfRecovered { directory: file }
             | StorageError::HalfRestored { directory: file } => (file, None, error.to_string()),
             StorageError::Full { .. }
             | StorageError::Locked { .. }
@@ -188,12 +189,14 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
     ];
     for name in entries {
         let path = root.join(name);
-        if name == WORKSHOP && is_empty(disk, &path) {
-            // A completed recovery leaves it.
-        } else if name == WORKSHOP {
-            let what = "a recovery was interrupted here";
-            found.note(Severity::Warning, &path, None, what);
-        } else if name.starts_with("before-") {
+        if name == RECOVERING {
+            // A completed recovery leaves it empty. If it has an identity, reading the identity reports that.
+            let is_used =
+                |names: Vec<String>| !names.is_empty() && !names.iter().any(|name| name == IDENTITY);
+            if disk.list(&path).is_ok_and(is_used) {
+                found.note(Severity::Warning, &path, None, "a recovery was interrupted here");
+            }
+        } else if name.starts_with(SAVED_PREFIX) {
             let what = "kept by a recovery; you can remove it when the new cluster works";
             found.note(Severity::Note, &path, None, what);
         } else if !OURS.contains(&name.as_str()) {

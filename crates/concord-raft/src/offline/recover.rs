@@ -3,15 +3,6 @@
 //! A survivor has its newest snapshot and its log. Recovery keeps all of both, including entries that the survivor
 //! does not know to be committed. Nodes that are gone may have acknowledged such an entry, so it must not be lost. No
 //! client was told that such an entry was rejected. Only writes that never reached this node may be lost.
-//!
-//! ```text
-//!   DIR/recovering/   receives the complete new state first
-//!   DIR/before-<ms>/  receives the old identity, promise, removed, terms and snapshots; the new
-//!                     snapshots replace them, then the new log replaces the old one; the new identity
-//!                     comes last
-//! ```
-//!
-//! Between these steps the directory has data and no identity, and no node starts in it.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,18 +10,16 @@ use std::sync::Arc;
 use concord_core::ids::{LogIndex, NodeId, Revision, Term, Timestamp};
 use concord_core::machine::Machine;
 
+use super::exchange::Exchange;
 use super::loss::{Loss, Remains};
 use super::readonly::ReadOnly;
 use super::rebuilt::Rebuilt;
 use super::{OfflineError, found};
-use crate::adapter::history::TERMS;
-use crate::identity::{self, IDENTITY, LOG, SNAPSHOTS};
+use crate::identity::{self, IDENTITY, LOG, RECOVERING};
 use crate::log;
 use crate::ports::{Disk, DiskLock, Entropy, PeerIdentity};
 use crate::storage_error::StorageError;
 use crate::types::{LogId, Vote, log_id};
-
-pub(super) const WORKSHOP: &str = "recovering";
 
 /// The data that a survivor has, and the facts that show what may be lost.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -93,7 +82,8 @@ impl<M: Machine> Survivor<M> {
     /// # Errors
     ///
     /// [`StorageError::Locked`] while a node runs in the directory, [`OfflineError::NoMember`] if it holds no
-    /// member's data, or the storage error if the data is damaged.
+    /// member's data, [`StorageError::HalfRecovered`] if it needs [`resume_recovery`], or the storage error if the data
+    /// is damaged.
     pub fn open(root: &Path, disk: Arc<dyn Disk>) -> Result<Self, OfflineError> {
         let lock = lock(root, &*disk)?;
         let identity = identity::read_identity(&*disk, root)?.ok_or_else(|| no_member(root))?;
@@ -176,8 +166,8 @@ impl<M: Machine> Survivor<M> {
     ///
     /// # Errors
     ///
-    /// The storage error. The previous contents then still exist, in the subdirectory or in their old place, and no
-    /// node starts with a mixture.
+    /// The storage error. The previous contents then still exist, and no node starts with a mixture. Open the
+    /// directory again to continue.
     pub fn force_new_cluster(
         mut self,
         now: Timestamp,
@@ -186,68 +176,40 @@ impl<M: Machine> Survivor<M> {
         super::take_over(&mut self.machine, now);
         let view = self.machine.view();
         let identity = found::draw(Some(self.facts.identity.node_id), entropy);
-        let workshop = self.root.join(WORKSHOP);
-        // A completed recovery leaves the empty directory.
-        if self.exists(&workshop)? && !is_empty(&*self.disk, &workshop) {
-            return Err(OfflineError::NotEmpty {
-                directory: self.root.clone(),
-                entry: format!("{WORKSHOP}, left by an interrupted recovery; remove it"),
-            });
-        }
+        let (root, disk) = (&*self.root, &*self.disk);
+        let exchange = Exchange { root, disk };
         // The term of the next leader must be later than any term that the old cluster's members have sent to this
         // node.
         let applied = log_id(self.facts.latest_term.get(), self.applied.index);
-        self.make_directory(&workshop)?;
-        found::write_state::<M>(&workshop, &self.disk, &identity, applied, &view)?;
-        let saved = self.root.join(format!("before-{:013}", now.get()));
-        self.make_directory(&saved)?;
-        // The terms can name entries that were lost. The new cluster uses their log indexes again.
-        for name in [IDENTITY, "promise", "removed", TERMS, SNAPSHOTS] {
-            self.move_over(&self.root, &saved, name)?;
-        }
-        self.move_over(&workshop, &self.root, SNAPSHOTS)?;
-        self.move_over(&self.root, &saved, LOG)?;
-        self.move_over(&workshop, &self.root, LOG)?;
-        identity::write_identity(&*self.disk, &self.root, &identity)?;
+        found::write_state::<M>(&exchange.prepare()?, &self.disk, &identity, applied, &view)?;
+        exchange.commit(&identity)?;
+        let saved = exchange.finish(now)?;
         Ok(Forced { identity, saved })
     }
+}
 
-    fn make_directory(&self, path: &Path) -> Result<(), StorageError> {
-        self.disk
-            .create_dir_all(path)
-            .map_err(|e| StorageError::io("create directory", path, 0, e))
+/// Completes a recovery that was interrupted after it had written the new state: see [`StorageError::HalfRecovered`].
+///
+/// # Errors
+///
+/// [`StorageError::Locked`] while the recovery still runs, [`OfflineError::NoMember`] if there is no such recovery, or
+/// the storage error. The call can then be repeated.
+pub fn resume_recovery(root: &Path, disk: &dyn Disk, now: Timestamp) -> Result<Forced, OfflineError> {
+    let _lock = lock(root, disk)?;
+    if !identity::is_recovering(disk, root)? {
+        return Err(no_member(root));
     }
-
-    fn exists(&self, path: &Path) -> Result<bool, StorageError> {
-        self.disk
-            .exists(path)
-            .map_err(|e| StorageError::io("look for", path, 0, e))
-    }
-
-    /// Moves a file or directory durably, if it exists.
-    fn move_over(&self, from: &Path, to: &Path, name: &str) -> Result<(), StorageError> {
-        let (source, target) = (from.join(name), to.join(name));
-        if !self.exists(&source)? {
-            return Ok(());
-        }
-        self.disk
-            .rename(&source, &target)
-            .map_err(|e| StorageError::io("rename", &source, 0, e))?;
-        for directory in [to, from] {
-            self.disk
-                .sync_dir(directory)
-                .map_err(|e| StorageError::io("sync directory", directory, 0, e))?;
-        }
-        Ok(())
-    }
+    let identity = identity::read_identity(disk, &root.join(RECOVERING))?.ok_or_else(|| no_member(root))?;
+    let saved = Exchange { root, disk }.finish(now)?;
+    Ok(Forced { identity, saved })
 }
 
 /// Locks a directory, if it is a data directory. The lock would otherwise leave a file in it.
 fn lock(root: &Path, disk: &dyn Disk) -> Result<Box<dyn DiskLock>, OfflineError> {
     let path = root.join(IDENTITY);
-    if !disk
-        .exists(&path)
-        .map_err(|e| StorageError::io("look for", &path, 0, e))?
+    let exists = disk.exists(&path);
+    if !exists.map_err(|e| StorageError::io("look for", &path, 0, e))?
+        && !identity::is_recovering(disk, root)?
     {
         return Err(no_member(root));
     }
@@ -257,9 +219,4 @@ fn lock(root: &Path, disk: &dyn Disk) -> Result<Box<dyn DiskLock>, OfflineError>
 fn no_member(root: &Path) -> OfflineError {
     let directory = root.to_path_buf();
     OfflineError::NoMember { directory }
-}
-
-/// Returns whether a directory is readable and empty.
-pub(super) fn is_empty(disk: &dyn Disk, directory: &Path) -> bool {
-    disk.list(directory).is_ok_and(|entries| entries.is_empty())
 }

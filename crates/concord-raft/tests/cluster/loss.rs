@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use concord_core::Store;
 use concord_core::ids::{LogIndex, Revision, Timestamp};
-use concord_raft::StartMode;
-use concord_raft::offline::{self, Loss, OfflineError, Survivor};
+use concord_raft::offline::{self, Forced, Loss, OfflineError, Survivor};
 use concord_raft::os::OsEntropy;
 use concord_raft::sim_disk::SimDisk;
+use concord_raft::{StartMode, StorageError};
 
 use crate::cluster::Cluster;
 
@@ -16,6 +16,9 @@ const ROOT: &str = "/data";
 /// The writes fill more than two segments.
 const WRITES: usize = 40;
 const VALUE_BYTES: usize = 4_000;
+/// The number of revisions that a recovery skips.
+const SKIPPED: u64 = 1_000;
+const NOW: Timestamp = Timestamp::new(1_700_000_000_000);
 
 /// A stopped node that is a cluster of its own, with the log index and the revision of each of its writes.
 struct Alone {
@@ -75,20 +78,16 @@ impl Alone {
 
     /// Recovers a disk, and checks that a node then has exactly the first writes.
     async fn recover(&mut self, disk: SimDisk, kept: usize) {
-        const SKIPPED: u64 = 1_000;
-        let recovering = disk.clone();
-        // The recovery has a runtime of its own.
-        let recovery = std::thread::spawn(move || {
-            let (mut survivor, _) =
-                Survivor::<Store>::open_up_to_damage(Path::new(ROOT), Arc::new(recovering))?;
-            survivor.skip_revisions(SKIPPED);
-            survivor.force_new_cluster(Timestamp::new(1_700_000_000_000), &OsEntropy)
-        });
-        let saved = recovery.join().unwrap().unwrap().saved;
+        let saved = recover(&disk).unwrap().saved;
         assert!(
             disk.contents(&saved.join("terms")).is_some(),
             "the terms of lost entries must not stay"
         );
+        self.check_recovered(disk, kept).await;
+    }
+
+    /// Checks that a node with a recovered disk has exactly the first writes.
+    async fn check_recovered(&mut self, disk: SimDisk, kept: usize) {
         let cluster = &mut self.cluster;
         cluster.nodes[0].disk = disk;
         cluster.start(0).await.unwrap();
@@ -100,6 +99,23 @@ impl Alone {
         let revision = cluster.put(0, "new", "v").await;
         assert_eq!(revision.get(), self.written[kept - 1].1.get() + SKIPPED + 1);
     }
+}
+
+/// Recovers a disk up to its damage, or resumes its recovery.
+fn recover(disk: &SimDisk) -> Result<Forced, OfflineError> {
+    let root = Path::new(ROOT);
+    let recovery = || match Survivor::<Store>::open_up_to_damage(root, Arc::new(disk.clone())) {
+        Err(OfflineError::Storage(StorageError::HalfRecovered { .. })) => {
+            offline::resume_recovery(root, disk, NOW)
+        }
+        opened => {
+            let (mut survivor, _) = opened?;
+            survivor.skip_revisions(SKIPPED);
+            survivor.force_new_cluster(NOW, &OsEntropy)
+        }
+    };
+    // The recovery has a runtime of its own.
+    std::thread::scope(|scope| scope.spawn(recovery).join().unwrap())
 }
 
 fn files(disk: &SimDisk, extension: &str) -> Vec<PathBuf> {
@@ -214,4 +230,56 @@ async fn nothing_is_recovered_without_the_snapshot_and_the_first_entries() {
         matches!(refused, Err(OfflineError::NothingIntact { .. })),
         "{refused:?}"
     );
+}
+
+/// I13: after a power cut at any step of a recovery, the directory is the old member, the new one, or refused. Another
+/// recovery completes it, and the old files are kept.
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_recovery_can_be_repeated() {
+    let mut alone = Alone::new(Some(10), 1_000).await;
+    let (root, original) = (Path::new(ROOT), alone.disk());
+    let examine = |disk: &SimDisk| offline::examine(root, Arc::new(disk.clone()));
+    let old = examine(&original).identity.unwrap();
+    let (mut unchanged, mut refused) = (0, 0);
+    for changes in 0.. {
+        let disk = original.fork(changes);
+        disk.stop_after(changes);
+        let is_finished = recover(&disk).is_ok();
+        disk.power_cut();
+        let found = examine(&disk);
+        match found.identity {
+            Some(identity) if identity == old => unchanged += 1,
+            Some(_) => {}
+            None => {
+                let what = &found.findings[0].what;
+                assert!(
+                    found
+                        .findings
+                        .iter()
+                        .any(|one| one.what.contains("concord recover")),
+                    "{what}"
+                );
+                refused += 1;
+            }
+        }
+        if found.identity.is_none_or(|identity| identity == old) {
+            assert!(!is_finished, "after {changes} changes");
+            let saved = recover(&disk).unwrap().saved;
+            assert_eq!(saved, root.join(format!("before-{}", NOW.get())));
+        }
+        let saved = root.join(format!("before-{}", NOW.get()));
+        for path in original.paths().iter().filter(|path| !path.ends_with("LOCK")) {
+            let kept = saved.join(path.strip_prefix(root).unwrap());
+            assert!(
+                disk.contents(&kept) == original.contents(path),
+                "{changes}: {kept:?}"
+            );
+        }
+        alone.check_recovered(disk, WRITES).await;
+        alone.cluster.stop(0).await;
+        if is_finished {
+            break;
+        }
+    }
+    assert!(unchanged > 10 && refused > 10, "{unchanged}, {refused}");
 }

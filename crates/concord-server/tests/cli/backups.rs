@@ -217,6 +217,16 @@ async fn a_recovery_names_possible_losses_and_needs_confirmation() {
         "{printed}{said}"
     );
     assert_ne!(std::fs::read(root.join("identity")).unwrap(), before);
+
+    // A recovery that was killed before its last step.
+    std::fs::rename(root.join("identity"), root.join("recovering/identity")).unwrap();
+    for refused in [&words[..], &["doctor", text(&root)]] {
+        let (exit, printed, said) = here(refused);
+        let all = format!("{printed}{said}");
+        assert!(exit != 0 && all.contains("--force-new-cluster --yes"), "{all}");
+    }
+    let (exit, printed, said) = here(&[&words[..], &["--yes"]].concat());
+    assert!(exit == 0 && printed.contains("was completed"), "{printed}{said}");
     cluster.node(1).start();
     cluster.ready().await;
     assert_eq!(ok(&cluster.nodes[0], &["get", "k"]), "v\n");
