@@ -26,6 +26,8 @@ const CRATES: [&str; 5] = [
     "concord-net",
     "concord-server",
 ];
+/// The test programs with such tests, besides those of the libraries. The others would take minutes to optimize.
+const TEST_PROGRAMS: [&str; 2] = ["codec_compat", "api_suite"];
 /// The seed of CI, and of a run without `--seed`.
 const SEED: u64 = 1;
 
@@ -40,6 +42,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     }
     // With all assertions, and faster than other tests.
     let mut selection = vec!["--profile", "sim"];
+    selection.extend(TEST_PROGRAMS.iter().flat_map(|name| ["--test", name]));
     selection.extend(CRATES.iter().flat_map(|name| ["--package", name]));
     let mut campaign = Campaign::build(&selection, minutes.saturating_mul(60), seed)?;
     campaign
@@ -50,7 +53,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
 
 /// Returns the campaign of CI: a minute for each parser, in the programs that the tests have built.
 pub(crate) fn of_ci() -> Result<Campaign, Failure> {
-    Campaign::build(&["--workspace", "--bins"], 60, SEED)
+    Campaign::build(&["--workspace", "--bins", "--tests"], 60, SEED)
 }
 
 /// A test in a test program.
@@ -81,7 +84,7 @@ impl Campaign {
     /// Builds the tests. Each parser gets `seconds` of processor time.
     fn build(selection: &[&str], seconds: u64, seed: u64) -> Result<Self, Failure> {
         shell::say("Building the tests of the parsers");
-        let mut build = shell::cargo(&["test", "--locked", "--no-run", "--lib", "--tests"]);
+        let mut build = shell::cargo(&["test", "--locked", "--no-run", "--lib"]);
         let messages = shell::output(
             build
                 .args(selection)
