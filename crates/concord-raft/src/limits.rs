@@ -131,6 +131,9 @@ pub(crate) const APPLY_BURST_ENTRIES: usize = 64;
 /// The size of entries applied before their view is published.
 pub(crate) const APPLY_BURST_BYTES: usize = 1 << 20;
 
+/// The same if callers wait for these entries. They continue while the next entries are applied.
+pub(crate) const APPLY_BURST_AWAITED_BYTES: usize = 32 << 10;
+
 /// The number of snapshots kept on disk. An older one is useless, because the log that follows it was purged.
 pub(crate) const SNAPSHOTS_KEPT: usize = 1;
 

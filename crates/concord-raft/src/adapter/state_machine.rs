@@ -249,7 +249,12 @@ impl<M: Machine> Burst<M> {
     }
 
     const fn is_full(&self) -> bool {
-        self.entries >= limits::APPLY_BURST_ENTRIES || self.bytes >= limits::APPLY_BURST_BYTES
+        let bytes_max = if self.waiting.is_empty() {
+            limits::APPLY_BURST_BYTES
+        } else {
+            limits::APPLY_BURST_AWAITED_BYTES
+        };
+        self.entries >= limits::APPLY_BURST_ENTRIES || self.bytes >= bytes_max
     }
 }
 

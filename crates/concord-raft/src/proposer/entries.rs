@@ -109,6 +109,9 @@ impl<M: Machine> Entries<M> {
         fresh_id: impl FnOnce() -> SessionId,
     ) -> Built<M> {
         let mut budget = Budget::FULL;
+        if self.forwarded.is_empty() {
+            budget.requests = budget.requests.min(self.share(session.unsent()));
+        }
         let mut built = Built {
             batch: stamp.batch(),
             groups: Vec::new(),
@@ -125,6 +128,18 @@ impl<M: Machine> Entries<M> {
             self.take_forwarded(&mut budget, &mut built);
         }
         built
+    }
+
+    /// Returns how many of the waiting requests the next entry may take.
+    ///
+    /// Many requests are divided among the entries that can be proposed now. The callers of the first entry then continue
+    /// on another core while the next one is applied. Each entry is well filled, so no request stays behind.
+    fn share(&self, waiting: usize) -> usize {
+        let free = limits::ENTRIES_IN_FLIGHT_MAX.saturating_sub(self.in_flight.len());
+        match free.min(waiting / WELL_FILLED_REQUESTS) {
+            0 | 1 => usize::MAX,
+            entries => waiting.div_ceil(entries),
+        }
     }
 
     fn take_forwarded(&mut self, budget: &mut Budget, built: &mut Built<M>) {

@@ -108,6 +108,37 @@ async fn requests_gather_while_entries_are_in_flight() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn many_requests_are_divided_among_entries_and_none_stays_behind() {
+    for (count, expected) in [
+        (511, &[511][..]),
+        (513, &[257, 256]),
+        (1_000, &[334, 333, 333]),
+        (2_000, &[500; 4]),
+    ] {
+        let node = TestNode::alone();
+        applied(node.propose("first", SECOND).await.unwrap());
+        node.consensus.set_mode(Mode::Hold);
+        node.consensus.batches.lock().clear();
+        // All requests are queued in one poll, before the proposer runs.
+        let deadline = Instant::now() + SECOND;
+        let requests = (0..count).map(|n| node.proposer.propose(format!("{n}").into(), deadline));
+        let mut callers: Vec<_> = requests.map(Box::pin).collect();
+        for caller in &mut callers {
+            assert!(futures::poll!(caller).is_pending());
+        }
+        node.settle().await;
+        let batches = node.consensus.batches.lock().clone();
+        let sizes = batches.iter().map(|batch| batch.groups[0].requests.len());
+        assert_eq!(sizes.collect::<Vec<_>>(), expected);
+        node.consensus.release();
+        for caller in callers {
+            applied(caller.await);
+        }
+        node.consensus.log.assert_applied_once();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn entries_are_bounded_in_bytes_but_one_large_request_passes() {
     let node = TestNode::alone();
     applied(node.propose("first", SECOND).await.unwrap());
