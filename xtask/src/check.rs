@@ -18,7 +18,7 @@ pub(crate) fn fmt() -> Result<(), Failure> {
     shell::run(&mut shell::cargo(&["fmt", "--all", "--check"]))
 }
 
-/// Checks that there are no warnings: in the whole workspace, then in the embedded build.
+/// Checks that there are no warnings: in the whole workspace with the feature `s3`, then in the embedded build without it.
 pub(crate) fn clippy() -> Result<(), Failure> {
     if !is_available("clippy", "clippy")? {
         return Ok(());
@@ -28,6 +28,7 @@ pub(crate) fn clippy() -> Result<(), Failure> {
         "--locked",
         "--workspace",
         "--all-targets",
+        "--features=concord-server/s3",
         "--quiet",
         "--",
         "--deny",

@@ -2,8 +2,8 @@
 //! same.
 //!
 //! All builds use the same packages and features (`--workspace`), because any other selection would compile the
-//! dependencies again. The feature `s3` is off by default. It therefore has its own gate, which compiles only the
-//! additional code and runs only its tests.
+//! dependencies again. The feature `s3` is off by default. Clippy and rustdoc check the code with it, and a gate
+//! of its own runs only its tests.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -19,12 +19,11 @@ use crate::{Failure, bench, check, deps, fuzz, shell, sim, tidy};
 type Gate = (&'static str, fn() -> Result<(), Failure>);
 
 /// The gates after the tests, cheapest first.
-const GATES: [Gate; 11] = [
+const GATES: [Gate; 10] = [
     ("tidy", tidy::run),
     ("deps", deps::run),
     ("fmt", check::fmt),
     ("clippy", check::clippy),
-    ("build", build),
     ("s3", s3),
     ("doctests", doctests),
     ("rustdoc", rustdoc),
@@ -76,17 +75,6 @@ fn pass(
     Ok(())
 }
 
-fn build() -> Result<(), Failure> {
-    // With all targets, tests and binaries use the same features.
-    shell::run(&mut shell::cargo(&[
-        "build",
-        "--locked",
-        "--workspace",
-        "--all-targets",
-        "--quiet",
-    ]))
-}
-
 /// The `test` command: builds and runs all tests.
 pub(crate) fn test() -> Result<(), Failure> {
     run_tests(!builds_incrementally())
@@ -121,20 +109,16 @@ fn builds_incrementally() -> bool {
         .is_ok_and(|crates| crates.flatten().any(|found| is_of_concord(&found.file_name())))
 }
 
-/// Lints and tests the code that is only built with the feature `s3`.
+/// Tests the code that is only built with the feature `s3`.
 fn s3() -> Result<(), Failure> {
-    let with_s3 = [
+    shell::run(&mut shell::cargo(&[
+        "test",
         "--locked",
         "--workspace",
-        "--features",
-        "concord-server/s3",
+        "--features=concord-server/s3",
+        "--test=s3",
         "--quiet",
-    ];
-    let what = ["--lib", "--bins", "--test", "s3", "--", "--deny", "warnings"];
-    if shell::has_cargo_command("clippy") {
-        shell::run(shell::cargo(&["clippy"]).args(with_s3).args(what))?;
-    }
-    shell::run(shell::cargo(&["test"]).args(with_s3).args(["--test", "s3"]))
+    ]))
 }
 
 fn doctests() -> Result<(), Failure> {
@@ -174,6 +158,8 @@ fn rustdoc() -> Result<(), Failure> {
             "--locked",
             "--workspace",
             "--no-deps",
+            // As for clippy, so that the dependencies are not checked again.
+            "--features=concord-server/s3",
             "--document-private-items",
             "--quiet",
         ])
