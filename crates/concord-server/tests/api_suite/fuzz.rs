@@ -1,8 +1,9 @@
 //! Generated configuration files, and generated requests to a node.
 
-use std::fs;
+use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::FileExt as _;
 use std::time::Duration;
 
 use concord_checks::fuzz::{Fuzz, Measure};
@@ -19,6 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 fn any_configuration_file_is_loaded_or_refused() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("concord.toml");
+    let file = File::create(&path).unwrap();
     let files = [
         "data_dir = \"data\"\nnode_id = 3\nrequest_timeout = \"5s\"\n[http]\nlisten = \"127.0.0.1:4000\"\n",
         "[peers]\nlisten = \"10.0.0.1:4100\"\nseeds = [\"10.0.0.1:4100\", \"10.0.0.2:4100\"]\nsecret = \"0123456789abcdef\"\n",
@@ -45,7 +47,9 @@ fn any_configuration_file_is_loaded_or_refused() {
         .words(words)
         .memory(MEMORY_MAX, MEASURE)
         .run(|input| {
-            fs::write(&path, input).unwrap();
+            // In place, because some file systems write a file to the disk at once if it was emptied first.
+            file.write_all_at(input, 0).unwrap();
+            file.set_len(input.len() as u64).unwrap();
             match Loader::new().file(&path).check() {
                 Ok(_) => true,
                 Err(errors) => {
