@@ -1,10 +1,10 @@
 //! Replaces the state in a data directory, so that an interruption at any point can be resumed.
 //!
 //! ```text
-//!   1. recovering/          receives the new snapshots and log, then the new identity
-//!   2. recovering/before/   receives the old files, and the new snapshots and log take their places
-//!   3. before-<ms>/         is the new name of recovering/before/
-//!   4. identity             is moved out of recovering/
+//!   1. recovering/        receives the new snapshots and log, then the new identity
+//!   2. before-recovery/   receives the old files, and the new snapshots and log take their places
+//!   3. before-<ms>/       is the new name of before-recovery/
+//!   4. identity           is moved out of recovering/
 //! ```
 //!
 //! Until `recovering/identity` exists, the old state is in force. While it exists, no node starts in the directory.
@@ -22,7 +22,8 @@ use crate::storage_error::StorageError;
 
 /// The name of a directory with old files begins with this.
 pub(super) const SAVED_PREFIX: &str = "before-";
-const BEFORE: &str = "before";
+/// Its name until all old files are in it. It is outside `recovering/`, which an operator may take for temporary data.
+const SAVING: &str = "before-recovery";
 
 /// A locked data directory whose state is replaced.
 pub(super) struct Exchange<'a> {
@@ -48,7 +49,6 @@ impl Exchange<'_> {
     /// Declares that the new state is complete. From now on, only [`Exchange::finish`] makes the directory usable.
     pub(super) fn commit(&self, identity: &PeerIdentity) -> Result<(), StorageError> {
         let new = self.root.join(RECOVERING);
-        self.make_directory(&new.join(BEFORE))?;
         self.sync(&new)?;
         self.sync(self.root)?;
         identity::write_identity(self.disk, &new, identity)
@@ -57,11 +57,13 @@ impl Exchange<'_> {
     /// Does the steps that are left. Returns the directory with the old files.
     pub(super) fn finish(&self, now: Timestamp) -> Result<PathBuf, StorageError> {
         let new = self.root.join(RECOVERING);
-        let old = new.join(BEFORE);
+        let old = self.root.join(SAVING);
         // The terms can name entries that were lost. The new cluster uses their log indexes again.
         let with_snapshots = [IDENTITY, promise::FILE, roster::FILE, TERMS, SNAPSHOTS];
         for (name, replaced) in [(SNAPSHOTS, &with_snapshots[..]), (LOG, &[LOG])] {
             if self.exists(&new.join(name))? {
+                self.make_directory(&old)?;
+                self.sync(self.root)?;
                 for name in replaced {
                     self.rename(&self.root.join(name), &old.join(name))?;
                 }
