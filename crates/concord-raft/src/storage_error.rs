@@ -124,9 +124,10 @@ pub enum StorageError {
     },
     /// A recovery has written a new state, but has not put all of it in place. Nothing was changed.
     #[error(
-        "the recovery of {0} has not finished: to complete it, run `concord recover --data-dir {0} \
+        "the recovery of {0} has not finished: to complete it, run `concord recover --data-dir {1} \
          --force-new-cluster --yes`",
-        directory.display()
+        directory.display(),
+        shell_word(directory)
     )]
     HalfRecovered {
         /// The directory.
@@ -227,6 +228,15 @@ fn at(offset: u64) -> impl Display {
     })
 }
 
+/// Quotes a path for a command that an operator may paste into a shell.
+fn shell_word(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    if text.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c)) {
+        return text.into_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
 /// openraft expects `io::Error`. The storage error stays inside as its source.
 impl From<StorageError> for io::Error {
     fn from(error: StorageError) -> Self {
@@ -262,6 +272,19 @@ mod tests {
         }
         for errno in [Errno::IO, Errno::ACCESS, Errno::ROFS] {
             assert!(!of(errno).passes(), "{errno}");
+        }
+    }
+
+    #[test]
+    fn the_command_that_completes_a_recovery_can_be_pasted_into_a_shell() {
+        for (directory, word) in [
+            ("/var/lib/concord-1", "/var/lib/concord-1"),
+            ("my data", "'my data'"),
+            ("it's $HOME", r"'it'\''s $HOME'"),
+        ] {
+            let directory = directory.into();
+            let said = StorageError::HalfRecovered { directory }.to_string();
+            assert!(said.contains(&format!("--data-dir {word} --force")), "{said}");
         }
     }
 
