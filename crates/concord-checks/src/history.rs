@@ -162,12 +162,24 @@ pub struct Acquired {
     pub revision: u64,
 }
 
+/// An observer of an election has looked who leads.
+#[derive(Clone, Debug)]
+pub struct Sighting {
+    /// The number of the observer.
+    pub observer: u64,
+    /// The revision that it had reached.
+    pub revision: u64,
+    /// The record of the leader. `None`: there was no candidate.
+    pub leader: Option<Record>,
+}
+
 #[derive(Debug, Default)]
 struct Inner {
     clock: Clock,
     now: Moment,
     requests: Vec<Request>,
     acquired: Vec<Acquired>,
+    sightings: Vec<Sighting>,
     operations: Vec<Operation>,
     eventual: Vec<EventualRead>,
 }
@@ -273,6 +285,16 @@ impl History {
     /// Returns what clients saw when they held a lock.
     pub fn acquired(&self) -> Vec<Acquired> {
         self.with(|inner| inner.acquired.clone())
+    }
+
+    /// Records what an observer of an election has seen.
+    pub fn sight(&self, sighting: Sighting) {
+        self.with(|inner| inner.sightings.push(sighting));
+    }
+
+    /// Returns what observers of an election saw, in order.
+    pub fn sightings(&self) -> Vec<Sighting> {
+        self.with(|inner| inner.sightings.clone())
     }
 
     /// Records an `eventual` read.

@@ -18,6 +18,7 @@ pub mod register;
 pub mod watches;
 
 pub mod answers;
+pub mod elections;
 pub mod guards;
 pub mod indexes;
 pub mod leases;

@@ -400,7 +400,7 @@ fn correct_history() -> (Vec<Request>, Ledger) {
     (requests.collect(), ledger_of(&view))
 }
 
-fn ledger_of(view: &concord_core::ReadView) -> Ledger {
+pub(crate) fn ledger_of(view: &concord_core::ReadView) -> Ledger {
     let watches = Watches::default();
     watches.look(0, view).unwrap();
     watches.check().unwrap();

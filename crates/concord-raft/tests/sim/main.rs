@@ -8,7 +8,8 @@
 //!                         replicas ─> one leader in each term (I8), equal states (I4, I9), no older view (I16)
 //!                         watches ─> every change once, in order, on every node (D-EVT-2, D-EVT-4).
 //!                                    These changes explain requests with many keys (I3, I5, I7), expiry
-//!                                    (I17, I19, I25), locks (D-REC-3), and writes while permissions change (I22)
+//!                                    (I17, I19, I25), locks and elections (D-REC-3), and writes while
+//!                                    permissions change (I22)
 //!                         views ─> a restored backup is visible completely or not at all (I23)
 //! ```
 //!

@@ -18,6 +18,8 @@ const OLDER_COPIES_AT: u64 = 5;
 const GROWTH_AT: u64 = 13;
 const ROTTING_AT: u64 = 1;
 const REMOVALS_AT: u64 = 7;
+/// With this remainder, a run also has crowds of writers.
+const CROWDS_AT: u64 = 3;
 
 /// The shortest maximum pause of a client whose node is alone.
 const SINGLE_NODE_THINK_MS: u64 = 50;
@@ -191,12 +193,15 @@ impl Plan {
             data.has_packed_values = data.quota.max_storage_bytes.is_none() && random.chance(40);
         }
         plan.clock_jump_hours = *random.pick(&[1, 12]);
+        plan.workload.has_election = plan.workload.restorers == 0 && random.chance(35);
         match seed % SPECIAL_EVERY {
             LATE_ANSWERS_AT => plan.answer_late(),
             OLDER_COPIES_AT => plan.copy_directories(),
             GROWTH_AT => plan.grow(),
             ROTTING_AT => plan.rot(),
             REMOVALS_AT => plan.shrink(),
+            // The watchers must see all changes of a crowd before they are compacted.
+            CROWDS_AT => (plan.workload.crowds, plan.kept_revisions) = (2, 1_000),
             _ => {}
         }
         plan

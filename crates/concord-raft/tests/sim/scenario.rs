@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_checks::ledger::Ledger;
 use concord_checks::quotas::{self, Limited};
-use concord_checks::{answers, guards, leases, linearizability, locks, revisions};
+use concord_checks::{answers, elections, guards, leases, linearizability, locks, revisions};
 use concord_core::{Command, Compaction, NamespaceEdit, NamespaceQuota, PolicyChange, Settings};
 use concord_raft::read::ReadConsistency;
 use tokio::time::Instant;
@@ -261,6 +261,7 @@ fn check_requests<M: StoreLike>(world: &World<M>) -> Result<(), String> {
         0
     };
     let lock_changes = locks::check(&acquired, &ledger)?;
+    let election = elections::check(&clients.history.sightings(), &ledger)?;
     let guarded = guards::check(&requests, &ledger)?;
     let trace = world.trace();
     for limited in &world.limited {
@@ -276,6 +277,8 @@ fn check_requests<M: StoreLike>(world: &World<M>) -> Result<(), String> {
     trace.mark_times("checked: lease expired", ended);
     trace.mark_times("checked: lease lasted its time", in_time);
     trace.mark_times("checked: lock changed its holder", lock_changes);
+    trace.mark_times("checked: observer saw a new leader", election.successions);
+    trace.mark_times("checked: value proclaimed", election.proclaimed);
     trace.mark_times("checked: guarded write", guarded);
     let (compared, jumps) = clients
         .watches

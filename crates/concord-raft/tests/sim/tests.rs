@@ -20,6 +20,41 @@ const SEEDS: u64 = 2;
 const BASE_SEED: u64 = 1_000;
 /// The number of seeds from which every kind of fault must have happened.
 const SEEDS_FOR_ALL_FAULTS: u64 = 30;
+/// What must have happened besides the faults.
+const EVENTS: [&str; 32] = [
+    "checked: lease expired",
+    "checked: lock changed its holder",
+    "checked: unknown outcome was applied",
+    "watch: behind compaction",
+    "lock lost",
+    "elected candidate deposed",
+    "checked: observer saw a new leader",
+    "checked: value proclaimed",
+    "crowd divided among entries",
+    "index compared with all records",
+    "retried with its idempotency key",
+    "idempotency key rejected",
+    "checked: guarded write",
+    "rejected: the policy has changed",
+    "node upgraded",
+    "older copy recognised",
+    "damaged data set aside",
+    "damaged member replaced",
+    "query by index",
+    "query by index at an older revision",
+    "query by key",
+    "compressed value sent",
+    "rejected: quota",
+    "rejected: rate limit",
+    "checked: quota used up",
+    "checked: write under a rate limit",
+    "new command rejected by its node",
+    "new command rejected at apply",
+    "restored",
+    "restore abandoned",
+    "restore replaced by another",
+    "view of a restored backup",
+];
 
 fn number(text: &str) -> u64 {
     let parsed = match text.trim().strip_prefix("0x") {
@@ -147,37 +182,7 @@ fn all_seeds_hold() {
     totals.conclude();
     assert!(totals.answered > 100, "too few answers for a result");
     if totals.seeds >= SEEDS_FOR_ALL_FAULTS {
-        let events = [
-            "checked: lease expired",
-            "checked: lock changed its holder",
-            "checked: unknown outcome was applied",
-            "watch: behind compaction",
-            "lock lost",
-            "index compared with all records",
-            "retried with its idempotency key",
-            "idempotency key rejected",
-            "checked: guarded write",
-            "rejected: the policy has changed",
-            "node upgraded",
-            "older copy recognised",
-            "damaged data set aside",
-            "damaged member replaced",
-            "query by index",
-            "query by index at an older revision",
-            "query by key",
-            "compressed value sent",
-            "rejected: quota",
-            "rejected: rate limit",
-            "checked: quota used up",
-            "checked: write under a rate limit",
-            "new command rejected by its node",
-            "new command rejected at apply",
-            "restored",
-            "restore abandoned",
-            "restore replaced by another",
-            "view of a restored backup",
-        ];
-        for mark in Fault::ALL.map(Fault::name).into_iter().chain(events) {
+        for mark in Fault::ALL.map(Fault::name).into_iter().chain(EVENTS) {
             assert!(
                 totals.marks.get(mark).is_some_and(|times| *times > 0),
                 "{mark} never happened"

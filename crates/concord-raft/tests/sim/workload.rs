@@ -1,13 +1,16 @@
 //! The clients of a run. They send all kinds of requests for few keys, and record every outcome.
 
+mod contender;
+mod crowds;
 pub(crate) mod data;
+mod elections;
 mod guarded;
 mod locks;
 mod queries;
 pub(crate) mod restores;
 
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -50,6 +53,10 @@ pub(crate) struct Workload {
     pub(crate) featured: bool,
     /// The number of clients of each node that restore backups. If there are any, every write sets all keys to one value.
     pub(crate) restorers: usize,
+    /// Each node has a candidate and an observer of one election.
+    pub(crate) has_election: bool,
+    /// How often hundreds of callers write at the same moment.
+    pub(crate) crowds: u64,
 }
 
 impl Workload {
@@ -72,6 +79,8 @@ impl Workload {
             burst: *random.pick(&[1, 1, 4]),
             featured: false,
             restorers: 0,
+            has_election: false,
+            crowds: 0,
         }
     }
 
@@ -81,6 +90,7 @@ impl Workload {
         self.weights = [4, 0, 0, 3, 2, 2, 0];
         self.burst = 1;
         self.restorers = 1;
+        (self.has_election, self.crowds) = (false, 0);
     }
 }
 
@@ -93,6 +103,7 @@ pub(crate) struct Clients {
     /// The next value. No two puts have the same one.
     pub(crate) next_value: Arc<AtomicI64>,
     pub(crate) stopped: Arc<AtomicBool>,
+    pub(crate) crowds_sent: Arc<AtomicU64>,
     /// Some of the granted leases.
     pub(crate) leases: Arc<Mutex<Vec<LeaseId>>>,
     pub(crate) watches: Watches,
@@ -120,15 +131,42 @@ fn text_number_in(view: &ReadView, key: usize) -> Option<i64> {
 }
 
 impl Clients {
-    /// Runs one client until its node stops or all clients are stopped.
-    pub(crate) async fn run<M: StoreLike>(
-        self,
-        node: Node<M>,
-        at: usize,
-        incarnation: u64,
+    fn are_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Relaxed)
+    }
+
+    /// Starts the clients of a node in its runtime. They end with the node.
+    pub(crate) fn start<M: StoreLike>(
+        &self,
+        node: &Node<M>,
+        (at, incarnation): (usize, u64),
+        plain: usize,
         mut random: Random,
     ) {
-        while !self.stopped.load(Ordering::Relaxed) {
+        for _ in 0..plain {
+            tokio::spawn(self.clone().run(node.clone(), at, incarnation, random.fork()));
+        }
+        for _ in 0..self.workload.data.lockers {
+            tokio::spawn(self.clone().run_locker(node.clone(), random.fork()));
+        }
+        for _ in 0..self.workload.data.guarded {
+            tokio::spawn(self.clone().run_guarded(node.clone(), random.fork()));
+        }
+        for _ in 0..self.workload.restorers {
+            tokio::spawn(self.clone().run_restorer(node.clone(), at, random.fork()));
+        }
+        if self.workload.has_election {
+            tokio::spawn(self.clone().run_candidate(node.clone(), random.fork()));
+            tokio::spawn(self.clone().run_observer(node.clone(), random.fork()));
+        }
+        if self.workload.crowds > 0 {
+            tokio::spawn(self.clone().run_crowds(node.clone(), random.fork()));
+        }
+    }
+
+    /// Runs one client until its node stops or all clients are stopped.
+    async fn run<M: StoreLike>(self, node: Node<M>, at: usize, incarnation: u64, mut random: Random) {
+        while !self.are_stopped() {
             sleep(random.millis(0..self.workload.think_ms)).await;
             let requests = random.within(1..self.workload.burst + 1);
             let requests = (0..requests).map(|_| {

@@ -176,6 +176,7 @@ impl<M: StoreLike> World<M> {
             trace: trace.clone(),
             next_value: Arc::new(AtomicI64::new(1_000)),
             stopped: Arc::default(),
+            crowds_sent: Arc::default(),
             leases: Arc::default(),
             watches: Watches::new(Clock::new(real_ms)),
         };
@@ -310,19 +311,9 @@ impl<M: StoreLike> World<M> {
             slot: Arc::clone(&seat.slot),
             is_damaged: seat.damage.is_some(),
             trace: self.trace.clone(),
-            clients: (0..self.plan.clients_per_node)
-                .map(|_| (self.clients.clone(), seat.random.fork()))
-                .collect(),
-            lockers: (0..self.plan.workload.data.lockers)
-                .map(|_| (self.clients.clone(), seat.random.fork()))
-                .collect(),
-            watchers: (self.clients.watches.clone(), seat.random.fork()),
-            guarded: (0..self.plan.workload.data.guarded)
-                .map(|_| (self.clients.clone(), seat.random.fork()))
-                .collect(),
-            restorers: (0..self.plan.workload.restorers)
-                .map(|_| (self.clients.clone(), seat.random.fork()))
-                .collect(),
+            clients: self.clients.clone(),
+            plain_clients: self.plan.clients_per_node,
+            random: seat.random.fork(),
         };
         let runtime = new_runtime(seat.random.bits());
         runtime.spawn(incarnation.run());

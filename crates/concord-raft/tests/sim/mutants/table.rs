@@ -28,7 +28,7 @@ const fn quick(name: &'static str, breaks: &'static str, origin: &'static str) -
     }
 }
 
-pub(super) const MUTANTS: [Mutant; 52] = [
+pub(super) const MUTANTS: [Mutant; 53] = [
     quick(
         "log-acknowledges-before-sync",
         "entries are acknowledged before they are synced",
@@ -287,6 +287,11 @@ pub(super) const MUTANTS: [Mutant; 52] = [
     quick(
         "holder-writes-without-its-token",
         "a client writes after it has lost its lock",
+        "D-REC-3",
+    ),
+    mutant(
+        "deposed-leader-proclaims",
+        "the deposed leader of an election becomes a candidate again by proclaiming a value",
         "D-REC-3",
     ),
 ];

@@ -2,7 +2,6 @@
 //! before the write arrives.
 
 use std::ops::ControlFlow;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use concord_checks::guards::GUARDED;
@@ -18,8 +17,8 @@ use super::{Clients, StoreLike};
 
 impl Clients {
     /// Runs one such client until its node stops or all clients are stopped.
-    pub(crate) async fn run_guarded<M: StoreLike>(self, node: Node<M>, mut random: Random) {
-        while !self.stopped.load(Ordering::Relaxed) {
+    pub(super) async fn run_guarded<M: StoreLike>(self, node: Node<M>, mut random: Random) {
+        while !self.are_stopped() {
             sleep(random.millis(0..self.workload.think_ms)).await;
             if self.write_guarded(&node, &mut random).await.is_break() {
                 return;

@@ -112,8 +112,8 @@ fn pieces(value: i64) -> Vec<RestoreStep> {
 
 impl Clients {
     /// Runs one client that restores backups, until its node stops or all clients are stopped.
-    pub(crate) async fn run_restorer<M: StoreLike>(self, node: Node<M>, at: usize, mut random: Random) {
-        while !self.stopped.load(Ordering::Relaxed) {
+    pub(super) async fn run_restorer<M: StoreLike>(self, node: Node<M>, at: usize, mut random: Random) {
+        while !self.are_stopped() {
             sleep(random.millis(0..1_500)).await;
             if self.restore(&node, at, &mut random).await.is_break() {
                 return;
@@ -204,7 +204,7 @@ impl Clients {
                 Err(ProposeError::OutcomeUnknown { .. }) => is_doubtful = true,
                 Err(_) => {}
             }
-            if self.stopped.load(Ordering::Relaxed) {
+            if self.are_stopped() {
                 break;
             }
         }

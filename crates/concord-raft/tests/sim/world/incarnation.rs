@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use concord_checks::random::Random;
-use concord_checks::watches::Watches;
 use concord_raft::config::{NodeConfig, StartMode};
 use concord_raft::error::{ErrorKind, StartError};
 use concord_raft::identity::DataDirectory;
@@ -33,11 +32,10 @@ pub(super) struct Incarnation<M: StoreLike> {
     /// Whether the disk may have damage.
     pub(super) is_damaged: bool,
     pub(super) trace: Trace,
-    pub(super) clients: Vec<(Clients, Random)>,
-    pub(super) lockers: Vec<(Clients, Random)>,
-    pub(super) watchers: (Watches, Random),
-    pub(super) guarded: Vec<(Clients, Random)>,
-    pub(super) restorers: Vec<(Clients, Random)>,
+    pub(super) clients: Clients,
+    /// The number of its clients that send requests for single keys.
+    pub(super) plain_clients: usize,
+    pub(super) random: Random,
 }
 
 impl<M: StoreLike> Incarnation<M> {
@@ -74,27 +72,17 @@ impl<M: StoreLike> Incarnation<M> {
         Node::<M>::start(self.config.clone(), directory, self.ports.clone()).await
     }
 
-    async fn start(self) -> Result<(), String> {
+    async fn start(mut self) -> Result<(), String> {
         let node = self.open().await.map_err(|error| format!("start: {error}"))?;
         self.network.attach(self.number, node.inbound());
         self.slot
             .lock()
             .expect("no task panics while it holds its slot")
             .node = Some(node.clone());
-        let (watches, random) = self.watchers;
-        watchers::start(&watches, self.number, &node, random);
-        for (clients, random) in self.clients {
-            tokio::spawn(clients.run(node.clone(), self.number, self.incarnation, random));
-        }
-        for (clients, random) in self.lockers {
-            tokio::spawn(clients.run_locker(node.clone(), random));
-        }
-        for (clients, random) in self.guarded {
-            tokio::spawn(clients.run_guarded(node.clone(), random));
-        }
-        for (clients, random) in self.restorers {
-            tokio::spawn(clients.run_restorer(node.clone(), self.number, random));
-        }
+        watchers::start(&self.clients.watches, self.number, &node, self.random.fork());
+        let process = (self.number, self.incarnation);
+        self.clients
+            .start(&node, process, self.plain_clients, self.random);
         node.form(self.mode)
             .await
             .map_err(|error| format!("form: {error}"))?;
