@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use concord_core::Store;
+use concord_core::ids::Millis;
 use concord_raft::StorageError;
 use concord_raft::offline::{Forced, Loss, OfflineError, Survivor, SurvivorFacts, resume_recovery};
 use concord_raft::os::{OsClock, OsDisk, OsEntropy};
@@ -50,7 +51,17 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), CliError> {
 
 /// Completes a recovery that was interrupted after it had written the new state.
 fn resume(args: &RecoverArgs) -> Result<(), CliError> {
-    let forced = resume_recovery(&args.data_dir, &OsDisk, OsClock.now()).map_err(refused)?;
+    let now = OsClock.now();
+    let mut forced = resume_recovery(&args.data_dir, &OsDisk, now).map_err(refused)?;
+    if let Some(count) = args.skip_revisions {
+        // The new state does not show whether the first attempt has skipped revisions. To skip them twice does no harm.
+        let mut survivor = Survivor::<Store>::open(&args.data_dir, Arc::new(OsDisk)).map_err(refused)?;
+        survivor.skip_revisions(count);
+        // The time is in the name of the directory for the previous data, so it must differ from that of the first one.
+        let later = OsClock.now().max(now.plus(Millis::new(1)));
+        let again = survivor.force_new_cluster(later, &OsEntropy);
+        forced.identity = again.map_err(refused)?.identity;
+    }
     let mut out = Out::new(args.local.output);
     if args.local.output == Output::Json {
         out.json(&json!({
@@ -61,7 +72,7 @@ fn resume(args: &RecoverArgs) -> Result<(), CliError> {
             "saved": forced.saved.to_string_lossy(),
         }))?;
     } else {
-        out.line("an interrupted recovery was completed, with the options that it was started with")?;
+        out.line("an interrupted recovery was completed")?;
         print_forced(&mut out, &forced)?;
     }
     out.flush()

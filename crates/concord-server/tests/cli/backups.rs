@@ -227,6 +227,16 @@ async fn a_recovery_names_possible_losses_and_needs_confirmation() {
     }
     let (exit, printed, said) = here(&[&words[..], &["--yes"]].concat());
     assert!(exit == 0 && printed.contains("was completed"), "{printed}{said}");
+
+    // The same, and only the second attempt skips revisions.
+    std::fs::rename(root.join("identity"), root.join("recovering/identity")).unwrap();
+    let (exit, printed, said) = here(&[&words[..], &["--yes", "--skip-revisions", "1000"]].concat());
+    assert!(exit == 0 && printed.contains("was completed"), "{printed}{said}");
+    let (_, facts, _) = here(&[&words[..], &["--output", "json"]].concat());
+    let facts: serde_json::Value = serde_json::from_str(&facts).unwrap();
+    assert!(facts["revision"].as_u64().unwrap() > 1000, "{facts}");
+    let cluster_id = facts["old_cluster_id"].as_str().unwrap();
+    assert!(printed.contains(cluster_id), "{printed}{facts}");
     cluster.node(1).start();
     cluster.ready().await;
     assert_eq!(ok(&cluster.nodes[0], &["get", "k"]), "v\n");
