@@ -1,6 +1,7 @@
 //! The leader's part of a membership change: check it and commit it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
@@ -24,6 +25,10 @@ use crate::versions;
 
 type Change = ChangeMembers<u64, Peer>;
 
+/// How long one attempt waits for other changes. A node that forwards a change waits longer, so it learns that nothing
+/// was changed.
+const TURN_TIMEOUT: Duration = Duration::from_secs(4);
+
 fn invalid(reason: impl Into<String>) -> MembershipError {
     MembershipError::Invalid {
         reason: reason.into(),
@@ -38,10 +43,19 @@ fn conflict(reason: impl Into<String>) -> MembershipError {
 
 impl<M: Machine> Members<M> {
     pub(super) async fn lead(&self, change: &MembershipChange) -> MembershipAnswer {
-        let _turn = self.one_at_a_time.lock().await;
-        self.check_belongs()?;
-        self.check_quorum().await?;
-        self.check_applied().await?;
+        // A node asks to join again if the answer was lost, and accepts no entries until it has one. That changes nothing,
+        // so it does not queue behind changes, which may be waiting for this node.
+        if let MembershipChange::Admit(seat) = change
+            && self.has_member(seat)
+        {
+            self.check_decides().await?;
+            if self.has_member(seat) {
+                return Ok(());
+            }
+        }
+        let turn = tokio::time::timeout(TURN_TIMEOUT, self.one_at_a_time.lock()).await;
+        let _turn = turn.map_err(|_| MembershipError::InProgress)?;
+        self.check_decides().await?;
         match change {
             MembershipChange::AddLearner(address) => self.add_at(address).await,
             MembershipChange::Admit(seat) => self.admit(seat.clone()).await,
@@ -51,6 +65,19 @@ impl<M: Machine> Members<M> {
             MembershipChange::Transfer(to) => self.transfer(*to).await,
             MembershipChange::Move(seat) => self.move_to(seat.clone()).await,
         }
+    }
+
+    /// Returns whether a node is a member with this data directory and address.
+    fn has_member(&self, seat: &Seat) -> bool {
+        let membership = self.engine.membership();
+        membership.membership().get_node(&seat.node_id.get()) == Some(&seat.peer)
+    }
+
+    /// Checks that this leader can decide about the membership now.
+    async fn check_decides(&self) -> MembershipAnswer {
+        self.check_belongs()?;
+        self.check_quorum().await?;
+        self.check_applied().await
     }
 
     /// Rejects a change if this leader has removed itself. Such a leader continues briefly, so that the other members

@@ -176,6 +176,46 @@ async fn a_learner_that_is_behind_is_not_promoted() {
     pass(Duration::from_secs(5)).await;
     let error = cluster.node(leader).promote(id).await.unwrap_err();
     assert!(matches!(error, MembershipError::Silent { .. }), "{error}");
+
+    // Each of these changes waits for the learner, one after the other. None of them waits without limit for its turn.
+    let all = futures::future::join_all((0..200).map(|_| cluster.node(leader).promote(id)));
+    let answers = tokio::time::timeout(Duration::from_secs(30), all).await.unwrap();
+    assert!(answers.contains(&Err(MembershipError::InProgress)));
+    for error in answers.into_iter().map(Result::unwrap_err) {
+        let is_refused = matches!(
+            error,
+            MembershipError::Silent { .. } | MembershipError::InProgress
+        );
+        assert!(is_refused, "{error}");
+    }
+}
+
+/// The promotions wait for the node, which accepts no entries until its request to join is answered.
+#[tokio::test(start_paused = true)]
+async fn a_node_that_missed_the_answer_to_its_join_does_not_wait_behind_its_promotions() {
+    let mut cluster = Cluster::of_three().await;
+    let (leader, new) = (cluster.leader().await, cluster.add_node());
+    cluster.start(new).await.unwrap();
+    let (id, join) = (
+        cluster.id(new),
+        StartMode::Join(cluster.nodes[leader].address.clone()),
+    );
+    cluster.network.set_delay(Duration::from_millis(50));
+    tokio::select! {
+        formed = cluster.node(new).form(join.clone()) => panic!("the answer has arrived: {formed:?}"),
+        () = cluster.until(leader, "has a learner", |status| status.learners().count() == 1) => {}
+    }
+    cluster.crash(new).await;
+    cluster.start(new).await.unwrap();
+    let node = cluster.node(leader).clone();
+    tokio::spawn(async move { futures::future::join_all((0..50).map(|_| node.promote(id))).await });
+    pass(Duration::from_secs(1)).await;
+
+    let joined = tokio::time::timeout(Duration::from_secs(1), cluster.node(new).form(join)).await;
+    joined.expect("the node waits behind other changes").unwrap();
+    cluster
+        .until(new, "a voter", |status| status.role == Role::Follower)
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
