@@ -31,7 +31,7 @@ use concord_raft::sim_disk::SimDisk;
 use concord_raft::status::{NodeStatus, Role};
 use tokio::runtime::{Builder, Runtime};
 
-use self::damage::Damage;
+use self::damage::{Damage, VotersSeen};
 use self::incarnation::Incarnation;
 use crate::checks::replicas::Replicas;
 use crate::machines;
@@ -132,6 +132,7 @@ pub(crate) struct World<M: StoreLike> {
     later_number: u64,
     /// The members whose data was damaged, and which another node has replaced.
     replaced: BTreeSet<NodeId>,
+    voters_seen: Option<VotersSeen>,
     pub(crate) replicas: Replicas,
     /// The namespaces with a quota.
     pub(crate) limited: Vec<Limited>,
@@ -192,6 +193,7 @@ impl<M: StoreLike> World<M> {
             later: BTreeMap::new(),
             later_number: 0,
             replaced: BTreeSet::new(),
+            voters_seen: None,
             replicas,
             limited: Vec::new(),
             trace,
@@ -375,6 +377,7 @@ impl<M: StoreLike> World<M> {
         panics::check()?;
         if self.now_ms.is_multiple_of(LOOK_EVERY_MS) {
             self.look()?;
+            self.look_at_voters();
             self.tend_damaged();
         }
         if self.now_ms.is_multiple_of(1_000) {

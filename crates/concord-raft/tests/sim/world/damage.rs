@@ -7,11 +7,12 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use concord_core::ids::NodeId;
+use concord_core::ids::{LogIndex, NodeId, Term};
 use concord_raft::sim_disk::SECTOR_BYTES;
 use concord_raft::status::{NodeStatus, Role};
 
 use super::{Later, World};
+use crate::plan::Fault;
 use crate::workload::StoreLike;
 
 /// Where a node keeps the data that it has set aside.
@@ -28,7 +29,41 @@ pub(super) struct Damage {
     is_nameless: bool,
 }
 
+/// The voters of a leader, outside a joint configuration.
+#[derive(Debug)]
+pub(super) struct VotersSeen {
+    term: Term,
+    voters: BTreeSet<NodeId>,
+    /// Its last entry when it was first seen with these voters. Until that entry is committed, the voters from before may
+    /// be needed for an election.
+    since: LogIndex,
+}
+
+impl VotersSeen {
+    fn of(leader: &NodeStatus) -> Option<Self> {
+        (!leader.changing_members).then(|| Self {
+            term: leader.term,
+            voters: leader.voters().map(|member| member.node_id).collect(),
+            since: leader.last_index,
+        })
+    }
+
+    fn still_holds(&self, leader: &NodeStatus) -> bool {
+        Self::of(leader).is_some_and(|now| (now.term, &now.voters) == (self.term, &self.voters))
+    }
+}
+
 impl<M: StoreLike> World<M> {
+    /// Records since when the leader has had its voters.
+    pub(super) fn look_at_voters(&mut self) {
+        if self.plan.faults.contains(&Fault::BytesRot)
+            && let Some(leader) = self.newest_leader()
+        {
+            let seen = self.voters_seen.take().filter(|seen| seen.still_holds(&leader));
+            self.voters_seen = seen.or_else(|| VotersSeen::of(&leader));
+        }
+    }
+
     /// Damages a file of a voter, in one of three ways: the node is stopped; it runs, and checks its files later; or it
     /// runs and does not know.
     pub(super) fn rot(&mut self, victim: usize) -> bool {
@@ -61,7 +96,11 @@ impl<M: StoreLike> World<M> {
         let Some(leader) = self.newest_leader() else {
             return false;
         };
-        let voters: BTreeSet<_> = leader.voters().map(|member| member.node_id).collect();
+        let is_committed =
+            |seen: &&VotersSeen| seen.still_holds(&leader) && leader.commit_index >= seen.since;
+        let Some(VotersSeen { voters, .. }) = self.voters_seen.as_ref().filter(is_committed) else {
+            return false;
+        };
         let seat = &self.seats[victim];
         let is_voter = seat.node_id.is_some_and(|id| voters.contains(&id));
         let damaged = self.seats.iter().filter(|seat| seat.damage.is_some()).count();
