@@ -46,16 +46,16 @@ impl<M: Machine> Members<M> {
         // A node asks to join again if the answer was lost, and accepts no entries until it has one. That changes nothing,
         // so it does not queue behind changes, which may be waiting for this node.
         if let MembershipChange::Admit(seat) = change
-            && self.has_member(seat)
+            && self.has_committed(seat)
         {
-            self.check_decides().await?;
-            if self.has_member(seat) {
-                return Ok(());
-            }
+            self.check_belongs()?;
+            return self.check_quorum().await;
         }
         let turn = tokio::time::timeout(TURN_TIMEOUT, self.one_at_a_time.lock()).await;
         let _turn = turn.map_err(|_| MembershipError::InProgress)?;
-        self.check_decides().await?;
+        self.check_belongs()?;
+        self.check_quorum().await?;
+        self.check_applied().await?;
         match change {
             MembershipChange::AddLearner(address) => self.add_at(address).await,
             MembershipChange::Admit(seat) => self.admit(seat.clone()).await,
@@ -67,17 +67,12 @@ impl<M: Machine> Members<M> {
         }
     }
 
-    /// Returns whether a node is a member with this data directory and address.
-    fn has_member(&self, seat: &Seat) -> bool {
-        let membership = self.engine.membership();
-        membership.membership().get_node(&seat.node_id.get()) == Some(&seat.peer)
-    }
-
-    /// Checks that this leader can decide about the membership now.
-    async fn check_decides(&self) -> MembershipAnswer {
-        self.check_belongs()?;
-        self.check_quorum().await?;
-        self.check_applied().await
+    /// Returns whether the newest membership is committed, and has a node with this data directory and address.
+    fn has_committed(&self, seat: &Seat) -> bool {
+        let metrics = self.engine.metrics();
+        let newest = &metrics.membership_config;
+        metrics.last_applied >= *newest.log_id()
+            && newest.membership().get_node(&seat.node_id.get()) == Some(&seat.peer)
     }
 
     /// Rejects a change if this leader has removed itself. Such a leader continues briefly, so that the other members
@@ -108,7 +103,8 @@ impl<M: Machine> Members<M> {
 
     /// Waits until this leader has applied the newest membership, and has thereby recorded every removed id. The log
     /// of a new leader can contain a removal that it has not applied yet. The removed node could then join again with
-    /// the same id (I13).
+    /// the same id (I13). A node that was deposed meanwhile decides nothing, because its newest membership may never be
+    /// committed.
     async fn check_applied(&self) -> MembershipAnswer {
         if mutant!("removed-node-joins-again") {
             return Ok(());
@@ -118,7 +114,12 @@ impl<M: Machine> Members<M> {
             metrics.current_leader != Some(own) || metrics.last_applied >= *metrics.membership_config.log_id()
         });
         let waited = tokio::time::timeout(self.timing.election_max, applied).await;
-        waited.map(|_| ()).map_err(|_| MembershipError::InProgress)
+        waited.map_err(|_| MembershipError::InProgress)?;
+        if self.is_led_by(self.engine.node_id) {
+            Ok(())
+        } else {
+            Err(MembershipError::NoLeader)
+        }
     }
 
     async fn add_at(&self, address: &str) -> MembershipAnswer {
