@@ -7,7 +7,7 @@ use concord_core::value::PACKING_LEVELS;
 
 use super::error::ConfigError;
 use super::tls;
-use super::{AuditConfig, AuditKeyMode, Config, PeerConfig, Profile, Secret, Start};
+use super::{AuditConfig, AuditKeyMode, AuthMode, Config, PeerConfig, Profile, Secret, Start};
 use crate::limits;
 
 /// The peer secret of the dev profile. It is public, so it is only accepted between processes of one machine.
@@ -205,6 +205,18 @@ fn missing_seed(peers: &PeerConfig) -> Option<String> {
     }
 }
 
+/// Warns of a root token that the node does not use, because the operator may think that the node requires tokens.
+///
+/// This is not an error, because 0.1.0 accepts these settings.
+fn unused_root_token(config: &Config) -> Option<String> {
+    let is_unused = config.root_token.is_some() && config.auth == AuthMode::Off && !config.recover_root;
+    is_unused.then(|| {
+        "the configured root token has no effect, because auth.mode is \"off\": set auth.mode = \"on\" to \
+         require a token from clients"
+            .to_owned()
+    })
+}
+
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Some(peers) = &config.peers
@@ -215,6 +227,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
         );
     }
     warnings.extend(config.peers.as_ref().and_then(missing_seed));
+    warnings.extend(unused_root_token(config));
     for interface in &config.interfaces {
         warnings.extend(interface.warnings(config));
     }

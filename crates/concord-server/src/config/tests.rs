@@ -419,6 +419,26 @@ fn gossip_without_effect_is_refused() {
 }
 
 #[test]
+fn a_root_token_without_authentication_is_a_warning() {
+    let secret = format!("sk_concord_{}", "A".repeat(43));
+    let variable = [("CONCORD_ROOT_TOKEN", secret.as_str())];
+    for (toml, variables, count) in [
+        ("", &[][..], 0),
+        ("", &variable[..], 1),
+        ("auth.root_token_file = \"t\"\n", &[][..], 1),
+        ("auth.mode = \"on\"\n", &variable[..], 0),
+        ("auth.recover_root = true\n", &variable[..], 0),
+    ] {
+        let loaded = load_with(toml, variables, Overrides::new()).unwrap();
+        let warnings = loaded.config.warnings();
+        assert_eq!(warnings.len(), count, "{toml}: {warnings:?}");
+        for warning in warnings {
+            assert!(warning.contains("auth.mode") && !warning.contains(&secret));
+        }
+    }
+}
+
+#[test]
 fn peers_of_other_machines_need_a_secret() {
     let local =
         load("[peers]\nlisten = \"127.0.0.1:1\"\nseeds = [\"127.0.0.1:1\", \"localhost:2\", \"[::1]:3\"]\n")

@@ -100,6 +100,21 @@ async fn the_log_says_that_all_connections_are_in_use() {
     assert!(clients.iter().all(Result::is_ok));
 }
 
+/// An operator who has configured a root token may think that the node is protected.
+#[tokio::test]
+async fn a_node_warns_of_a_root_token_without_authentication() {
+    let outside = tempfile::tempdir().unwrap();
+    let file = outside.path().join("root.token");
+    let mut cluster = Cluster::of(1);
+    cluster.nodes[0].settings(&format!("[auth]\nroot_token_file = \"{}\"\n", file.display()));
+    cluster.start_all();
+    cluster.ready().await;
+    let log = cluster.node(1).log();
+    let line = log.lines().find(|line| line.contains("root token has no effect"));
+    assert!(line.is_some_and(|line| line.contains("WARN")), "{log}");
+    assert!(!file.exists(), "the node has not created a token");
+}
+
 /// The client may not be the person who can repair the disk.
 #[tokio::test]
 async fn the_log_has_the_reason_why_a_requested_backup_failed() {
