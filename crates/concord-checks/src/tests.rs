@@ -730,3 +730,20 @@ fn a_compaction_without_a_request_is_found() {
         assert!(observed.states.contains_key(&4));
     });
 }
+
+/// Only the views before a revision limit its age, because a replica can apply hours of entries at once.
+#[test]
+fn a_compaction_of_a_young_revision_is_found() {
+    const HOUR: u64 = 3_600_000;
+    let compact = Command::Compact {
+        revision: Revision::new(3),
+    };
+    let commands = [put_of("a", "1"), put_of("a", "2"), compact];
+    for (before, after, is_due) in [(1, HOUR + 1, true), (1, HOUR, false), (HOUR, HOUR + 1, false)] {
+        let watches = Watches::default();
+        watches.look(0, &store_at(&commands[..1], 1).0).unwrap();
+        watches.look(0, &store_at(&commands[..1], before).0).unwrap();
+        let looked = watches.look(0, &store_at(&commands, after).0);
+        assert_eq!(looked.is_ok(), is_due, "{before}, {after}: {looked:?}");
+    }
+}

@@ -57,6 +57,8 @@ pub struct Observations {
     pub states: BTreeMap<u64, State>,
     /// The earliest replicated time at which a revision was seen.
     pub clock: BTreeMap<u64, u64>,
+    /// The latest replicated time at which a revision was seen. The next revision was not written before it.
+    clock_latest: BTreeMap<u64, u64>,
     /// When each revision was first seen, in milliseconds, by the clock of the run.
     pub seen_ms: BTreeMap<u64, u64>,
     /// The revisions up to which clients requested compactions.
@@ -170,6 +172,8 @@ impl Observations {
         let (revision, now) = (view.revision().get(), view.now().get());
         let earliest = self.clock.entry(revision).or_insert(now);
         *earliest = now.min(*earliest);
+        let latest = self.clock_latest.entry(revision).or_insert(now);
+        *latest = now.max(*latest);
         self.seen_ms
             .entry(revision)
             .or_insert_with(|| self.clock_of_run.now_ms());
@@ -308,12 +312,14 @@ impl Observations {
     /// Returns whether a client requested a compaction, or the settings demand it.
     fn is_due(&self, compacted: u64, view: &ReadView) -> bool {
         let is_beyond = |kept| compacted + kept <= view.revision().get();
-        // The replicated clock can jump when the whole cluster was stopped.
+        // The replicated clock can jump when the whole cluster was stopped. A revision can be old when it is first
+        // seen, so only the views before it limit its age.
+        let before = self.clock_latest.range(..compacted).next_back();
         let is_too_old = |(_, at): (&u64, &u64)| at + COMPACTION_KEEP_MS_DEFAULT <= view.now().get();
         self.has_restores
             || self.compactions.contains(&compacted)
             || self.kept_revisions.is_some_and(is_beyond)
-            || self.clock.range(..=compacted).next_back().is_some_and(is_too_old)
+            || before.is_some_and(is_too_old)
     }
 
     /// Handles a compaction that has overtaken a watcher: it reads the whole state, and continues after the compacted
