@@ -66,6 +66,11 @@ struct Peers {
 #[inline(never)]
 pub(crate) fn open(config: Config) -> BoxFuture<'static, Result<Concord, OpenError>> {
     async move {
+        // Panics with a clear message in a runtime without timers. Otherwise one background task after the other would
+        // panic.
+        drop(tokio::time::sleep(Duration::ZERO));
+        config.validate()?;
+        warn(&config);
         match open_node(&config).boxed().await {
             Err(error) if repair::is_possible(&config, &error) => {
                 repair::set_aside(&config, error).await?;
@@ -81,11 +86,6 @@ pub(crate) fn open(config: Config) -> BoxFuture<'static, Result<Concord, OpenErr
 }
 
 async fn open_node(config: &Config) -> Result<Concord, OpenError> {
-    // Panics with a clear message in a runtime without timers. Otherwise one background task after the other would
-    // panic.
-    drop(tokio::time::sleep(Duration::ZERO));
-    config.validate()?;
-    warn(config);
     let mut addresses = Addresses::take(config).await?;
     let root = Root::settle(config)?;
     let directory = open_directory(config).await?;

@@ -454,7 +454,7 @@ impl Config {
         check::check(self)
     }
 
-    /// Returns a sentence for each setting that is valid but risky.
+    /// Returns a sentence for each setting that is valid, but is risky or has no effect.
     pub fn warnings(&self) -> Vec<String> {
         check::warnings(self)
     }

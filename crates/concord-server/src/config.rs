@@ -348,7 +348,7 @@ impl Config {
         concord_kv::Config::from(self.clone()).validate()
     }
 
-    /// Returns a sentence for each setting that is valid but risky.
+    /// Returns a sentence for each setting that is valid, but is risky or has no effect.
     pub fn warnings(&self) -> Vec<String> {
         concord_kv::Config::from(self.clone()).warnings()
     }

@@ -7,7 +7,7 @@ use concord_core::value::PACKING_LEVELS;
 
 use super::error::ConfigError;
 use super::tls;
-use super::{AuditConfig, AuditKeyMode, AuthMode, Config, PeerConfig, Profile, Secret, Start};
+use super::{AuditConfig, AuditKeyMode, AuthMode, BackupConfig, Config, PeerConfig, Profile, Secret, Start};
 use crate::limits;
 
 /// The peer secret of the dev profile. It is public, so it is only accepted between processes of one machine.
@@ -217,6 +217,15 @@ fn unused_root_token(config: &Config) -> Option<String> {
     })
 }
 
+/// Warns of a retention that is never applied, because the operator may think that the node removes old backups.
+///
+/// This is not an error, because 0.1.0 accepts these settings.
+fn unused_retention(backup: &BackupConfig) -> Option<String> {
+    let is_bounded = backup.keep_count.is_some() || backup.keep_days.is_some();
+    (is_bounded && backup.interval.is_none())
+        .then(|| "backup.keep_count and backup.keep_days have no effect without backup.interval".to_owned())
+}
+
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
     if let Some(peers) = &config.peers
@@ -228,6 +237,7 @@ pub(super) fn warnings(config: &Config) -> Vec<String> {
     }
     warnings.extend(config.peers.as_ref().and_then(missing_seed));
     warnings.extend(unused_root_token(config));
+    warnings.extend(unused_retention(&config.backup));
     for interface in &config.interfaces {
         warnings.extend(interface.warnings(config));
     }

@@ -18,9 +18,6 @@ pub(super) fn run(command: &ConfigCommand) -> Result<(), CliError> {
             for warning in certificate_warnings(&loaded.config.clone().into())? {
                 out.line(format!("warning: {warning}"))?;
             }
-            if let Some(warning) = unused(&loaded.config) {
-                out.line(format!("warning: {warning}"))?;
-            }
             out.line("the configuration is valid")?;
         }
         ConfigCommand::Show(args) => out.bytes(load(&flags_of(args))?.show().as_bytes())?,
@@ -73,14 +70,6 @@ fn shared_address(config: &Config) -> Option<ConfigError> {
         let is_shared = address == taken && !address.ends_with(":0");
         is_shared.then(|| ConfigError::contradiction(setting, "is the same address as", other))
     })
-}
-
-/// Returns a setting that is valid but has no effect.
-fn unused(config: &Config) -> Option<&'static str> {
-    let backup = &config.backup;
-    let is_bounded = backup.keep_count.is_some() || backup.keep_days.is_some();
-    (is_bounded && backup.interval.is_none())
-        .then_some("backup.keep_count and backup.keep_days have no effect without backup.interval")
 }
 
 /// Combines several errors to one, with a line for each.

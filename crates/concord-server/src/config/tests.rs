@@ -439,6 +439,21 @@ fn a_root_token_without_authentication_is_a_warning() {
 }
 
 #[test]
+fn a_retention_without_a_schedule_is_a_warning() {
+    for (toml, count) in [
+        ("backup.keep_count = 3\n", 1),
+        ("backup.keep_days = 3\n", 1),
+        ("backup.keep_count = 3\nbackup.keep_days = 3\n", 1),
+        ("backup.keep_count = 3\nbackup.interval = \"1h\"\n", 0),
+    ] {
+        let loaded = load_with(toml, &[], Overrides::new()).unwrap();
+        let warnings = loaded.config.warnings();
+        assert_eq!(warnings.len(), count, "{toml}: {warnings:?}");
+        assert!(warnings.iter().all(|warning| warning.contains("backup.interval")));
+    }
+}
+
+#[test]
 fn peers_of_other_machines_need_a_secret() {
     let local =
         load("[peers]\nlisten = \"127.0.0.1:1\"\nseeds = [\"127.0.0.1:1\", \"localhost:2\", \"[::1]:3\"]\n")

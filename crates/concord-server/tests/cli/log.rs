@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
+use std::net::TcpListener;
 use std::process::Stdio;
 
 use concord_server::{Concord, Config};
@@ -113,6 +114,29 @@ async fn a_node_warns_of_a_root_token_without_authentication() {
     let line = log.lines().find(|line| line.contains("root token has no effect"));
     assert!(line.is_some_and(|line| line.contains("WARN")), "{log}");
     assert!(!file.exists(), "the node has not created a token");
+}
+
+/// Such a node opens its directory twice.
+#[tokio::test]
+async fn a_node_that_replaces_damaged_data_logs_each_warning_once() {
+    let silent_member = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut cluster = Cluster::of(1);
+    let node = cluster.node(1);
+    node.settings("[backup]\nkeep_count = 3\n");
+    fs::create_dir_all(node.data_dir()).unwrap();
+    fs::write(node.data_dir().join("identity"), "damaged").unwrap();
+    let mut command = node.command();
+    command.args(["--peer", "127.0.0.1:0", "--join"]);
+    command.arg(silent_member.local_addr().unwrap().to_string());
+    node.start_as(command);
+    let log = eventually("the start", async || {
+        Some(node.log()).filter(|log| log.contains("http listening on"))
+    })
+    .await;
+    assert!(log.contains("returns to its cluster as a new member"), "{log}");
+    for warning in ["no cluster secret", "no effect without backup.interval"] {
+        assert_eq!(log.matches(warning).count(), 1, "{log}");
+    }
 }
 
 /// The client may not be the person who can repair the disk.
