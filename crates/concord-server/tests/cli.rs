@@ -27,6 +27,10 @@ mod process;
 mod programs;
 #[path = "cli/recipes.rs"]
 mod recipes;
+#[path = "cli/reference.rs"]
+mod reference;
+#[path = "cli/saved_files.rs"]
+mod saved_files;
 #[path = "cli/tenants.rs"]
 mod tenants;
 #[path = "cli/tls.rs"]

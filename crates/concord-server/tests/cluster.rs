@@ -20,6 +20,8 @@ mod chaos;
 mod crash;
 #[path = "cluster/directory.rs"]
 mod directory;
+#[path = "cluster/in_flight.rs"]
+mod in_flight;
 #[path = "cluster/kube.rs"]
 mod kube;
 #[path = "cluster/load.rs"]
@@ -30,6 +32,14 @@ mod membership;
 mod operators_day;
 #[path = "process/mod.rs"]
 mod process;
+#[path = "cluster/restores.rs"]
+mod restores;
+#[path = "cluster/self_repair.rs"]
+mod self_repair;
+#[path = "cluster/slow_links.rs"]
+mod slow_links;
+#[path = "cluster/store_limit.rs"]
+mod store_limit;
 #[path = "cluster/watch.rs"]
 mod watch;
 

@@ -1,0 +1,1 @@
+//! Logins and tenants do not starve each other.

@@ -1,0 +1,1 @@
+//! Locks and watches through restores and compaction.

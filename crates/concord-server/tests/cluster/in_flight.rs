@@ -1,0 +1,1 @@
+//! Memory of requests and answers in flight.

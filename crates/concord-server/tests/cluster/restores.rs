@@ -1,0 +1,1 @@
+//! Locks and watches through an offline restore.

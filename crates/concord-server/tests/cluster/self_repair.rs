@@ -1,0 +1,1 @@
+//! Members of the shipped deployments return after damage.

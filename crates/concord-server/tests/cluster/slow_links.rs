@@ -1,0 +1,1 @@
+//! Clusters on slow links and slow disks.

@@ -1,0 +1,1 @@
+//! A cluster at the limit of its store.
