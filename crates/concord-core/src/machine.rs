@@ -85,6 +85,13 @@ pub trait Machine: Send + 'static {
     /// Returns the revision that a view shows.
     fn revision_of(view: &Self::View) -> Revision;
 
+    /// Returns about how many bytes of memory the state of a view needs, or `None` if the machine does not count
+    /// them. A node takes a snapshot when the state has shrunk much. Called for every published view, so O(1).
+    fn size_of(view: &Self::View) -> Option<u64> {
+        let _ = view;
+        None
+    }
+
     /// Returns the snapshot chunks of `view`, each at most [`crate::limits::SNAPSHOT_CHUNK_BYTES`] plus one
     /// record.
     fn snapshot(view: &Self::View) -> Self::SnapshotChunks;
