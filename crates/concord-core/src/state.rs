@@ -64,6 +64,8 @@ pub(crate) struct State {
     pub(crate) emptying: Tree,
     /// Derived from `live`, kept by `store::mutate`: see [`crate::lease::attached`].
     pub(crate) lease_keys: Tree,
+    /// Derived from `leases`: the number of leases of each tenant.
+    pub(crate) tenant_leases: Tree,
     /// The last id that the state machine chose for a lease. It chooses no id twice.
     pub(crate) last_lease: LeaseId,
     /// Derived from `live`, kept by `store::usage`.
@@ -134,6 +136,7 @@ impl State {
             namespaces: Tree::new(),
             emptying: Tree::new(),
             lease_keys: Tree::new(),
+            tenant_leases: Tree::new(),
             last_lease: LeaseId::new(0),
             usage: Tree::new(),
             indexes: Arc::default(),

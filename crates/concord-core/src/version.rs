@@ -31,13 +31,15 @@ impl MachineVersion {
     /// The version of a state that was never raised.
     pub const BASE: Self = Self(1);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(3);
+    pub const NEWEST: Self = Self(4);
     /// The first version whose state contains the version itself.
     pub(crate) const KEEPS_VERSION: Self = Self(2);
     /// The first version in which leases survive a stop of the cluster
     /// ([`Group::resumption`](crate::Group::resumption)), a late clock shortens no lifetime, a backup does not set
     /// the clock, and touches that cancel each other are not a change.
     pub(crate) const THIRD: Self = Self(3);
+    /// The first version in which the size of the store has a limit.
+    pub const FOURTH: Self = Self(4);
 
     /// Wraps a number.
     #[must_use]
@@ -109,7 +111,7 @@ pub struct Features {
 
 /// All versions that this program supports, oldest first. `codec/command.rs` states which request codes each
 /// version added.
-pub const VERSIONS: [Features; 3] = [
+pub const VERSIONS: [Features; 4] = [
     Features {
         version: MachineVersion::BASE,
         release: Release::new(0, 1, 0),
@@ -124,6 +126,11 @@ pub const VERSIONS: [Features; 3] = [
         version: MachineVersion::THIRD,
         release: Release::new(0, 2, 0),
         what: "leases survive a stop of the whole cluster, and a restore does not set the cluster's clock",
+    },
+    Features {
+        version: MachineVersion::FOURTH,
+        release: Release::new(0, 3, 0),
+        what: "the size of the store has a limit, a restore keeps the current leases, and tenants have a quota of leases",
     },
 ];
 

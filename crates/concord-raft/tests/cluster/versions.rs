@@ -178,7 +178,7 @@ async fn an_old_node_cannot_join_a_newer_cluster() {
     cluster.start(n).await.unwrap();
     let joined = cluster.node(n).form(StartMode::Join("node-0:1".to_owned())).await;
     let refused = joined.unwrap_err().to_string();
-    for part in ["machine version 3", "up to 1", "Concord 0.2.0 or newer"] {
+    for part in ["machine version 4", "up to 1", "Concord 0.3.0 or newer"] {
         assert!(refused.contains(part), "{refused}");
     }
     let added = cluster.node(0).add_learner(format!("node-{n}:1")).await;
@@ -205,7 +205,7 @@ async fn a_member_of_a_newer_cluster_does_not_start_with_an_old_release() {
         assert!(matches!(error, StartError::TooOld { .. }), "{error:?}");
         let text = error.to_string();
         let file = if has_snapshot { ".snap" } else { "from log entry" };
-        for part in [file, "machine version 3", "Concord 0.2.0 or newer"] {
+        for part in [file, "machine version 4", "Concord 0.3.0 or newer"] {
             assert!(text.contains(part), "{text}");
         }
         cluster.nodes[n].config.machine_upto = None;
