@@ -2,6 +2,8 @@
 //!
 //! Every call uses the standard library and blocks. The callers choose the thread.
 
+mod memory;
+
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
@@ -12,6 +14,7 @@ use concord_core::ids::Timestamp;
 use rustix::fs::IFlags;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+pub use self::memory::usable_memory_bytes;
 use crate::ports::{Clock, Disk, DiskFile, DiskLock, Entropy, OpenMode};
 
 /// The file system.
