@@ -1,16 +1,13 @@
-//! `test` builds and runs all tests. `ci` runs every gate: the tests first, then what else CI checks. `.ci/run` does the
-//! same.
+//! `test` builds and runs all tests. `ci` runs every gate: the tests first, then what else CI checks. `.ci/run` runs both
+//! parts side by side.
 //!
-//! All builds use the same packages and features (`--workspace`), because any other selection would compile the
-//! dependencies again. The feature `s3` is off by default. Clippy and rustdoc check the code with it, and a gate
-//! of its own runs only its tests.
+//! All builds use the same packages and features ([`ALL`]), because any other selection would compile most crates again.
 
 use std::ffi::OsStr;
 use std::fs;
 use std::num::NonZero;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{self, available_parallelism};
+use std::thread::available_parallelism;
 use std::time::Instant;
 
 use crate::args::Args;
@@ -18,19 +15,22 @@ use crate::{Failure, bench, check, deps, fuzz, shell, sim, tidy};
 
 type Gate = (&'static str, fn() -> Result<(), Failure>);
 
-/// The gates after the tests, cheapest first.
+/// All packages, with the feature `s3`, which is off by default. Clippy also checks the code without it.
+pub(crate) const ALL: [&str; 2] = ["--workspace", "--features=concord-server/s3"];
+
+/// The gates besides the tests. The first four do not lock the build directory of the tests, so they never delay them.
 const GATES: [Gate; 10] = [
     ("tidy", tidy::run),
     ("deps", deps::run),
     ("fmt", check::fmt),
+    ("sim", sim::gate),
     ("clippy", check::clippy),
-    ("s3", s3),
-    ("doctests", doctests),
     ("rustdoc", rustdoc),
     ("package", package),
-    ("sim", sim::gate),
+    ("fuzz", fuzz::gate),
     // Uses the build of `sim`.
     ("instructions", bench::check_instructions),
+    ("doctests", doctests),
 ];
 
 /// Runs all gates, or with `--after-tests` all but the tests. Stops at the first failure.
@@ -42,18 +42,9 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     if !is_tested {
         pass("tests", || run_tests(false), &mut took)?;
     }
-    // The parsers use the processor time that the other gates leave, and then the rest of their time.
-    let (parsers, is_cancelled) = (fuzz::of_ci()?, AtomicBool::new(false));
-    thread::scope(|scope| {
-        let fuzzing = scope.spawn(|| parsers.run(&is_cancelled));
-        let passed = GATES
-            .into_iter()
-            .try_for_each(|(name, gate)| pass(name, gate, &mut took));
-        is_cancelled.store(passed.is_err(), Ordering::Relaxed);
-        passed?;
-        let ended = || fuzzing.join().map_err(|_| "a thread has panicked".to_owned())?;
-        pass("fuzz", ended, &mut took)
-    })?;
+    for (name, gate) in GATES {
+        pass(name, gate, &mut took)?;
+    }
     shell::say(&format!(
         "\nAll gates passed in {:.0} s: {}",
         started.elapsed().as_secs_f64(),
@@ -82,7 +73,7 @@ pub(crate) fn test() -> Result<(), Failure> {
 
 /// Builds and runs all tests. A build for `once` leaves no data for incremental builds.
 fn run_tests(once: bool) -> Result<(), Failure> {
-    let what = ["--locked", "--workspace", "--lib", "--bins", "--tests"];
+    let what = ["--locked", "--lib", "--bins", "--tests"];
     let mut command = if shell::has_cargo_command("nextest") {
         // Half of the tests wait most of the time, for example for an election.
         let at_once = 2 * available_parallelism().map_or(1, NonZero::get);
@@ -92,7 +83,7 @@ fn run_tests(once: bool) -> Result<(), Failure> {
     } else {
         shell::cargo(&["test", "--quiet", "--no-fail-fast"])
     };
-    command.args(what);
+    command.args(what).args(ALL);
     if once {
         command.env("CARGO_INCREMENTAL", "0");
     }
@@ -109,26 +100,8 @@ fn builds_incrementally() -> bool {
         .is_ok_and(|crates| crates.flatten().any(|found| is_of_concord(&found.file_name())))
 }
 
-/// Tests the code that is only built with the feature `s3`.
-fn s3() -> Result<(), Failure> {
-    shell::run(&mut shell::cargo(&[
-        "test",
-        "--locked",
-        "--workspace",
-        "--features=concord-server/s3",
-        "--test=s3",
-        "--quiet",
-    ]))
-}
-
 fn doctests() -> Result<(), Failure> {
-    shell::run(&mut shell::cargo(&[
-        "test",
-        "--locked",
-        "--workspace",
-        "--doc",
-        "--quiet",
-    ]))
+    shell::run(shell::cargo(&["test", "--locked", "--doc", "--quiet"]).args(ALL))
 }
 
 /// Checks that all crates for other programs can be packaged and published.
@@ -156,13 +129,11 @@ fn rustdoc() -> Result<(), Failure> {
         shell::cargo(&[
             "doc",
             "--locked",
-            "--workspace",
             "--no-deps",
-            // As for clippy, so that the dependencies are not checked again.
-            "--features=concord-server/s3",
             "--document-private-items",
             "--quiet",
         ])
+        .args(ALL)
         .env("RUSTDOCFLAGS", "--deny warnings"),
     )
 }

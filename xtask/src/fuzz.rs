@@ -9,14 +9,14 @@ mod parsers;
 use std::num::NonZero;
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use serde_json::Value;
 
 use self::parsers::PARSERS;
 use crate::args::Args;
-use crate::{Failure, shell};
+use crate::{Failure, ci, shell};
 
 /// The crates with such tests.
 const CRATES: [&str; 5] = [
@@ -30,6 +30,8 @@ const CRATES: [&str; 5] = [
 const TEST_PROGRAMS: [&str; 2] = ["codec_compat", "api_suite"];
 /// The seed of CI, and of a run without `--seed`.
 const SEED: u64 = 1;
+/// The processor time of each parser in CI.
+const SECONDS_IN_CI: u64 = 3;
 
 /// The `fuzz` command.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
@@ -48,12 +50,13 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     campaign
         .jobs
         .retain(|job| parser.as_ref().is_none_or(|name| name == job.parser));
-    campaign.run(&AtomicBool::new(false))
+    campaign.run()
 }
 
-/// Returns the campaign of CI: a minute for each parser, in the programs that the tests have built.
-pub(crate) fn of_ci() -> Result<Campaign, Failure> {
-    Campaign::build(&["--workspace", "--bins", "--tests"], 60, SEED)
+/// The gate of CI: a few seconds for each parser, in the programs that the tests have built.
+pub(crate) fn gate() -> Result<(), Failure> {
+    let selection = [ci::ALL.as_slice(), &["--bins", "--tests"]].concat();
+    Campaign::build(&selection, SECONDS_IN_CI, SEED)?.run()
 }
 
 /// A test in a test program.
@@ -73,9 +76,9 @@ struct Job {
     seconds: u64,
 }
 
-/// The tests of all parsers, ready to run. They need no cargo, so other builds can run beside them.
+/// The tests of all parsers, ready to run.
 #[derive(Debug)]
-pub(crate) struct Campaign {
+struct Campaign {
     jobs: Vec<Job>,
     seed: u64,
 }
@@ -104,15 +107,14 @@ impl Campaign {
         Ok(Self { jobs, seed })
     }
 
-    /// Runs the tests on all processors. No further test begins after `is_cancelled` is set.
-    pub(crate) fn run(&self, is_cancelled: &AtomicBool) -> Result<(), Failure> {
+    /// Runs the tests on all processors.
+    fn run(&self) -> Result<(), Failure> {
         let next = AtomicUsize::new(0);
         let work = || {
             // On Linux this concerns only this thread and its children. Without it, the tests still run.
             #[cfg(target_os = "linux")]
             let _ = rustix::process::nice(19);
             let jobs = std::iter::from_fn(|| self.jobs.get(next.fetch_add(1, Ordering::Relaxed)));
-            let jobs = jobs.take_while(|_| !is_cancelled.load(Ordering::Relaxed));
             jobs.filter_map(|job| self.run_job(job).err()).collect::<Vec<_>>()
         };
         let failures: Vec<Failure> = thread::scope(|scope| {

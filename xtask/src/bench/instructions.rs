@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::executable;
-use crate::{Failure, shell, sim};
+use crate::{Failure, ci, shell, sim};
 
 /// The committed figures: the version of the compiler, then an operation and its instructions in each line.
 const FIGURES: &str = "benches/instructions.txt";
@@ -78,7 +78,8 @@ fn unavailable() -> Option<String> {
 fn count_all() -> Result<Counts, Failure> {
     let state_and_log = sim::cargo("build");
     // The same packages and features as in the build of the tests.
-    let request = shell::cargo(&["build", "--locked", "--workspace", "--quiet"]);
+    let mut request = shell::cargo(&["build", "--locked", "--quiet"]);
+    request.args(ci::ALL);
     let mut counts = Counts::new();
     for (program, build) in [("instructions", state_and_log), ("request_instructions", request)] {
         counts.extend(count(program, &built(program, build)?)?);
