@@ -127,7 +127,8 @@ async fn open_node(config: &Config) -> Result<Concord, OpenError> {
         certificates: Arc::clone(&certificates),
         renewing: Mutex::new(None),
         root: Mutex::new(None),
-        waits_for_root: AtomicBool::new(false),
+        is_serving: AtomicBool::new(false),
+        waits_for_root: AtomicBool::new(root.is_some()),
         servers: Mutex::default(),
         addresses: Mutex::default(),
         stopped: OnceCell::new(),
@@ -240,7 +241,6 @@ fn warn(config: &Config) {
 fn make_root(concord: &Concord, root: Root) {
     let (made, known) = oneshot::channel();
     *concord.running().root.lock() = Some(known);
-    concord.running().waits_for_root.store(true, Ordering::Relaxed);
     tokio::spawn(root.make(concord.downgrade(), made));
 }
 
@@ -272,7 +272,9 @@ async fn finish(concord: &Concord, config: &Config, addresses: Addresses) -> Res
         let watch = Arc::clone(&running.certificates).watch(config.tls_reload_interval);
         *running.renewing.lock() = Some(tokio::spawn(watch));
     }
-    addresses.serve(concord, config)
+    addresses.serve(concord, config)?;
+    running.is_serving.store(true, Ordering::Release);
+    Ok(())
 }
 
 /// How long a node waits after a rejection before it tries again.
@@ -369,6 +371,7 @@ async fn open_peers(
     let bound = listener.local_addr();
     let address = match &config.advertise {
         Some(advertise) => advertise.clone(),
+        None if bound.ip().is_unspecified() => gossip::own_address(config, bound)?,
         // The seed list contains the configured text. For port 0, the port is known only after the bind.
         None if config.listen.ends_with(":0") => bound.to_string(),
         None => config.listen.clone(),

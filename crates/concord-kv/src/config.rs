@@ -101,8 +101,8 @@ pub enum Start {
     Join(String),
     /// Waits until an administrator adds this node to a cluster.
     Wait,
-    /// Asks the members found by gossip, one after the other, to add this node. The node never forms a cluster itself.
-    /// While gossip finds several clusters, it waits.
+    /// Asks the members found by gossip, one after the other, to add this node. While gossip finds several clusters,
+    /// the node waits. It forms a cluster only with [`PeerConfig::expect`].
     Discover,
 }
 
@@ -510,10 +510,9 @@ impl PeerConfig {
         listen: impl Into<String>,
         seeds: impl IntoIterator<Item = S>,
     ) -> Self {
-        self.gossip = Some(GossipSettings {
-            listen: listen.into(),
-            seeds: seeds.into_iter().map(Into::into).collect(),
-        });
+        let mut gossip = GossipSettings::new(listen, seeds.into_iter().map(Into::into).collect());
+        gossip.expect = self.expected_members();
+        self.gossip = Some(gossip);
         self
     }
 

@@ -38,12 +38,12 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
 use concord_core::command::{Command, Lifetime};
 use concord_core::ids::{LogIndex, NodeId, Revision, Term};
 use concord_raft::{ReadConsistency, Role};
+use crossbeam::channel::{Receiver, Sender, bounded};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::timeout;
 
@@ -316,7 +316,7 @@ pub(crate) struct Telemetry {
 
 #[derive(Debug)]
 struct Shared {
-    queue: SyncSender<Event>,
+    queue: Sender<Event>,
     lost: AtomicU64,
     /// The number of queued events.
     queued: AtomicU64,
@@ -334,7 +334,7 @@ impl Telemetry {
 
     /// Starts the thread that calls the functions.
     pub(crate) fn start(hook: EventHook, node_id: NodeId) -> std::io::Result<Self> {
-        let (queue, events) = sync_channel(limits::TELEMETRY_QUEUE_EVENTS);
+        let (queue, events) = bounded(limits::TELEMETRY_QUEUE_EVENTS);
         let (counter, handled) = watch::channel(0);
         let name = "concord-telemetry".to_owned();
         std::thread::Builder::new()

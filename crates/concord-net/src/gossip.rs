@@ -2,7 +2,8 @@
 //!
 //! It is for nodes that look for a cluster to join. Every node that gossips, member or not, asks a few others each
 //! second and answers their questions. Gossip only suggests members ([`Discovery`]); the log decides which nodes
-//! belong to the cluster. Not here: joining (`concord-raft`), and messages that must arrive.
+//! belong to the cluster. With [`Multicast`], nodes find each other without addresses. Not here: joining
+//! (`concord-raft`), and messages that must arrive.
 //!
 //! ```text
 //!   seeds ──▶ resolver ──▶  ┌──────────┐ ◀── packets ── socket ◀── any host
@@ -17,6 +18,8 @@
 mod contacts;
 mod cookies;
 mod exchange;
+mod founders;
+mod multicast;
 mod packet;
 mod stats;
 
@@ -33,6 +36,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
 
+pub use self::multicast::Multicast;
 pub use self::stats::{DropReason, GossipStats};
 
 use self::exchange::{Exchange, Outgoing};
@@ -89,14 +93,36 @@ impl Gossip {
         identity: IdentitySource,
         secret: ClusterSecret,
     ) -> Result<Self, ListenError> {
+        Self::start_with(config, None, identity, secret).await
+    }
+
+    /// Starts like [`Gossip::start`], and also asks a multicast group if one is given.
+    ///
+    /// # Errors
+    ///
+    /// [`ListenError`] with the error of the operating system.
+    pub async fn start_with(
+        config: GossipConfig,
+        multicast: Option<Multicast>,
+        identity: IdentitySource,
+        secret: ClusterSecret,
+    ) -> Result<Self, ListenError> {
         let failed = |source| ListenError {
             address: config.listen.clone(),
             source,
         };
         let socket = UdpSocket::bind(&config.listen).await.map_err(failed)?;
         let local_addr = socket.local_addr().map_err(failed)?;
-        let exchange = Exchange::new(identity, secret, config.peer_address, Instant::now())
+        let mut exchange = Exchange::new(identity, secret, config.peer_address, Instant::now())
             .map_err(|error| failed(io::Error::other(error)))?;
+        let mut group = None;
+        if let Some(multicast) = multicast {
+            group = Some(multicast.join(&socket).map_err(|source| ListenError {
+                address: multicast.group.to_string(),
+                source,
+            })?);
+            exchange.use_multicast(multicast, Instant::now());
+        }
         let shared = Arc::new(Shared {
             exchange: Mutex::new(exchange),
             counters: Counters::default(),
@@ -109,7 +135,7 @@ impl Gossip {
         let mut tasks = JoinSet::new();
         let running = [
             tasks.spawn(resolve(Arc::clone(&shared), config.seeds, found)),
-            tasks.spawn(converse(Arc::clone(&shared), socket, seeds)),
+            tasks.spawn(converse(Arc::clone(&shared), socket, group, seeds)),
         ];
         Ok(Self {
             local_addr,
@@ -148,9 +174,27 @@ impl Discovery for Shared {
         self.exchange.lock().members(Instant::now())
     }
 
+    fn expected_members(&self) -> Option<usize> {
+        self.exchange.lock().founders(Instant::now())?.expected()
+    }
+
+    fn first_members(&self) -> Option<Vec<String>> {
+        self.select_founders()?.ok()
+    }
+
     fn obstacle(&self) -> Option<String> {
         // Both nodes drop the packets of the other one.
-        if self.counters.read(0).dropped(DropReason::Proof) > 0 {
+        let hears_other_secret = self.counters.read(0).dropped(DropReason::Proof) > 0;
+        match self.select_founders().map(Result::err) {
+            Some(Some(waits)) if hears_other_secret => {
+                return Some(format!(
+                    "{waits}; nodes with another cluster secret use the group too"
+                ));
+            }
+            Some(waits) => return waits,
+            None => {}
+        }
+        if hears_other_secret {
             return Some(
                 "packets of nodes with another cluster secret arrive: check peers.secret".to_owned(),
             );
@@ -175,6 +219,12 @@ impl Discovery for Shared {
 }
 
 impl Shared {
+    /// Returns the first members, or what this node waits for. `None` without multicast.
+    fn select_founders(&self) -> Option<Result<Vec<String>, String>> {
+        let now = Instant::now();
+        Some(self.exchange.lock().founders(now)?.select(now))
+    }
+
     /// Records whether a seed can be resolved. Each cause is logged once.
     fn note_resolved(&self, seed: &str, error: Option<io::Error>) {
         let error = error.map(|error| error.to_string());
@@ -195,7 +245,7 @@ impl Shared {
     }
 
     /// Handles a packet, and returns the reply if there is one.
-    fn receive(&self, from: SocketAddr, bytes: &[u8]) -> Option<Outgoing> {
+    fn receive(&self, from: SocketAddr, bytes: &[u8], is_to_group: bool) -> Option<Outgoing> {
         self.counters.receive();
         let now = Instant::now();
         let is_within = self
@@ -208,7 +258,18 @@ impl Shared {
         };
         handled.unwrap_or_else(|reason| {
             self.counters.drop_packet(reason);
-            if self.warnings.lock().admit(reason, now) {
+            // Clusters with different secrets may share a group.
+            if (is_to_group && reason == DropReason::Proof) || !self.warnings.lock().admit(reason, now) {
+                return None;
+            }
+            if is_to_group && reason == DropReason::Cluster {
+                tracing::error!(
+                    %from,
+                    "two clusters with the same secret run in this network, and do not share their data: if they \
+                     should be one, stop the nodes of one cluster and start them with empty data directories; \
+                     otherwise give each cluster its own secret"
+                );
+            } else {
                 tracing::warn!(
                     %from, reason = reason.name(),
                     "dropped a gossip packet; further ones within a minute are only counted"
@@ -220,11 +281,14 @@ impl Shared {
 }
 
 /// Asks questions and answers those of others, until it is aborted.
-async fn converse(shared: Arc<Shared>, socket: UdpSocket, mut seeds: mpsc::Receiver<Vec<SocketAddr>>) {
+async fn converse(
+    shared: Arc<Shared>,
+    socket: UdpSocket,
+    group: Option<UdpSocket>,
+    mut seeds: mpsc::Receiver<Vec<SocketAddr>>,
+) {
     let mut rounds = tokio::time::interval(GOSSIP_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    // One byte more than the length of a packet, so that a longer packet is detected.
-    let mut buffer = [0; GOSSIP_PACKET_BYTES + 1];
     loop {
         // The questions of a round go before incoming packets: a flood must not keep this node from asking.
         let outgoing = tokio::select! {
@@ -243,20 +307,31 @@ async fn converse(shared: Arc<Shared>, socket: UdpSocket, mut seeds: mpsc::Recei
                     _ => Vec::new(),
                 }
             }
-            received = socket.recv_from(&mut buffer) => match received {
-                Ok((length, from)) => {
-                    let bytes = buffer.get(..length).unwrap_or_default();
-                    shared.receive(from, bytes).into_iter().collect()
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "cannot receive gossip packets");
-                    tokio::time::sleep(ACCEPT_RETRY).await;
-                    Vec::new()
-                }
-            },
+            reply = listen(&shared, Some(&socket), false) => reply,
+            reply = listen(&shared, group.as_ref(), true) => reply,
         };
         for (to, datagram) in outgoing {
             send(&shared, &socket, to, &datagram).await;
+        }
+    }
+}
+
+/// Receives one packet, and returns the reply if there is one. Never returns without a socket.
+async fn listen(shared: &Shared, socket: Option<&UdpSocket>, is_group: bool) -> Vec<Outgoing> {
+    let Some(socket) = socket else {
+        return std::future::pending().await;
+    };
+    // One byte more than the length of a packet, so that a longer packet is detected.
+    let mut buffer = [0; GOSSIP_PACKET_BYTES + 1];
+    match socket.recv_from(&mut buffer).await {
+        Ok((length, from)) => {
+            let bytes = buffer.get(..length).unwrap_or_default();
+            shared.receive(from, bytes, is_group).into_iter().collect()
+        }
+        Err(error) => {
+            tracing::debug!(%error, "cannot receive gossip packets");
+            tokio::time::sleep(ACCEPT_RETRY).await;
+            Vec::new()
         }
     }
 }

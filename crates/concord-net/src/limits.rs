@@ -101,3 +101,8 @@ pub const GOSSIP_COOKIE_LIFE: Duration = Duration::from_secs(60);
 pub const GOSSIP_PACKETS_PER_ROUND_MAX: u32 = 1_000;
 /// In this time, each reason to drop packets causes at most one warning.
 pub const GOSSIP_WARNING_WINDOW: Duration = Duration::from_secs(60);
+/// How long new nodes must hear of no further node before they form a cluster. A running cluster, and nodes that start
+/// at the same moment, answer within this time.
+pub const MULTICAST_SETTLE: Duration = Duration::from_secs(3);
+/// The time between two calls to the multicast group from a member. A new node calls in every round.
+pub const MULTICAST_MEMBER_INTERVAL: Duration = Duration::from_secs(5);

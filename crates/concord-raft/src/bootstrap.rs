@@ -412,6 +412,7 @@ impl<M: Machine> Formation<M> {
         }
         let seeds = match &*self.mode.read() {
             Some(StartMode::Seeds(seeds)) => Some(seeds.clone()),
+            Some(StartMode::Discover(found)) => discovery::seeds_of(&**found, &asked),
             _ => None,
         };
         let (promises, seat, cluster_id) = (

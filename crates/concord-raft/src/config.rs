@@ -217,8 +217,8 @@ pub enum StartMode {
     Seeds(Vec<String>),
     /// Joins the cluster of the node at this address: first as a learner, then as a voter once it has caught up.
     Join(String),
-    /// Joins the cluster whose members this discovery suggests, in the same way. The node never forms a cluster
-    /// itself, and it waits while the suggestions name several clusters.
+    /// Joins the cluster whose members this discovery suggests, in the same way. The node waits while the
+    /// suggestions name several clusters. It forms a cluster only with the [`Discovery::first_members`].
     Discover(Arc<dyn Discovery>),
 }
 

@@ -159,6 +159,14 @@ pub trait Discovery: Debug + Send + Sync + 'static {
     fn obstacle(&self) -> Option<String> {
         None
     }
+    /// Returns how many new nodes form a cluster if they find none. `None`: this node must not form one.
+    fn expected_members(&self) -> Option<usize> {
+        None
+    }
+    /// Returns the peer addresses of the new nodes that should form the cluster, in sorted order, once they are known.
+    fn first_members(&self) -> Option<Vec<String>> {
+        None
+    }
 }
 
 /// A cluster member found by discovery. The information is not verified.

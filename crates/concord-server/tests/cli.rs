@@ -25,6 +25,8 @@ mod log;
 mod process;
 #[path = "cli/programs.rs"]
 mod programs;
+#[path = "cli/readiness.rs"]
+mod readiness;
 #[path = "cli/recipes.rs"]
 mod recipes;
 #[path = "cli/reference.rs"]

@@ -28,6 +28,9 @@ mod kube;
 mod load;
 #[path = "cluster/membership.rs"]
 mod membership;
+#[cfg(target_os = "linux")]
+#[path = "cluster/multicast.rs"]
+mod multicast;
 #[path = "cluster/operators_day.rs"]
 mod operators_day;
 #[path = "process/mod.rs"]

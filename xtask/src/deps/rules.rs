@@ -175,7 +175,7 @@ pub(super) const NOT_EMBEDDED: [&str; 12] = [
 pub(super) const NOT_IN_CLIENT: [&str; 4] = ["axum", "openraft", "tonic", "utoipa"];
 
 /// External crates that only the listed workspace crates may use.
-const RESTRICTED: [(&str, &[&str]); 27] = [
+const RESTRICTED: [(&str, &[&str]); 28] = [
     ("openraft", &["concord-raft"]),
     ("openraft-macros", &["concord-raft"]),
     ("openraft-rt", &["concord-raft"]),
@@ -200,6 +200,7 @@ const RESTRICTED: [(&str, &[&str]); 27] = [
         ],
     ),
     ("tokio-util", &["concord-raft", "concord-net", "concord-benches"]),
+    ("socket2", &["concord-net"]),
     ("hmac", &["concord-auth", "concord-net", "concord-audit"]),
     ("rcgen", &["concord-cli"]),
     ("rustls", &["concord-tls", "concord-net"]),

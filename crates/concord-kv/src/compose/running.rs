@@ -47,6 +47,8 @@ pub struct Running {
     pub(super) renewing: Mutex<Option<JoinHandle<()>>>,
     /// Receives the first token if this node creates it, or `None` if not.
     pub(super) root: Mutex<Option<oneshot::Receiver<Option<Secret>>>>,
+    /// Whether all interfaces accept connections.
+    pub(super) is_serving: AtomicBool,
     /// Whether the store may still have no tokens.
     pub(super) waits_for_root: AtomicBool,
     /// The running interfaces.
@@ -124,9 +126,13 @@ impl Running {
         self.root.lock().take()
     }
 
-    /// Whether clients cannot authenticate yet, because the store may have no tokens.
-    pub(crate) fn waits_for_root(&self) -> bool {
-        self.waits_for_root.load(Ordering::Relaxed)
+    /// Returns which part of the start clients still need, if there is one.
+    pub(crate) fn unfinished_start(&self) -> Option<&'static str> {
+        if !self.is_serving.load(Ordering::Acquire) {
+            return Some("this node starts its listeners");
+        }
+        let is_rootless = self.waits_for_root.load(Ordering::Relaxed);
+        is_rootless.then_some("the first token does not exist yet")
     }
 
     /// Records that the store has tokens.

@@ -56,12 +56,8 @@ impl Concord {
         }
         // The reason why a node cannot join a cluster is more useful than the fact that it is not a member.
         let trouble = running.trouble().filter(|_| status.stopped.is_none());
-        let rootless = || {
-            running
-                .waits_for_root()
-                .then(|| "the first token does not exist yet".to_owned())
-        };
-        match trouble.or_else(|| status.unready.clone()).or_else(rootless) {
+        let starting = || running.unfinished_start().map(str::to_owned);
+        match trouble.or_else(|| status.unready.clone()).or_else(starting) {
             Some(reason) => Readiness::NotReady { reason },
             None => Readiness::Ready,
         }

@@ -148,7 +148,7 @@ fn check_peers(profile: Profile, peers: &PeerConfig) -> Result<(), ConfigError> 
     check_address("peers.listen", &peers.listen)?;
     if let Some(advertise) = &peers.advertise {
         check_reachable("peers.advertise", advertise)?;
-    } else if is_unspecified(&peers.listen) {
+    } else if is_unspecified(&peers.listen) && peers.expected_members().is_none() {
         let reason = "other nodes cannot connect to the address of peers.listen";
         return Err(ConfigError::missing("peers.advertise", reason));
     }

@@ -1,5 +1,7 @@
 //! Gossip settings. Gossip is off by default and requires a configured secret.
 
+use std::net::{Ipv4Addr, SocketAddrV4};
+
 use super::error::ConfigError;
 use super::{PeerConfig, Start};
 use crate::limits;
@@ -13,16 +15,65 @@ pub struct GossipSettings {
     /// The `host:port` of other nodes that gossip; the list may include this node. Concord resolves names repeatedly
     /// and asks each address of a name.
     pub seeds: Vec<String>,
+    /// The number of first members of a cluster that forms by multicast. `None`: the node uses no multicast.
+    pub expect: Option<u8>,
+    /// The multicast group and its UDP port. It is used only with `expect`.
+    pub group: SocketAddrV4,
 }
 
 impl GossipSettings {
+    /// The default multicast group. Its address belongs to the range for use within an organisation.
+    pub const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(239, 255, 41, 1), 4199);
+
     /// Returns settings to gossip at `listen` with the nodes at these addresses.
     pub fn new(listen: impl Into<String>, seeds: Vec<String>) -> Self {
         Self {
             listen: listen.into(),
             seeds,
+            expect: None,
+            group: Self::GROUP,
         }
     }
+}
+
+impl PeerConfig {
+    /// Finds other nodes with the same secret by multicast. If they have a cluster, this node joins it. Otherwise
+    /// `members` new nodes form one. All of them need the same number.
+    ///
+    /// The node gossips at the address of its peer listener, unless [`PeerConfig::gossip`] names another one.
+    #[must_use]
+    pub fn expect(mut self, members: u8) -> Self {
+        let own = || GossipSettings::new(self.listen.clone(), Vec::new());
+        self.gossip.get_or_insert_with(own).expect = Some(members);
+        self.start = Start::Discover;
+        self
+    }
+
+    /// Returns the number of first members, if the cluster forms by multicast.
+    pub fn expected_members(&self) -> Option<u8> {
+        self.gossip.as_ref()?.expect
+    }
+}
+
+fn check_multicast(peers: &PeerConfig, gossip: &GossipSettings, members: u8) -> Result<(), ConfigError> {
+    let key = "peers.expect";
+    if !(1..=concord_raft::limits::VOTERS_MAX).contains(&usize::from(members)) {
+        return Err(ConfigError::invalid(key, "must be 1 to 15; 3 and 5 are usual"));
+    }
+    if peers.secret.is_none() {
+        let reason = "needs a cluster secret, by which the nodes recognise each other: set `peers.secret` or \
+                      `peers.secret_file`";
+        return Err(ConfigError::invalid(key, reason));
+    }
+    if gossip.listen.starts_with('[') {
+        let reason = "needs an IPv4 address for multicast: set one in `peers.gossip.listen`";
+        return Err(ConfigError::invalid(key, reason));
+    }
+    if !gossip.group.ip().is_multicast() || gossip.group.port() == 0 {
+        let reason = "must be a multicast address with a port, such as 239.255.41.1:4199";
+        return Err(ConfigError::invalid("peers.multicast_group", reason));
+    }
+    Ok(())
 }
 
 pub(super) fn check(peers: &PeerConfig) -> Result<(), ConfigError> {
@@ -34,6 +85,9 @@ pub(super) fn check(peers: &PeerConfig) -> Result<(), ConfigError> {
         return Ok(());
     };
     super::check::check_address("peers.gossip.listen", &gossip.listen)?;
+    if let Some(members) = gossip.expect {
+        check_multicast(peers, gossip, members)?;
+    }
     // Packets can come from anywhere, and the development secret is public.
     if peers.secret.is_none() {
         let reason =

@@ -41,10 +41,12 @@ struct Contact {
 
 /// The facts that a contact has stated about itself.
 #[derive(Debug)]
-struct Heard {
-    at: Instant,
-    node: PeerIdentity,
-    peer_address: String,
+pub(super) struct Heard {
+    pub(super) at: Instant,
+    pub(super) node: PeerIdentity,
+    pub(super) peer_address: String,
+    /// The number of first members with which it would form a cluster, or 0.
+    pub(super) expect: u8,
 }
 
 /// The next step after a challenge.
@@ -72,11 +74,11 @@ impl Contact {
 
 impl Contacts {
     /// Adds an address if there is room, or if it can replace a contact that does not answer. Ignores unspecified and
-    /// multicast addresses, and port 0.
-    pub(super) fn meet(&mut self, address: SocketAddr, now: Instant) {
+    /// multicast addresses, and port 0. Returns whether the address was added.
+    pub(super) fn meet(&mut self, address: SocketAddr, now: Instant) -> bool {
         let (ip, is_known) = (address.ip(), self.by_address.contains_key(&address));
         if is_known || ip.is_unspecified() || ip.is_multicast() || address.port() == 0 {
-            return;
+            return false;
         }
         if self.by_address.len() >= GOSSIP_CONTACTS_MAX {
             let silent = self
@@ -85,10 +87,11 @@ impl Contacts {
                 .filter(|(_, contact)| contact.unanswered > 0 && contact.heard_lately(now).is_none())
                 .max_by_key(|(_, contact)| contact.unanswered)
                 .map(|(address, _)| *address);
-            let Some(silent) = silent else { return };
+            let Some(silent) = silent else { return false };
             self.by_address.remove(&silent);
         }
         self.by_address.insert(address, Contact::default());
+        true
     }
 
     /// Returns the contacts to ask in this round: those that were not asked for the longest time, except those whose
@@ -146,22 +149,12 @@ impl Contacts {
     }
 
     /// Records an answer. Returns whether it belongs to an open question.
-    pub(super) fn answered(
-        &mut self,
-        question: &Question,
-        node: PeerIdentity,
-        peer_address: String,
-        now: Instant,
-    ) -> bool {
+    pub(super) fn answered(&mut self, question: &Question, heard: Heard) -> bool {
         let Some((_, contact)) = self.close(question) else {
             return false;
         };
         contact.unanswered = 0;
-        contact.heard = Some(Heard {
-            at: now,
-            node,
-            peer_address,
-        });
+        contact.heard = Some(heard);
         true
     }
 
@@ -211,7 +204,8 @@ impl Contacts {
         self.heard_lately(now).count()
     }
 
-    fn heard_lately(&self, now: Instant) -> impl Iterator<Item = (SocketAddr, &Heard)> {
+    /// Returns the contacts that have answered recently, latest first.
+    pub(super) fn heard_lately(&self, now: Instant) -> impl Iterator<Item = (SocketAddr, &Heard)> {
         let heard = self
             .by_address
             .iter()

@@ -61,6 +61,9 @@ pub(crate) enum Body {
         peer_address: String,
         /// The gossip addresses of other nodes.
         contacts: Vec<SocketAddr>,
+        /// The number of first members with which the sender would form a cluster. 0: it forms none. Releases without
+        /// multicast have padding here.
+        expect: u8,
     },
 }
 
@@ -82,9 +85,11 @@ impl Packet {
             Body::Tell {
                 peer_address,
                 contacts,
+                expect,
             } => {
                 put_address(&mut out, peer_address);
                 put_contacts(&mut out, contacts);
+                out.put_u8(*expect);
             }
         }
         out.resize(GOSSIP_PACKET_BYTES - PROOF_BYTES, 0);
@@ -120,6 +125,7 @@ impl Packet {
             TELL => Body::Tell {
                 peer_address: take_address(rest)?,
                 contacts: take_contacts(rest)?,
+                expect: rest.try_get_u8().map_err(short)?,
             },
             _ => return Err(DropReason::Malformed),
         };

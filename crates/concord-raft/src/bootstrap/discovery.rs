@@ -1,22 +1,37 @@
-//! Joins a cluster through members found by discovery.
+//! Joins a cluster through members found by discovery, or forms one with the new nodes that it has found.
 //!
 //! A suggestion only causes a question. The node at the address must prove that it is the suggested node, and must
 //! itself say that it belongs to the suggested cluster. This node then asks it to join, as after an operator's
 //! request, and the cluster's log decides (I14).
+//!
+//! New nodes form a cluster as seeds do, by promises. Discovery only replaces the configured list.
 
 use concord_core::machine::Machine;
 
-use super::{Formation, Setback};
+use super::{Formation, Setback, promise};
 use crate::limits::SUGGESTIONS_ASKED_MAX;
-use crate::message::admin::{Describe, Description};
+use crate::message::admin::{Describe, Description, PromiseRequest};
 use crate::message::{self, Kind};
 use crate::ports::{Discovery, Suggestion};
+
+/// Returns the seeds with which a node that uses discovery may promise to form a cluster. It accepts the initiator's
+/// choice, because its own list may be a moment older or newer.
+pub(super) fn seeds_of(discovery: &dyn Discovery, asked: &PromiseRequest) -> Option<Vec<String>> {
+    (discovery.expected_members() == Some(asked.members.len())).then(|| promise::addresses(&asked.members))
+}
 
 impl<M: Machine> Formation<M> {
     /// Asks the suggested members, one after the other, until one adds this node.
     pub(super) async fn try_discover(&self, discovery: &dyn Discovery) -> Result<(), Setback> {
         let suggestions = discovery.members();
         let Some(first) = suggestions.first() else {
+            if let Some(seeds) = discovery.first_members() {
+                // The list may be different at the next attempt, so no refusal is final.
+                return self
+                    .try_seeds(&seeds)
+                    .await
+                    .map_err(|(Setback::Wait(reason) | Setback::Refused(reason))| Setback::Wait(reason));
+            }
             let mut waits = "no member of a cluster was found yet".to_owned();
             if let Some(obstacle) = discovery.obstacle() {
                 waits = format!("{waits}: {obstacle}");
@@ -62,6 +77,17 @@ impl<M: Machine> Formation<M> {
             return Err(Setback::Wait(format!(
                 "{address} was suggested as a member of cluster {cluster_id:032x}, but does not belong to it"
             )));
+        }
+        if let Some(held) = self.promises.held() {
+            if held.cluster_id == *cluster_id {
+                return self.belong(*cluster_id).await.map_err(Setback::Refused);
+            }
+            // I14: a cluster forms only with all of its members. One of them belongs to another cluster.
+            if held.members.contains(&found.node) {
+                let promises = std::sync::Arc::clone(&self.promises);
+                let released = self.blocking.run(move || promises.release(&held)).await;
+                released.map_err(|error| Setback::Wait(error.to_string()))?;
+            }
         }
         self.try_join(address, Some(*node_id)).await
     }

@@ -6,6 +6,7 @@
 //! - A cluster is initialised only after *all* its members have promised it.
 //! - A node holds one promise. It replaces it only by a later round of the same initiator, which has then not
 //!   initialised the earlier round and never will.
+//! - A node gives up a promise only if one of its members belongs to another cluster, so that it can never be complete.
 //!
 //! Two clusters therefore never share a member, whatever is restarted, repeated or reordered.
 
@@ -68,7 +69,7 @@ pub(crate) fn check(candidate: &Candidate<'_>, asked: &PromiseRequest) -> Result
     check_members(candidate.seat, asked)?;
     let Some(seeds) = candidate.seeds else {
         return Err(Refusal::for_now(format!(
-            "node {} was not started with seeds yet",
+            "node {} was not started with seeds yet, or with the same peers.expect",
             candidate.seat.node_id
         )));
     };
@@ -222,6 +223,18 @@ impl PromiseBook {
             self.write(asked)
                 .map_err(|error| Refusal::for_now(error.to_string()))?;
             *held = Some(asked.clone());
+        }
+        Ok(())
+    }
+
+    /// Gives up a promise that can never be complete, unless the node holds another one by now. Blocks.
+    pub(crate) fn release(&self, void: &PromiseRequest) -> Result<(), StorageError> {
+        let mut held = self.held.write();
+        if held.as_ref() == Some(void) {
+            let removed = self.disk.remove(&self.path);
+            removed.map_err(|source| StorageError::io("remove", &self.path, 0, source))?;
+            *held = None;
+            small_file::sync_parent(&*self.disk, &self.path)?;
         }
         Ok(())
     }

@@ -4,9 +4,10 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use crossbeam::channel::{Receiver, RecvTimeoutError, Sender, unbounded};
 
 use super::segment::{self, Segment, Share};
 use super::state::Shared;
@@ -282,8 +283,8 @@ pub(super) struct Thread {
 
 impl Thread {
     fn start(maker: Maker, ready: Option<Segment>) -> Result<Self, StorageError> {
-        let (jobs, todo) = channel();
-        let (done, made) = channel();
+        let (jobs, todo) = unbounded();
+        let (done, made) = unbounded();
         let shared = Arc::clone(&maker.shared);
         let directory = maker.directory.clone();
         let thread = std::thread::Builder::new()
@@ -451,8 +452,8 @@ mod tests {
             let options = LogOptions::new(1, 1 << 20);
             let maker = Maker::new(Arc::new(disk.clone()), directory.to_path_buf(), &options, shared);
             let prepare = || {
-                let (jobs, todo) = channel();
-                let (done, made) = channel();
+                let (jobs, todo) = unbounded();
+                let (done, made) = unbounded();
                 let need = Need::Ahead {
                     current_bytes: 1 << 20,
                 };
@@ -478,7 +479,7 @@ mod tests {
 
     #[test]
     fn a_segment_is_created_slowly_until_the_writer_waits_for_it() {
-        let (writer, jobs) = channel();
+        let (writer, jobs) = unbounded();
         let mut todo = Todo {
             jobs: &jobs,
             postponed: VecDeque::new(),

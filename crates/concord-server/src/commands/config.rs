@@ -99,6 +99,7 @@ fn loader(args: &StartArgs) -> Loader {
     flags.set("--join", "peers.join", args.join.as_deref());
     flags.set("--gossip", "peers.gossip.listen", args.gossip.as_deref());
     flags.set_list("--gossip-seeds", "peers.gossip.seeds", &args.gossip_seeds);
+    flags.set("--expect", "peers.expect", args.expect.as_deref());
     flags.set("--discover", "peers.discover", args.discover.then_some("true"));
     flags.set(
         "--cluster-secret-file",

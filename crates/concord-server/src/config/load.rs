@@ -197,7 +197,13 @@ impl Loaded {
 }
 
 /// The settings that say how a node finds its cluster. They exclude each other.
-const STARTS: [&str; 4] = ["peers.seeds", "peers.join", "peers.wait", "peers.discover"];
+const STARTS: [&str; 5] = [
+    "peers.seeds",
+    "peers.join",
+    "peers.wait",
+    "peers.discover",
+    "peers.expect",
+];
 
 #[derive(Debug, Default)]
 struct Layers {
@@ -242,6 +248,7 @@ impl Layers {
                 "peers.seeds" => self.draft.peers_seeds = None,
                 "peers.join" => self.draft.peers_join = None,
                 "peers.wait" => self.draft.peers_wait = None,
+                "peers.expect" => self.draft.gossip.expect = None,
                 _ => self.draft.peers_discover = None,
             }
         }
@@ -446,7 +453,7 @@ fn listener(draft: &Draft) -> Result<HttpConfig, ConfigError> {
 }
 
 fn peers(draft: Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<PeerConfig>, ConfigError> {
-    let Some(listen) = draft.peers_listen else {
+    let Some(listen) = draft.peers_listen.or_else(|| draft.gossip.peer_listener()) else {
         unused(places, "peers.", "peers.listen", "has no effect without")?;
         return Ok(None);
     };
@@ -458,8 +465,9 @@ fn peers(draft: Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<
         draft.peers_join,
         draft.peers_wait == Some(true),
         draft.peers_discover == Some(true),
+        draft.gossip.expect.is_some(),
     )?;
-    peers.gossip = super::gossip::build(draft.gossip, places)?;
+    peers.gossip = super::gossip::build(draft.gossip, &peers.listen, places)?;
     peers.tls = tls::settings(
         tls::PEERS,
         draft.peers_tls_certificate,
@@ -475,12 +483,14 @@ fn start(
     join: Option<String>,
     wait: bool,
     discover: bool,
+    expect: bool,
 ) -> Result<Start, ConfigError> {
     let mut all = [
         seeds.map(|seeds| ("peers.seeds", Start::Seeds(seeds))),
         join.map(|member| ("peers.join", Start::Join(member))),
         wait.then_some(("peers.wait", Start::Wait)),
         discover.then_some(("peers.discover", Start::Discover)),
+        expect.then_some(("peers.expect", Start::Discover)),
     ]
     .into_iter()
     .flatten();

@@ -285,7 +285,25 @@ static SETTINGS: &[Setting] = &[
         key: "peers.discover",
         about: "join the cluster of a member that gossip finds",
         read: |draft, raw| set(&mut draft.peers_discover, raw.boolean()),
-        show: |config| (config.peers.as_ref()?.start == Start::Discover).then(|| "true".to_owned()),
+        show: |config| {
+            let peers = config.peers.as_ref()?;
+            (peers.start == Start::Discover && peers.expected_members().is_none()).then(|| "true".to_owned())
+        },
+    },
+    Setting {
+        key: "peers.expect",
+        about: "number of first members of a cluster whose nodes find each other by multicast; later nodes join it",
+        read: |draft, raw| set(&mut draft.gossip.expect, super::gossip::members(raw)),
+        show: |config| Some(config.peers.as_ref()?.expected_members()?.to_string()),
+    },
+    Setting {
+        key: "peers.multicast_group",
+        about: "IPv4 address and UDP port of the group for peers.expect; if not set, 239.255.41.1:4199",
+        read: |draft, raw| set(&mut draft.gossip.group, super::gossip::group(raw)),
+        show: |config| {
+            let gossip = config.peers.as_ref()?.gossip.as_ref()?;
+            gossip.expect.map(|_| text(&gossip.group.to_string()))
+        },
     },
     Setting {
         key: "peers.gossip.listen",

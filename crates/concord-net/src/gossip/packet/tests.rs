@@ -20,6 +20,7 @@ fn packet(body: Body) -> Packet {
 
 fn tell(contacts: Vec<SocketAddr>) -> Packet {
     packet(Body::Tell {
+        expect: 0,
         peer_address: "node-3.example:4100".to_owned(),
         contacts,
     })
@@ -96,10 +97,12 @@ fn largest_tell_packet_fits() {
         .map(|port| SocketAddr::new(IpAddr::from([0xab; 16]), port))
         .collect();
     let longest = packet(Body::Tell {
+        expect: 0,
         peer_address: "a".repeat(GOSSIP_ADDRESS_BYTES_MAX),
         contacts: contacts.clone(),
     });
     let reported = packet(Body::Tell {
+        expect: 0,
         peer_address: "a".repeat(GOSSIP_ADDRESS_BYTES_MAX),
         contacts: contacts[..GOSSIP_CONTACTS_TOLD_MAX].to_vec(),
     });
@@ -108,10 +111,12 @@ fn largest_tell_packet_fits() {
         Ok(reported)
     );
     let too_long = packet(Body::Tell {
+        expect: 0,
         peer_address: "a".repeat(GOSSIP_ADDRESS_BYTES_MAX + 1),
         contacts: Vec::new(),
     });
     let without_address = packet(Body::Tell {
+        expect: 0,
         peer_address: String::new(),
         contacts: Vec::new(),
     });
@@ -149,7 +154,7 @@ proptest! {
             let ip = if is_v4 { IpAddr::from(ip.to_be_bytes()) } else { IpAddr::from(u128::from(ip).to_be_bytes()) };
             SocketAddr::new(ip, port)
         });
-        let reported = packet(Body::Tell { peer_address, contacts: contacts.collect() });
+        let reported = packet(Body::Tell { expect: 0, peer_address, contacts: contacts.collect() });
         prop_assert_eq!(Packet::decode(&reported.encode(&secret(1)), &secret(1)), Ok(reported));
     }
 }

@@ -13,13 +13,13 @@
 //! machine changes in place.
 
 use std::io;
-use std::sync::mpsc::{Receiver, sync_channel};
 
 use bytes::Bytes;
 use concord_core::codec::DecodeError;
 use concord_core::ids::Millis;
 use concord_core::machine::{Machine, Restorer};
 use concord_core::version::MachineVersion;
+use crossbeam::channel::{Receiver, bounded};
 
 use super::{Decoded, Files, StateMachine};
 use crate::blocking::Blocking;
@@ -106,7 +106,7 @@ impl<M: Machine> StateMachine<M> {
     fn replay_beside_reading(&mut self, pieces: LogPieces) -> Result<(), io::Error> {
         let files = self.files.clone();
         std::thread::scope(|scope| {
-            let (ready, taken) = sync_channel(PIECES_AHEAD);
+            let (ready, taken) = bounded(PIECES_AHEAD);
             scope.spawn(move || {
                 for piece in pieces.map(|piece| decode_piece(&files, piece)) {
                     if ready.send(piece).is_err() {
@@ -149,7 +149,7 @@ pub(crate) fn restore<M: Machine>(
     match host {
         Host::Task => rebuild::<M>(file, chunks, known),
         Host::Thread => std::thread::scope(|scope| {
-            let (ready, taken) = sync_channel(PIECES_AHEAD);
+            let (ready, taken) = bounded(PIECES_AHEAD);
             scope.spawn(move || {
                 for chunk in chunks {
                     if ready.send(chunk).is_err() {
