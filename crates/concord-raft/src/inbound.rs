@@ -333,6 +333,10 @@ impl<M: Machine> Inbound for Server<M> {
         }
     }
 
+    fn receiving(&self, lane: Lane, since: tokio::time::Instant) {
+        self.engine.contact.receiving(lane, since);
+    }
+
     fn identity(&self) -> PeerIdentity {
         self.formation.identity()
     }

@@ -372,6 +372,7 @@ impl<M: Machine> StateMachine<M> {
         self.deadline.set(self.machine.get_mut().next_deadline());
         let view = self.machine.get_mut().view();
         let clock = M::clock_of(&view);
+        let size_bytes = M::size_of(&view);
         self.publisher.publish(view, applied, clock);
         self.sole_voter.published(self.applied, &self.membership);
         for (responder, replies) in burst.waiting.drain(..) {
@@ -383,7 +384,7 @@ impl<M: Machine> StateMachine<M> {
                 watching.observer.entry(&event);
             }
         }
-        self.backlog.add(burst.bytes as u64);
+        self.backlog.applied(applied.get(), burst.bytes as u64, size_bytes);
         if let Some(began) = burst.began.take() {
             let stats = &self.files.stats;
             stats.apply_micros.record_time(began.elapsed());

@@ -73,7 +73,7 @@ pub(crate) async fn start<M: Machine>(
     let (deadline, roster) = (Arc::new(Deadline::default()), Arc::new(opened.roster));
     let (node_id, stats) = (identity.current().node_id, Arc::clone(&files.stats));
     let sole_voter = Arc::new(SoleVoter::new(node_id));
-    let backlog = Arc::new(Backlog::new(config.snapshot.after_bytes));
+    let backlog = Arc::new(Backlog::new(config.snapshot));
     let machine = StateMachine::<M>::new(
         publisher,
         Arc::clone(&deadline),
@@ -86,7 +86,7 @@ pub(crate) async fn start<M: Machine>(
     let (book, news) = (Arc::new(AddressBook::default()), Arc::new(News::default()));
     let tasks = TaskGroup::new(draw_seed(ports));
     let log = GatedLog::new(log, &sole_voter, watching.clone(), &opened.history, &news, &tasks);
-    let network = Network::<M>::new(&ports.transport, &book, &news, blocking);
+    let network = Network::<M>::new(&ports.transport, &book, &news, backlog.retention(), blocking);
     let settings = Arc::new(raft_config(config)?);
     let building = openraft::Raft::build(node_id.get(), settings, network, log, machine);
     let built = tasks.scope(building).boxed().await;
@@ -217,7 +217,6 @@ fn millis(duration: Duration) -> u64 {
 /// Returns the settings of openraft. The reasons are in `docs/adr/0002-openraft-pinned.md`.
 fn raft_config(config: &NodeConfig) -> Result<Config, StartError> {
     let timing = config.timing;
-    let snapshot = config.snapshot;
     let settings = Config {
         cluster_name: "concord".to_owned(),
         // How long the answer to a heartbeat may take. `node/heartbeats.rs` sends more of them.
@@ -233,7 +232,8 @@ fn raft_config(config: &NodeConfig) -> Result<Config, StartError> {
         max_payload_entries: limits::APPEND_ENTRIES_MAX as u64,
         max_append_entries: Some(4_096),
         api_batch_capacity: 4_096,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot.after_entries),
+        // `node::snapshots` alone decides when a snapshot is due.
+        snapshot_policy: SnapshotPolicy::Never,
         // `node::snapshots` alone decides what to purge. openraft's own rule could take back a purge that waits for a
         // follower, because the rule keeps more entries.
         max_in_snapshot_log_to_keep: u64::MAX,

@@ -213,6 +213,14 @@ impl<M: StoreLike> World<M> {
         &self.clients
     }
 
+    pub(crate) fn network(&self) -> &Network {
+        &self.network
+    }
+
+    pub(crate) fn disk(&self, number: usize) -> &SimDisk {
+        &self.seats[number].disk
+    }
+
     pub(crate) fn now_ms(&self) -> u64 {
         self.now_ms
     }

@@ -42,7 +42,7 @@ fn bench() -> Bench {
         watching: None,
     };
     let sole_voter = Arc::new(SoleVoter::new(NodeId::new(1)));
-    let backlog = Arc::new(Backlog::new(u64::MAX));
+    let backlog = Arc::new(Backlog::new(crate::config::SnapshotConfig::default()));
     let machine = StateMachine::new(
         publisher,
         Arc::default(),
