@@ -62,7 +62,8 @@ pub const CALL_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// A stream is dropped if its peer accepts no data for this long. Longer than for calls, because the owner of the
 /// stream may be busy.
 pub const STREAM_STALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long an end may continue to send after its peer has ended its half of a stream.
+/// How long an end may continue to send after its peer has ended its half of a stream, and a dialer after its owner
+/// has dropped the stream.
 pub const STREAM_LINGER: Duration = Duration::from_secs(5);
 /// A dialer closes a call connection that was unused for this long.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(120);

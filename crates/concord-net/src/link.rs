@@ -139,7 +139,7 @@ impl Link {
         let (duplex, ends) = stream::stream_ends();
         let open = OpenGuard::new(&self.dialer.counters);
         tasks::spawn(async move {
-            let end = stream::run(ends, dialled.wire, || true).await;
+            let end = stream::run(ends, dialled.wire, stream::Side::Dialer).await;
             drop(open);
             self.dialer.note_end(&self.peer.address, self.lane, &end);
         });

@@ -387,7 +387,7 @@ impl Reception {
             Mode::Stream => {
                 let (duplex, ends) = stream::stream_ends();
                 work.spawn(Arc::clone(&self.inbound).stream(hello.identity, hello.lane, duplex));
-                stream::run(ends, wire, || admission.holds(self.inbound.as_ref())).await
+                stream::run(ends, wire, stream::Side::Listener(&*self.inbound, &admission)).await
             }
         }
     }

@@ -107,12 +107,23 @@ impl<R: AsyncRead + Unpin> FrameSource<R> {
 
     /// Returns the next frame, except `alive` frames. No data is lost if the future is dropped before it completes.
     pub(crate) async fn next(&mut self) -> Result<Frame, PipeEnd> {
+        self.next_reporting(|_| {}).await
+    }
+
+    /// Like [`Self::next`]. Calls `incomplete` whenever it waits for the rest of a frame, with the time at which the
+    /// first such wait began.
+    pub(crate) async fn next_reporting(&mut self, incomplete: impl Fn(Instant)) -> Result<Frame, PipeEnd> {
+        let mut since = None;
         loop {
             while let Some(frame) = self.decoder.next_frame()? {
                 add(&self.counters.frames_received, 1);
                 if frame.kind != FrameKind::Alive {
                     return Ok(frame);
                 }
+                since = None;
+            }
+            if self.decoder.is_within_frame() {
+                incomplete(*since.get_or_insert_with(Instant::now));
             }
             self.progress.reading.store(true, Ordering::Relaxed);
             let count = match self.decoder.room() {

@@ -3,13 +3,16 @@
 //! If the owner drops the sender, its half of the stream ends: queued messages are sent, then `end`. If the owner
 //! drops the receiver, both halves end: queued messages are still sent, and no more are accepted. After the peer's
 //! `end`, this end may continue to send for a short time, for example a last message.
+//!
+//! A dialer that abandons a stream repeats its messages on a new one. The old stream therefore sends its queue only for
+//! a short time. Otherwise both would share a slow link.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_raft::ports::Duplex;
+use concord_raft::ports::{Duplex, Inbound};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -17,6 +20,7 @@ use tokio::time::Instant;
 use crate::frame::FrameKind;
 use crate::limits::{STREAM_LINGER, STREAM_MESSAGES_MAX, STREAM_SMALL_MESSAGE_BYTES, WRITE_BYTES};
 use crate::pipe::{FrameSink, FrameSource, Next, PipeEnd, Progress, Wire, alive_due, next_item, watch};
+use crate::registry::Admission;
 
 /// The connection's ends of the two queues of a stream.
 #[derive(Debug)]
@@ -32,11 +36,19 @@ pub(crate) fn stream_ends() -> (Duplex, StreamEnds) {
     (Duplex { sender, receiver }, StreamEnds { to_peer, from_peer })
 }
 
-/// Runs a stream connection until it ends. It calls `holds` regularly to check whether the connection may continue.
+/// The side of a connection on which this node is.
+#[derive(Clone, Copy)]
+pub(crate) enum Side<'a> {
+    Dialer,
+    /// The connection continues only while its peer is admitted.
+    Listener(&'a dyn Inbound, &'a Admission),
+}
+
+/// Runs a stream connection until it ends.
 pub(crate) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
     ends: StreamEnds,
     wire: Wire<S>,
-    holds: impl Fn() -> bool,
+    side: Side<'_>,
 ) -> PipeEnd {
     let progress = Arc::new(Progress::default());
     let patience = wire.patience(wire.config.stream_stall_timeout);
@@ -48,27 +60,36 @@ pub(crate) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
     let mut linger_until = None;
     let mut unclosed = Duration::ZERO;
     let each_tick = |tick| {
-        if !holds() {
+        if let Side::Listener(inbound, admission) = side
+            && !admission.holds(inbound)
+        {
             return Some("the peer is no longer admitted");
         }
         if half.all_sent.load(Ordering::Relaxed) {
             unclosed += tick;
             return (unclosed >= patience.stall).then_some("the peer did not close its end");
         }
-        // If the owner is gone, no more messages follow. The queued ones are sent for as long as the peer accepts
-        // them.
+        // If the listener's owner is gone, no more messages follow. The queued ones are answers, and are sent for as long
+        // as the peer accepts them.
         let owner_is_gone = progress.stop_sending.load(Ordering::Relaxed);
-        if owner_is_gone || !half.incoming_ended.load(Ordering::Relaxed) {
+        if (owner_is_gone && matches!(side, Side::Listener(..)))
+            || !half.incoming_ended.load(Ordering::Relaxed)
+        {
             return None;
         }
         let until = *linger_until.get_or_insert_with(|| Instant::now() + STREAM_LINGER);
         (Instant::now() >= until).then_some("the stream's other half has ended")
     };
+    let receiving = |since| {
+        if let Side::Listener(inbound, _) = side {
+            inbound.receiving(wire.lane, since);
+        }
+    };
     tokio::select! {
         biased; // an order to stop, then the watch before the writer that it may wake, then input
         () = wire.cancel.cancelled() => PipeEnd::Closed("shutting down"),
         end = watch(&progress, patience, each_tick) => end,
-        end = read_messages(source, ends.from_peer, &progress, &half) => end,
+        end = read_messages(source, ends.from_peer, &progress, &half, receiving) => end,
         end = write_messages(ends.to_peer, sink, payload_limit, &progress, &half) => end,
     }
 }
@@ -85,11 +106,12 @@ async fn read_messages(
     owner: mpsc::Sender<Bytes>,
     progress: &Progress,
     half: &Halves,
+    receiving: impl Fn(Instant),
 ) -> PipeEnd {
     loop {
         let next = tokio::select! {
             biased; // a message that has arrived goes before the end of its receiver
-            next = source.next() => next,
+            next = source.next_reporting(&receiving) => next,
             () = owner.closed() => break,
         };
         let message = match next {

@@ -7,6 +7,8 @@ pub(crate) mod commit_pace;
 pub(crate) mod gated_log;
 pub(crate) mod history;
 pub(crate) mod network;
+mod patience;
+pub(crate) mod retention;
 pub(crate) mod serve;
 pub(crate) mod snapshot_stream;
 pub(crate) mod state_machine;

@@ -184,15 +184,18 @@ impl Default for LogConfig {
 /// When snapshots are taken, and how much log is kept after them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotConfig {
-    /// A snapshot is taken after this many entries since the last one. Default 100,000.
+    /// A snapshot is taken after this many entries since the last one. If the last snapshot is larger than
+    /// `after_bytes`, the number grows by the same factor, at most by 32. Default 100,000.
     pub after_entries: u64,
     /// A snapshot is also taken after this many bytes of entries, or after as many as the last snapshot has if that
-    /// is more. This limits how much log a start must replay. Default 64 MiB.
+    /// is more. This limits how much log a start must replay. A state that has halved, and has lost more than a quarter
+    /// of this size, also gets a snapshot. Default 64 MiB.
     pub after_bytes: u64,
     /// The number of entries kept in the log although a snapshot covers them. A follower that was away briefly then
     /// needs no snapshot. Default 20,000.
     pub log_entries_kept: u64,
-    /// The largest size of these entries in the log; one segment more is possible. Default 128 MiB.
+    /// The largest size of these entries in the log; one segment more is possible. For a follower that is
+    /// catching up, the leader keeps up to twice the size of the snapshot more. Default 128 MiB.
     pub log_bytes_kept: u64,
 }
 

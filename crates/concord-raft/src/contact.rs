@@ -1,13 +1,17 @@
-//! Tracks when this node last heard from a leader, since when it leads, and when it was last up to date.
+//! Tracks when this node last heard from a leader, since when it leads, when it was last up to date, and since when
+//! entries wait.
 //!
 //! All times start with the process: knowledge from before says nothing about the present cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use concord_core::ids::Term;
+use concord_core::ids::{LogIndex, Term};
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+use crate::mutants::mutant;
+use crate::ports::Lane;
 
 /// The contact between this node and its cluster.
 #[derive(Debug)]
@@ -28,6 +32,10 @@ struct State {
     leaderless: Option<Instant>,
     /// The latest time up to which this node has applied all committed entries.
     fresh: Option<Instant>,
+    /// When the first and the latest bytes of the newest incomplete append request arrived.
+    arriving: Option<(Instant, Instant)>,
+    /// The commit index, and since when the log has later entries. `None` if it has none.
+    uncommitted: Option<(LogIndex, Instant)>,
 }
 
 impl Contact {
@@ -41,6 +49,38 @@ impl Contact {
     /// Records a message from a leader.
     pub(crate) fn heard(&self) {
         self.state.lock().heard = Some(Instant::now());
+    }
+
+    /// Records bytes of an incomplete message that began at `since`.
+    ///
+    /// They count as a message from the leader, because its heartbeats may wait behind them in the network. An election
+    /// would only make the transfer start again. No lease and no read depends on this time.
+    pub(crate) fn receiving(&self, lane: Lane, since: Instant) {
+        if matches!(lane, Lane::Control | Lane::Forward) || mutant!("arriving-bytes-count-as-silence") {
+            return;
+        }
+        let (now, mut state) = (Instant::now(), self.state.lock());
+        state.heard = Some(now);
+        if lane == Lane::Append {
+            state.arriving = Some((since, now));
+        }
+    }
+
+    /// Returns for how long one append request has been arriving, if its latest bytes arrived within this time.
+    pub(crate) fn arriving_for(&self, within: Duration) -> Duration {
+        let arriving = self.state.lock().arriving.filter(|(_, at)| at.elapsed() < within);
+        arriving.map_or(Duration::ZERO, |(since, at)| at.duration_since(since))
+    }
+
+    /// Records the ends of the log, and returns for how long it has had uncommitted entries without a commit.
+    pub(crate) fn uncommitted_for(&self, committed: LogIndex, last: LogIndex) -> Duration {
+        let (now, mut state) = (Instant::now(), self.state.lock());
+        let same = state.uncommitted.filter(|(index, _)| *index == committed);
+        let since = same.map_or(now, |(_, since)| since);
+        state.uncommitted = (last > committed).then_some((committed, since));
+        state
+            .uncommitted
+            .map_or(Duration::ZERO, |_| now.duration_since(since))
     }
 
     /// Returns the time since the last message from a leader, or since the start if there was none.
@@ -161,6 +201,21 @@ mod tests {
         tokio::time::advance(LIMIT).await;
         contact.has_leader(true, Some(Term::new(2)));
         assert_eq!([2, 3].map(|id| contact.led(id)), [Duration::ZERO; 2]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_commit_ends_the_wait_of_entries() {
+        let contact = Contact::new();
+        let mut waits = Vec::new();
+        for (committed, last) in [(5, 5), (5, 6), (5, 7), (5, 7), (6, 7), (6, 7), (6, 6), (6, 7)] {
+            waits.push(
+                contact
+                    .uncommitted_for(LogIndex::new(committed), LogIndex::new(last))
+                    .as_secs(),
+            );
+            tokio::time::advance(LIMIT).await;
+        }
+        assert_eq!(waits, [0, 0, 2, 4, 0, 2, 0, 0]);
     }
 
     #[tokio::test(start_paused = true)]

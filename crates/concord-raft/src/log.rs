@@ -226,7 +226,12 @@ pub fn open(
     recover::repair(&*disk, directory, &recovered)?;
     let state = std::mem::take(&mut recovered.state);
     let shared = Arc::new(Shared::new(state));
-    let maker = Maker::new(disk, directory.to_path_buf(), &options, Arc::clone(&shared));
+    let maker = Maker::new(
+        Arc::clone(&disk),
+        directory.to_path_buf(),
+        &options,
+        Arc::clone(&shared),
+    );
     let janitor = Janitor::start(options.host, maker, recovered.ready.take())?;
     let writer = Writer::start(recovered, Arc::clone(&shared), janitor)?;
 
@@ -238,7 +243,7 @@ pub fn open(
         shared: Arc::clone(&shared),
         _alive: alive,
     };
-    run_writer(options.host, directory, writer, requests, end)?;
+    run_writer(options.host, directory, disk, writer, requests, end)?;
     let reader = LogReader::new(Arc::clone(&shared), options.host);
     Ok((
         LogStore {
@@ -272,12 +277,13 @@ impl Drop for WriterEnd {
 fn run_writer(
     host: Host,
     directory: &Path,
+    disk: Arc<dyn Disk>,
     writer: Writer,
     queue: mpsc::Receiver<Request>,
     end: WriterEnd,
 ) -> Result<(), StorageError> {
     let run = async move {
-        write_requests(host, writer, queue).await;
+        write_requests(host, &*disk, &end.shared, writer, queue).await;
         drop(end);
     };
     if host == Host::Task {
@@ -297,7 +303,13 @@ fn run_writer(
 }
 
 /// Gives the writer all requests that have arrived, until the queue is closed.
-async fn write_requests(host: Host, mut writer: Writer, mut queue: mpsc::Receiver<Request>) {
+async fn write_requests(
+    host: Host,
+    disk: &dyn Disk,
+    shared: &Shared,
+    mut writer: Writer,
+    mut queue: mpsc::Receiver<Request>,
+) {
     let mut requests = Vec::with_capacity(limits::LOG_QUEUE_REQUESTS);
     loop {
         let next = queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS);
@@ -315,6 +327,12 @@ async fn write_requests(host: Host, mut writer: Writer, mut queue: mpsc::Receive
         };
         if received == 0 {
             return writer.finish();
+        }
+        if host == Host::Task && disk.is_stalled() {
+            shared.note_busy(true);
+            while disk.is_stalled() {
+                tokio::time::sleep(REST_AFTER).await;
+            }
         }
         writer.drain(&mut requests);
         if host == Host::Thread {

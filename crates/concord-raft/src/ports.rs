@@ -14,6 +14,7 @@ use bytes::Bytes;
 use concord_core::ids::{NodeId, Timestamp};
 use futures::future::{BoxFuture, FutureExt as _, ready};
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 /// All ports of one node.
 #[derive(Clone, Debug)]
@@ -68,6 +69,11 @@ pub trait Disk: Debug + Send + Sync + 'static {
     ///
     /// This matters on copy-on-write file systems. It is a hint: the caller does not learn whether it took effect.
     fn overwrite_in_place(&self, _directory: &Path) {}
+    /// Returns whether a write would not complete now. Only a simulated disk knows that. It cannot block the runtime of
+    /// [`Host::Task`](crate::log::Host::Task), so the log waits in its place.
+    fn is_stalled(&self) -> bool {
+        false
+    }
 }
 
 /// A held lock file. Dropping it releases the lock.
@@ -261,7 +267,8 @@ pub trait Transport: Debug + Send + Sync + 'static {
         timeout: Duration,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>>;
 
-    /// Opens a message stream on a connection of its own.
+    /// Opens a message stream on a connection of its own. The transport ends a stream on which no bytes move. It does not
+    /// limit the time of a message.
     fn open(&self, peer: &PeerAddress, lane: Lane) -> BoxFuture<'static, Result<Duplex, TransportError>>;
 
     /// Returns whether the peer's machine answers that no process listens at the address. `false` if that is unknown,
@@ -301,6 +308,11 @@ pub trait Inbound: Send + Sync + 'static {
     fn host(&self, lane: Lane, connection: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
         let _ = lane;
         connection
+    }
+    /// Reports that further bytes of an incomplete message have arrived on a stream. Its first bytes arrived at `since`.
+    /// On a slow link, this may be the only sign of the leader.
+    fn receiving(&self, lane: Lane, since: Instant) {
+        let _ = (lane, since);
     }
     /// Returns the current identity of this node. It changes once, when the node joins or forms a cluster.
     fn identity(&self) -> PeerIdentity;

@@ -1,7 +1,7 @@
 //! A disk in memory that behaves as badly as a real one may. Data that was not synced can be lost in any combination
 //! of sectors, files can lose their names, and calls can fail.
 //!
-//! Not here: time. Calls take none; a simulation of slow disks adds the delays itself.
+//! Not here: time. Calls take none. A stalled disk only tells the log to wait.
 //!
 //! The model: a write changes 512-byte sectors. Until the file is synced, a power cut keeps a random subset of them,
 //! and may keep a part of one. The length of a file is synced with it. [`Disk::sync_dir`] makes creations, renames
@@ -124,6 +124,11 @@ impl SimDisk {
         self.0.lock().observe(Observer(Arc::new(Mutex::new(observer))));
     }
 
+    /// Makes the log wait before its next write, until [`SimDisk::heal`]. See [`Disk::is_stalled`].
+    pub fn stall(&self) {
+        self.0.lock().is_stalled = true;
+    }
+
     /// Clears all faults.
     pub fn heal(&self) {
         self.0.lock().heal();
@@ -218,6 +223,10 @@ impl Disk for SimDisk {
 
     fn free_bytes(&self, _path: &Path) -> Option<u64> {
         self.0.lock().free_bytes()
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.0.lock().is_stalled
     }
 }
 

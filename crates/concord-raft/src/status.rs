@@ -137,6 +137,8 @@ pub struct NodeStatus {
     pub receiving_snapshot: Option<SnapshotProgress>,
     /// Whether its disk has no room for more log entries: see [`crate::Node::is_disk_full`].
     pub disk_full: bool,
+    /// For how many milliseconds its disk has not completed a write to the log. `None` if the disk works.
+    pub disk_stalled_ms: Option<u64>,
     /// Why the node is not ready to serve. `None`: it is ready. See [`NodeStatus::is_ready`].
     pub unready: Option<String>,
     /// Conditions that need an operator's attention.
@@ -170,7 +172,8 @@ impl NodeStatus {
 
     /// Whether the node is ready to serve. After a start, it becomes ready once it has applied what the leader had
     /// committed. It stays ready while it hears from a leader and can send requests to it, is at most
-    /// [`READY_LAG_MAX`](crate::limits::READY_LAG_MAX) behind, and its disk has room.
+    /// [`READY_LAG_MAX`](crate::limits::READY_LAG_MAX) behind, the cluster commits entries, and its disk has room and
+    /// completes writes.
     pub const fn is_ready(&self) -> bool {
         self.unready.is_none()
     }

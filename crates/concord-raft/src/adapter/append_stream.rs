@@ -15,12 +15,16 @@
 //!
 //! To prevent this, a session holds an answer back while openraft would count an unanswered request by it. The next
 //! answer carries the same match.
+//!
+//! A request may take long on a slow link. Sending it again would only start from its first byte, so a session waits for
+//! as long as `patience.rs` allows.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
 use futures::{Stream, StreamExt};
 use openraft::errors::RPCError;
@@ -29,6 +33,8 @@ use tokio::time::Instant;
 
 use super::commit_pace::{News, Pace};
 use super::network::{append_message, append_result, broken, unreachable};
+use super::patience::{Attempts, travel_time};
+use super::retention::Retention;
 use crate::alarm::Alarm;
 use crate::limits;
 use crate::message::raft::{AppendAnswer, AppendOutcome};
@@ -36,9 +42,13 @@ use crate::mutants::mutant;
 use crate::ports::{Duplex, Lane, PeerAddress, Transport, TransportError};
 use crate::types::{LogId, TypeConfig};
 
-/// A connected peer that does not answer for this long is abandoned. The limit is generous, because the peer may be
-/// writing a large entry to a slow disk. The transport itself detects dead connections.
+/// A connected peer that does not answer for this long is abandoned, after its requests have had time to travel. The
+/// limit is generous, because the peer may have a slow disk. The transport itself detects dead connections.
 const STALL: Duration = Duration::from_secs(10);
+/// A wait for an answer is logged after this time.
+const SLOW: Duration = Duration::from_secs(5);
+/// How often a session checks a peer for which it waits.
+const LOOK: Duration = Duration::from_secs(2);
 
 /// An open append stream.
 #[derive(Debug)]
@@ -46,6 +56,11 @@ pub(crate) struct AppendLink {
     duplex: Duplex,
     session: u64,
     broken: bool,
+    /// The id of the peer.
+    follower: u64,
+    /// Includes the attempts on earlier links.
+    attempts: Attempts,
+    retention: Arc<Retention>,
 }
 
 /// Returns the link in `slot`. Opens a new one if there is no working link.
@@ -53,17 +68,22 @@ pub(crate) async fn connect<'a>(
     slot: &'a mut Option<AppendLink>,
     transport: &dyn Transport,
     peer: &PeerAddress,
+    retention: &Arc<Retention>,
 ) -> Result<&'a mut AppendLink, TransportError> {
-    let usable = slot
-        .take()
-        .filter(|link| !link.broken && !link.duplex.sender.is_closed());
-    let mut link = match usable {
-        Some(link) => link,
-        None => AppendLink {
-            duplex: transport.open(peer, Lane::Append).await?,
-            session: 0,
-            broken: false,
-        },
+    let mut link = match slot.take() {
+        Some(link) if !link.broken && !link.duplex.sender.is_closed() => link,
+        old => {
+            // This ends the old stream before the new one begins.
+            let attempts = old.map(|link| link.attempts).unwrap_or_default();
+            AppendLink {
+                duplex: transport.open(peer, Lane::Append).await?,
+                session: 0,
+                broken: false,
+                follower: peer.node_id.map_or(0, NodeId::get),
+                attempts,
+                retention: Arc::clone(retention),
+            }
+        }
     };
     link.session = link.session.wrapping_add(1);
     Ok(slot.insert(link))
@@ -81,8 +101,12 @@ struct Session<'a, S> {
     in_flight_bytes: usize,
     /// The largest match among the answers that were held back.
     held_back: Option<LogId>,
-    stalled_at: Instant,
-    stall: Alarm,
+    /// The time of the last answer, or of the first request after it.
+    waiting_since: Instant,
+    /// Whether this wait was logged.
+    is_slow: bool,
+    look_at: Instant,
+    look: Alarm,
     pace: Pace,
     commit_due: Alarm,
 }
@@ -106,6 +130,11 @@ impl Span {
         }
     }
 
+    /// Returns the log index of its first entry, if it has entries.
+    fn first_index(&self) -> Option<u64> {
+        (self.last != self.prev).then(|| self.prev.map_or(0, |prev| prev.index.saturating_add(1)))
+    }
+
     /// Returns whether openraft counts a match as an answer to this request.
     fn is_counted_by(&self, matched: Option<LogId>) -> bool {
         matched >= self.last || matched > self.prev
@@ -121,7 +150,8 @@ enum Event<R> {
     /// openraft may have a request that is worth sending.
     Due,
     Ended,
-    Stalled,
+    /// It is time to check the peer.
+    Look,
 }
 
 /// Runs one session: sends the requests from `input` and returns the peer's answers. It ends when `input` has ended
@@ -135,6 +165,7 @@ where
     M: Machine,
     S: Stream<Item = AppendEntriesRequest<TypeConfig<M>>> + Send + Unpin + 'static,
 {
+    let now = Instant::now();
     let session = Session {
         link,
         input,
@@ -144,8 +175,10 @@ where
         in_flight: VecDeque::new(),
         in_flight_bytes: 0,
         held_back: None,
-        stalled_at: Instant::now() + STALL,
-        stall: Alarm::default(),
+        waiting_since: now,
+        is_slow: false,
+        look_at: now + LOOK,
+        look: Alarm::default(),
         pace: Pace::new(news),
         commit_due: Alarm::default(),
     };
@@ -161,7 +194,7 @@ where
             }
             Err(error) => {
                 session.over = true;
-                session.link.broken = true;
+                session.fail(&error);
                 Some((Err(error), session))
             }
         }
@@ -199,7 +232,7 @@ impl<S> Session<'_, S> {
                 Event::Request(Some(request)) => {
                     let now = Instant::now();
                     if self.in_flight.is_empty() {
-                        self.stalled_at = now + STALL;
+                        self.waiting_since = now;
                     }
                     if let Some(last) = request.entries.last() {
                         self.pace.sent(last.log_id.index.saturating_add(1), now);
@@ -210,7 +243,11 @@ impl<S> Session<'_, S> {
                 Event::Request(None) => self.input_ended = true,
                 Event::Due => {}
                 Event::Ended => return Some(Err(unreachable::<M>("append stream ended"))),
-                Event::Stalled => return Some(Err(unreachable::<M>("append stream stalled"))),
+                Event::Look => {
+                    if let Err(reason) = self.check_peer() {
+                        return Some(Err(unreachable::<M>(reason)));
+                    }
+                }
             }
         }
     }
@@ -237,7 +274,7 @@ impl<S> Session<'_, S> {
             request = self.input.next(), if takes => Event::Request(request),
             () = self.pace.news(), if paused_until.is_some() => Event::Due,
             () = self.commit_due.at(paused_until) => Event::Due,
-            () = self.stall.at(waits.then_some(self.stalled_at)) => Event::Stalled,
+            () = self.look.at(waits.then_some(self.look_at)) => Event::Look,
         }
     }
 
@@ -251,6 +288,58 @@ impl<S> Session<'_, S> {
         self.in_flight.push_back(span);
         // A failure appears later as the end of the stream.
         let _ = self.link.duplex.sender.try_send(bytes);
+    }
+
+    /// Returns why the session must end, if the peer is too slow. Logs a long wait.
+    fn check_peer(&mut self) -> Result<(), String> {
+        let now = Instant::now();
+        self.look_at = now + LOOK;
+        let (follower, waited) = (self.link.follower, now.duration_since(self.waiting_since));
+        let needed = self.in_flight.iter().find_map(Span::first_index);
+        if needed.is_some_and(|index| self.link.retention.is_given_up(index)) {
+            tracing::warn!(
+                "cannot keep more of the log for node {follower}: it gets a snapshot. Its link or its disk is too \
+                 slow for the writes, or the disk of this node is full"
+            );
+            return Err("the peer needs entries that must be purged".to_owned());
+        }
+        let size_bytes = self.in_flight_bytes as u64;
+        if waited >= STALL + travel_time(size_bytes) {
+            return Err(format!("no answer for {} s", waited.as_secs()));
+        }
+        if waited >= SLOW && !self.is_slow && !self.link.attempts.has_failed() {
+            self.is_slow = true;
+            tracing::warn!(
+                size_bytes,
+                "node {follower} has not confirmed entries for {} s: its link or its disk is slow. The transfer continues",
+                waited.as_secs()
+            );
+        }
+        Ok(())
+    }
+
+    /// Records that the peer has answered a request.
+    fn note_answer(&mut self, answered: &Span) {
+        let now = Instant::now();
+        if std::mem::take(&mut self.is_slow) {
+            let (follower, waited) = (self.link.follower, now.duration_since(self.waiting_since));
+            tracing::info!("node {follower} confirmed entries after {} s", waited.as_secs());
+        }
+        if answered.first_index().is_some() {
+            self.link.attempts = Attempts::default();
+        }
+        self.waiting_since = now;
+    }
+
+    /// Ends the link after an error. openraft sends the unanswered entries again.
+    fn fail(&mut self, error: &impl std::fmt::Display) {
+        self.link.broken = true;
+        if self.in_flight.iter().any(|span| span.first_index().is_some())
+            && let Some(attempts) = self.link.attempts.fail(self.waiting_since)
+        {
+            let (follower, size_bytes) = (self.link.follower, self.in_flight_bytes);
+            tracing::warn!(%error, attempts, size_bytes, "cannot send entries to node {follower}: sending them again");
+        }
     }
 
     fn may_take(&self) -> bool {
@@ -281,7 +370,7 @@ impl<S> Session<'_, S> {
             return Some(Err(broken::<M>("answer without a request")));
         };
         self.in_flight_bytes = self.in_flight_bytes.saturating_sub(answered.bytes);
-        self.stalled_at = Instant::now() + STALL;
+        self.note_answer(&answered);
         self.passed_on(answer).map(Ok)
     }
 

@@ -32,7 +32,8 @@ use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, Snapshot};
 
 use super::append_stream::{self, AppendLink};
 use super::commit_pace::News;
-use super::snapshot_stream;
+use super::retention::Retention;
+use super::snapshot_stream::Transfers;
 use crate::blocking::Blocking;
 use crate::message::raft::{
     AppendAnswer, AppendOutcome, AppendRequest, TransferAnswer, TransferRequest, VoteAnswer,
@@ -51,6 +52,7 @@ pub(crate) struct Network<M> {
     transport: Arc<dyn Transport>,
     book: Arc<AddressBook>,
     news: Arc<News>,
+    retention: Arc<Retention>,
     blocking: Blocking,
     machine: PhantomData<fn() -> M>,
 }
@@ -60,12 +62,14 @@ impl<M> Network<M> {
         transport: &Arc<dyn Transport>,
         book: &Arc<AddressBook>,
         news: &Arc<News>,
+        retention: &Arc<Retention>,
         blocking: Blocking,
     ) -> Self {
         Self {
             transport: Arc::clone(transport),
             book: Arc::clone(book),
             news: Arc::clone(news),
+            retention: Arc::clone(retention),
             blocking,
             machine: PhantomData,
         }
@@ -79,8 +83,10 @@ impl<M> Network<M> {
             transport: Arc::clone(&self.transport),
             book: Arc::clone(&self.book),
             news: Arc::clone(&self.news),
+            retention: Arc::clone(&self.retention),
             blocking: self.blocking,
             link: None,
+            transfers: Transfers::default(),
             machine: PhantomData,
         }
     }
@@ -112,9 +118,11 @@ pub(crate) struct PeerClient<M> {
     transport: Arc<dyn Transport>,
     book: Arc<AddressBook>,
     news: Arc<News>,
+    retention: Arc<Retention>,
     blocking: Blocking,
     /// The open append stream, which is reused by later sessions.
     link: Option<AppendLink>,
+    transfers: Transfers,
     machine: PhantomData<fn() -> M>,
 }
 
@@ -246,7 +254,7 @@ impl<M: Machine> RaftNetworkV2<TypeConfig<M>> for PeerClient<M> {
                 return Ok(futures::stream::empty().boxed());
             };
             let address = self.address();
-            let link = append_stream::connect(&mut self.link, &*self.transport, &address)
+            let link = append_stream::connect(&mut self.link, &*self.transport, &address, &self.retention)
                 .await
                 .map_err(unreachable::<M>)?;
             let input = futures::stream::iter([first]).chain(input);
@@ -262,17 +270,24 @@ impl<M: Machine> RaftNetworkV2<TypeConfig<M>> for PeerClient<M> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<M>>, StreamingError<TypeConfig<M>>> {
+        let Snapshot { meta, snapshot: file } = snapshot;
+        let upto = meta.last_log_id.map_or(0, |last| last.index);
+        let transfer = self.retention.begin(self.target, upto, file.file_bytes());
         // Checksums and encryption of a whole snapshot would delay the entries for other peers.
         crate::tasks::leave().await;
         let address = self.address();
-        let Snapshot { meta, snapshot: file } = snapshot;
-        let sending = snapshot_stream::send(&*self.transport, &address, self.blocking, vote, meta, file);
+        let sending = self
+            .transfers
+            .send(&*self.transport, &address, self.blocking, vote, meta, file);
         tokio::select! {
             biased;
             // Handle cancellation first: the receiver then sees the stream end and drops the data.
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = sending => match sent {
-                Ok(vote) => Ok(SnapshotResponse::new(vote)),
+                Ok(vote) => {
+                    transfer.installed();
+                    Ok(SnapshotResponse::new(vote))
+                }
                 Err(error) => Err(StreamingError::from(unreachable::<M>(error))),
             },
         }

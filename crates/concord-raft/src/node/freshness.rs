@@ -8,7 +8,8 @@
 //! ```
 //!
 //! A node becomes up to date when one read succeeds in time. It remains so while it is less than [`READY_LAG_MAX`]
-//! behind. The second condition is much weaker than the first, so that readiness does not flap under load.
+//! behind. The second condition is much weaker than the first, so that readiness does not flap under load. After a
+//! stall of its disk, a node must catch up again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +33,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
     let retry = inner.config.timing.heartbeat;
     while inner.engine.stop.reason().is_none() {
         // Heartbeats are recorded without a notification, so this has to poll.
-        if !inner.has_leader(&inner.engine.metrics()) {
+        if !inner.has_leader(&inner.engine.metrics()) || inner.disk_stall().is_some() {
             inner.pause(retry).await;
             continue;
         }
@@ -74,6 +75,7 @@ impl<M: Machine> Inner<M> {
         let mut mark = committed_now();
         while contact.is_fresh(READY_LAG_MAX)
             && self.has_leader(&self.engine.metrics())
+            && self.disk_stall().is_none()
             && self.engine.stop.reason().is_none()
         {
             self.pause(LOOK_INTERVAL).await;

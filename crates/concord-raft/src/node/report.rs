@@ -8,13 +8,18 @@ use concord_core::version::MachineVersion;
 use openraft::metrics::RaftMetrics;
 use openraft::{Instant, ServerState};
 
-use super::Inner;
+use super::{Inner, stalled_disk};
 use crate::consensus::Consensus;
 use crate::limits::READY_LAG_MAX;
 use crate::membership::lag_of;
 use crate::message::admin::VersionsKnown;
+use crate::mutants::mutant;
 use crate::status::{MemberStatus, NodeStatus, Role};
 use crate::types::{LogId, Peer, TypeConfig};
+
+/// How long entries may wait for a majority, or for their own bytes, before the node is not ready. Later writes wait
+/// behind them, and time out.
+const ENTRIES_WAIT_MAX: Duration = Duration::from_secs(5);
 
 fn index(id: Option<LogId>) -> LogIndex {
     LogIndex::new(id.map_or(0, |id| id.index))
@@ -39,7 +44,8 @@ impl<M: Machine> Inner<M> {
         };
         let quorum_silent = self.engine.quorum_silence(&metrics);
         let machine = M::version_of(&published.view);
-        let members = self.members_of(&metrics);
+        let disk_stalled_ms = self.disk_stall().map(super::millis);
+        let members = self.members_of(&metrics, disk_stalled_ms.is_some());
         let mut status = NodeStatus {
             node_id: identity.node_id,
             store_id: identity.store_id,
@@ -63,12 +69,16 @@ impl<M: Machine> Inner<M> {
             withholds_votes: self.engine.votes.is_withheld(),
             receiving_snapshot: self.server.inbox.progress(),
             disk_full: self.log.is_full(),
+            disk_stalled_ms,
             unready: None,
             machine,
             machine_known: self.engine.versions.own().machine,
             held_back_by: self.held_back_by(machine.version),
             stopped,
         };
+        status
+            .warnings
+            .extend(disk_stalled_ms.map(stalled_disk::describe));
         status.unready = self.obstacle(&status);
         status
     }
@@ -77,8 +87,12 @@ impl<M: Machine> Inner<M> {
     fn obstacle(&self, status: &NodeStatus) -> Option<String> {
         let patience = self.patience();
         let quorum_silent = status.quorum_silent_ms.map(Duration::from_millis);
+        // Asked first, because it must see every status.
+        let waiting_entries = self.waiting_entries(status);
         let reason = if let Some(stopped) = &status.stopped {
             stopped.to_string()
+        } else if let Some(stalled_ms) = status.disk_stalled_ms {
+            stalled_disk::describe(stalled_ms)
         } else if status.cluster_id.is_none() {
             let outside = "this node belongs to no cluster yet";
             let reason = self.formation.waits_for();
@@ -99,6 +113,8 @@ impl<M: Machine> Inner<M> {
             "this node has received no data from its cluster yet".to_owned()
         } else if status.disk_full {
             "the disk is full: this node rejects new data".to_owned()
+        } else if let Some(reason) = waiting_entries {
+            reason
         } else if !self.is_fresh() {
             let behind = status
                 .commit_index
@@ -112,6 +128,23 @@ impl<M: Machine> Inner<M> {
             return None;
         };
         Some(reason)
+    }
+
+    /// Returns why no write can complete, although the leader and its followers hear each other.
+    fn waiting_entries(&self, status: &NodeStatus) -> Option<String> {
+        let (contact, limit) = (&self.engine.contact, ENTRIES_WAIT_MAX.max(self.patience()));
+        let uncommitted = contact.uncommitted_for(status.commit_index, status.last_index);
+        let arriving = contact.arriving_for(self.config.timing.election_max);
+        if uncommitted >= limit && !mutant!("leader-that-cannot-commit-is-ready") {
+            Some(uncommitted_entry(status, uncommitted))
+        } else if arriving >= limit {
+            Some(format!(
+                "this node has been receiving the same entries for {} s: the link from the leader is slow",
+                arriving.as_secs()
+            ))
+        } else {
+            None
+        }
     }
 
     /// Returns whether the missing leader makes this node unready. An election is short, so it only counts for a node
@@ -143,7 +176,8 @@ impl<M: Machine> Inner<M> {
             .held_back_by(members, self.engine.node_id, cluster)
     }
 
-    fn members_of(&self, metrics: &RaftMetrics<TypeConfig<M>>) -> Vec<MemberStatus> {
+    /// While the disk of this node is stalled, consensus may not run. The silence of a member then says nothing about it.
+    fn members_of(&self, metrics: &RaftMetrics<TypeConfig<M>>, is_disk_stalled: bool) -> Vec<MemberStatus> {
         let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
         let leads = metrics.state == ServerState::Leader;
         let member = |(id, peer): (&u64, &Peer)| {
@@ -158,6 +192,7 @@ impl<M: Machine> Inner<M> {
                 .as_ref()
                 .and_then(|all| all.get(id).cloned().flatten());
             let silence = heard.map_or_else(|| self.engine.contact.led(*id), |at| at.elapsed());
+            let silence = (other && !is_disk_stalled).then_some(silence);
             let versions = &self.engine.versions;
             let known = if *id == self.engine.node_id.get() {
                 Some(versions.stated())
@@ -171,8 +206,8 @@ impl<M: Machine> Inner<M> {
                 voter: voters.contains(id),
                 matched: matched.map(|id| LogIndex::new(id.index)),
                 lag_entries: matched.map(|_| lag_of(metrics, NodeId::new(*id))),
-                silent_ms: other.then(|| super::millis(silence)),
-                answers: self.answers(*id, other.then_some(silence), metrics.current_leader),
+                silent_ms: silence.map(super::millis),
+                answers: self.answers(*id, silence, metrics.current_leader),
                 machine: known.as_ref().map(|known| known.machine),
                 product: stated(known.as_ref(), |known| &known.product),
                 client_url: stated(known.as_ref(), |known| &known.client_url),
@@ -200,6 +235,24 @@ impl<M: Machine> Inner<M> {
             None => self.engine.versions.has_answered(id),
         }
     }
+}
+
+/// Describes the first uncommitted entry. Only the leader knows which voters lack it.
+fn uncommitted_entry(status: &NodeStatus, waited: Duration) -> String {
+    let (entry, waited_s) = (status.commit_index.get().saturating_add(1), waited.as_secs());
+    if status.role != Role::Leader {
+        return format!(
+            "the leader has not committed entry {entry} for {waited_s} s: writes wait for a majority"
+        );
+    }
+    let others = status.voters().filter(|voter| voter.node_id != status.node_id);
+    let lacking = others.filter(|voter| voter.matched.is_none_or(|matched| matched.get() < entry));
+    let lacking: Vec<String> = lacking.map(|voter| voter.node_id.to_string()).collect();
+    format!(
+        "this node leads, but has not committed entry {entry} for {waited_s} s: check the links and disks of the voters \
+         that lack it: {}",
+        lacking.join(", ")
+    )
 }
 
 /// Returns a text that a member states about itself. `None` if it is empty.

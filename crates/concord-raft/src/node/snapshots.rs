@@ -1,19 +1,24 @@
 //! Decides when a node takes snapshots, and how much of its log it purges afterwards.
 //!
-//! Openraft counts entries, which can be a byte or a megabyte each. This module counts bytes instead. It also frees
-//! space on a full disk: it keeps no entries for absent nodes, and puts all applied entries into a snapshot
+//! `adapter/backlog.rs` says when a snapshot is due, and `adapter/retention.rs` which entries followers need. This module
+//! also frees space on a full disk: it keeps no entries for other nodes, and puts all applied entries into a snapshot
 //! immediately, so that the log and the previous snapshot can be deleted.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use concord_core::machine::Machine;
+use openraft::metrics::RaftMetrics;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{Inner, Node};
+use crate::adapter::retention::Need;
+use crate::alarm::Alarm;
 use crate::error::StopReason;
 use crate::log::LogHealth;
+use crate::mutants::mutant;
+use crate::types::TypeConfig;
 
 /// How often a node with a full disk tries to free space.
 const MAKE_ROOM: Duration = Duration::from_secs(2);
@@ -21,6 +26,13 @@ const MAKE_ROOM: Duration = Duration::from_secs(2);
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// The shortest pause between two attempts, as a multiple of the time that the last snapshot took.
 const REST_PART: u32 = 10;
+/// How often the leader checks whether a follower still needs the entries that are kept for it.
+const REVIEW: Duration = Duration::from_millis(250);
+/// How long such a follower may be silent after it has installed its snapshot.
+const ABSENT: Duration = Duration::from_secs(10);
+/// The size of the further entries that are kept for followers, as a multiple of the snapshot. If a link can carry the
+/// writes, they are smaller than the snapshot that travels in the same time.
+const KEPT_SNAPSHOTS: u64 = 2;
 
 /// Why no snapshot could be taken.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,12 +55,16 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
     let engine = &inner.engine;
     let mut health = inner.log.health();
     let mut rest_until = Instant::now();
+    let retention = engine.backlog.retention();
+    let (mut alarm, mut review) = (Alarm::default(), None);
     loop {
         tokio::select! {
             biased;
             _ = engine.stop.stopped() => return,
             () = engine.backlog.changed() => {}
             () = full_until(&mut health, rest_until) => {}
+            () = retention.began() => {}
+            () = alarm.at(review) => {}
         }
         let began = Instant::now();
         let taken = engine.backlog.snapshot_index();
@@ -61,11 +77,14 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         inner.log.keep_free(engine.backlog.snapshot_bytes());
         let is_full = inner.log.is_full();
         let is_due = engine.backlog.is_due() || is_full && engine.backlog.bytes() > 0;
-        let purgeable = if is_full {
+        let needs = inner.needs();
+        review = (!needs.is_empty()).then(|| began + REVIEW);
+        let overdue = if is_full {
             Some(taken)
         } else {
-            inner.purgeable(taken)
+            inner.overdue(taken, &needs)
         };
+        let purgeable = inner.purgeable(taken, &needs).max(overdue);
         let raft = engine.raft.clone();
         let asked = engine.tasks.scope(async move {
             if is_due {
@@ -78,6 +97,9 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         });
         if asked.await.is_err() {
             return;
+        }
+        if let Some(upto) = overdue {
+            inner.give_up(upto);
         }
         let pause = MAKE_ROOM.max(engine.backlog.last_took() * REST_PART);
         rest_until = began + pause;
@@ -105,12 +127,72 @@ impl<M: Machine> Inner<M> {
     }
 
     /// Returns the last entry that can be purged after a snapshot that ends with entry `taken`. The entries after it
-    /// stay within both limits of the configuration.
-    fn purgeable(&self, taken: u64) -> Option<u64> {
+    /// stay within both limits of the configuration, unless a follower needs them.
+    fn purgeable(&self, taken: u64, needs: &[Need]) -> Option<u64> {
         let kept = self.config.snapshot;
         let by_number = taken.checked_sub(kept.log_entries_kept).filter(|last| *last > 0);
-        by_number.max(self.log.purgeable(taken, kept.log_bytes_kept))
+        let upto = by_number.max(self.log.purgeable(taken, kept.log_bytes_kept))?;
+        if mutant!("log-is-purged-behind-a-travelling-snapshot") {
+            return Some(upto);
+        }
+        Some(needs.iter().map(|need| need.after).fold(upto, u64::min))
     }
+
+    /// Returns the last entry that must be purged even if a follower needs it.
+    fn overdue(&self, taken: u64, needs: &[Need]) -> Option<u64> {
+        let sent = needs.iter().map(|need| need.snapshot_bytes);
+        let snapshot_bytes = sent.fold(self.engine.backlog.snapshot_bytes(), u64::max);
+        let further_bytes = snapshot_bytes.saturating_mul(KEPT_SNAPSHOTS);
+        let kept_bytes = further_bytes.saturating_add(self.config.snapshot.log_bytes_kept);
+        self.log.purgeable(taken, kept_bytes)
+    }
+
+    /// Returns the entries that followers still need after their snapshots.
+    fn needs(&self) -> Vec<Need> {
+        let (metrics, kept) = (self.engine.metrics(), self.config.snapshot.log_entries_kept);
+        let retention = self.engine.backlog.retention();
+        retention.review(|need| catches_up(need, &metrics, kept))
+    }
+
+    /// Keeps the entries up to `upto` for no follower.
+    fn give_up(&self, upto: u64) {
+        let retention = self.engine.backlog.retention();
+        retention.give_up(upto);
+        retention.review(|need| {
+            if need.after < upto {
+                tracing::warn!(
+                    "cannot keep more of the log for node {}: it will need another snapshot. Its link or its disk is \
+                     too slow for the writes, or the disk of this node is full",
+                    need.follower
+                );
+            }
+            need.after >= upto
+        });
+    }
+}
+
+/// Updates a need, and returns whether its follower is still catching up. It has caught up when it lacks no more entries
+/// than are `kept` for every node.
+fn catches_up<M: Machine>(need: &mut Need, metrics: &RaftMetrics<TypeConfig<M>>, kept: u64) -> bool {
+    let Some(installed) = need.installed else {
+        return true;
+    };
+    let Some(matched) = metrics
+        .replication
+        .as_ref()
+        .and_then(|all| all.get(&need.follower))
+    else {
+        // This node no longer leads, or the follower was removed.
+        return false;
+    };
+    need.after = need.after.max(matched.map_or(0, |id| id.index));
+    let heard = metrics
+        .heartbeat
+        .as_ref()
+        .and_then(|all| all.get(&need.follower)?.as_ref());
+    let answers = heard.is_some_and(|at| openraft::Instant::elapsed(&**at) < ABSENT);
+    let applied = metrics.last_applied.map_or(0, |id| id.index);
+    (answers || installed.elapsed() < ABSENT) && need.after.saturating_add(kept) < applied
 }
 
 /// Returns when the disk is full, but not before `rest_until`.

@@ -1,4 +1,4 @@
-//! Logs changes of leaders and members: one line for each change that matters to an operator.
+//! Logs changes of leaders, members and readiness: one line for each change that matters to an operator.
 //!
 //! ```text
 //!   twice a second: the status ──> Story: what has changed since the last line? ──> tracing
@@ -15,7 +15,7 @@ use concord_core::ids::{NodeId, Term};
 use concord_core::machine::Machine;
 use tokio::time::Instant;
 
-use super::Inner;
+use super::{Inner, stalled_disk};
 use crate::status::{MemberStatus, NodeStatus, Role};
 
 /// How often the node checks its status.
@@ -50,6 +50,8 @@ struct Story {
     /// The members, and whether each is a voter. Empty before the first status of a cluster.
     members: BTreeMap<NodeId, bool>,
     is_ready: bool,
+    /// Since when the disk has not completed a write, if that was reported.
+    disk_stalled: Option<Instant>,
 }
 
 /// One log line.
@@ -90,6 +92,12 @@ enum Line {
     Removed {
         member: NodeId,
     },
+    DiskStalled {
+        stalled_ms: u64,
+    },
+    DiskBack {
+        stalled: Duration,
+    },
     Ready,
     NotReady {
         reason: String,
@@ -105,6 +113,7 @@ impl Story {
             silent: BTreeMap::new(),
             members: BTreeMap::new(),
             is_ready: false,
+            disk_stalled: None,
         }
     }
 
@@ -112,11 +121,34 @@ impl Story {
         if status.cluster_id.is_none() || status.stopped.is_some() {
             return Vec::new();
         }
-        let mut lines = Vec::from_iter(self.leader(status, now));
+        let mut lines = Vec::from_iter(self.disk(status, now));
+        if self.disk_stalled.is_some() {
+            // Consensus may be waiting for the disk, so the status would blame other nodes.
+            self.is_ready = false;
+            return lines;
+        }
+        lines.extend(self.leader(status, now));
         self.membership(status, &mut lines);
         self.silence(status, now, &mut lines);
         lines.extend(self.readiness(status));
         lines
+    }
+
+    fn disk(&mut self, status: &NodeStatus, now: Instant) -> Option<Line> {
+        match (status.disk_stalled_ms, self.disk_stalled) {
+            (Some(stalled_ms), None) => {
+                let since = now.checked_sub(Duration::from_millis(stalled_ms));
+                self.disk_stalled = since.or(Some(now));
+                Some(Line::DiskStalled { stalled_ms })
+            }
+            (None, Some(since)) => {
+                self.disk_stalled = None;
+                self.leaderless = None;
+                let stalled = now.duration_since(since);
+                Some(Line::DiskBack { stalled })
+            }
+            (Some(_), Some(_)) | (None, None) => None,
+        }
     }
 
     fn leader(&mut self, status: &NodeStatus, now: Instant) -> Option<Line> {
@@ -240,8 +272,13 @@ impl Line {
             | Self::Voter { .. }
             | Self::Learner { .. }
             | Self::Removed { .. }
+            | Self::DiskBack { .. }
             | Self::Ready => tracing::info!("{self}"),
-            Self::NoLeader { .. } | Self::NoMajority { .. } | Self::Silent { .. } | Self::NotReady { .. } => {
+            Self::NoLeader { .. }
+            | Self::NoMajority { .. }
+            | Self::Silent { .. }
+            | Self::DiskStalled { .. }
+            | Self::NotReady { .. } => {
                 tracing::warn!("{self}");
             }
         }
@@ -306,6 +343,20 @@ impl fmt::Display for Line {
             Self::Voter { member } => write!(f, "node {member} is now a voter"),
             Self::Learner { member } => write!(f, "node {member} is now a learner"),
             Self::Removed { member } => write!(f, "node {member} was removed from the cluster"),
+            Self::DiskStalled { stalled_ms } => {
+                write!(
+                    f,
+                    "this node is not ready: {}",
+                    stalled_disk::describe(*stalled_ms)
+                )
+            }
+            Self::DiskBack { stalled } => {
+                write!(
+                    f,
+                    "the disk completes writes again, after {} s",
+                    stalled.as_secs()
+                )
+            }
             Self::Ready => write!(f, "this node is ready"),
             Self::NotReady { reason } => write!(f, "this node is not ready: {reason}"),
         }

@@ -149,6 +149,7 @@ pub(super) struct World {
     incarnation: u64,
     faults: Vec<Fault>,
     stop_after: Option<u64>,
+    pub(super) is_stalled: bool,
     capacity: Option<u64>,
     counts: Counts,
     observer: Option<Observer>,
@@ -168,6 +169,7 @@ impl World {
             incarnation: 0,
             faults: Vec::new(),
             stop_after: None,
+            is_stalled: false,
             capacity: None,
             counts: Counts::default(),
             observer: None,
@@ -240,6 +242,7 @@ impl World {
     pub(super) fn heal(&mut self) {
         self.faults.clear();
         self.stop_after = None;
+        self.is_stalled = false;
     }
 
     pub(super) fn stop_after(&mut self, changes: u64) {

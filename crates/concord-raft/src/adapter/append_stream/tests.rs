@@ -7,7 +7,7 @@ use openraft::raft::StreamAppendError;
 use super::*;
 use crate::message::raft::{AppendOutcome, AppendRequest};
 use crate::message::{self, decode};
-use crate::types::{Entry, LogId, Payload, Vote, log_id};
+use crate::types::{EncodedBatch, Entry, LogId, Payload, Vote, log_id};
 
 type Request = AppendEntriesRequest<TypeConfig<Store>>;
 type Answer = Result<StreamAppendResult<TypeConfig<Store>>, RPCError<TypeConfig<Store>>>;
@@ -47,6 +47,9 @@ fn link(session: u64) -> (AppendLink, Peer) {
             duplex,
             session,
             broken: false,
+            follower: 2,
+            attempts: Attempts::default(),
+            retention: Arc::default(),
         },
         Peer { requests, answers },
     )
@@ -183,6 +186,38 @@ async fn a_silent_peer_breaks_the_link() {
     );
     assert!(began.elapsed() >= STALL);
     assert!(link.broken);
+}
+
+/// Returns a request with one entry of a megabyte.
+fn large_request(index: u64) -> BoxStream<'static, Request> {
+    let mut request = request(index);
+    request.entries[0].payload = Payload::Normal(EncodedBatch::new(vec![0; 1_000_000].into()));
+    futures::stream::iter([request]).boxed()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_request_has_time_to_travel() {
+    let (mut link, peer) = link(1);
+    let mut session = Box::pin(start(&mut link, large_request(1)));
+    let waited = tokio::time::timeout(STALL * 90, session.next()).await;
+    assert!(waited.is_err(), "{waited:?}");
+    peer.answer(1, matched(1));
+    assert_eq!(acked(session.next().await), Some(log_id(1, 1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_peer_does_not_prevent_a_purge_that_is_overdue() {
+    let (mut link, _peer) = link(1);
+    let retention = Arc::clone(&link.retention);
+    let mut session = Box::pin(start(&mut link, large_request(7)));
+    retention.give_up(6);
+    assert!(tokio::time::timeout(STALL, session.next()).await.is_err());
+    retention.give_up(7);
+    let ended = tokio::time::timeout(STALL, session.next()).await;
+    assert!(
+        matches!(ended, Ok(Some(Err(RPCError::Unreachable(_))))),
+        "{ended:?}"
+    );
 }
 
 #[tokio::test(start_paused = true)]

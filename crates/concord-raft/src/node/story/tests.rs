@@ -31,6 +31,7 @@ fn status(role: Role, leader: Option<u64>, silent_ms: [Option<u64>; 3]) -> NodeS
         withholds_votes: false,
         receiving_snapshot: None,
         disk_full: false,
+        disk_stalled_ms: None,
         unready: leader.is_none().then(|| "this node knows no leader".to_owned()),
         warnings: Vec::new(),
         machine: ClusterVersion::BASE,
@@ -145,6 +146,32 @@ async fn every_node_logs_changes_of_the_membership() {
             "3: node 4 at 10.0.0.4:4100 joined the cluster as a learner",
             "5: node 4 is now a voter",
             "5: node 3 was removed from the cluster",
+        ]
+    );
+}
+
+#[test]
+fn a_leader_with_a_stalled_disk_blames_no_other_node() {
+    let leading = status(Role::Leader, Some(1), [None, Some(0), Some(0)]);
+    let stalled = |stalled_ms| NodeStatus {
+        disk_stalled_ms: Some(stalled_ms),
+        ..status(Role::Leader, None, [None, Some(stalled_ms), Some(stalled_ms)])
+    };
+    let following = status(Role::Follower, Some(2), [None; 3]);
+    let logged = lines(&[
+        (0, leading),
+        (3, stalled(2_000)),
+        (9, stalled(8_000)),
+        (10, following),
+    ]);
+    assert_eq!(
+        logged[2..],
+        [
+            "3: this node is not ready: the disk of this node has not completed a write to the log for 2 s: check the \
+             device of the data directory",
+            "10: the disk completes writes again, after 9 s",
+            "10: node 2 leads the cluster, in term 7",
+            "10: this node is ready",
         ]
     );
 }
