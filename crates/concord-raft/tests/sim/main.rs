@@ -37,6 +37,7 @@ mod plan;
 #[path = "../../src/mutants.rs"]
 mod planted;
 mod scenario;
+mod slow;
 mod surroundings;
 mod trace;
 mod watchers;

@@ -4,6 +4,8 @@
 //! A stream keeps its order, as TCP does. Different streams and calls can overtake each other. A *blocked* link loses calls,
 //! and its streams wait until the link works again or the connection times out. A *held* link also loses calls, but
 //! delivers all messages of its streams when it is released, however late.
+//!
+//! Each link has a [`Bandwidth`] in each direction, which its streams share equally.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -19,6 +21,7 @@ use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 use crate::trace::Trace;
 
@@ -29,6 +32,30 @@ const LOST_CALL_MS: u64 = 30_000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The share of connection attempts on blocked links that a firewall refuses.
 const FIREWALL_REFUSES_PERCENT: u64 = 30;
+
+/// The capacity of one direction of a link.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Bandwidth {
+    pub(crate) bytes_per_ms: u64,
+    /// The length of the queue in front of the link. Calls wait in it behind the bytes of streams.
+    pub(crate) queue_ms: u64,
+}
+
+impl Bandwidth {
+    /// 1 Gbit/s.
+    pub(crate) const FAST: Self = Self {
+        bytes_per_ms: 125_000,
+        queue_ms: 0,
+    };
+}
+
+/// The streams that could not send everything on a link in one step.
+#[derive(Clone, Copy, Default)]
+struct Load {
+    streams: u64,
+    /// The rest of the messages that they are sending.
+    bytes: u64,
+}
 
 /// Returns the address of a node.
 pub(crate) fn address_of(node: usize) -> String {
@@ -42,6 +69,7 @@ fn node_at(address: &str) -> Option<usize> {
 type CallAnswer = oneshot::Sender<Result<Bytes, TransportError>>;
 
 /// A running node on the network.
+#[derive(Clone)]
 struct Attached {
     inbound: Arc<dyn Inbound>,
     handle: Handle,
@@ -81,6 +109,8 @@ struct Pipe {
     to: usize,
     /// The messages, each with its earliest arrival time.
     messages: VecDeque<(u64, Option<Bytes>)>,
+    /// When the first message began to arrive, and how many of its bytes have.
+    arriving: Option<(u64, u64)>,
     inbox: Option<mpsc::Sender<Bytes>>,
 }
 
@@ -100,6 +130,11 @@ struct Net {
     blocked: Vec<Vec<bool>>,
     /// The held links, from one node to another.
     held: BTreeSet<(usize, usize)>,
+    bandwidths: Vec<Vec<Bandwidth>>,
+    /// The links that were full in the last step.
+    loads: BTreeMap<(usize, usize), Load>,
+    /// The incomplete messages of this step: the node that accepted the stream, the lane, and the time of the first byte.
+    incomplete: Vec<(usize, Lane, u64)>,
     latency_ms: Range<u64>,
     /// The share of messages and calls that are delayed for long or lost, per mille.
     disturbed_per_mille: u64,
@@ -127,6 +162,9 @@ impl Network {
             nodes: (0..nodes).map(|_| None).collect(),
             blocked: vec![vec![false; nodes]; nodes],
             held: BTreeSet::new(),
+            bandwidths: vec![vec![Bandwidth::FAST; nodes]; nodes],
+            loads: BTreeMap::new(),
+            incomplete: Vec::new(),
             latency_ms: 1..4,
             disturbed_per_mille: 0,
             due: BTreeMap::new(),
@@ -176,6 +214,16 @@ impl Network {
         });
     }
 
+    /// Sets the bandwidth of all links.
+    pub(crate) fn set_bandwidth(&self, bandwidth: Bandwidth) {
+        self.with(|net| net.bandwidths.iter_mut().for_each(|row| row.fill(bandwidth)));
+    }
+
+    /// Sets the bandwidth of the link from one node to another.
+    pub(crate) fn set_link_bandwidth(&self, from: usize, to: usize, bandwidth: Bandwidth) {
+        self.with(|net| net.bandwidths[from][to] = bandwidth);
+    }
+
     /// Blocks or unblocks the link from one node to another.
     pub(crate) fn block(&self, from: usize, to: usize, blocked: bool) {
         self.with(|net| net.blocked[from][to] = blocked);
@@ -199,6 +247,7 @@ impl Network {
 
     /// Removes all blocks and disturbances.
     pub(crate) fn heal(&self) {
+        self.set_bandwidth(Bandwidth::FAST);
         self.with(|net| {
             net.held.clear();
             for row in &mut net.blocked {
@@ -228,7 +277,16 @@ impl Network {
         while let Some(delivery) = self.with(Net::take_due) {
             self.deliver(delivery);
         }
-        self.with(Net::move_streams);
+        for (to, lane, since_ms) in self.with(Net::move_streams) {
+            if let Some(Attached { inbound, handle }) = self.attached(to) {
+                let _clock = handle.enter();
+                inbound.receiving(lane, Instant::now() - Duration::from_millis(now_ms - since_ms));
+            }
+        }
+    }
+
+    fn attached(&self, node: usize) -> Option<Attached> {
+        self.with(|net| net.nodes[node].clone())
     }
 
     fn deliver(&self, delivery: Delivery) {
@@ -282,14 +340,8 @@ impl Network {
         identity: &PeerIdentity,
         lane: Lane,
     ) -> Result<Attached, TransportError> {
-        let attached = self.with(|net| {
-            net.nodes[to].as_ref().map(|attached| Attached {
-                inbound: Arc::clone(&attached.inbound),
-                handle: attached.handle.clone(),
-            })
-        });
         let address = peer.address.clone();
-        let Some(attached) = attached else {
+        let Some(attached) = self.attached(to) else {
             return Err(TransportError::Unreachable {
                 address,
                 reason: "the node is down".to_owned(),
@@ -333,6 +385,7 @@ impl Network {
             from,
             to,
             messages: VecDeque::new(),
+            arriving: None,
             inbox: Some(inbox),
         };
         let connection = Connection {
@@ -409,6 +462,16 @@ impl Net {
         self.now_ms + delay.max(1)
     }
 
+    /// Returns when a call or an answer that is sent now arrives.
+    fn call_arrival(&mut self, from: usize, to: usize, size_bytes: usize) -> u64 {
+        let Bandwidth {
+            bytes_per_ms,
+            queue_ms,
+        } = self.bandwidths[from][to];
+        let ahead_bytes = self.loads.get(&(from, to)).map_or(0, |load| load.bytes);
+        self.arrival() + queue_ms.min(ahead_bytes / bytes_per_ms) + size_bytes as u64 / bytes_per_ms
+    }
+
     /// Returns whether a call or an answer is lost on this link.
     fn is_lost(&mut self, from: usize, to: usize) -> bool {
         if self.blocked[from][to] || self.held.contains(&(from, to)) {
@@ -454,7 +517,10 @@ impl Net {
                 }),
             )
         } else {
-            (self.arrival(), outcome)
+            (
+                self.call_arrival(from, to, outcome.as_ref().map_or(0, Bytes::len)),
+                outcome,
+            )
         };
         self.schedule(at, Delivery::Answer { outcome, answer });
     }
@@ -472,22 +538,30 @@ impl Net {
         pipe.messages.push_back((at, message));
     }
 
-    fn move_streams(&mut self) {
+    /// Moves the bytes of one millisecond. Returns the messages that are incomplete.
+    fn move_streams(&mut self) -> Vec<(usize, Lane, u64)> {
+        let loads = std::mem::take(&mut self.loads);
         let numbers: Vec<_> = self.connections.keys().copied().collect();
         for number in numbers {
-            if !self.move_stream(number) {
+            if !self.move_stream(number, &loads) {
                 self.close(number);
             }
         }
+        std::mem::take(&mut self.incomplete)
     }
 
     /// Delivers the messages of a stream that can arrive. Returns `false` when the connection has ended.
-    fn move_stream(&mut self, number: u64) -> bool {
+    fn move_stream(&mut self, number: u64, loads: &BTreeMap<(usize, usize), Load>) -> bool {
         let Some(connection) = self.connections.get_mut(&number) else {
             return true;
         };
         let mut stalled = false;
-        for pipe in &mut connection.pipes {
+        for (direction, pipe) in connection.pipes.iter_mut().enumerate() {
+            if pipe.messages.is_empty() {
+                continue;
+            }
+            let streams = loads.get(&(pipe.from, pipe.to)).map_or(1, |load| load.streams);
+            let mut share = self.bandwidths[pipe.from][pipe.to].bytes_per_ms.div_ceil(streams);
             while let Some((at, message)) = pipe.messages.front() {
                 if *at > self.now_ms || self.held.contains(&(pipe.from, pipe.to)) {
                     break;
@@ -503,8 +577,21 @@ impl Net {
                     pipe.messages.clear();
                     break;
                 };
+                let (since_ms, arrived) = pipe.arriving.get_or_insert((self.now_ms, 0));
+                let moved = share.min(message.len() as u64 - *arrived);
+                (*arrived, share) = (*arrived + moved, share - moved);
+                if let rest @ 1.. = message.len() as u64 - *arrived {
+                    let load = self.loads.entry((pipe.from, pipe.to)).or_default();
+                    (load.streams, load.bytes) = (load.streams + 1, load.bytes + rest);
+                    self.incomplete
+                        .extend((direction == 0).then_some((pipe.to, connection.lane, *since_ms)));
+                    break;
+                }
                 match inbox.try_send(message) {
-                    Ok(()) => drop(pipe.messages.pop_front()),
+                    Ok(()) => {
+                        pipe.messages.pop_front();
+                        pipe.arriving = None;
+                    }
                     Err(TrySendError::Full(_)) => break,
                     Err(TrySendError::Closed(_)) => return false,
                 }
@@ -584,7 +671,7 @@ impl Transport for SimTransport {
                     },
                 );
             } else {
-                let at = net.arrival();
+                let at = net.call_arrival(from, to, request.len());
                 let peer = peer.clone();
                 net.schedule(
                     at,

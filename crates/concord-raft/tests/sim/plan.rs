@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use concord_checks::random::Random;
 
+use crate::network::Bandwidth;
 use crate::workload::Workload;
 use crate::workload::data::Data;
 
@@ -11,13 +12,14 @@ use crate::workload::data::Data;
 const RESTORES_EVERY: u64 = 8;
 const RESTORES_AT: u64 = 2;
 /// One of this many seeds tries only one situation, depending on the remainder: late answers, older copies of a data
-/// directory, rotting bytes, removals, or a single node that grows into a cluster.
+/// directory, rotting bytes, removals, a single node that grows into a cluster, or slowness.
 const SPECIAL_EVERY: u64 = 16;
 const LATE_ANSWERS_AT: u64 = 9;
 const OLDER_COPIES_AT: u64 = 5;
 const GROWTH_AT: u64 = 13;
 const ROTTING_AT: u64 = 1;
 const REMOVALS_AT: u64 = 7;
+const SLOWNESS_AT: u64 = 15;
 /// With this remainder, a run also has crowds of writers.
 const CROWDS_AT: u64 = 3;
 
@@ -114,6 +116,27 @@ impl Fault {
     }
 }
 
+/// Something slow, with which a cluster must cope while it lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Slowness {
+    /// One entry needs more than ten seconds on every link.
+    LargeEntry,
+    /// The leader takes several snapshots while one travels to a follower.
+    LongSnapshot,
+    /// A disk completes no write for several seconds.
+    StalledDisk,
+}
+
+impl Slowness {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::LargeEntry => "slow: large entry",
+            Self::LongSnapshot => "slow: long snapshot",
+            Self::StalledDisk => "slow: stalled disk",
+        }
+    }
+}
+
 /// One run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
@@ -128,6 +151,10 @@ pub(crate) struct Plan {
     /// The longest time between two faults.
     pub(crate) fault_every_ms: u64,
     pub(crate) latency_ms_max: u64,
+    /// The bandwidth of each link while faults are injected.
+    pub(crate) bandwidth: Bandwidth,
+    /// Takes the place of the faults.
+    pub(crate) slowness: Option<Slowness>,
     pub(crate) snapshot_after_entries: u64,
     pub(crate) segment_bytes: u64,
     pub(crate) workload: Workload,
@@ -160,6 +187,8 @@ impl Plan {
             faults,
             fault_every_ms: *random.pick(&[400, 1_000, 2_500]),
             latency_ms_max: *random.pick(&[2, 4, 30]),
+            bandwidth: Bandwidth::FAST,
+            slowness: None,
             snapshot_after_entries: *random.pick(&[20, 100, 100_000]),
             segment_bytes: *random.pick(&[8 << 10, 64 << 10, 1 << 20]),
             workload: Workload::draw(&mut random),
@@ -194,17 +223,37 @@ impl Plan {
         }
         plan.clock_jump_hours = *random.pick(&[1, 12]);
         plan.workload.has_election = plan.workload.restorers == 0 && random.chance(35);
+        if random.chance(25) {
+            plan.bandwidth.bytes_per_ms = *random.pick(&[250, 1_000]);
+        }
         match seed % SPECIAL_EVERY {
             LATE_ANSWERS_AT => plan.answer_late(),
             OLDER_COPIES_AT => plan.copy_directories(),
             GROWTH_AT => plan.grow(),
             ROTTING_AT => plan.rot(),
             REMOVALS_AT => plan.shrink(),
+            SLOWNESS_AT => plan.slow_down(),
             // The watchers must see all changes of a crowd before they are compacted.
             CROWDS_AT => (plan.workload.crowds, plan.kept_revisions) = (2, 1_000),
             _ => {}
         }
         plan
+    }
+
+    /// Restricts the plan to one kind of slowness. The writes of the clients need a small part of a slow link.
+    fn slow_down(&mut self) {
+        let (slowness, think_ms) = match self.seed / SPECIAL_EVERY % 3 {
+            0 => (Slowness::LargeEntry, 1_500),
+            1 => (Slowness::LongSnapshot, 200),
+            _ => (Slowness::StalledDisk, 400),
+        };
+        self.slowness = Some(slowness);
+        (self.nodes, self.spares, self.clients_per_node) = (3, 0, 1);
+        (self.snapshot_after_entries, self.segment_bytes) = (20, 64 << 10);
+        self.election_spread_ms = 500;
+        (self.workload.data, self.workload.has_election) = (Data::none(), false);
+        self.workload.weights = [6, 0, 2, 1, 1, 1, 0];
+        (self.workload.think_ms, self.workload.burst) = (think_ms, 1);
     }
 
     /// Restricts the plan to late answers, with many reads that begin shortly before the answers arrive.

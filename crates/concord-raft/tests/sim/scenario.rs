@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use crate::checks::replicas;
 use crate::panics;
 use crate::plan::Plan;
+use crate::slow;
 use crate::trace::Trace;
 use crate::workload::StoreLike;
 use crate::world::World;
@@ -94,7 +95,13 @@ fn run_phases<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
     })?;
     limit_history(world)?;
     set_quotas(world)?;
-    world.inject_faults()?;
+    match world.plan().slowness {
+        Some(slowness) => slow::run(world, slowness)?,
+        None => {
+            world.network().set_bandwidth(world.plan().bandwidth);
+            world.inject_faults()?;
+        }
+    }
     world.heal();
     recover(world)?;
     world.run_until("all are the newest machine", LIVENESS_BOUND, |world| {

@@ -28,7 +28,7 @@ const fn quick(name: &'static str, breaks: &'static str, origin: &'static str) -
     }
 }
 
-pub(super) const MUTANTS: [Mutant; 53] = [
+pub(super) const MUTANTS: &[Mutant] = &[
     quick(
         "log-acknowledges-before-sync",
         "entries are acknowledged before they are synced",
@@ -293,5 +293,30 @@ pub(super) const MUTANTS: [Mutant; 53] = [
         "deposed-leader-proclaims",
         "the deposed leader of an election becomes a candidate again by proclaiming a value",
         "D-REC-3",
+    ),
+    mutant(
+        "time-limit-ignores-moving-bytes",
+        "an entry that needs long on a slow link is sent again and again, and all writes stop",
+        "Concord 0.2",
+    ),
+    mutant(
+        "arriving-bytes-count-as-silence",
+        "heartbeats wait behind a large entry, and the followers start an election",
+        "Concord 0.2",
+    ),
+    mutant(
+        "leader-that-cannot-commit-is-ready",
+        "a leader is ready although no write can be committed",
+        "Concord 0.2",
+    ),
+    mutant(
+        "log-is-purged-behind-a-travelling-snapshot",
+        "a follower on a slow link needs one snapshot after the other",
+        "Concord 0.2",
+    ),
+    mutant(
+        "stalled-disk-counts-as-ready",
+        "a node is ready although its disk completes no write",
+        "Concord 0.2",
     ),
 ];
