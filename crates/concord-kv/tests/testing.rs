@@ -135,3 +135,28 @@ async fn three_nodes_are_ready_within_300_ms() {
     }
     panic!("none of {STARTS} starts was quick enough: {times:?}");
 }
+
+#[tokio::test]
+async fn a_follower_with_a_stalled_disk_is_not_ready_and_names_the_disk() {
+    let cluster = Cluster::start(3).await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let follower = (leader + 1) % 3;
+    let node = cluster.node(follower);
+    cluster.stall_disk(follower);
+    cluster.node(leader).put("during", "x").await.unwrap();
+    let mut looks = tokio::time::interval(Duration::from_millis(20));
+    let named = tokio::time::timeout(Duration::from_secs(60), async {
+        while !node
+            .readiness()
+            .reason()
+            .is_some_and(|reason| reason.contains("the disk"))
+        {
+            looks.tick().await;
+        }
+    });
+    let named = named.await;
+    cluster.release_disk(follower);
+    named.unwrap();
+    node.wait_until_ready(Duration::from_secs(60)).await.unwrap();
+    cluster.stop().await.unwrap();
+}

@@ -1,1 +1,134 @@
-//! Clusters on slow links and slow disks.
+//! Clusters on slow links, and the snapshots that keep a restart short.
+
+#[path = "slow_links/link.rs"]
+mod link;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use concord_checks::random::Random;
+use concord_server::client::Request;
+use tokio::time::MissedTickBehavior;
+
+use self::link::Link;
+use crate::alone;
+use crate::process::{self, Cluster, Node, eventually, free_address};
+
+/// Starts three nodes like those of the README, each behind a link.
+async fn start(settings: &str) -> (Cluster, Vec<Link>) {
+    let peers: Vec<SocketAddr> = (0..3).map(|_| free_address()).collect();
+    let links = futures::future::join_all(peers.iter().copied().map(Link::open)).await;
+    let seeds: Vec<SocketAddr> = links.iter().map(|link| link.address).collect();
+    let mut cluster = Cluster::with_seeds(&peers, &seeds);
+    for (node, seed) in cluster.nodes.iter().zip(seeds) {
+        node.settings(&format!("[peers]\nadvertise = \"{seed}\"\n{settings}"));
+    }
+    cluster.start_all();
+    cluster.ready().await;
+    (cluster, links)
+}
+
+/// Returns the place of the leader among the nodes.
+async fn leader(cluster: &Cluster) -> usize {
+    usize::try_from(cluster.leader().await).unwrap() - 1
+}
+
+/// Returns a put of bytes that cannot be compressed.
+fn put(key: &str, size_bytes: usize) -> Request {
+    let mut random = Random::new(1);
+    let value: Vec<u8> = (0..size_bytes / 8)
+        .flat_map(|_| random.bits().to_le_bytes())
+        .collect();
+    Request::put(format!("/api/v1/kv/{key}")).body("application/octet-stream", value.into())
+}
+
+/// Sends a write until it is acknowledged.
+async fn write(cluster: &Cluster, request: &Request) {
+    let client = cluster.client();
+    eventually("a write is acknowledged", async || {
+        client.send(request).await.ok()
+    })
+    .await;
+}
+
+/// Waits until a node is not ready, for a reason that contains this text.
+async fn unready(node: &Node, text: &str) {
+    let client = node.client();
+    eventually(&format!("node {} is not ready: {text}", node.id), async || {
+        let error = client.send(&Request::get("/ready")).await.err()?;
+        error.details()["reason"].as_str()?.contains(text).then_some(())
+    })
+    .await;
+}
+
+fn count_lines(cluster: &Cluster, text: &str) -> usize {
+    cluster
+        .nodes
+        .iter()
+        .map(|node| node.log().matches(text).count())
+        .sum()
+}
+
+#[tokio::test]
+async fn a_write_that_travels_for_eleven_seconds_is_committed() {
+    const VALUE_BYTES: usize = 2_200_000;
+    let _alone = alone().await;
+    let (cluster, links) = start("").await;
+    let leader = leader(&cluster).await;
+    links.iter().for_each(|link| link.limit(200_000));
+    let (client, large) = (cluster.nodes[leader].client(), put("large", VALUE_BYTES));
+    let (answer, ()) = tokio::join!(client.send(&large), async {
+        unready(&cluster.nodes[leader], "has not committed entry").await;
+        unready(
+            &cluster.nodes[(leader + 1) % 3],
+            "the link from the leader is slow",
+        )
+        .await;
+    });
+    assert!(answer.unwrap_err().may_have_happened());
+
+    write(&cluster, &put("small", 8)).await;
+    cluster.ready().await;
+    for (node, link) in cluster.nodes.iter().zip(&links) {
+        node.client()
+            .send(&Request::get("/api/v1/kv/large"))
+            .await
+            .unwrap();
+        assert!(
+            link.carried_bytes() < VALUE_BYTES * 3 / 2,
+            "the value was sent again"
+        );
+    }
+    assert!(count_lines(&cluster, "has not confirmed entries for") > 0);
+}
+
+#[tokio::test]
+async fn a_follower_catches_up_although_the_leader_takes_newer_snapshots() {
+    let _alone = alone().await;
+    let (mut cluster, links) = start("[snapshot]\nafter_entries = 10\nlog_entries_kept = 2\n").await;
+    let follower = (leader(&cluster).await + 1) % 3;
+    cluster.nodes[follower].kill();
+    write(&cluster, &put("large", 1_000_000)).await;
+    let small = put("small", 8);
+    for _ in 0..30 {
+        write(&cluster, &small).await;
+    }
+
+    links[follower].limit(400_000);
+    cluster.nodes[follower].start();
+    let writes = async {
+        let mut pace = tokio::time::interval(Duration::from_millis(25));
+        pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            pace.tick().await;
+            write(&cluster, &small).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = process::ready(&cluster.nodes[follower]) => {}
+        () = writes => {}
+    }
+    let sent = format!("sent node {} a snapshot", cluster.nodes[follower].id);
+    assert_eq!(count_lines(&cluster, &sent), 1);
+}
