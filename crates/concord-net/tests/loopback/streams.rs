@@ -180,7 +180,8 @@ async fn slow_owner_keeps_its_stream_and_takes_bounded_memory() {
     .is_ok()
     {
         sent += 1;
-        assert!(sent < 64, "{sent} MiB were taken for an owner that reads nothing");
+        // The two queues hold 34 MiB, and the buffers of the system up to 36 MiB.
+        assert!(sent < 96, "{sent} MiB were taken for an owner that reads nothing");
     }
     assert!(!duplex.sender.is_closed());
     node.engine.release(1);
