@@ -247,6 +247,23 @@ impl Recorder {
         }
     }
 
+    /// Records that a login was rejected, for its password or before that was checked. `user` is the name of a user
+    /// that exists. Other names are not recorded, because people type passwords in their place.
+    pub fn login_refused(&self, user: Option<&str>, error: &impl RequestError) {
+        if let Some(active) = &self.active
+            && active.has_room(Refusal::Unauthorized)
+        {
+            let facts = user
+                .map(|name| ("user", name.to_owned().into()))
+                .into_iter()
+                .collect();
+            let body = Body::new(TURNED_AWAY, |_| false, None, &facts);
+            active
+                .draft(Instant::now(), body)
+                .push(error.kind().code(), None, None);
+        }
+    }
+
     /// Returns the status of the log.
     pub fn status(&self) -> AuditStatus {
         self.active

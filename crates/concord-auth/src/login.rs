@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 use crate::token::{ENTROPY_BYTES, TokenHash, TokenId, Unauthorized};
 
 /// The prefix of every login token. Secret scanners can find leaked tokens by it.
-const PREFIX: &str = "lt_concord_";
+pub(crate) const PREFIX: &str = "lt_concord_";
 
 /// The length of the encoded part: 44 bytes in base64, without padding.
 const ENCODED_CHARS: usize = 59;

@@ -10,6 +10,8 @@ pub const TENANT_ROLE_PREFIX: &str = "tenant_";
 
 /// The name of a token or a role. It has 1 to [`NAME_BYTES_MAX`] of the characters `A-Z a-z 0-9 _ - . @` and
 /// starts with a letter or a digit. It therefore needs no quotes in a shell, a path or a log line.
+///
+/// Only the display name of a tenant can be free text: see [`Name::for_display`].
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(String);
 
@@ -36,7 +38,32 @@ pub enum InvalidName {
     },
 }
 
+/// The error for text that is not a valid display name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a display name must have 1 to {NAME_BYTES_MAX} bytes of text, without control characters")]
+pub struct InvalidDisplayName;
+
 impl Name {
+    /// Parses the display name of a tenant, such as `ACME Corporation`. No token or role can have a name that
+    /// [`Name::new`] rejects.
+    ///
+    /// # Errors
+    ///
+    /// If the text is blank, too long or has control characters.
+    pub fn for_display(text: impl Into<String>) -> Result<Self, InvalidDisplayName> {
+        let text = text.into();
+        if text.trim().is_empty() || text.len() > NAME_BYTES_MAX || text.contains(char::is_control) {
+            return Err(InvalidDisplayName);
+        }
+        Ok(Self(text))
+    }
+
+    /// Returns whether this is a display name that [`Name::new`] rejects.
+    #[must_use]
+    pub fn is_free_text(&self) -> bool {
+        Self::new(self.as_str()).is_err()
+    }
+
     /// Parses a name.
     ///
     /// # Errors

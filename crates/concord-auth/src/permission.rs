@@ -86,6 +86,12 @@ impl Permissions {
         Self(self.0 & other.0)
     }
 
+    /// Returns the permissions of this set that are not in the other.
+    #[must_use]
+    pub const fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+
     /// Returns the set as bits for storage: read 1, write 2, delete 4, admin 8.
     #[must_use]
     pub const fn bits(self) -> u8 {

@@ -16,6 +16,8 @@ mod ended;
 mod error;
 mod family;
 mod grant;
+mod narrowed;
+mod receipt;
 mod stored;
 mod subject;
 mod tenant;
@@ -33,6 +35,7 @@ pub use access::{Because, Explanation};
 pub use change::{Lifetime, NewToken};
 pub use error::{PolicyError, Subject};
 pub use family::OldSecret;
+pub use receipt::{KeyedRequest, Receipt};
 pub use stored::Unreadable;
 pub(crate) use stored::principal_id;
 pub use subject::subject_of;
@@ -127,7 +130,7 @@ pub struct RoleInfo {
     /// The ACLs, sorted by pattern, each with its maximum permissions. If there are any, the role applies
     /// only to keys that match one of them.
     pub acls: Vec<(Pattern, Permissions)>,
-    /// Whether the role is built in. Built-in roles always exist and cannot be changed.
+    /// Whether the role is built in. Built-in roles always exist, and their permissions cannot be changed.
     pub is_builtin: bool,
 }
 
@@ -164,6 +167,22 @@ impl<R: Records> Policy<R> {
         self.info_of(&self.family(id)?)
     }
 
+    /// Returns a token by its secret, its id or, if no token has this id, its name. A name can have the form of an
+    /// id. No error repeats a secret.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such token, or its record cannot be read.
+    pub fn find_token(&self, text: &str) -> Result<TokenInfo, PolicyError> {
+        if let Some(id) = TokenId::of_secret(text).or_else(|| TokenId::parse(text).ok()) {
+            match self.token(id) {
+                Err(PolicyError::NotFound { .. }) => {}
+                found => return found,
+            }
+        }
+        self.token_named(&Name::new(text)?)
+    }
+
     /// Returns a token by its name.
     ///
     /// # Errors
@@ -192,14 +211,6 @@ impl<R: Records> Policy<R> {
     ///
     /// If there is no such role, or its record cannot be read.
     pub fn role(&self, name: &Name) -> Result<RoleInfo, PolicyError> {
-        if let Some(builtin) = BuiltinRole::named(name.as_str()) {
-            return Ok(RoleInfo {
-                name: name.clone(),
-                permissions: builtin.permissions(),
-                acls: Vec::new(),
-                is_builtin: true,
-            });
-        }
         match self.stored_role(name)? {
             Some(role) => Ok(RoleInfo::of(name.clone(), role)),
             None => Err(PolicyError::not_found(Subject::Role, name)),
@@ -269,12 +280,13 @@ impl<R: Records> Policy<R> {
             .transpose()
     }
 
+    /// Returns a role. A built-in role has a record only while it has ACLs.
     fn stored_role(&self, name: &Name) -> Result<Option<StoredRole>, PolicyError> {
         let key = stored::role_key(name);
-        let record = self.records.get(&key);
-        Ok(record
-            .map(|record| StoredRole::decode(&key, &record))
-            .transpose()?)
+        match self.records.get(&key) {
+            Some(record) => Ok(Some(StoredRole::decode(&key, &record)?)),
+            None => Ok(BuiltinRole::named(name.as_str()).map(StoredRole::builtin)),
+        }
     }
 
     fn id_of(&self, name: &Name) -> Result<Option<TokenId>, PolicyError> {
@@ -294,10 +306,10 @@ impl<R: Records> Policy<R> {
 impl RoleInfo {
     fn of(name: Name, role: StoredRole) -> Self {
         Self {
+            is_builtin: BuiltinRole::named(name.as_str()).is_some(),
             name,
             permissions: role.permissions,
             acls: role.acls,
-            is_builtin: false,
         }
     }
 }

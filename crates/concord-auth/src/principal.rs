@@ -14,7 +14,7 @@ use crate::policy::{TenantId, principal_id};
 use crate::rights::Rights;
 use crate::token::TokenId;
 
-/// The roles that always exist and cannot be changed.
+/// The roles that always exist. Their permissions cannot be changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum BuiltinRole {
     /// All permissions.
@@ -46,6 +46,12 @@ impl BuiltinRole {
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|role| role.name() == name)
+    }
+
+    /// Returns whether ACLs can narrow the role. `admin` always applies to the cluster, and `none` to nothing.
+    #[must_use]
+    pub const fn takes_acls(self) -> bool {
+        matches!(self, Self::Editor | Self::Viewer)
     }
 
     /// Returns the permissions of the role.

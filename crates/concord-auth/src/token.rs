@@ -74,6 +74,25 @@ impl fmt::Debug for Secret {
     }
 }
 
+/// Returns a text without the secrets and login tokens in it, also incomplete ones. Use it for messages that repeat
+/// what a caller has sent.
+#[must_use]
+pub fn without_secrets(text: &str) -> String {
+    let is_encoded = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+    [PREFIX, crate::login::PREFIX]
+        .into_iter()
+        .fold(text.to_owned(), |text, prefix| {
+            let mut parts = text.split(prefix);
+            let mut shown = parts.next().unwrap_or_default().to_owned();
+            for part in parts {
+                let rest = part.trim_start_matches(is_encoded);
+                let mark = if rest.len() < part.len() { "(hidden)" } else { "" };
+                shown.extend([prefix, mark, rest]);
+            }
+            shown
+        })
+}
+
 /// The SHA-256 hash of a secret. It verifies secrets, so it is not printed either (compare CVE-2019-0201 of
 /// ZooKeeper).
 #[derive(Clone, Copy)]
@@ -147,6 +166,12 @@ impl TokenId {
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; Self::BYTES] {
         &self.0
+    }
+
+    /// Returns the id of a secret, by which its token can be found. `None` if the text is not a secret.
+    #[must_use]
+    pub fn of_secret(text: &str) -> Option<Self> {
+        Secret::parse(text.trim()).ok().map(|secret| secret.hash().id())
     }
 
     /// Parses an id in its text form.
@@ -227,6 +252,20 @@ mod tests {
     fn neither_secret_nor_hash_is_shown() {
         let shown = format!("{:?} {:?}", secret(1), secret(1).hash());
         assert_eq!(shown, "Secret(hidden) TokenHash(hidden)");
+    }
+
+    #[test]
+    fn a_message_loses_its_secrets_and_keeps_the_rest() {
+        let whole = secret(255).expose().to_owned();
+        let text = format!("`{whole}`, {}/x, lt_concord_Ab-9 or sk_concord_...", &whole[..30]);
+        let shown = "`sk_concord_(hidden)`, sk_concord_(hidden)/x, lt_concord_(hidden) or sk_concord_...";
+        assert_eq!(without_secrets(&text), shown);
+        assert_eq!(without_secrets(shown), shown);
+        assert_eq!(
+            TokenId::of_secret(&format!("{whole}\n")),
+            Some(secret(255).hash().id())
+        );
+        assert_eq!(TokenId::of_secret(&whole[..30]), None);
     }
 
     #[test]

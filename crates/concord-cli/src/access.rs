@@ -1,7 +1,9 @@
 //! Commands for tokens, roles and ACLs.
 
+mod acl;
+
 use std::fs;
-use std::io::Write as _;
+use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 
 use concord_auth::Secret;
@@ -9,8 +11,10 @@ use concord_auth::token::ENTROPY_BYTES;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
+pub(super) use self::acl::{AclOrder, acls};
 use super::args::{
-    AclCommand, CanIArgs, ClientArgs, CreateTokenArgs, ExplainAccessArgs, RoleCommand, TokenCommand,
+    CanIArgs, ClientArgs, CreateTokenArgs, ExplainAccessArgs, RoleCommand, TakeArgs, TokenCommand,
+    TokenRoleArgs,
 };
 use super::error::CliError;
 use super::output::{cell, plain};
@@ -20,7 +24,6 @@ use concord_kv::interface::random;
 
 const TOKENS: &str = "/api/v1/tokens";
 const ROLES: &str = "/api/v1/roles";
-const ACLS: &str = "/api/v1/acls";
 
 /// Returns the token that the command sends: from the file, otherwise from the variable.
 pub(super) fn token(file: Option<&Path>) -> Result<Option<Zeroizing<String>>, CliError> {
@@ -45,7 +48,13 @@ pub(super) async fn tokens(session: &mut Session, command: &TokenCommand) -> Res
             let entropy = entropy.map_err(|error| CliError::Usage(error.to_string()))?;
             session.out.line(Secret::from_entropy(&entropy).expose())
         }
-        TokenCommand::Create(args) => issue(session, create(args)).await,
+        TokenCommand::Create(args) => {
+            issue(session, create(args)).await?;
+            if args.roles.is_empty() && args.permissions.is_empty() && std::io::stderr().is_terminal() {
+                note("the token allows nothing until it has a role: `concord token grant TOKEN ROLE`");
+            }
+            Ok(())
+        }
         TokenCommand::Rotate { token, grace, .. } => {
             let grace = grace.map(|grace| format!("{}ms", grace.as_millis()));
             let request = Request::post(format!("{}/rotate", token_path(token)));
@@ -57,23 +66,25 @@ pub(super) async fn tokens(session: &mut Session, command: &TokenCommand) -> Res
             let request = Request::delete(token_path(&token.token)).query("force", force.then_some(true));
             change(session, request, "revoked").await
         }
-        TokenCommand::Grant(args) => {
-            let path = format!("{}/roles/{}", token_path(&args.token), encode(&args.role));
-            change(session, Request::put(path), "granted").await
-        }
-        TokenCommand::Take { token, force } => {
-            let path = format!("{}/roles/{}", token_path(&token.token), encode(&token.role));
-            let request = Request::delete(path).query("force", force.then_some(true));
-            change(session, request, "taken").await
-        }
+        TokenCommand::Grant(args) => grant(session, args).await,
+        TokenCommand::Take(args) => take(session, args).await,
     }
+}
+
+async fn grant(session: &mut Session, args: &TokenRoleArgs) -> Result<(), CliError> {
+    change(session, Request::put(grant_path(args)), "granted").await
+}
+
+async fn take(session: &mut Session, args: &TakeArgs) -> Result<(), CliError> {
+    let request = Request::delete(grant_path(&args.from)).query("force", args.force.then_some(true));
+    change(session, request, "taken").await
 }
 
 /// `concord role ...`
 pub(super) async fn roles(session: &mut Session, command: &RoleCommand) -> Result<(), CliError> {
     match command {
         RoleCommand::Create { role: args, at } => {
-            let (role, permissions) = (&args.role, &args.permissions);
+            let (role, permissions) = (&args.role, args.permissions.names());
             let body = match at.as_slice() {
                 // All releases accept this form.
                 [] => json!({"role": role, "permissions": permissions}),
@@ -90,7 +101,7 @@ pub(super) async fn roles(session: &mut Session, command: &RoleCommand) -> Resul
             Ok(())
         }
         RoleCommand::Update(args) => {
-            let body = json!({"permissions": args.permissions});
+            let body = json!({"permissions": args.permissions.names()});
             change(
                 session,
                 Request::put(role_path(&args.role)).json(&body),
@@ -112,60 +123,12 @@ pub(super) async fn roles(session: &mut Session, command: &RoleCommand) -> Resul
                 ("role", plain(answer.get("role"))),
                 ("permissions", list(answer.get("permissions"))),
             ])?;
-            print_acls(session, answer.get("acls"))
+            acl::print(session, answer.get("acls"))
         }
         RoleCommand::Delete(args) => change(session, Request::delete(role_path(&args.role)), "deleted").await,
+        RoleCommand::Grant(args) => grant(session, args).await,
+        RoleCommand::Revoke(args) => take(session, args).await,
     }
-}
-
-/// `concord acl ...`
-pub(super) async fn acls(session: &mut Session, command: &AclCommand) -> Result<(), CliError> {
-    match command {
-        AclCommand::Set {
-            role,
-            pattern,
-            permissions,
-            ..
-        } => {
-            let body = json!({"role": role, "pattern": pattern, "permissions": permissions});
-            change(session, Request::put(ACLS).json(&body), "set").await?;
-            note_unallowed(session, role, permissions).await
-        }
-        AclCommand::List(args) => {
-            let request = Request::get(ACLS).query("role", Some(&args.role));
-            let answer: Value = session.client.send(&request).await?.data()?;
-            if session.out.is_json() {
-                return session.out.json(&answer);
-            }
-            print_acls(session, Some(&answer))
-        }
-        AclCommand::Delete { role, pattern, .. } => {
-            let request = Request::delete(ACLS)
-                .query("role", Some(role))
-                .query("pattern", Some(pattern));
-            change(session, request, "deleted").await
-        }
-    }
-}
-
-/// Prints a note if the ACL contains permissions that the role lacks, because these have no effect.
-async fn note_unallowed(session: &Session, role: &str, permissions: &[String]) -> Result<(), CliError> {
-    let request = Request::get(role_path(role));
-    let answer: Value = session.client.send(&request).await?.data()?;
-    let allowed = answer.get("permissions").and_then(Value::as_array);
-    let is_allowed = |name: &String| allowed.into_iter().flatten().any(|one| one == name.as_str());
-    let missing: Vec<_> = permissions
-        .iter()
-        .filter(|name| *name != "*" && !is_allowed(name))
-        .map(String::as_str)
-        .collect();
-    if !missing.is_empty() {
-        let missing = missing.join(",");
-        note(&format!(
-            "role {role} does not allow {missing}, and an ACL cannot add it: use `concord role update`"
-        ));
-    }
-    Ok(())
 }
 
 /// `concord whoami`
@@ -252,6 +215,18 @@ async fn issue(session: &mut Session, request: Request) -> Result<(), CliError> 
         return session.out.json(&answer);
     }
     session.out.line(plain(answer.get("token")))?;
+    if std::io::stderr().is_terminal() {
+        note(&format!(
+            "the id of the token is {}. Keep the secret safe: it cannot be shown again",
+            plain(answer.get("id"))
+        ));
+    }
+    if has_password(&answer) {
+        note(
+            "the token also has a password, which stays valid. Its logins have ended. \
+             To change the password, use `etcdctl user passwd`",
+        );
+    }
     if answer.get("enforced") == Some(&Value::Bool(false)) {
         note("authentication is off (auth.mode): nodes accept requests without a token");
     }
@@ -259,7 +234,7 @@ async fn issue(session: &mut Session, request: Request) -> Result<(), CliError> 
 }
 
 /// Prints a note for people to standard error, because the answer may go to a file.
-fn note(text: &str) {
+pub(super) fn note(text: &str) {
     let _ = writeln!(std::io::stderr(), "note: {text}");
 }
 
@@ -351,9 +326,14 @@ async fn show_token(session: &mut Session, request: Request) -> Result<(), CliEr
         ("created_at", moment(answer.get("created_at"))),
         ("expires_at", moment(answer.get("expires_at"))),
         ("last_used", plain(answer.get("last_used"))),
+        ("has_password", plain(answer.get("has_password"))),
     ])?;
     let until = old_secrets(&answer).map(|until| ("old secret until", until));
     session.out.facts(until)
+}
+
+fn has_password(token: &Value) -> bool {
+    token.get("has_password") == Some(&Value::Bool(true))
 }
 
 /// Returns the expiry times of a token's earlier secrets, the newest secret first.
@@ -374,15 +354,6 @@ pub(super) fn moment(millis: Option<&Value>) -> String {
         .map_or_else(|| plain(millis), |time| time.to_string())
 }
 
-fn print_acls(session: &mut Session, acls: Option<&Value>) -> Result<(), CliError> {
-    let found = acls.and_then(Value::as_array);
-    let rows = found
-        .into_iter()
-        .flatten()
-        .map(|acl| vec![cell(&plain(acl.get("pattern"))), list(acl.get("permissions"))]);
-    session.out.table(&["PATTERN", "PERMISSIONS"], rows)
-}
-
 /// Joins words with commas.
 fn list(words: Option<&Value>) -> String {
     let words = words.and_then(Value::as_array).into_iter().flatten();
@@ -392,6 +363,10 @@ fn list(words: Option<&Value>) -> String {
 
 fn token_path(token: &str) -> String {
     format!("{TOKENS}/{}", encode(token))
+}
+
+fn grant_path(args: &TokenRoleArgs) -> String {
+    format!("{}/roles/{}", token_path(&args.token), encode(&args.role))
 }
 
 fn role_path(role: &str) -> String {
@@ -404,7 +379,7 @@ impl TokenCommand {
             Self::Create(args) => &args.client,
             Self::Generate(client) | Self::List(client) | Self::Rotate { client, .. } => client,
             Self::Show(args) | Self::Revoke { token: args, .. } => &args.client,
-            Self::Grant(args) | Self::Take { token: args, .. } => &args.client,
+            Self::Grant(args) | Self::Take(TakeArgs { from: args, .. }) => &args.client,
         }
     }
 }
@@ -415,15 +390,7 @@ impl RoleCommand {
             Self::Create { role: args, .. } | Self::Update(args) => &args.client,
             Self::List(client) => client,
             Self::Show(args) | Self::Delete(args) => &args.client,
-        }
-    }
-}
-
-impl AclCommand {
-    pub(super) fn client_args(&self) -> &ClientArgs {
-        match self {
-            Self::Set { client, .. } | Self::Delete { client, .. } => client,
-            Self::List(args) => &args.client,
+            Self::Grant(args) | Self::Revoke(TakeArgs { from: args, .. }) => &args.client,
         }
     }
 }

@@ -3,9 +3,11 @@
 //! This module defines only arguments and their defaults. Each command is implemented in the file with its
 //! name.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use concord_auth::TokenId;
 use concord_core::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 use concord_query::duration;
 use reqwest::header::HeaderValue;
@@ -33,7 +35,8 @@ mod transfer;
 mod watch;
 
 pub(crate) use self::access::{
-    AclCommand, CanIArgs, CreateTokenArgs, ExplainAccessArgs, RoleCommand, TokenCommand,
+    AclCommand, CanIArgs, CreateTokenArgs, ExplainAccessArgs, RoleCommand, TakeArgs, TokenCommand,
+    TokenRoleArgs,
 };
 pub(crate) use self::audit::{AuditCommand, AuditDirArgs, AuditFilterArgs, AuditQueryArgs, AuditVerifyArgs};
 pub(crate) use self::backup::{
@@ -57,7 +60,7 @@ pub(crate) use self::lease::{LeaseCommand, PageArgs};
 pub(crate) use self::query::QueryArgs;
 pub use self::start::{ConfigArgs, ConfigCommand, StartArgs};
 pub(crate) use self::subscription::{ConsumeArgs, CreateSubscriptionArgs, SubscriptionCommand};
-pub(crate) use self::tenant::{ExportFormat, QuotaArgs, TenantCommand};
+pub(crate) use self::tenant::{CreateTenantArgs, ExportFormat, QuotaArgs, QuotaName, TenantCommand};
 pub(crate) use self::tls::{TlsArgs, TlsBeforeArgs};
 pub(crate) use self::top::TopArgs;
 pub(crate) use self::transfer::{ExportArgs, ImportArgs};
@@ -159,27 +162,17 @@ pub(crate) enum Command {
     /// Manage durable subscriptions: named positions in the change log that the cluster stores.
     #[command(subcommand)]
     Subscription(SubscriptionCommand),
-    /// Manage tokens, by which callers authenticate.
-    #[command(subcommand)]
-    Token(TokenCommand),
-    /// Manage roles: named sets of permissions for tokens.
-    #[command(subcommand)]
-    Role(RoleCommand),
-    /// Manage ACLs, which narrow a role to some keys.
-    #[command(subcommand)]
-    Acl(AclCommand),
-    /// Manage tenants: their namespaces, quotas and usage.
-    #[command(subcommand)]
-    Tenant(TenantCommand),
+    #[command(flatten)]
+    Policy(PolicyCommand),
     /// Show the principal of the current token and its permissions.
     Whoami(ClientArgs),
     /// Check whether the current token allows an action at a key.
     CanI(CanIArgs),
     /// Explain the permissions of a token at a key.
     ExplainAccess(ExplainAccessArgs),
-    /// Change the cluster: members, leadership, snapshots, compaction.
+    /// Show or change the cluster: members, leadership, snapshots, compaction, access.
     #[command(subcommand)]
-    Cluster(ClusterCommand),
+    Cluster(UnderCluster),
     /// Search the audit log, or verify that it is unchanged.
     #[command(subcommand)]
     Audit(AuditCommand),
@@ -211,6 +204,36 @@ pub(crate) enum Command {
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
     },
+}
+
+/// The commands for the policy. They work with and without the word `cluster` before them.
+#[derive(Debug, Subcommand)]
+pub(crate) enum PolicyCommand {
+    /// Manage tokens, by which callers authenticate.
+    #[command(subcommand)]
+    Token(TokenCommand),
+    /// Manage roles: named sets of permissions for tokens.
+    #[command(subcommand)]
+    Role(RoleCommand),
+    /// Manage ACLs, which narrow a role to some keys.
+    #[command(subcommand)]
+    Acl(AclCommand),
+    /// Manage tenants: their namespaces, quotas and usage.
+    #[command(subcommand)]
+    Tenant(TenantCommand),
+}
+
+/// The commands after the word `cluster`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum UnderCluster {
+    /// Show the status of a node and its cluster.
+    Status(ClientArgs),
+    /// List the members of the cluster.
+    Members(ClientArgs),
+    #[command(flatten)]
+    Change(ClusterCommand),
+    #[command(flatten)]
+    Policy(PolicyCommand),
 }
 
 /// How a client reaches the cluster, and how it prints results.
@@ -330,6 +353,11 @@ pub(crate) struct ReadyArgs {
     pub(crate) wait: Option<std::time::Duration>,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
+}
+
+/// Replaces a secret by its id, which leads to the same token. So the secret is never sent in a URL.
+fn token_reference(text: &str) -> Result<String, Infallible> {
+    Ok(TokenId::of_secret(text).map_or_else(|| text.to_owned(), |id| id.to_string()))
 }
 
 fn any_duration(text: &str) -> Result<std::time::Duration, String> {

@@ -7,7 +7,8 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
-use crate::args::{BeforeArgs, Cli, ClientArgs, Command, Output};
+use crate::access::AclOrder;
+use crate::args::{BeforeArgs, Cli, ClientArgs, Command, Output, PolicyCommand, UnderCluster};
 use crate::error::CliError;
 use crate::node::{self, NodeCommands};
 use crate::output::{self, Out};
@@ -15,6 +16,7 @@ use crate::{
     access, args, audit, backup, bench, bulk, cert, cluster, context, doctor, election, index, key, keyspace,
     lease, lock, manual, query, recover, registry, status, subscription, tenant, top, transfer, watch,
 };
+use concord_auth::without_secrets;
 use concord_client::http::{Client, Event, Follow};
 
 /// The state of a running client command: its connection and its output.
@@ -29,9 +31,11 @@ pub fn main(node: NodeCommands) -> ExitCode {
     node::provide(node);
     let shape = args::without_empty_variables(Cli::command());
     let mut shape = args::fitted(shape, output::window_columns());
-    let matches = shape.get_matches_mut();
-    args::check_values(&mut shape, &matches, std::env::args_os()).unwrap_or_else(|error| error.exit());
-    let Cli { before, command } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let matches = shape
+        .try_get_matches_from_mut(std::env::args_os())
+        .unwrap_or_else(|error| exit(&error));
+    args::check_values(&mut shape, &matches, std::env::args_os()).unwrap_or_else(|error| exit(&error));
+    let Cli { before, command } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit(&error));
     let client = match client_args(&before, &command, &matches) {
         Ok(client) => client,
         Err(error) => return print_error(&error, false),
@@ -45,12 +49,22 @@ pub fn main(node: NodeCommands) -> ExitCode {
     }
 }
 
+/// Prints an error of the command line, or the help, and ends the process. A misplaced secret is not repeated.
+fn exit(error: &clap::Error) -> ! {
+    let text = error.render().to_string();
+    let shown = without_secrets(&text);
+    if shown == text || !error.use_stderr() {
+        error.exit();
+    }
+    clap::Error::raw(error.kind(), shown.trim_start_matches("error: ")).exit()
+}
+
 /// Prints an error and returns its exit code.
 fn print_error(error: &CliError, as_json: bool) -> ExitCode {
     let (text, code) = error.report(as_json);
     if !text.is_empty() {
         // If standard error is closed too, the message is dropped.
-        let _ = writeln!(std::io::stderr(), "{text}");
+        let _ = writeln!(std::io::stderr(), "{}", without_secrets(&text));
     }
     code
 }
@@ -157,10 +171,7 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
         | Command::Subscription(_)
         | Command::Audit(_)
         | Command::Backup(_)
-        | Command::Token(_)
-        | Command::Role(_)
-        | Command::Acl(_)
-        | Command::Tenant(_)
+        | Command::Policy(_)
         | Command::Whoami(_)
         | Command::CanI(_)
         | Command::ExplainAccess(_)
@@ -181,9 +192,9 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
     let mut session = Session::new(&client)?;
     let s = &mut session;
     match command {
-        Command::Status(_) => status::status(s).await,
+        Command::Status(_) | Command::Cluster(UnderCluster::Status(_)) => status::status(s).await,
         Command::Ready(args) => status::ready(s, args.wait).await,
-        Command::Members(_) => status::members(s).await,
+        Command::Members(_) | Command::Cluster(UnderCluster::Members(_)) => status::members(s).await,
         Command::Top(args) => top::top(s, &args).await,
         Command::Bench(args) => bench::bench(s, &args).await,
         Command::Get(args) => key::get(s, &args).await,
@@ -207,14 +218,12 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
         Command::Registry(command) => registry::run(s, &command).await,
         Command::Subscription(command) => subscription::run(s, &command).await,
         Command::Audit(command) => audit::run(s, &command).await,
-        Command::Token(command) => access::tokens(s, &command).await,
-        Command::Role(command) => access::roles(s, &command).await,
-        Command::Acl(command) => access::acls(s, &command).await,
-        Command::Tenant(command) => tenant::run(s, &command).await,
+        Command::Policy(command) => policy(s, &command, AclOrder::RoleFirst).await,
+        Command::Cluster(UnderCluster::Policy(command)) => policy(s, &command, AclOrder::PatternFirst).await,
         Command::Whoami(_) => access::whoami(s).await,
         Command::CanI(args) => access::can_i(s, &args).await,
         Command::ExplainAccess(args) => access::explain(s, &args).await,
-        Command::Cluster(command) => cluster::run(s, &command).await,
+        Command::Cluster(UnderCluster::Change(command)) => cluster::run(s, &command).await,
         Command::Backup(command) => backup::run(s, &command).await,
         Command::Start(_)
         | Command::Config(_)
@@ -226,6 +235,15 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
         | Command::Man { .. } => Ok(()),
     }?;
     session.out.flush()
+}
+
+async fn policy(session: &mut Session, command: &PolicyCommand, order: AclOrder) -> Result<(), CliError> {
+    match command {
+        PolicyCommand::Token(command) => access::tokens(session, command).await,
+        PolicyCommand::Role(command) => access::roles(session, command).await,
+        PolicyCommand::Acl(command) => access::acls(session, command, order).await,
+        PolicyCommand::Tenant(command) => tenant::run(session, command).await,
+    }
 }
 
 fn completions(shell: clap_complete::Shell) -> Result<(), CliError> {
@@ -283,11 +301,16 @@ impl Command {
             Self::Ready(args) => Some(&args.client),
             Self::Top(args) => Some(&args.client),
             Self::Bench(args) => Some(&args.client),
-            Self::Status(client) | Self::Members(client) | Self::Whoami(client) => Some(client),
-            Self::Token(command) => Some(command.client_args()),
-            Self::Role(command) => Some(command.client_args()),
-            Self::Acl(command) => Some(command.client_args()),
-            Self::Tenant(command) => Some(command.client_args()),
+            Self::Status(client)
+            | Self::Members(client)
+            | Self::Whoami(client)
+            | Self::Cluster(UnderCluster::Status(client) | UnderCluster::Members(client)) => Some(client),
+            Self::Policy(command) | Self::Cluster(UnderCluster::Policy(command)) => Some(match command {
+                PolicyCommand::Token(command) => command.client_args(),
+                PolicyCommand::Role(command) => command.client_args(),
+                PolicyCommand::Acl(command) => command.client_args(),
+                PolicyCommand::Tenant(command) => command.client_args(),
+            }),
             Self::CanI(args) => Some(&args.client),
             Self::ExplainAccess(args) => Some(&args.client),
             Self::Get(args) => Some(&args.client),
@@ -311,7 +334,7 @@ impl Command {
             Self::Registry(command) => Some(command.client_args()),
             Self::Subscription(command) => Some(command.client_args()),
             Self::Audit(command) => Some(command.client_args()),
-            Self::Cluster(command) => Some(command.client_args()),
+            Self::Cluster(UnderCluster::Change(command)) => Some(command.client_args()),
         }
     }
 }

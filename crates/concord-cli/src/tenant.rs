@@ -1,9 +1,11 @@
 //! `concord tenant`: manages tenants, their quotas and their usage.
 
+use std::io::IsTerminal as _;
+
 use serde_json::{Map, Value, json};
 
-use super::access::{change, moment, pages};
-use super::args::{ClientArgs, ExportFormat, QuotaArgs, TenantCommand};
+use super::access::{change, moment, note, pages};
+use super::args::{ClientArgs, CreateTenantArgs, ExportFormat, QuotaArgs, QuotaName, TenantCommand};
 use super::error::CliError;
 use super::output::plain;
 use crate::run::Session;
@@ -15,24 +17,22 @@ const TENANTS: &str = "/api/v1/tenants";
 /// `concord tenant ...`
 pub(super) async fn run(session: &mut Session, command: &TenantCommand) -> Result<(), CliError> {
     match command {
-        TenantCommand::Create(args) => {
-            let mut body = quota(&args.quota);
-            body.insert("id".to_owned(), json!(args.id));
-            if let Some(name) = &args.name {
-                body.insert("name".to_owned(), json!(name));
-            }
-            create(session, Request::post(TENANTS).json(&Value::Object(body))).await
-        }
+        TenantCommand::Create(args) => create(session, args).await,
         TenantCommand::List(_) => list(session).await,
         TenantCommand::Show(args) => show(session, &Request::get(path(&args.id))).await,
-        TenantCommand::Update(args) => {
-            let body = Value::Object(quota(&args.quota));
-            change(session, Request::patch(path(&args.id)).json(&body), "updated").await
+        TenantCommand::Update(args) => update(session, &args.id, quota(&args.quota), "updated").await,
+        TenantCommand::Quota { id, quota, limit, .. } => {
+            let done = format!("updated: {} is {limit}", quota.field());
+            update(session, id, fields([(*quota, Some(*limit))]), &done).await
         }
         TenantCommand::Delete(args) => {
             let delete_keys = args.delete_keys.then_some(true);
             let request = Request::delete(path(&args.id)).query("delete_keys", delete_keys);
-            change(session, request, "deleted").await
+            change(session, request, "deleted").await?;
+            if !args.delete_keys && std::io::stderr().is_terminal() {
+                note(&format!("the keys {}:* stay", args.id));
+            }
+            Ok(())
         }
         TenantCommand::Usage(args) => usage(session, &args.id).await,
         TenantCommand::Export { format, .. } => {
@@ -51,7 +51,7 @@ impl TenantCommand {
     pub(super) fn client_args(&self) -> &ClientArgs {
         match self {
             Self::Create(args) => &args.client,
-            Self::List(client) | Self::Export { client, .. } => client,
+            Self::List(client) | Self::Export { client, .. } | Self::Quota { client, .. } => client,
             Self::Show(args) | Self::Usage(args) => &args.client,
             Self::Update(args) => &args.client,
             Self::Delete(args) => &args.client,
@@ -61,22 +61,58 @@ impl TenantCommand {
 
 /// Returns the given quotas in the format of the HTTP interface.
 fn quota(args: &QuotaArgs) -> Map<String, Value> {
-    let limits = [
-        ("max_keys", args.max_keys),
-        ("max_storage_bytes", args.max_storage_bytes),
-        ("max_ops_per_sec", args.max_ops_per_sec),
-    ];
+    fields([
+        (QuotaName::Keys, args.max_keys),
+        (QuotaName::StorageBytes, args.max_storage_bytes),
+        (QuotaName::OpsPerSec, args.max_ops_per_sec),
+        (QuotaName::Leases, args.max_leases),
+        (QuotaName::WatchesPerNode, args.max_watches_per_node),
+    ])
+}
+
+fn fields(limits: impl IntoIterator<Item = (QuotaName, Option<Limit>)>) -> Map<String, Value> {
     let given = limits.into_iter().filter_map(|(name, limit)| {
         let written = match limit? {
             Limit::AtMost(number) => json!(number),
             Limit::Unlimited => json!("unlimited"),
         };
-        Some((name.to_owned(), written))
+        Some((name.field().to_owned(), written))
     });
     given.collect()
 }
 
-async fn create(session: &mut Session, request: Request) -> Result<(), CliError> {
+async fn update(
+    session: &mut Session,
+    id: &str,
+    quota: Map<String, Value>,
+    done: &str,
+) -> Result<(), CliError> {
+    change(
+        session,
+        Request::patch(path(id)).json(&Value::Object(quota)),
+        done,
+    )
+    .await
+}
+
+async fn create(session: &mut Session, args: &CreateTenantArgs) -> Result<(), CliError> {
+    let keys = format!("{}:*", args.id);
+    if args
+        .namespace
+        .as_ref()
+        .is_some_and(|namespace| *namespace != keys)
+    {
+        return Err(CliError::Usage(format!(
+            "the keys of a tenant begin with its id, so --namespace must be {keys}: \
+             choose the id by the keys, and give the tenant a --name"
+        )));
+    }
+    let mut body = quota(&args.quota);
+    body.insert("id".to_owned(), json!(args.id));
+    if let Some(name) = &args.name {
+        body.insert("name".to_owned(), json!(name));
+    }
+    let request = Request::post(TENANTS).json(&Value::Object(body));
     let answer: Value = session.client.send(&request).await?.data()?;
     if session.out.is_json() {
         return session.out.json(&answer);
@@ -91,6 +127,7 @@ async fn create(session: &mut Session, request: Request) -> Result<(), CliError>
             plain(answer.pointer("/quota/max_storage_bytes")),
         ),
         ("max_ops_per_sec", plain(answer.pointer("/quota/max_ops_per_sec"))),
+        ("name", plain(answer.get("name"))),
     ])?;
     let role = plain(answer.get("role"));
     session.out.line(format!(
@@ -161,6 +198,16 @@ fn print_usage(session: &mut Session, tenant: &Value) -> Result<(), CliError> {
         ("max_ops_per_sec", plain(tenant.pointer("/quota/max_ops_per_sec"))),
         ("operations_left", plain(tenant.pointer("/usage/operations_left"))),
     ])?;
+    // Nodes before 0.3.0 do not count these.
+    if tenant.pointer("/usage/leases").is_some() {
+        session.out.facts([
+            ("leases", of(tenant, "/usage/leases", "/quota/max_leases")),
+            (
+                "watches",
+                of(tenant, "/usage/watches", "/quota/max_watches_per_node"),
+            ),
+        ])?;
+    }
     if tenant.pointer("/usage/emptying").and_then(Value::as_bool) == Some(true) {
         session.out.facts([("emptying", "true".to_owned())])?;
     }

@@ -4,9 +4,12 @@
 
 use alloc::vec::Vec;
 
+use bytes::Bytes;
+
 use crate::codec::reader::Reader;
 use crate::codec::{DecodeError, writer};
 use crate::ids::{LeaseId, Millis, Timestamp};
+use crate::namespace::is_namespace;
 use crate::policy::PrincipalId;
 
 /// A lease.
@@ -34,16 +37,25 @@ impl Lease {
 }
 
 /// The stored properties of a lease.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LeaseCell {
     pub(crate) ttl: Millis,
     pub(crate) expires_at: Timestamp,
     pub(crate) owner: PrincipalId,
+    /// The namespace of the tenant for which the lease counts. Only from machine version 4 on.
+    pub(crate) tenant: Option<Bytes>,
 }
 
+/// Stands in place of the TTL, which is never 0, if a tenant follows.
+const TENANT_FOLLOWS: u64 = 0;
+
 impl LeaseCell {
-    pub(crate) fn encode(self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(12);
+        if let Some(tenant) = &self.tenant {
+            writer::number(TENANT_FOLLOWS, &mut out);
+            writer::bytes(tenant, &mut out);
+        }
         writer::number(self.ttl.get(), &mut out);
         writer::number(self.expires_at.get(), &mut out);
         // Without an owner this adds no bytes, as in the format before leases had owners.
@@ -53,8 +65,16 @@ impl LeaseCell {
 
     pub(crate) fn decode(cell: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(cell);
+        let (tenant, ttl) = match reader.number()? {
+            TENANT_FOLLOWS => (Some(Bytes::copy_from_slice(reader.bytes()?)), reader.number()?),
+            ttl => (None, ttl),
+        };
+        if ttl == TENANT_FOLLOWS || tenant.as_deref().is_some_and(|tenant| !is_namespace(tenant)) {
+            return Err(reader.error("malformed lease of a tenant"));
+        }
         Ok(Self {
-            ttl: Millis::new(reader.number()?),
+            tenant,
+            ttl: Millis::new(ttl),
             expires_at: Timestamp::new(reader.number()?),
             owner: PrincipalId::decode(reader.rest(), &reader)?,
         })
@@ -81,6 +101,43 @@ pub(crate) fn decode_lease_key(key: &[u8]) -> Result<LeaseId, DecodeError> {
     let lease = LeaseId::new(u64::from_be_bytes(reader.array()?));
     reader.end()?;
     Ok(lease)
+}
+
+/// The number of leases of each tenant, under its namespace. Derived from the leases.
+pub(crate) mod counted {
+    use alloc::vec::Vec;
+
+    use super::{LeaseCell, Reader, writer};
+    use crate::tree::Tree;
+
+    /// Returns the number of leases of a tenant.
+    pub(crate) fn count(tree: &Tree, tenant: &[u8]) -> u64 {
+        // Only this module writes the number.
+        tree.get(tenant)
+            .map_or(0, |cell| Reader::new(&cell).number().unwrap_or_default())
+    }
+
+    /// Counts a new lease.
+    pub(crate) fn add(tree: &mut Tree, lease: &LeaseCell) {
+        change(tree, lease, 1);
+    }
+
+    /// Counts the end of a lease.
+    pub(crate) fn remove(tree: &mut Tree, lease: &LeaseCell) {
+        change(tree, lease, -1);
+    }
+
+    fn change(tree: &mut Tree, lease: &LeaseCell, by: i64) {
+        let Some(tenant) = &lease.tenant else { return };
+        let after = count(tree, tenant).saturating_add_signed(by);
+        if after == 0 {
+            tree.remove(tenant);
+            return;
+        }
+        let mut cell = Vec::with_capacity(3);
+        writer::number(after, &mut cell);
+        tree.set(tenant, &cell);
+    }
 }
 
 /// The keys attached to leases. For each lease the tree contains their number, and for each key an entry.

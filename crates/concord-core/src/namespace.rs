@@ -5,10 +5,13 @@
 //! bucket in the replicated state, which the replicated clock refills. All replicas therefore decide alike,
 //! and a restart or a new leader does not reset a limit.
 
+mod shared;
+
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
+pub use self::shared::SharedQuota;
 use crate::codec::reader::Reader;
 use crate::codec::{DecodeError, writer};
 use crate::ids::{Millis, Timestamp};

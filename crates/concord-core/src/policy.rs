@@ -1,7 +1,9 @@
 //! The replicated policy, and the guard that names the principal of a request.
 //!
 //! The policy consists of records under keys. To the store both are opaque bytes, which only `concord-auth`
-//! interprets. The policy has its own revision. The [`Guard`] of a request contains the policy revision by
+//! interprets. The one exception is [`SharedQuota`](crate::namespace::SharedQuota).
+//!
+//! The policy has its own revision. The [`Guard`] of a request contains the policy revision by
 //! which the request was authorized. If the policy has changed since, the state machine rejects the request,
 //! and it must be authorized again. A request therefore never applies by a right that no longer exists (I22).
 
@@ -154,10 +156,12 @@ pub struct Guard {
 }
 
 /// The principal of the request that is being applied.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Caller {
     pub(crate) principal: PrincipalId,
     pub(crate) is_confined: bool,
+    /// The namespace of the principal's tenant.
+    pub(crate) tenant: Option<Bytes>,
 }
 
 impl Caller {
@@ -165,10 +169,11 @@ impl Caller {
     pub(crate) const NOBODY: Self = Self {
         principal: PrincipalId::NOBODY,
         is_confined: false,
+        tenant: None,
     };
 
     /// Returns whether this caller may use a lease of this owner.
-    pub(crate) fn may_use(self, owner: PrincipalId) -> bool {
+    pub(crate) fn may_use(&self, owner: PrincipalId) -> bool {
         !self.is_confined || self.principal == owner
     }
 }

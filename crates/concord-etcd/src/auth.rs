@@ -16,6 +16,8 @@
 mod permission;
 mod secrets;
 
+use std::net::IpAddr;
+
 use concord_auth::{HiddenText, Permissions};
 use concord_kv::access::{Insists, TokenInfo};
 use concord_kv::{Concord, Error, ErrorKind};
@@ -94,6 +96,20 @@ fn refused(error: &Error) -> Status {
     status(error)
 }
 
+/// Returns the error of a login. The client for Go repeats a login only after `Unavailable`. After any other code, it
+/// ends all watches of the stream that it was about to open.
+fn login_refused(error: &Error) -> Status {
+    match error.kind() == ErrorKind::Overloaded || error.kind() == ErrorKind::RateLimited {
+        true => Status::unavailable(format!("etcdserver: {}", error.message())),
+        false => status_here(error, &[(ErrorKind::Unauthorized, EtcdError::AuthFailed)]),
+    }
+}
+
+/// Returns whether this is the user `root`, which must stay an administrator while tokens are required.
+fn is_needed_root(concord: &Concord, user: &TokenInfo) -> bool {
+    user.name.as_ref().is_some_and(|name| name.as_str() == ROOT) && concord.auth_status().is_required
+}
+
 /// Returns a password. An empty text is no password: no user can log in with it.
 fn password(text: String) -> Option<HiddenText> {
     let password = HiddenText::new(text);
@@ -157,13 +173,14 @@ impl Auth for Service {
         &self,
         request: Request<pb::AuthenticateRequest>,
     ) -> Answer<pb::AuthenticateResponse> {
+        // The listener adds the address of the client.
+        let address = request.extensions().get::<IpAddr>().copied();
         let pb::AuthenticateRequest { name, password } = request.into_inner();
         let concord = self.node.unauthenticated();
         let token = concord
-            .log_in(&name, HiddenText::new(password), self.node.token_ttl())
+            .log_in_from(address, &name, HiddenText::new(password), self.node.token_ttl())
             .await;
-        let token = token
-            .map_err(|error| status_here(&error, &[(ErrorKind::Unauthorized, EtcdError::AuthFailed)]))?;
+        let token = token.map_err(|error| login_refused(&error))?;
         let token = token.ok_or(EtcdError::AuthNotEnabled)?.expose().to_owned();
         let header = self.header();
         Ok(Response::new(pb::AuthenticateResponse { header, token }))
@@ -207,10 +224,10 @@ impl Auth for Service {
     ) -> Answer<pb::AuthUserDeleteResponse> {
         let concord = self.manager(request.extensions()).await?;
         let name = request.into_inner().name;
-        if name == ROOT && concord.auth_status().is_required {
+        let found = user(&concord, &name).await?;
+        if is_needed_root(&concord, &found) {
             return Err(EtcdError::InvalidAuthManagement.into());
         }
-        let found = user(&concord, &name).await?;
         let gone = concord.revoke(&found.id.to_string(), Insists::No).await;
         gone.map_err(|error| refused(&error))?;
         let header = self.header();
@@ -254,10 +271,10 @@ impl Auth for Service {
     ) -> Answer<pb::AuthUserRevokeRoleResponse> {
         let concord = self.manager(request.extensions()).await?;
         let pb::AuthUserRevokeRoleRequest { name, role } = request.into_inner();
-        if name == ROOT && role == ROOT && concord.auth_status().is_required {
+        let found = user(&concord, &name).await?;
+        if role == ROOT && is_needed_root(&concord, &found) {
             return Err(EtcdError::InvalidAuthManagement.into());
         }
-        let found = user(&concord, &name).await?;
         if !found.roles.iter().any(|held| held.as_str() == role) {
             return Err(EtcdError::RoleNotGranted.into());
         }

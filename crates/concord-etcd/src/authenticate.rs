@@ -83,6 +83,7 @@ pub(crate) async fn admit(
         // The node refuses it, too, and leaves a line in the audit log.
         None => (Caller::Nobody, EtcdError::UserEmpty),
     };
+    concord.extend_login(&caller, node.token_ttl());
     let admitted = concord.service().admit(caller, concord.request_timeout()).await;
     admitted.or_else(|error| match error.kind() == ErrorKind::Unauthorized {
         true if WITHOUT_VALID_TOKEN.contains(&path) => Ok(Caller::Nobody),

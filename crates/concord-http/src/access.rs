@@ -1,14 +1,19 @@
 //! Requests for tokens, roles, ACLs and permissions.
 
+mod bodies;
+mod once;
+
 use std::time::Duration;
 
-use axum::extract::FromRequestParts;
-use axum::http::request::Parts;
-use concord_api::DurationBody;
-use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use utoipa::{IntoParams, ToSchema};
 
+use self::bodies::{
+    AccessBody, AclBody, AclParams, BecauseBody, CanIBody, CanIParams, CreateRoleBody, CreateTokenBody,
+    InsistParams, IssuedBody, KeyParams, NarrowedBody, OldSecretBody, RoleBody, RoleParams, RolesBody,
+    RotateBody, SetAclBody, TokenBody, TokensBody, UpdateRoleBody, WhoamiBody,
+};
+pub(super) use self::bodies::{AfterParams, ChangedBody};
+pub(super) use self::once::Once;
 use super::answer::{ok, unversioned};
 use super::app::App;
 use super::body::{self, Json};
@@ -16,294 +21,12 @@ use super::condition::NoConditions;
 use super::docs::{ReadRefusals, WriteRefusals};
 use super::error::{ApiError, ApiResult};
 use super::hold::{PathInstance, PathName};
-use super::idempotency::IdempotencyHeader;
+use super::idempotency::IdempotencyParams;
 use super::query::{NoQuery, Query};
 use concord_audit::date_of;
 use concord_kv::access::{
-    Because, Insists, IssuedToken, OldSecret, Pattern, Permission, Permissions, RoleInfo, TokenId, TokenInfo,
+    Because, IssuedToken, OldSecret, Pattern, Permission, Permissions, RoleInfo, TokenId, TokenInfo,
 };
-
-/// A token to create.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct CreateTokenBody {
-    /// The name of the token. It must be unique.
-    #[serde(default)]
-    name: Option<String>,
-    /// The roles of the token.
-    #[serde(default)]
-    roles: Vec<String>,
-    /// Permissions for every key, in addition to the roles: some of `read`, `write`, `delete`, `admin`, or `*`.
-    #[serde(default)]
-    permissions: Vec<String>,
-    /// The time until the token expires: whole seconds, or a text such as "30d". If it is null or missing, the token
-    /// is valid until it is revoked.
-    #[serde(default)]
-    #[schema(value_type = Option<DurationBody>)]
-    ttl: Option<Box<RawValue>>,
-}
-
-/// The parameters for rotating a token.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct RotateBody {
-    /// How long the old secret stays valid: whole seconds, or a text such as "1h". If it is null or missing, the old
-    /// secret becomes invalid at once.
-    #[serde(default)]
-    #[schema(value_type = Option<DurationBody>)]
-    grace: Option<Box<RawValue>>,
-}
-
-/// A new token, or a token with a new secret.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct IssuedBody<'a> {
-    /// The secret. No later request returns it.
-    token: &'a str,
-    /// The id of the token. It is not secret.
-    id: String,
-    /// When the token expires, in milliseconds since 1970 by the cluster's clock. Null: it is valid until it is
-    /// revoked.
-    expires_at: Option<u64>,
-    /// Whether this node requires tokens. If not (`auth.mode`), it allows every request, and the token has no effect.
-    enforced: bool,
-}
-
-/// A token, without its secret.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct TokenBody {
-    /// The id of the token. It is not secret.
-    id: String,
-    /// The name of the token, if it has one.
-    name: Option<String>,
-    /// When the token was created, in milliseconds since 1970 by the cluster's clock.
-    created_at: u64,
-    /// When the token expires. Null: it is valid until it is revoked.
-    expires_at: Option<u64>,
-    /// The day (UTC) of the last use, such as `2026-11-22`. It is updated a few seconds after the use.
-    last_used: Option<String>,
-    /// Permissions for every key, in addition to the roles.
-    permissions: Vec<&'static str>,
-    /// The roles of the token.
-    roles: Vec<String>,
-    /// The earlier secrets that are still valid after a rotation, the newest first.
-    old_secrets: Vec<OldSecretBody>,
-}
-
-/// An earlier secret of a token.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct OldSecretBody {
-    /// When the secret expires, in milliseconds since 1970 by the cluster's clock.
-    expires_at: Option<u64>,
-    /// The day (UTC) of the last use.
-    last_used: Option<String>,
-}
-
-/// A page of tokens.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct TokensBody {
-    /// The tokens, in the order of their ids.
-    tokens: Vec<TokenBody>,
-    /// The `after` of the next page. Null on the last page.
-    next: Option<String>,
-}
-
-/// A role.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct RoleBody {
-    /// The name of the role.
-    role: String,
-    /// The permissions of the role. ACLs can only narrow them.
-    permissions: Vec<&'static str>,
-    /// The ACLs of the role. If there are any, the role applies only to keys that match one of them.
-    acls: Vec<AclBody>,
-    /// Whether the role is built in. Built-in roles cannot be changed or deleted.
-    builtin: bool,
-}
-
-/// An ACL of a role.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct AclBody {
-    /// The pattern of the keys. `*` stands for any characters; all other characters stand for themselves.
-    pattern: String,
-    /// The maximum permissions for these keys.
-    permissions: Vec<&'static str>,
-}
-
-/// A page of roles.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct RolesBody {
-    /// The roles: first the built-in ones, then the others in the order of their names.
-    roles: Vec<RoleBody>,
-    /// The `after` of the next page. Null on the last page.
-    next: Option<String>,
-}
-
-/// A role to create.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct CreateRoleBody {
-    /// The name of the role.
-    role: String,
-    /// The permissions of the role: some of `read`, `write`, `delete`, `admin`, or `*`.
-    permissions: Vec<String>,
-    /// Patterns that limit the role to the keys that match one of them. Without patterns, the role applies to every
-    /// key.
-    #[serde(default)]
-    at: Vec<String>,
-}
-
-/// The confirmation for removing the last administrator.
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields, default)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct InsistParams {
-    /// Perform the request even if no token can administer the cluster afterwards.
-    force: bool,
-}
-
-impl InsistParams {
-    const fn insists(&self) -> Insists {
-        if self.force { Insists::Yes } else { Insists::No }
-    }
-}
-
-/// The new permissions of a role.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct UpdateRoleBody {
-    /// The permissions: some of `read`, `write`, `delete`, `admin`, or `*`.
-    permissions: Vec<String>,
-}
-
-/// An ACL to create or change.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct SetAclBody {
-    /// The role of the ACL.
-    role: String,
-    /// The pattern of the keys. `*` stands for any characters; all other characters stand for themselves.
-    pattern: String,
-    /// The maximum permissions for these keys.
-    permissions: Vec<String>,
-}
-
-/// The position of a page.
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields, default)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct AfterParams {
-    /// Continue after this entry: the `next` of the page before.
-    pub(super) after: Option<String>,
-}
-
-/// The ACL that the request is about.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct AclParams {
-    /// The role.
-    role: String,
-    /// The pattern.
-    pattern: String,
-}
-
-/// The role that the request is about.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct RoleParams {
-    /// The role.
-    role: String,
-}
-
-/// The key that the request is about.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct KeyParams {
-    /// The key.
-    key: String,
-}
-
-/// The action and the key to check.
-#[derive(Debug, Deserialize, IntoParams)]
-#[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct CanIParams {
-    /// `read`, `write`, `delete` or `admin`.
-    action: String,
-    /// The key.
-    key: String,
-}
-
-/// The result of a change.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ChangedBody {
-    /// Always true.
-    changed: bool,
-}
-
-impl ChangedBody {
-    pub(super) const fn new() -> Self {
-        Self { changed: true }
-    }
-}
-
-/// The caller of the request.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct WhoamiBody {
-    /// A description of the caller, as text.
-    principal: String,
-    /// The token of the caller, if the request has one.
-    token: Option<TokenBody>,
-    /// The tenant that the caller belongs to, if any.
-    tenant: Option<String>,
-    /// The permissions of the caller for every key and for the cluster.
-    everywhere: Vec<&'static str>,
-}
-
-/// The result of a permission check.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct CanIBody {
-    /// Whether the caller may perform the action.
-    allowed: bool,
-}
-
-/// The permissions of a token for a key, with their sources.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct AccessBody {
-    /// The permissions for the key.
-    permissions: Vec<&'static str>,
-    /// The sources that were checked, also those that grant nothing for this key.
-    because: Vec<BecauseBody>,
-}
-
-/// One source of permissions.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct BecauseBody {
-    /// `token`: the token itself. `role`: a role without ACLs. `acl`: a matching ACL of a role. `no_acl`: a role with
-    /// ACLs, none of which matches. `removed`: a role that no longer exists.
-    source: &'static str,
-    /// The role. Null for `token`.
-    role: Option<String>,
-    /// The pattern of the matching ACL.
-    pattern: Option<String>,
-    /// The permissions that this source grants for the key.
-    permissions: Vec<&'static str>,
-}
-
-/// Rejects idempotency keys. They are not needed here: a repeated request is rejected or has the same effect.
-#[derive(Debug)]
-pub(crate) struct NoIdempotencyKey;
-
-impl<S: Sync> FromRequestParts<S> for NoIdempotencyKey {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> ApiResult<Self> {
-        let why = "changes of the policy accept no idempotency key: give the token or the role a name";
-        IdempotencyHeader::refuse(parts, why).await.map(|()| Self)
-    }
-}
 
 /// Reads an optional duration.
 fn length(name: &str, raw: Option<&RawValue>) -> ApiResult<Option<Duration>> {
@@ -328,6 +51,7 @@ fn permissions(names: &[String]) -> ApiResult<Permissions> {
 
 fn permission(name: &str) -> ApiResult<Permission> {
     Permission::named(name).ok_or_else(|| {
+        let name = concord_auth::without_secrets(name);
         ApiError::invalid_request(format!(
             "a permission must be read, write, delete or admin, not `{name:.40}`"
         ))
@@ -335,7 +59,7 @@ fn permission(name: &str) -> ApiResult<Permission> {
 }
 
 impl TokenBody {
-    fn new(token: &TokenInfo, old_secrets: &[OldSecret]) -> Self {
+    fn new(token: &TokenInfo, old_secrets: &[OldSecret], has_password: bool) -> Self {
         let old_secret = |secret: &OldSecret| OldSecretBody {
             expires_at: secret.expires_at.map(concord_core::Timestamp::get),
             last_used: secret.last_used_day.map(date_of),
@@ -349,6 +73,7 @@ impl TokenBody {
             permissions: names(token.permissions),
             roles: token.roles.iter().map(ToString::to_string).collect(),
             old_secrets: old_secrets.iter().map(old_secret).collect(),
+            has_password,
         }
     }
 }
@@ -396,6 +121,7 @@ fn issued(app: &App, token: &IssuedToken) -> ApiResult {
         id: token.id.to_string(),
         expires_at: token.expires_at.map(concord_core::Timestamp::get),
         enforced: app.concord.caller().is_restricted(),
+        has_password: token.has_password,
     };
     ok(body, app.concord.revision())
 }
@@ -409,6 +135,7 @@ fn changed(app: &App) -> ApiResult {
 /// The response contains the secret. No later request returns it.
 #[utoipa::path(
     post, path = "/api/v1/tokens", tag = "access",
+    params(IdempotencyParams),
     request_body = CreateTokenBody,
     responses(
         (status = 200, description = "The new token, with its secret", body = super::answer::Ok<IssuedBody>),
@@ -417,11 +144,11 @@ pub(crate) async fn create_token(
     app: App,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
     Json(body): Json<CreateTokenBody>,
 ) -> ApiResult {
-    let mut create = app
-        .concord
+    let concord = once.handle(&app, &body)?;
+    let mut create = concord
         .create_token()
         .permissions(permissions(&body.permissions)?);
     if let Some(name) = body.name {
@@ -445,14 +172,18 @@ pub(crate) async fn create_token(
         (status = 200, description = "Up to 1,000 tokens", body = super::answer::Ok<TokensBody>),
         ReadRefusals))]
 pub(crate) async fn tokens(app: App, Query(params, _, _): Query<AfterParams>) -> ApiResult {
-    let after = params.after.as_deref().map(TokenId::parse).transpose();
+    let after = params
+        .after
+        .as_deref()
+        .map(|text| TokenId::of_secret(text).map_or_else(|| TokenId::parse(text), Ok));
+    let after = after.transpose();
     let after = after.map_err(|error| ApiError::invalid_request(error.to_string()))?;
-    let tokens = app.concord.tokens_with_secrets(after).await?;
+    let tokens = app.concord.tokens_with_details(after).await?;
     let body = TokensBody {
-        next: next_of(&tokens, |(token, _)| token.id.to_string()),
+        next: next_of(&tokens, |last| last.token.id.to_string()),
         tokens: tokens
             .iter()
-            .map(|(token, old)| TokenBody::new(token, old))
+            .map(|one| TokenBody::new(&one.token, &one.old_secrets, one.has_password))
             .collect(),
     };
     unversioned(body)
@@ -464,23 +195,26 @@ pub(super) fn next_of<T>(page: &[T], name: impl Fn(&T) -> String) -> Option<Stri
     page.last().filter(|_| is_full).map(name)
 }
 
-/// Returns a token, by its id or name.
+/// Returns a token, by its id, name or secret.
 #[utoipa::path(
     get, path = "/api/v1/tokens/{token}", tag = "access",
-    params(("token" = String, Path, description = "The id or name of the token")),
+    params(("token" = String, Path, description = "The id, name or secret of the token")),
     responses(
         (status = 200, description = "The token, without its secret", body = super::answer::Ok<TokenBody>),
         ReadRefusals))]
 pub(crate) async fn token(app: App, PathName(token): PathName, _: NoQuery) -> ApiResult {
-    let found = app.concord.token(&token).await?;
-    let old_secrets = app.concord.old_secrets(&token).await?;
-    unversioned(TokenBody::new(&found, &old_secrets))
+    let found = app.concord.token_details(&token).await?;
+    unversioned(TokenBody::new(
+        &found.token,
+        &found.old_secrets,
+        found.has_password,
+    ))
 }
 
 /// Revokes a token permanently.
 #[utoipa::path(
     delete, path = "/api/v1/tokens/{token}", tag = "access",
-    params(("token" = String, Path, description = "The id or name of the token"), InsistParams),
+    params(IdempotencyParams, ("token" = String, Path, description = "The id, name or secret of the token"), InsistParams),
     responses(
         (status = 200, description = "The token was revoked", body = super::answer::Ok<ChangedBody>),
         WriteRefusals))]
@@ -489,16 +223,17 @@ pub(crate) async fn revoke_token(
     PathName(token): PathName,
     Query(params, _, _): Query<InsistParams>,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
 ) -> ApiResult {
-    app.concord.revoke(&token, params.insists()).await?;
+    let concord = once.handle(&app, &())?;
+    concord.revoke(&token, params.insists()).await?;
     changed(&app)
 }
 
 /// Rotates a token: replaces its secret with a new one.
 #[utoipa::path(
     post, path = "/api/v1/tokens/{token}/rotate", tag = "access",
-    params(("token" = String, Path, description = "The id or name of the token")),
+    params(IdempotencyParams, ("token" = String, Path, description = "The id, name or secret of the token")),
     request_body = RotateBody,
     responses(
         (status = 200, description = "The new secret", body = super::answer::Ok<IssuedBody>),
@@ -508,18 +243,20 @@ pub(crate) async fn rotate_token(
     PathName(token): PathName,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
     Json(body): Json<RotateBody>,
 ) -> ApiResult {
+    let concord = once.handle(&app, &body)?;
     let grace = length("grace", body.grace.as_deref())?.unwrap_or(Duration::ZERO);
-    issued(&app, &app.concord.rotate_token(&token, grace).await?)
+    issued(&app, &concord.rotate_token(&token, grace).await?)
 }
 
 /// Grants a role to a token.
 #[utoipa::path(
     put, path = "/api/v1/tokens/{token}/roles/{role}", tag = "access",
     params(
-        ("token" = String, Path, description = "The id or name of the token"),
+        IdempotencyParams,
+        ("token" = String, Path, description = "The id, name or secret of the token"),
         ("role" = String, Path, description = "The role")),
     responses(
         (status = 200, description = "The token has the role", body = super::answer::Ok<ChangedBody>),
@@ -530,9 +267,10 @@ pub(crate) async fn grant_role(
     PathInstance(role): PathInstance,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
 ) -> ApiResult {
-    app.concord.grant_role(&token, &role).await?;
+    let concord = once.handle(&app, &())?;
+    concord.grant_role(&token, &role).await?;
     changed(&app)
 }
 
@@ -540,7 +278,8 @@ pub(crate) async fn grant_role(
 #[utoipa::path(
     delete, path = "/api/v1/tokens/{token}/roles/{role}", tag = "access",
     params(
-        ("token" = String, Path, description = "The id or name of the token"),
+        IdempotencyParams,
+        ("token" = String, Path, description = "The id, name or secret of the token"),
         ("role" = String, Path, description = "The role"),
         InsistParams),
     responses(
@@ -553,16 +292,17 @@ pub(crate) async fn take_role(
     PathInstance(role): PathInstance,
     Query(params, _, _): Query<InsistParams>,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
 ) -> ApiResult {
-    app.concord.take(&token, &role, params.insists()).await?;
+    let concord = once.handle(&app, &())?;
+    concord.take(&token, &role, params.insists()).await?;
     changed(&app)
 }
 
 /// Explains the permissions of a token for a key: returns the roles and ACLs that grant them.
 #[utoipa::path(
     get, path = "/api/v1/tokens/{token}/access", tag = "access",
-    params(("token" = String, Path, description = "The id or name of the token"), KeyParams),
+    params(("token" = String, Path, description = "The id, name or secret of the token"), KeyParams),
     responses(
         (status = 200, description = "The permissions, and the roles and ACLs that decide them",
             body = super::answer::Ok<AccessBody>),
@@ -585,6 +325,7 @@ pub(crate) async fn explain(
 /// Without `at`, the role applies to every key until it gets an ACL.
 #[utoipa::path(
     post, path = "/api/v1/roles", tag = "access",
+    params(IdempotencyParams),
     request_body = CreateRoleBody,
     responses(
         (status = 200, description = "The role was created", body = super::answer::Ok<ChangedBody>),
@@ -593,11 +334,12 @@ pub(crate) async fn create_role(
     app: App,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
     Json(body): Json<CreateRoleBody>,
 ) -> ApiResult {
+    let concord = once.handle(&app, &body)?;
     let allowed = permissions(&body.permissions)?;
-    app.concord.create_role_at(&body.role, allowed, &body.at).await?;
+    concord.create_role_at(&body.role, allowed, &body.at).await?;
     changed(&app)
 }
 
@@ -633,7 +375,7 @@ pub(crate) async fn role(app: App, PathName(role): PathName, _: NoQuery) -> ApiR
 /// Changes the permissions of a role, for all tokens that have it.
 #[utoipa::path(
     put, path = "/api/v1/roles/{role}", tag = "access",
-    params(("role" = String, Path, description = "The role")),
+    params(IdempotencyParams, ("role" = String, Path, description = "The role")),
     request_body = UpdateRoleBody,
     responses(
         (status = 200, description = "The permissions were changed", body = super::answer::Ok<ChangedBody>),
@@ -643,18 +385,19 @@ pub(crate) async fn update_role(
     PathName(role): PathName,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
     Json(body): Json<UpdateRoleBody>,
 ) -> ApiResult {
+    let concord = once.handle(&app, &body)?;
     let allowed = permissions(&body.permissions)?;
-    app.concord.update_role(&role, allowed).await?;
+    concord.update_role(&role, allowed).await?;
     changed(&app)
 }
 
 /// Deletes a role with its ACLs, and removes it from all tokens that have it.
 #[utoipa::path(
     delete, path = "/api/v1/roles/{role}", tag = "access",
-    params(("role" = String, Path, description = "The role")),
+    params(IdempotencyParams, ("role" = String, Path, description = "The role")),
     responses(
         (status = 200, description = "The role was deleted", body = super::answer::Ok<ChangedBody>),
         WriteRefusals))]
@@ -663,29 +406,36 @@ pub(crate) async fn delete_role(
     PathName(role): PathName,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
 ) -> ApiResult {
-    app.concord.delete_role(&role).await?;
+    let concord = once.handle(&app, &())?;
+    concord.delete_role(&role).await?;
     changed(&app)
 }
 
 /// Creates or changes an ACL: the role then applies to keys that match the pattern, with at most these permissions.
 #[utoipa::path(
     put, path = "/api/v1/acls", tag = "access",
+    params(IdempotencyParams),
     request_body = SetAclBody,
     responses(
-        (status = 200, description = "The ACL is in effect", body = super::answer::Ok<ChangedBody>),
+        (status = 200, description = "The ACL is in effect", body = super::answer::Ok<NarrowedBody>),
         WriteRefusals))]
 pub(crate) async fn set_acl(
     app: App,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
     Json(body): Json<SetAclBody>,
 ) -> ApiResult {
+    let concord = once.handle(&app, &body)?;
     let allowed = permissions(&body.permissions)?;
-    app.concord.set_acl(&body.role, &body.pattern, allowed).await?;
-    changed(&app)
+    let narrowed = concord.narrow_role(&body.role, &body.pattern, allowed).await?;
+    let body = NarrowedBody {
+        changed: true,
+        tokens_narrowed: narrowed.tokens,
+    };
+    ok(body, narrowed.revision)
 }
 
 /// Lists the ACLs of a role.
@@ -701,10 +451,10 @@ pub(crate) async fn list_acls(app: App, Query(params, _, _): Query<RoleParams>) 
     unversioned(acls(&role))
 }
 
-/// Deletes an ACL of a role. The last ACL of a role cannot be deleted.
+/// Deletes an ACL of a role. The last ACL of a custom role cannot be deleted.
 #[utoipa::path(
     delete, path = "/api/v1/acls", tag = "access",
-    params(AclParams),
+    params(IdempotencyParams, AclParams),
     responses(
         (status = 200, description = "The ACL was deleted", body = super::answer::Ok<ChangedBody>),
         WriteRefusals))]
@@ -712,9 +462,10 @@ pub(crate) async fn delete_acl(
     app: App,
     Query(params, _, _): Query<AclParams>,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
 ) -> ApiResult {
-    app.concord.delete_acl(&params.role, &params.pattern).await?;
+    let concord = once.handle(&app, &())?;
+    concord.delete_acl(&params.role, &params.pattern).await?;
     changed(&app)
 }
 
@@ -731,7 +482,7 @@ pub(crate) async fn whoami(app: App, _: NoQuery) -> ApiResult {
         token: found
             .token
             .as_ref()
-            .map(|token| TokenBody::new(token, &found.old_secrets)),
+            .map(|token| TokenBody::new(token, &found.old_secrets, found.has_password)),
         tenant: found.tenant,
         everywhere: names(found.everywhere),
     };

@@ -186,7 +186,8 @@ pub(super) fn only_metrics(app: Shared) -> Router {
 }
 
 pub(super) async fn no_such_path(uri: Uri) -> ApiError {
-    let path = uri.path();
+    // Paths of tokens can contain a secret.
+    let path = concord_auth::without_secrets(uri.path());
     // The framework does not match an empty segment, so requests with an empty key end up here.
     let rest = path.strip_prefix(KEYS);
     if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
@@ -201,7 +202,7 @@ pub(super) async fn no_such_path(uri: Uri) -> ApiError {
         ErrorKind::NotFound,
         format!("there is no such path: {path:.200}{hint}"),
     )
-    .with("path", path.to_owned())
+    .with("path", path)
 }
 
 async fn no_such_method(method: Method) -> ApiError {

@@ -6,7 +6,7 @@ mod limit;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::access::{AfterParams, ChangedBody, NoIdempotencyKey, next_of};
+use super::access::{AfterParams, ChangedBody, Once, next_of};
 use super::answer::{ok, unversioned};
 use super::app::App;
 use super::body::Json;
@@ -14,6 +14,7 @@ use super::condition::NoConditions;
 use super::docs::{ReadRefusals, WriteRefusals};
 use super::error::{ApiError, ApiResult};
 use super::hold::PathName;
+use super::idempotency::IdempotencyParams;
 use super::query::{NoQuery, Query};
 use super::schema::LimitBody;
 use concord_kv::tenants::{Limit, Quota, Tenant, TenantId, TenantUsage};
@@ -28,7 +29,7 @@ pub(crate) struct CreateTenantBody {
     /// The id: 1 to 121 of the characters `A-Z a-z 0-9 _ - . @`, starting with a letter or digit. The keys of the
     /// tenant begin with this id and a `:`.
     id: String,
-    /// The display name. Default: the id.
+    /// The display name: any text of up to 128 bytes without control characters. Default: the id.
     #[serde(default)]
     name: Option<String>,
     /// The maximum number of keys: a whole number or "unlimited". Default: 10,000.
@@ -44,6 +45,16 @@ pub(crate) struct CreateTenantBody {
     #[serde(default, deserialize_with = "limit::given")]
     #[schema(value_type = Option<LimitBody>)]
     max_ops_per_sec: Option<Limit>,
+    /// The maximum number of leases: a whole number or "unlimited". Until it is set, it is `max_keys`, but at least
+    /// 1,000 and at most 500,000.
+    #[serde(default, deserialize_with = "limit::given")]
+    #[schema(value_type = Option<LimitBody>)]
+    max_leases: Option<Limit>,
+    /// The maximum number of open watches on each node: a whole number or "unlimited". Until it is set, the tenant can
+    /// open a watch while it has fewer than are free on the node.
+    #[serde(default, deserialize_with = "limit::given")]
+    #[schema(value_type = Option<LimitBody>)]
+    max_watches_per_node: Option<Limit>,
 }
 
 /// The quotas to change. Missing ones stay as they are.
@@ -63,6 +74,16 @@ pub(crate) struct UpdateTenantBody {
     #[serde(default, deserialize_with = "limit::given")]
     #[schema(value_type = Option<LimitBody>)]
     max_ops_per_sec: Option<Limit>,
+    /// The maximum number of leases: a whole number or "unlimited". Until it is set, it is `max_keys`, but at least
+    /// 1,000 and at most 500,000.
+    #[serde(default, deserialize_with = "limit::given")]
+    #[schema(value_type = Option<LimitBody>)]
+    max_leases: Option<Limit>,
+    /// The maximum number of open watches on each node: a whole number or "unlimited". Until it is set, the tenant can
+    /// open a watch while it has fewer than are free on the node.
+    #[serde(default, deserialize_with = "limit::given")]
+    #[schema(value_type = Option<LimitBody>)]
+    max_watches_per_node: Option<Limit>,
 }
 
 /// The quotas of a tenant.
@@ -80,6 +101,21 @@ pub(crate) struct QuotaBody {
     #[serde(serialize_with = "limit::shown")]
     #[schema(value_type = LimitBody)]
     max_ops_per_sec: Limit,
+    /// The maximum number of leases, or "unlimited". The answer to the creation of a tenant omits the default.
+    #[serde(
+        serialize_with = "limit::shown_if_known",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(value_type = Option<LimitBody>)]
+    max_leases: Option<Limit>,
+    /// The maximum number of open watches on each node, or "unlimited". The answer to the creation of a tenant omits
+    /// the default.
+    #[serde(
+        serialize_with = "limit::shown_if_known",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(value_type = Option<LimitBody>)]
+    max_watches_per_node: Option<Limit>,
 }
 
 /// The usage of a tenant.
@@ -94,6 +130,10 @@ pub(crate) struct UsageBody {
     /// Whether keys of an earlier tenant with this id are still being deleted. Until then the tenant accepts no
     /// writes.
     emptying: bool,
+    /// The number of leases.
+    leases: u64,
+    /// The number of open watches on the node that answers.
+    watches: u64,
 }
 
 /// The usage and the quotas of a tenant.
@@ -142,6 +182,8 @@ pub(crate) struct TenantsBody {
 pub(crate) struct CreatedTenantBody {
     /// The id of the tenant.
     id: String,
+    /// The display name of the tenant.
+    name: String,
     /// The pattern of the tenant's keys.
     namespace: String,
     /// The role to grant to the tenant's tokens.
@@ -160,11 +202,17 @@ pub(crate) struct DeleteTenantParams {
 }
 
 impl QuotaBody {
-    fn new(quota: Quota) -> Self {
+    fn new(quota: Quota, usage: &TenantUsage) -> Self {
+        Self::of(quota, Some(usage.max_leases), Some(usage.max_watches_per_node))
+    }
+
+    fn of(quota: Quota, max_leases: Option<Limit>, max_watches_per_node: Option<Limit>) -> Self {
         Self {
             max_keys: quota.max_keys,
             max_storage_bytes: quota.max_storage_bytes,
             max_ops_per_sec: quota.max_ops_per_sec,
+            max_leases,
+            max_watches_per_node,
         }
     }
 }
@@ -176,6 +224,8 @@ impl UsageBody {
             storage_bytes: usage.storage_bytes,
             operations_left: usage.operations_left,
             emptying: usage.is_emptying,
+            leases: usage.leases,
+            watches: usage.watches,
         }
     }
 }
@@ -187,7 +237,7 @@ impl TenantBody {
             name: tenant.name.to_string(),
             namespace: tenant.namespace(),
             role: tenant.role().to_string(),
-            quota: QuotaBody::new(tenant.quota),
+            quota: QuotaBody::new(tenant.quota, &tenant.usage),
             usage: UsageBody::new(tenant.usage),
             created_at: tenant.created_at.get(),
             updated_at: tenant.updated_at.get(),
@@ -200,6 +250,7 @@ impl TenantBody {
 /// A token belongs to the tenant if it has this role.
 #[utoipa::path(
     post, path = "/api/v1/tenants", tag = "tenants",
+    params(IdempotencyParams),
     request_body = CreateTenantBody,
     responses(
         (status = 200, description = "The tenant was created", body = super::answer::Ok<CreatedTenantBody>),
@@ -208,26 +259,35 @@ pub(crate) async fn create(
     app: App,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
     Json(body): Json<CreateTenantBody>,
 ) -> ApiResult {
+    let concord = once.handle(&app, &body)?;
     let quota = Quota {
         max_keys: body.max_keys.unwrap_or(Quota::INITIAL.max_keys),
         max_storage_bytes: body.max_storage_bytes.unwrap_or(Quota::INITIAL.max_storage_bytes),
         max_ops_per_sec: body.max_ops_per_sec.unwrap_or(Quota::INITIAL.max_ops_per_sec),
     };
     let id = TenantId::new(body.id).map_err(|invalid| in_field("id", &invalid))?;
-    let mut create = app.concord.tenants().create(id.as_str()).quota(quota);
-    if let Some(name) = body.name {
-        let name = concord_kv::tenants::Name::new(name).map_err(|invalid| in_field("name", &invalid))?;
+    let mut create = concord.tenants().create(id.as_str()).quota(quota);
+    if let Some(name) = &body.name {
+        let name =
+            concord_kv::tenants::Name::for_display(name).map_err(|invalid| in_field("name", &invalid))?;
         create = create.name(name.as_str());
+    }
+    if let Some(limit) = body.max_leases {
+        create = create.max_leases(limit);
+    }
+    if let Some(limit) = body.max_watches_per_node {
+        create = create.max_watches_per_node(limit);
     }
     let revision = create.await?;
     let made = CreatedTenantBody {
+        name: body.name.unwrap_or_else(|| id.to_string()),
         namespace: format!("{id}:*"),
         role: id.role().to_string(),
         id: id.to_string(),
-        quota: QuotaBody::new(quota),
+        quota: QuotaBody::of(quota, body.max_leases, body.max_watches_per_node),
     };
     ok(made, revision)
 }
@@ -268,7 +328,7 @@ pub(crate) async fn show(app: App, PathName(id): PathName, _: NoQuery) -> ApiRes
 /// Changes quotas of a tenant. The usage is not reset.
 #[utoipa::path(
     patch, path = "/api/v1/tenants/{id}", tag = "tenants",
-    params(("id" = String, Path, description = "The id of the tenant")),
+    params(IdempotencyParams, ("id" = String, Path, description = "The id of the tenant")),
     request_body = UpdateTenantBody,
     responses(
         (status = 200, description = "The quotas were changed", body = super::answer::Ok<ChangedBody>),
@@ -278,10 +338,11 @@ pub(crate) async fn update(
     PathName(id): PathName,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
     Json(body): Json<UpdateTenantBody>,
 ) -> ApiResult {
-    let mut update = app.concord.tenants().update(id);
+    let concord = once.handle(&app, &body)?;
+    let mut update = concord.tenants().update(id);
     if let Some(limit) = body.max_keys {
         update = update.max_keys(limit);
     }
@@ -290,6 +351,12 @@ pub(crate) async fn update(
     }
     if let Some(limit) = body.max_ops_per_sec {
         update = update.max_ops_per_sec(limit);
+    }
+    if let Some(limit) = body.max_leases {
+        update = update.max_leases(limit);
+    }
+    if let Some(limit) = body.max_watches_per_node {
+        update = update.max_watches_per_node(limit);
     }
     let revision = update.await?;
     ok(ChangedBody::new(), revision)
@@ -300,7 +367,7 @@ pub(crate) async fn update(
 /// Its keys stay unless `delete_keys` is set. Its tokens stay too, without the role.
 #[utoipa::path(
     delete, path = "/api/v1/tenants/{id}", tag = "tenants",
-    params(("id" = String, Path, description = "The id of the tenant"), DeleteTenantParams),
+    params(IdempotencyParams, ("id" = String, Path, description = "The id of the tenant"), DeleteTenantParams),
     responses(
         (status = 200, description = "The tenant was deleted", body = super::answer::Ok<ChangedBody>),
         WriteRefusals))]
@@ -309,9 +376,10 @@ pub(crate) async fn remove(
     PathName(id): PathName,
     Query(params, ..): Query<DeleteTenantParams>,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    once: Once,
 ) -> ApiResult {
-    let delete = app.concord.tenants().delete(id);
+    let concord = once.handle(&app, &())?;
+    let delete = concord.tenants().delete(id);
     let delete = if params.delete_keys {
         delete.with_keys()
     } else {
@@ -334,7 +402,7 @@ pub(crate) async fn usage(app: App, PathName(id): PathName, _: NoQuery) -> ApiRe
     let (quota, usage) = app.concord.tenants().quota_and_usage(&id).await?;
     let answer = UsageAnswer {
         id,
-        quota: QuotaBody::new(quota),
+        quota: QuotaBody::new(quota, &usage),
         usage: UsageBody::new(usage),
     };
     unversioned(answer)

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use concord_auth::Read;
+use concord_auth::{Policy, Read, TokenId};
 use futures::Stream;
 use tokio::sync::mpsc;
 
@@ -115,7 +115,8 @@ impl AuditQuery<'_> {
         self
     }
 
-    /// Selects requests of a token, by its id or name, or of a kind of caller: `token`, `embedder`, `anonymous`.
+    /// Selects requests of a token, by its id, name or secret, or of a kind of caller: `token`, `embedder`,
+    /// `anonymous`.
     pub fn principal(mut self, name: impl Into<String>) -> Self {
         self.filter.principal = Some(name.into());
         self
@@ -186,7 +187,7 @@ impl AuditQuery<'_> {
         let turn = room::export()?;
         self.concord.service().audit().flush().await;
         let (sender, chunks) = mpsc::channel(4);
-        let filter = self.filter;
+        let filter = self.resolved_filter()?;
         // The task ends after the last line, or when the export is dropped.
         drop(tokio::task::spawn_blocking(move || {
             let exported = files.export(&filter, |chunk| sender.blocking_send(Ok(chunk.into())).is_ok());
@@ -197,6 +198,30 @@ impl AuditQuery<'_> {
         }));
         Ok(AuditExport { chunks })
     }
+
+    /// Returns the filter with the public id of a token in place of one of its secrets, or of the id of a secret.
+    fn resolved_filter(&self) -> Result<Filter, Error> {
+        let mut filter = without_secret(&self.filter);
+        if let Some(Ok(id)) = filter.principal.as_deref().map(TokenId::parse) {
+            let seen = self
+                .concord
+                .service()
+                .view_now(self.concord.caller(), &Read::Audit)?;
+            if let Ok(token) = Policy::of(seen.view()).token(id) {
+                filter.principal = Some(token.id.to_string());
+            }
+        }
+        Ok(filter)
+    }
+}
+
+/// Returns the filter with the id of a secret in its place. This is the id of its token, if it was the first secret.
+fn without_secret(filter: &Filter) -> Filter {
+    let mut filter = filter.clone();
+    if let Some(id) = filter.principal.as_deref().and_then(TokenId::of_secret) {
+        filter.principal = Some(id.to_string());
+    }
+    filter
 }
 
 fn micros(time: SystemTime) -> u64 {
@@ -225,10 +250,10 @@ impl<'a> IntoFuture for AuditQuery<'a> {
                 ));
             }
             self.concord.service().audit().flush().await;
-            let oldest_first = self.oldest_first;
+            let (oldest_first, filter) = (self.oldest_first, self.resolved_filter()?);
             let read = move || {
                 let after = self.cursor.map(|cursor| cursor.place);
-                files.page(&self.filter, oldest_first, self.limit, after)
+                files.page(&filter, oldest_first, self.limit, after)
             };
             let page = blocking(read).await?.map_err(unreadable)?;
             Ok(AuditPage::new(page, oldest_first))
@@ -345,7 +370,7 @@ impl AuditDirectory {
         cursor: Option<AuditCursor>,
     ) -> std::io::Result<AuditPage> {
         let after = cursor.map(|cursor| cursor.place);
-        let page = self.0.page(filter, oldest_first, limit, after)?;
+        let page = self.0.page(&without_secret(filter), oldest_first, limit, after)?;
         Ok(AuditPage::new(page, oldest_first))
     }
 
@@ -355,6 +380,6 @@ impl AuditDirectory {
     ///
     /// If a file cannot be read.
     pub fn export(&self, filter: &Filter, take: impl FnMut(Vec<u8>) -> bool) -> std::io::Result<()> {
-        self.0.export(filter, take)
+        self.0.export(&without_secret(filter), take)
     }
 }

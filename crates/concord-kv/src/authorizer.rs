@@ -310,7 +310,7 @@ impl Authorizer {
             None => self.look_up(shown, view)?,
         };
         match principal.expires_at() {
-            Some(end) if self.present(view) >= end => Err(unauthorized()),
+            Some(end) if self.present(view) >= end => self.extended(shown, view),
             Some(_) | None => {
                 if is_news {
                     self.uses.note(&principal);
@@ -318,6 +318,23 @@ impl Authorizer {
                 Ok(principal)
             }
         }
+    }
+
+    /// Returns the principal of a caller whose cached principal has expired. A login can have been extended since,
+    /// because that does not change the revision of the policy.
+    #[cold]
+    fn extended(&self, shown: Shown<'_>, view: &ReadView) -> Result<Arc<Principal>, Error> {
+        let Shown::Login(_) = shown else {
+            return Err(unauthorized());
+        };
+        let (principal, _) = self.look_up(shown, view)?;
+        let is_valid = principal.expires_at().is_none_or(|end| self.present(view) < end);
+        is_valid.then_some(principal).ok_or_else(unauthorized)
+    }
+
+    /// Removes a login from the cache.
+    pub(crate) fn forget_login(&self, login: &ShownLogin) {
+        self.kept.write().by_hash.remove(login.hash().as_bytes());
     }
 
     /// Authorizes a request by the policy of a view. Returns the principal.

@@ -98,6 +98,8 @@ use crate::service::Service;
 pub struct Concord {
     inner: Arc<Inner>,
     caller: Caller,
+    /// The idempotency key of this handle's change of the policy: see [`Concord::once`].
+    once: Option<Arc<concord_auth::policy::KeyedRequest>>,
 }
 
 /// A weak reference to a node, which does not keep it running.
@@ -109,7 +111,11 @@ impl WeakConcord {
     pub(crate) fn upgrade(&self) -> Option<Concord> {
         let inner = self.0.upgrade()?;
         let caller = Caller::Embedder;
-        Some(Concord { inner, caller })
+        Some(Concord {
+            inner,
+            caller,
+            once: None,
+        })
     }
 }
 
@@ -148,6 +154,7 @@ impl Concord {
         Self {
             inner: Arc::new(inner),
             caller: Caller::Embedder,
+            once: None,
         }
     }
 
@@ -184,6 +191,7 @@ impl Concord {
         Self {
             inner: Arc::clone(&self.inner),
             caller,
+            once: None,
         }
     }
 

@@ -5,6 +5,8 @@
 //! clock. A tenant that reads from several nodes therefore has this limit on each of them. Only buckets that are not
 //! full are stored, so a tenant without reads in the last second costs no memory.
 
+pub(crate) mod shares;
+
 use std::collections::HashMap;
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use super::{Policy, PolicyError, Records, Subject, TenantId};
 use crate::name::Name;
 use crate::pattern::Pattern;
 use crate::permission::Permissions;
-use crate::principal::{BuiltinRole, Principal, Who};
+use crate::principal::{Principal, Who};
 use crate::rights::Rights;
 use crate::token::{Secret, TokenHash, TokenId, Unauthorized};
 
@@ -196,10 +196,6 @@ impl<R: Records> Policy<R> {
     pub(super) fn rights(&self, token: &StoredToken) -> Result<Rights, PolicyError> {
         let (mut everywhere, mut scoped) = (token.permissions, Vec::new());
         for (name, born) in &token.roles {
-            if let Some(builtin) = BuiltinRole::named(name.as_str()) {
-                everywhere = everywhere.union(builtin.permissions());
-                continue;
-            }
             let Some(role) = self.stored_role(name)?.filter(|role| role.born == *born) else {
                 continue;
             };

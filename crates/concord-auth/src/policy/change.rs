@@ -14,7 +14,7 @@ use crate::name::{Name, TENANT_ROLE_PREFIX};
 use crate::pattern::Pattern;
 use crate::permission::Permissions;
 use crate::principal::BuiltinRole;
-use crate::token::TokenHash;
+use crate::token::{TokenHash, TokenId};
 
 /// A token to create. Without roles and permissions it allows nothing.
 #[derive(Clone, Debug)]
@@ -79,6 +79,7 @@ impl<R: Records> Policy<R> {
         }
         let (mut edits, mut totals) = (Vec::new(), self.totals()?);
         if let Some(name) = &new.name {
+            check_new_name(name)?;
             edits.extend(self.free_name(name, now, &mut totals)?);
         }
         edits.extend(self.make_room(now, None, &mut totals)?);
@@ -126,6 +127,7 @@ impl<R: Records> Policy<R> {
         patterns: &[Pattern],
     ) -> Result<Vec<Edit>, PolicyError> {
         check_custom(name)?;
+        check_new_name(name)?;
         if self.stored_role(name)?.is_some() {
             return Err(PolicyError::exists(Subject::Role, name));
         }
@@ -188,26 +190,27 @@ impl<R: Records> Policy<R> {
         pattern: &Pattern,
         permissions: Permissions,
     ) -> Result<Vec<Edit>, PolicyError> {
-        self.put_acl(role, self.custom_role(role)?, pattern, permissions)
+        self.put_acl(role, self.role_for_acls(role)?, pattern, permissions)
     }
 
     /// Deletes an ACL of a role. The ACL of a range is found by its text, such as `[a, c)`.
     ///
     /// The last ACL cannot be deleted: a role without ACLs applies to every key, and a deletion must never
-    /// grant more. Delete the role instead, or set the permissions of its ACL to none.
+    /// grant more. Delete the role instead, or set the permissions of its ACL to none. Built-in roles are the
+    /// exception: they cannot be deleted, so they return to their original state.
     ///
     /// # Errors
     ///
     /// If there is no such role or ACL, or it is the last ACL.
     pub fn delete_acl(&self, role: &Name, pattern: &Pattern) -> Result<Vec<Edit>, PolicyError> {
-        let mut stored = self.custom_role(role)?;
+        let mut stored = self.role_for_acls(role)?;
         let Some(place) = place_of(&stored, pattern) else {
             return Err(PolicyError::not_found(
                 Subject::Acl,
                 format!("{pattern} of role {role}"),
             ));
         };
-        if stored.acls.len() == 1 {
+        if stored.acls.len() == 1 && !takes_acls(role) {
             return Err(PolicyError::Protected {
                 name: format!("role {role}"),
                 reason: "without its last ACL it would apply to every key; \
@@ -217,19 +220,25 @@ impl<R: Records> Policy<R> {
         stored.acls.remove(place);
         let mut totals = self.totals()?;
         totals.acls = totals.acls.saturating_sub(1);
-        Ok(vec![
-            write_totals(totals),
-            write(stored::role_key(role), stored.encode()),
-        ])
+        let edit = Edit {
+            key: stored::role_key(role),
+            record: (!stored.acls.is_empty()).then(|| stored.encode()),
+        };
+        Ok(vec![write_totals(totals), edit])
+    }
+
+    /// Returns a role whose ACLs can be changed.
+    pub(super) fn role_for_acls(&self, name: &Name) -> Result<StoredRole, PolicyError> {
+        if !takes_acls(name) {
+            check_custom(name)?;
+        }
+        self.stored_role(name)?
+            .ok_or_else(|| PolicyError::not_found(Subject::Role, name))
     }
 
     pub(super) fn add_role(&self, token: &mut StoredToken, role: &Name) -> Result<(), PolicyError> {
-        let born = match BuiltinRole::named(role.as_str()) {
-            Some(_) => 0,
-            None => match self.stored_role(role)? {
-                Some(stored) => stored.born,
-                None => return Err(PolicyError::not_found(Subject::Role, role)),
-            },
+        let Some(StoredRole { born, .. }) = self.stored_role(role)? else {
+            return Err(PolicyError::not_found(Subject::Role, role));
         };
         match token.roles.binary_search_by(|(name, _)| name.cmp(role)) {
             Ok(place) => {
@@ -256,6 +265,11 @@ impl<R: Records> Policy<R> {
     }
 }
 
+/// Returns whether this is a built-in role that can have ACLs.
+fn takes_acls(name: &Name) -> bool {
+    BuiltinRole::named(name.as_str()).is_some_and(BuiltinRole::takes_acls)
+}
+
 /// Returns the position of the ACL with this pattern, or of the only one whose range has this text.
 fn place_of(role: &StoredRole, pattern: &Pattern) -> Option<usize> {
     let exact = role.acls.binary_search_by(|(other, _)| other.cmp(pattern));
@@ -268,10 +282,26 @@ fn place_of(role: &StoredRole, pattern: &Pattern) -> Option<usize> {
     })
 }
 
+/// Rejects a display name, and a secret: lists and logs show names.
+fn check_new_name(name: &Name) -> Result<(), PolicyError> {
+    Name::new(name.as_str())?;
+    check_no_secret(name.as_str())
+}
+
+pub(super) fn check_no_secret(name: &str) -> Result<(), PolicyError> {
+    match TokenId::of_secret(name) {
+        None => Ok(()),
+        Some(_) => Err(PolicyError::Protected {
+            name: "the secret of a token".to_owned(),
+            reason: "it cannot be a name, because lists and logs show names",
+        }),
+    }
+}
+
 /// Rejects the names of built-in roles and tenant roles, which cannot be changed directly.
 fn check_custom(name: &Name) -> Result<(), PolicyError> {
     let reason = if BuiltinRole::named(name.as_str()).is_some() {
-        "it is built in and cannot be changed or deleted"
+        "it is built in and cannot be changed or deleted; only editor and viewer can have ACLs"
     } else if name.as_str().starts_with(TENANT_ROLE_PREFIX) {
         "it belongs to a tenant and changes only with the tenant"
     } else {

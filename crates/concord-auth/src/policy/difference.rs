@@ -5,13 +5,16 @@
 
 use std::collections::BTreeSet;
 
+use concord_core::namespace::SharedQuota;
 use concord_core::{NamespaceEdit, PolicyChange};
 
 use super::stored::{
-    self, LOGINS, PASSWORDS, REQUIRED, ROLES, StoredPassword, StoredRole, StoredToken, TENANTS, TOKENS,
+    self, BUILTIN_ROLES, LOGINS, PASSWORDS, REQUIRED, ROLES, StoredPassword, StoredRole, StoredToken,
+    TENANTS, TOKENS,
 };
 use super::{Edit, Policy, Records};
 use crate::permission::Permissions;
+use crate::principal::BuiltinRole;
 use crate::token::TokenId;
 
 impl<R: Records> Policy<R> {
@@ -28,7 +31,7 @@ impl<R: Records> Policy<R> {
         for edit in &change.edits {
             if edit.key.starts_with(TOKENS) {
                 self.describe_token(edit, &change.edits, &mut report);
-            } else if edit.key.starts_with(ROLES) {
+            } else if edit.key.starts_with(ROLES) || edit.key.starts_with(BUILTIN_ROLES) {
                 self.describe_role(edit, shows_patterns, &mut report);
             } else if edit.key.starts_with(TENANTS) {
                 let verb = match (self.records.get(&edit.key), &edit.record) {
@@ -39,6 +42,8 @@ impl<R: Records> Policy<R> {
                 report(format!("tenant {}: {verb}", name_in(&edit.key)));
             } else if edit.key.starts_with(PASSWORDS) || edit.key.starts_with(LOGINS) {
                 self.describe_user(edit, &mut report);
+            } else if edit.key.starts_with(SharedQuota::KEY_PREFIX) {
+                shared_quota(edit).into_iter().for_each(&mut report);
             } else if edit.key == REQUIRED {
                 let what = if edit.record.is_some() {
                     "required of"
@@ -98,12 +103,15 @@ impl<R: Records> Policy<R> {
             return;
         };
         let key = stored::password_key(user);
-        let (password, what) = match edit.key == key {
-            true => (Some(record.clone()), "password set"),
-            false => (self.records.get(&key), "logged in"),
+        let read = |record: &[u8]| StoredPassword::decode(&key, record).ok();
+        let before = self.records.get(&key).and_then(|record| read(&record));
+        let after = (edit.key == key).then(|| read(record)).flatten();
+        let what = match (&before, &after) {
+            (_, None) => "logged in",
+            (Some(before), Some(after)) if before.hash == after.hash => "logins ended",
+            (_, Some(_)) => "password set",
         };
-        let password = password.and_then(|record| StoredPassword::decode(&key, &record).ok());
-        match password {
+        match after.or(before) {
             Some(password) => report(format!("token {} ({user}): {what}", password.name)),
             None => report(format!("token {user}: {what}")),
         }
@@ -112,8 +120,18 @@ impl<R: Records> Policy<R> {
     fn describe_role(&self, edit: &Edit, shows_patterns: bool, report: &mut impl FnMut(String)) {
         let role = name_in(&edit.key);
         let read = |record: &[u8]| StoredRole::decode(&edit.key, record).ok();
-        let before = self.records.get(&edit.key).and_then(|record| read(&record));
-        let Some(after) = edit.record.as_ref().and_then(|record| read(record)) else {
+        let original = || BuiltinRole::named(&role).map(StoredRole::builtin);
+        let before = self
+            .records
+            .get(&edit.key)
+            .and_then(|record| read(&record))
+            .or_else(original);
+        let Some(after) = edit
+            .record
+            .as_ref()
+            .and_then(|record| read(record))
+            .or_else(original)
+        else {
             report(format!("role {role}: deleted"));
             return;
         };
@@ -149,6 +167,9 @@ impl<R: Records> Policy<R> {
         for (pattern, _) in known.iter().filter(|(pattern, _)| !stays(pattern)) {
             report(format!("role {role}: ACL at {} removed", shown(pattern)));
         }
+        if edit.record.is_none() {
+            report(format!("role {role}: {} at every key", words(after.permissions)));
+        }
     }
 }
 
@@ -174,6 +195,21 @@ fn quota(edit: &NamespaceEdit) -> String {
     format!("tenant {namespace}: quota {set}")
 }
 
+/// The record is removed only with its tenant, which has a text of its own.
+fn shared_quota(edit: &Edit) -> Option<String> {
+    let quota = SharedQuota::decode(edit.record.as_ref()?).ok()?;
+    let limits = [
+        ("max_leases", quota.max_leases),
+        ("max_watches_per_node", quota.max_watches_per_node),
+    ];
+    let set = limits.into_iter().filter_map(|(name, limit)| match limit? {
+        u64::MAX => Some(format!("{name} unlimited")),
+        limit => Some(format!("{name} {limit}")),
+    });
+    let set = set.collect::<Vec<_>>().join(", ");
+    Some(format!("tenant {}: quota {set}", name_in(&edit.key)))
+}
+
 fn words(permissions: Permissions) -> String {
     match permissions {
         Permissions::NONE => "nothing".to_owned(),
@@ -191,11 +227,11 @@ mod tests {
     use concord_core::ids::Timestamp;
 
     use super::*;
+    use crate::Permission;
     use crate::name::Name;
     use crate::pattern::Pattern;
     use crate::policy::tests::{Stored, name, new_token, secret};
     use crate::policy::{NewTenant, NewToken, PolicyError, TenantId};
-    use crate::{BuiltinRole, Permission};
 
     const READ: Permissions = Permissions::of(&[Permission::Read]);
 

@@ -4,6 +4,7 @@ use core::fmt;
 
 use super::stored::Unreadable;
 use crate::name::InvalidName;
+use crate::token::without_secrets;
 
 /// The kind of object that an error is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,12 +72,12 @@ pub enum PolicyError {
 
 impl PolicyError {
     pub(super) fn not_found(subject: Subject, name: impl fmt::Display) -> Self {
-        let name = name.to_string();
+        let name = without_secrets(&name.to_string());
         Self::NotFound { subject, name }
     }
 
     pub(super) fn exists(subject: Subject, name: impl fmt::Display) -> Self {
-        let name = name.to_string();
+        let name = without_secrets(&name.to_string());
         Self::Exists { subject, name }
     }
 }

@@ -269,7 +269,7 @@ impl<R: Records> Policy<R> {
 
     /// Rotates a token: creates a new secret with the same name, expiry time, roles, permissions and
     /// principal. All earlier secrets expire at `grace_until` at the latest. If `grace_until` is not in the
-    /// future, they become invalid at once.
+    /// future, they become invalid at once. Logins with the token's password end at once. The password stays.
     ///
     /// # Errors
     ///
@@ -322,6 +322,7 @@ impl<R: Records> Policy<R> {
         if let Some(name) = &current.name {
             edits.push(write(stored::name_key(name), stored::encode_id(fresh)));
         }
+        edits.extend(self.end_logins(current.principal)?);
         Ok(edits)
     }
 

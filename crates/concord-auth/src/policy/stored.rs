@@ -8,12 +8,15 @@
 //! f <principal>                version, ids of former secrets of the token
 //! r <name of a role>           version, born, permissions, ACLs [(pattern, permissions)], and in version 2
 //!                              ranges [(start, end, permissions)]
-//! o <id of a tenant>           version, name, created_at, updated_at
+//! b <name of a built-in role>  the same, while the role has ACLs
+//! o <id of a tenant>           version, name, created_at, updated_at. In version 2 the name is free text
+//! q <id of a tenant>           its quotas of leases and watches: see `concord_core::namespace::SharedQuota`
 //! c                            version, the numbers of tokens, roles, ACLs and tenants
 //! u <id of a secret>           version, the last day on which it was used
 //! s                            the key that seals cursors
 //! p <principal>                version, name, policy revision that set the password, memory in KiB, passes, salt, hash
 //! l <principal> <id>           version, hash, policy revision that set the password, expires_at
+//! i <hash>                     version, time, hash of a request with an idempotency key, its outcome
 //! a                            version. While it exists, every client needs a token
 //! ```
 //!
@@ -23,6 +26,8 @@
 //!
 //! A role has version 2 only if it has ranges. A release that does not know them cannot read the record, so it
 //! gives the tokens with this role no rights.
+//!
+//! The records `b` and `q`, and tenants of version 2, are written only from machine version 4 on.
 
 use std::num::NonZeroU64;
 
@@ -37,12 +42,16 @@ use crate::name::Name;
 use crate::password::{Cost, PasswordHash, SALT_BYTES};
 use crate::pattern::Pattern;
 use crate::permission::Permissions;
+use crate::principal::BuiltinRole;
 use crate::token::{TokenHash, TokenId};
 
 const VERSION: u8 = 1;
 
 /// The version of roles with ranges.
 const VERSION_WITH_RANGES: u8 = 2;
+
+/// The version of tenants whose display name is free text.
+const VERSION_WITH_FREE_TEXT: u8 = 2;
 
 /// The error for a record that this version cannot read. Tokens that depend on the record get no rights from
 /// it.
@@ -106,6 +115,14 @@ pub(super) struct StoredLogin {
     pub(super) expires_at: Timestamp,
 }
 
+/// The record of a change that had an idempotency key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct StoredReceipt {
+    pub(super) at: Timestamp,
+    pub(super) fingerprint: [u8; 32],
+    pub(super) outcome: Vec<u8>,
+}
+
 /// Counters, so that limits can be checked without a scan.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Totals {
@@ -124,7 +141,8 @@ pub(super) fn name_key(name: &Name) -> Bytes {
 }
 
 pub(super) fn role_key(name: &Name) -> Bytes {
-    keyed(b'r', name.as_str().as_bytes())
+    let is_builtin = BuiltinRole::named(name.as_str()).is_some();
+    keyed(if is_builtin { b'b' } else { b'r' }, name.as_str().as_bytes())
 }
 
 pub(super) fn tenant_key(id: &TenantId) -> Bytes {
@@ -158,10 +176,12 @@ pub(super) const TOKENS: &[u8] = b"t";
 pub(super) const FORMER: &[u8] = b"f";
 pub(super) const NAMES: &[u8] = b"n";
 pub(super) const ROLES: &[u8] = b"r";
+pub(super) const BUILTIN_ROLES: &[u8] = b"b";
 pub(super) const TOTALS: &[u8] = b"c";
 pub(super) const SEAL: &[u8] = b"s";
 pub(super) const PASSWORDS: &[u8] = b"p";
 pub(super) const LOGINS: &[u8] = b"l";
+pub(super) const RECEIPTS: &[u8] = b"i";
 pub(super) const REQUIRED: &[u8] = b"a";
 
 fn keyed(kind: u8, name: &[u8]) -> Bytes {
@@ -231,6 +251,15 @@ impl StoredToken {
 }
 
 impl StoredRole {
+    /// Returns a built-in role without ACLs.
+    pub(super) const fn builtin(role: BuiltinRole) -> Self {
+        Self {
+            born: 0,
+            permissions: role.permissions(),
+            acls: Vec::new(),
+        }
+    }
+
     pub(super) fn encode(&self) -> Bytes {
         let bytes = |bytes: &[u8]| serde_bytes::ByteBuf::from(bytes);
         let (mut acls, mut ranges) = (Vec::new(), Vec::new());
@@ -334,6 +363,22 @@ impl StoredLogin {
     }
 }
 
+impl StoredReceipt {
+    pub(super) fn encode(&self) -> Bytes {
+        encode(&(VERSION, self.at.get(), self.fingerprint, &self.outcome))
+    }
+
+    pub(super) fn decode(key: &[u8], record: &[u8]) -> Result<Self, Unreadable> {
+        let (version, at, fingerprint, outcome) = decode(key, record)?;
+        check_version(key, version)?;
+        Ok(Self {
+            at: Timestamp::new(at),
+            fingerprint,
+            outcome,
+        })
+    }
+}
+
 /// Returns the name in the key of a record.
 pub(super) fn name_in(key: &[u8]) -> Result<Name, Unreadable> {
     let name = String::from_utf8_lossy(key.get(1..).unwrap_or_default());
@@ -348,14 +393,20 @@ pub(super) fn encode_required() -> Bytes {
 impl StoredTenant {
     pub(super) fn encode(&self) -> Bytes {
         let (created_at, updated_at) = (self.created_at.get(), self.updated_at.get());
-        encode(&(VERSION, self.name.as_str(), created_at, updated_at))
+        let version = match self.name.is_free_text() {
+            true => VERSION_WITH_FREE_TEXT,
+            false => VERSION,
+        };
+        encode(&(version, self.name.as_str(), created_at, updated_at))
     }
 
     pub(super) fn decode(key: &[u8], record: &[u8]) -> Result<Self, Unreadable> {
         let (version, name, created_at, updated_at): (u8, String, u64, u64) = decode(key, record)?;
-        check_version(key, version)?;
+        if version != VERSION_WITH_FREE_TEXT {
+            check_version(key, version)?;
+        }
         Ok(Self {
-            name: Name::new(name).map_err(|error| unreadable(key, error.to_string()))?,
+            name: Name::for_display(name).map_err(|error| unreadable(key, error.to_string()))?,
             created_at: Timestamp::new(created_at),
             updated_at: Timestamp::new(updated_at),
         })

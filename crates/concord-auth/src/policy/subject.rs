@@ -2,7 +2,7 @@
 
 use std::str;
 
-use super::stored::{LOGINS, NAMES, PASSWORDS, REQUIRED, ROLES, TENANTS, TOKENS};
+use super::stored::{BUILTIN_ROLES, LOGINS, NAMES, PASSWORDS, REQUIRED, ROLES, TENANTS, TOKENS};
 use crate::token::TokenId;
 
 /// Returns the subject of the record under `key`: `token <id>`, `token name <name>`, `role <name>`,
@@ -24,7 +24,11 @@ pub fn subject_of(key: &[u8]) -> Option<String> {
         return Some("authentication".to_owned());
     }
     let name = named(NAMES).map(|name| format!("token name {name}"));
-    let role = || named(ROLES).map(|name| format!("role {name}"));
+    let role = || {
+        named(ROLES)
+            .or_else(|| named(BUILTIN_ROLES))
+            .map(|name| format!("role {name}"))
+    };
     name.or_else(role)
         .or_else(|| named(TENANTS).map(|name| format!("tenant {name}")))
 }

@@ -8,11 +8,14 @@
 use core::fmt;
 
 use concord_core::ids::Timestamp;
+use concord_core::namespace::SharedQuota;
 use concord_core::{NamespaceEdit, NamespaceQuota, PolicyChange};
 
-use super::change::{check_limit, count, remove, write, write_totals};
+use super::change::{check_limit, check_no_secret, count, remove, write, write_totals};
 use super::stored::{self, StoredRole, StoredTenant};
-use super::{ACLS_MAX, PAGE_MAX, Policy, PolicyError, ROLES_MAX, Records, Subject, TENANTS_MAX, Unreadable};
+use super::{
+    ACLS_MAX, Edit, PAGE_MAX, Policy, PolicyError, ROLES_MAX, Records, Subject, TENANTS_MAX, Unreadable,
+};
 use crate::name::{InvalidName, NAME_BYTES_MAX, Name, TENANT_ROLE_PREFIX};
 use crate::pattern::Pattern;
 use crate::principal::BuiltinRole;
@@ -205,6 +208,8 @@ impl<R: Records> Policy<R> {
             Some(name) => name.clone(),
             None => Name::new(id.as_str())?,
         };
+        check_no_secret(id.as_str())?;
+        check_no_secret(name.as_str())?;
         let mut totals = self.totals()?;
         check_limit("tenants", totals.tenants, TENANTS_MAX)?;
         check_limit("roles", totals.roles, ROLES_MAX)?;
@@ -271,13 +276,22 @@ impl<R: Records> Policy<R> {
             totals.roles = totals.roles.saturating_sub(1);
             totals.acls = totals.acls.saturating_sub(count(role.acls.len()));
         }
-        let edits = vec![
+        let mut edits = vec![
             write_totals(totals),
             remove(stored::role_key(id.role())),
             remove(stored::tenant_key(id)),
         ];
+        edits.extend(self.set_shared_quota(id, SharedQuota::default()));
         let namespace = id.edit(NamespaceQuota::UNLIMITED, delete_keys);
         Ok(PolicyChange::new(self.revision, edits).with_namespaces(vec![namespace]))
+    }
+
+    /// Returns the edit that sets a tenant's quotas of leases and watches, if they differ. Add it to a change that
+    /// creates or updates the tenant.
+    #[must_use]
+    pub fn set_shared_quota(&self, id: &TenantId, quota: SharedQuota) -> Option<Edit> {
+        let edit = quota.edit(id.namespace());
+        (self.records.get(&edit.key) != edit.record).then_some(edit)
     }
 
     fn stored_tenant(&self, id: &TenantId) -> Result<Option<StoredTenant>, PolicyError> {

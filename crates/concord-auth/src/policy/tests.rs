@@ -64,7 +64,7 @@ impl Stored {
         Ok(())
     }
 
-    fn token(&mut self, byte: u8, permissions: Permissions, roles: &[&str]) -> TokenId {
+    pub(super) fn token(&mut self, byte: u8, permissions: Permissions, roles: &[&str]) -> TokenId {
         let new = NewToken {
             permissions,
             roles: roles.iter().map(|role| name(role)).collect(),

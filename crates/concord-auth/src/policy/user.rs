@@ -12,7 +12,7 @@
 use std::num::NonZeroU64;
 
 use bytes::Bytes;
-use concord_core::ids::Timestamp;
+use concord_core::ids::{Millis, Timestamp};
 
 use super::change::{remove, write};
 use super::stored::{self, LOGINS, REQUIRED, StoredLogin, StoredPassword};
@@ -97,6 +97,18 @@ impl<R: Records> Policy<R> {
         write(stored::password_key(principal), password.encode())
     }
 
+    /// Returns the edit that ends all logins of a user. It sets the same password again, at a new revision.
+    pub(super) fn end_logins(&self, user: TokenId) -> Result<Option<Edit>, PolicyError> {
+        let password = self.stored_password(user)?;
+        Ok(password.map(|password| self.write_password(user, &password.name, &password.hash)))
+    }
+
+    /// Returns whether the token with this public id has a password.
+    #[must_use]
+    pub fn has_password(&self, user: TokenId) -> bool {
+        self.records.get(&stored::password_key(user)).is_some()
+    }
+
     /// Returns the password of a user, with what the user is once it has proven that it knows this password.
     /// `None` if there is no such user, or it has no password.
     ///
@@ -150,6 +162,26 @@ impl<R: Records> Policy<R> {
         edits
     }
 
+    /// Returns the edit that extends a valid login to `ttl` from now. `None` unless less than half of that is left.
+    /// Apply the edit whatever the policy revision is.
+    #[must_use]
+    pub fn extend_login(&self, shown: &ShownLogin, now: Timestamp, ttl: Millis) -> Option<Edit> {
+        let (key, login) = self.valid_login(shown, now).ok()?;
+        let is_due = login.expires_at.since(now).get() < ttl.get() / 2;
+        let expires_at = now.plus(ttl);
+        is_due.then(|| write(key, StoredLogin { expires_at, ..login }.encode()))
+    }
+
+    fn valid_login(&self, shown: &ShownLogin, now: Timestamp) -> Result<(Bytes, StoredLogin), Unauthorized> {
+        let key = stored::login_key(shown.user, shown.hash.id());
+        let record = self.records.get(&key).ok_or(Unauthorized)?;
+        let login = StoredLogin::decode(&key, &record).map_err(|_| Unauthorized)?;
+        if login.hash != shown.hash || now >= login.expires_at {
+            return Err(Unauthorized);
+        }
+        Ok((key, login))
+    }
+
     /// Returns the edits that remove expired logins near a key. Each new login removes some, so their number stays
     /// in proportion to the valid ones.
     fn ended_logins(&self, near: &[u8], now: Timestamp) -> Vec<Edit> {
@@ -169,12 +201,7 @@ impl<R: Records> Policy<R> {
     ///
     /// Always the same error, whether the login does not exist, has expired, or its user has another password now.
     pub fn recognize_login(&self, shown: &ShownLogin, now: Timestamp) -> Result<Principal, Unauthorized> {
-        let key = stored::login_key(shown.user, shown.hash.id());
-        let record = self.records.get(&key).ok_or(Unauthorized)?;
-        let login = StoredLogin::decode(&key, &record).map_err(|_| Unauthorized)?;
-        if login.hash != shown.hash || now >= login.expires_at {
-            return Err(Unauthorized);
-        }
+        let (_, login) = self.valid_login(shown, now)?;
         let (user, password) = (shown.user, login.password);
         let principal = self.recognize_user(&LoggedIn { user, password }, now)?;
         Ok(principal.until(login.expires_at))

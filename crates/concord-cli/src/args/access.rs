@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use super::{ClientArgs, any_duration};
+use super::{ClientArgs, any_duration, token_reference};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
@@ -27,7 +27,8 @@ pub(crate) enum TokenCommand {
     },
     /// Give a token a new secret and print it. The secret cannot be shown again.
     Rotate {
-        /// The id or name of the token.
+        /// The id, name or secret of the token.
+        #[arg(value_parser = token_reference)]
         token: String,
         /// How long the old secret stays valid.
         #[arg(long, value_parser = any_duration, value_name = "TIME")]
@@ -38,13 +39,16 @@ pub(crate) enum TokenCommand {
     /// Grant a role to a token.
     Grant(TokenRoleArgs),
     /// Remove a role from a token.
-    Take {
-        #[command(flatten)]
-        token: TokenRoleArgs,
-        /// Remove the role even if no token can administer the cluster afterwards.
-        #[arg(long)]
-        force: bool,
-    },
+    Take(TakeArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TakeArgs {
+    #[command(flatten)]
+    pub(crate) from: TokenRoleArgs,
+    /// Remove the role even if no token can administer the cluster afterwards.
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 #[derive(Debug, Args)]
@@ -68,7 +72,8 @@ pub(crate) struct CreateTokenArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct NamedTokenArgs {
-    /// The id or name of the token.
+    /// The id, name or secret of the token.
+    #[arg(value_parser = token_reference)]
     pub(crate) token: String,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
@@ -76,7 +81,8 @@ pub(crate) struct NamedTokenArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct TokenRoleArgs {
-    /// The id or name of the token.
+    /// The id, name or secret of the token.
+    #[arg(value_parser = token_reference)]
     pub(crate) token: String,
     /// The name of the role.
     pub(crate) role: String,
@@ -103,17 +109,46 @@ pub(crate) enum RoleCommand {
     Show(NamedRoleArgs),
     /// Delete a role with its ACLs. All tokens that have it lose it.
     Delete(NamedRoleArgs),
+    /// Grant a role to a token, as `token grant` does.
+    Grant(TokenRoleArgs),
+    /// Remove a role from a token, as `token take` does.
+    Revoke(TakeArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct RoleArgs {
     /// The name of the role.
     pub(crate) role: String,
-    /// Permissions: read, write, delete, admin or *, comma-separated.
-    #[arg(long, value_delimiter = ',', required = true)]
-    pub(crate) permissions: Vec<String>,
+    #[command(flatten)]
+    pub(crate) permissions: PermissionArgs,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
+}
+
+/// Permissions, as the last argument or as an option.
+#[derive(Debug, Args)]
+pub(crate) struct PermissionArgs {
+    /// Permissions: read, write, delete, admin or *, comma-separated.
+    #[arg(
+        value_name = "PERMISSIONS",
+        value_delimiter = ',',
+        required_unless_present = "permissions",
+        conflicts_with = "permissions"
+    )]
+    listed: Vec<String>,
+    /// The permissions as an option.
+    #[arg(long, value_delimiter = ',')]
+    permissions: Vec<String>,
+}
+
+impl PermissionArgs {
+    pub(crate) fn names(&self) -> &[String] {
+        if self.listed.is_empty() {
+            &self.permissions
+        } else {
+            &self.listed
+        }
+    }
 }
 
 #[derive(Debug, Args)]
@@ -132,20 +167,40 @@ pub(crate) enum AclCommand {
         role: String,
         /// The key pattern. `*` matches any characters, everything else matches itself.
         pattern: String,
-        /// The maximum permissions at these keys: read, write, delete, admin or *, comma-separated.
-        #[arg(long, value_delimiter = ',', required = true)]
-        permissions: Vec<String>,
+        #[command(flatten)]
+        permissions: PermissionArgs,
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// List the ACLs of a role.
-    List(NamedRoleArgs),
-    /// Delete an ACL of a role. The last ACL of a role cannot be deleted.
-    Delete {
+    /// Do the same as `set`, with the pattern before the role.
+    Create {
+        /// The key pattern. `*` matches any characters, everything else matches itself.
+        pattern: String,
         /// The name of the role.
         role: String,
-        /// The pattern of the ACL.
-        pattern: String,
+        #[command(flatten)]
+        permissions: PermissionArgs,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// List the ACLs of a role, or of all roles.
+    List {
+        /// The name of the role.
+        role: Option<String>,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Delete an ACL of a role. The last ACL of a custom role cannot be deleted.
+    ///
+    /// Role and pattern can have either order. If both could be the name of a role, `acl delete` takes the role
+    /// first, and `cluster acl delete` the pattern.
+    Delete {
+        /// The name of the role, or the pattern of the ACL.
+        #[arg(value_name = "ROLE|PATTERN")]
+        first: String,
+        /// The other of the two.
+        #[arg(value_name = "PATTERN|ROLE")]
+        second: String,
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -163,7 +218,8 @@ pub(crate) struct CanIArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ExplainAccessArgs {
-    /// The id or name of the token.
+    /// The id, name or secret of the token.
+    #[arg(value_parser = token_reference)]
     pub(crate) token: String,
     /// The key.
     pub(crate) key: String,

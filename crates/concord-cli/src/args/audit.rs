@@ -27,8 +27,8 @@ pub(crate) struct AuditFilterArgs {
     /// The end of the period, included.
     #[arg(long, value_name = "TIME")]
     pub(crate) to: Option<String>,
-    /// The id or name of a token, or a kind of principal: token, anonymous, embedder.
-    #[arg(long)]
+    /// The id, name or secret of a token, or a kind of principal: token, anonymous, embedder.
+    #[arg(long, value_parser = super::token_reference)]
     pub(crate) principal: Option<String>,
     /// The operation, for example put.
     #[arg(long)]

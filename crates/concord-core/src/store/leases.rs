@@ -7,14 +7,18 @@
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use bytes::Bytes;
+
 use super::Store;
 use super::mutate::bytes;
 use crate::check::check_lifetime;
 use crate::command::Lifetime;
 use crate::ids::{LeaseId, Millis, Timestamp};
-use crate::lease::{LeaseCell, attached, decode_lease_key, lease_key};
+use crate::lease::{LeaseCell, attached, counted, decode_lease_key, lease_key};
 use crate::limits::{EXPIRIES_PER_BATCH, LEASE_ID_MAX, LEASE_KEYS_MAX, LEASES_MAX};
+use crate::namespace::{SharedQuota, is_namespace};
 use crate::reply::{InvalidRequestReason, Quota, Rejection, Reply};
+use crate::version::MachineVersion;
 use crate::view::ChangeKind;
 
 impl Store {
@@ -32,19 +36,20 @@ impl Store {
             let (quota, limit) = (Quota::Leases, bytes(LEASES_MAX));
             return Err(Rejection::QuotaExceeded { quota, limit });
         }
+        let tenant = self.tenant_of_new_lease()?;
         let lease = if wanted.get() == 0 {
             self.next_lease()
         } else {
             wanted
         };
         let expires_at = self.expiry.place(self.present().plus(ttl));
-        self.expiry.insert_lease(expires_at, lease, 0);
         let cell = LeaseCell {
             ttl,
             expires_at,
             owner: self.caller.principal,
+            tenant,
         };
-        self.state.leases.set(&lease_key(lease), &cell.encode());
+        self.begin_lease(lease, &cell);
         Ok(Reply::LeaseGranted {
             revision: self.state.revision,
             lease,
@@ -53,15 +58,34 @@ impl Store {
         })
     }
 
+    /// Returns the tenant for which a new lease of the caller counts, if its quota has room.
+    fn tenant_of_new_lease(&self) -> Result<Option<Bytes>, Rejection> {
+        let counts = self.state.version.version >= MachineVersion::FOURTH;
+        let Some(tenant) = self
+            .caller
+            .tenant
+            .as_ref()
+            .filter(|tenant| counts && is_namespace(tenant))
+        else {
+            return Ok(None);
+        };
+        let (quota, limit) = (Quota::Leases, SharedQuota::leases_allowed(&self.state, tenant));
+        if counted::count(&self.state.tenant_leases, tenant) >= limit {
+            return Err(Rejection::QuotaExceeded { quota, limit });
+        }
+        Ok(Some(tenant.clone()))
+    }
+
     pub(super) fn lease_keep_alive(&mut self, lease: LeaseId) -> Result<Reply, Rejection> {
         // D-V3-2: an expired lease was removed when the clock advanced, and cannot be renewed.
         let current = self.usable_lease(lease)?;
         let keys = attached::count(&self.state.lease_keys, lease);
         self.expiry.remove_lease(current.expires_at, lease, keys);
-        let expires_at = self.expiry.place(self.present().plus(current.ttl));
+        let ttl = current.ttl;
+        let expires_at = self.expiry.place(self.present().plus(ttl));
         self.place_lease(
             lease,
-            LeaseCell {
+            &LeaseCell {
                 expires_at,
                 ..current
             },
@@ -70,7 +94,7 @@ impl Store {
         Ok(Reply::LeaseKept {
             revision: self.state.revision,
             lease,
-            ttl: current.ttl,
+            ttl,
             expires_at,
         })
     }
@@ -115,11 +139,18 @@ impl Store {
             .collect()
     }
 
+    /// Adds a lease that has no keys yet.
+    pub(super) fn begin_lease(&mut self, lease: LeaseId, cell: &LeaseCell) {
+        counted::add(&mut self.state.tenant_leases, cell);
+        self.place_lease(lease, cell, 0);
+    }
+
     /// Removes a lease that has no keys.
     pub(super) fn end_lease(&mut self, lease: LeaseId) {
         if let Some(cell) = self.state.leases.remove(&lease_key(lease)) {
-            self.expiry
-                .remove_lease(LeaseCell::stored(&cell).expires_at, lease, 0);
+            let cell = LeaseCell::stored(&cell);
+            self.expiry.remove_lease(cell.expires_at, lease, 0);
+            counted::remove(&mut self.state.tenant_leases, &cell);
         }
     }
 
@@ -165,7 +196,7 @@ impl Store {
         self.expiry
             .remove_lease(cell.expires_at, lease, keys.saturating_sub(1));
         let expires_at = self.expiry.place(cell.expires_at.plus(Millis::new(1)));
-        self.place_lease(lease, LeaseCell { expires_at, ..cell }, keys);
+        self.place_lease(lease, &LeaseCell { expires_at, ..cell }, keys);
     }
 
     /// Extends all leases by a duration.
@@ -206,11 +237,11 @@ impl Store {
             let keys = attached::count(&self.state.lease_keys, lease);
             self.expiry.remove_lease(cell.expires_at, lease, keys);
             let expires_at = self.expiry.place(moved(&cell));
-            self.place_lease(lease, LeaseCell { expires_at, ..cell }, keys);
+            self.place_lease(lease, &LeaseCell { expires_at, ..cell }, keys);
         }
     }
 
-    fn place_lease(&mut self, lease: LeaseId, cell: LeaseCell, keys: u64) {
+    fn place_lease(&mut self, lease: LeaseId, cell: &LeaseCell, keys: u64) {
         self.expiry.insert_lease(cell.expires_at, lease, keys);
         self.state.leases.set(&lease_key(lease), &cell.encode());
     }

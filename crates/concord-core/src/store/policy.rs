@@ -29,6 +29,7 @@ impl Store {
         self.caller = Caller {
             principal: guard.principal,
             is_confined: guard.is_confined,
+            tenant: guard.tenant.clone(),
         };
         let reply = self.plain_request(request);
         self.caller = Caller::NOBODY;

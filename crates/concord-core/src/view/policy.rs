@@ -1,4 +1,4 @@
-//! Reads of the policy. This crate does not interpret its records.
+//! Reads of the policy. This crate does not interpret its records, except for [`SharedQuota`].
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -7,10 +7,16 @@ use bytes::Bytes;
 
 use super::ReadView;
 use crate::ids::Timestamp;
-use crate::namespace::{NamespaceCell, NamespaceQuota, NamespaceStatus};
+use crate::namespace::{NamespaceCell, NamespaceQuota, NamespaceStatus, SharedQuota};
 use crate::tree::prefix_end;
 
 impl ReadView {
+    /// Returns the quotas of leases and watches that are set for the tenant of a namespace.
+    #[must_use]
+    pub fn shared_quota(&self, namespace: &[u8]) -> SharedQuota {
+        SharedQuota::of(&self.state, namespace)
+    }
+
     /// Returns the revision of the policy. It increases with every change that can affect authorization.
     #[must_use]
     pub fn policy_revision(&self) -> u64 {

@@ -573,6 +573,69 @@ async fn every_node_accepts_a_login_until_it_expires() {
     cluster.stop().await.unwrap();
 }
 
+#[tokio::test]
+async fn a_login_that_is_used_stays_valid_on_every_node() {
+    let cluster = Cluster::start(2).await.unwrap();
+    let (used, other) = (Client::of(cluster.node(0)), Client::of(cluster.node(1)));
+    let token = enable(&used).await.token.unwrap();
+    let (used, ttl) = (used.with(&token), concord_kv::limits::ETCD_TOKEN_TTL);
+    // This node caches the first end of the login.
+    other.with(&token).handle().await;
+    let login = Caller::showing(&token);
+    for _ in 0..3 {
+        cluster.advance(ttl * 2 / 3).await.unwrap();
+        let mut views = cluster.node(0).service().node().views();
+        let records = |views: &concord_raft::Views<_>| {
+            let view: &concord_core::ReadView = &views.load().view;
+            view.policy_list(b"l", None, 10)
+        };
+        let before = records(&views);
+        used.handle().await;
+        while records(&views) == before {
+            assert!(tokio::time::timeout(ttl / 10, views.changed()).await.unwrap());
+        }
+    }
+    cluster.node(1).on_behalf_of(login).put("k", "v").await.unwrap();
+    cluster.advance(ttl + Duration::from_secs(1)).await.unwrap();
+    let refused = used.caller("/etcdserverpb.KV/Range").await;
+    assert_eq!(error(refused), known(EtcdError::InvalidAuthToken));
+    cluster.stop().await.unwrap();
+}
+
+#[test]
+fn a_rejected_login_can_be_repeated() {
+    for kind in [ErrorKind::Overloaded, ErrorKind::RateLimited, ErrorKind::Timeout] {
+        assert_eq!(
+            login_refused(&Error::new(kind, "busy")).code(),
+            Code::Unavailable,
+            "{kind:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_secret_stands_for_its_user() {
+    let (db, client) = open().await;
+    let root = enable(&client).await;
+    call!(root, user_add, user_named("joe")).unwrap();
+    for (name, expected) in [
+        ("joe", None),
+        ("root", Some(known(EtcdError::InvalidAuthManagement))),
+    ] {
+        let name = db
+            .rotate_token(name, Duration::ZERO)
+            .await
+            .unwrap()
+            .secret
+            .expose()
+            .to_owned();
+        let root = client.log_in("root", ROOT_PASSWORD).await.unwrap();
+        let answer = call!(root, user_delete, pb::AuthUserDeleteRequest { name });
+        assert_eq!(answer.is_err().then(|| error(answer)), expected);
+    }
+    assert_eq!(db.users().await.unwrap().len(), 1);
+}
+
 /// Without a token nothing is written after `auth enable`, through any node, and watches end.
 #[tokio::test]
 async fn no_node_serves_callers_without_a_token_after_auth_enable() {

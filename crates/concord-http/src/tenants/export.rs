@@ -82,7 +82,6 @@ impl<'a> Line<'a> {
         match format {
             // Cannot fail, because the line contains only text and numbers.
             ExportFormat::Jsonl => out.extend(serde_json::to_vec(self).unwrap_or_default()),
-            // Ids and names contain no characters that need quotes.
             ExportFormat::Csv => {
                 let Self {
                     at,
@@ -100,6 +99,11 @@ impl<'a> Line<'a> {
                     created_at,
                     ..
                 } = self;
+                // RFC 4180. Only a name can have these characters, and it has no line breaks.
+                let name = match name.contains([',', '"']) {
+                    true => format!("\"{}\"", name.replace('"', "\"\"")),
+                    false => (*name).to_owned(),
+                };
                 let line = format!(
                     "{at},{revision},{tenant},{name},{keys},{storage_bytes},{max_keys},{max_storage_bytes},\
                      {max_ops_per_sec},{created_at}"

@@ -40,3 +40,15 @@ pub(super) fn shown<S: Serializer>(limit: &Limit, serializer: S) -> Result<S::Ok
         Limit::Unlimited => limit.to_string().serialize(serializer),
     }
 }
+
+/// Writes a limit that may be unknown.
+#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+pub(super) fn shown_if_known<S: serde::Serializer>(
+    limit: &Option<Limit>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    match limit {
+        Some(limit) => shown(limit, serializer),
+        None => serializer.serialize_none(),
+    }
+}

@@ -1,5 +1,7 @@
 //! Access control: tokens, roles and ACLs, and the permissions of a handle.
 //!
+//! Methods that take a token accept its id, its name or its secret. No error repeats a secret.
+//!
 //! ```
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -19,6 +21,7 @@
 //! # }
 //! ```
 
+mod once;
 mod users;
 
 use std::future::IntoFuture;
@@ -26,17 +29,18 @@ use std::time::Duration;
 
 use concord_auth::policy::{Lifetime, NewToken, PAGE_MAX};
 use concord_auth::token::ENTROPY_BYTES;
-use concord_auth::{InvalidName, InvalidPattern, Policy, PolicyError, Read, Records};
-use concord_core::PolicyChange;
+use concord_auth::{InvalidName, InvalidPattern, Policy, PolicyError, Read};
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::Key;
 use concord_core::view::ReadView;
+use concord_core::{MachineVersion, PolicyChange};
 use concord_raft::ReadConsistency;
 
 pub use concord_auth::policy::{Because, Explanation, OldSecret, RoleInfo, TokenInfo};
 pub use concord_auth::token::{Secret, TokenId};
 pub use concord_auth::{BuiltinRole, Edit, Name, Pattern, Permission, Permissions};
 
+use self::once::Outcome;
 pub use self::users::AuthStatus;
 use super::Concord;
 use super::operation::Operation;
@@ -55,6 +59,30 @@ pub struct IssuedToken {
     pub id: TokenId,
     /// When the token expires, by the cluster's clock.
     pub expires_at: Option<Timestamp>,
+    /// Whether the token also has a password. A rotation ends its logins, but does not change the password.
+    pub has_password: bool,
+}
+
+/// A token with the ways to authenticate as it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TokenDetails {
+    /// The token.
+    pub token: TokenInfo,
+    /// The earlier secrets that are still valid after a rotation, newest first.
+    pub old_secrets: Vec<OldSecret>,
+    /// Whether the token has a password, with which clients of the etcd API can log in.
+    pub has_password: bool,
+}
+
+/// The effect of an ACL: see [`Concord::narrow_role`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Narrowed {
+    /// The revision of the store after the change.
+    pub revision: Revision,
+    /// The number of tokens that have lost permissions by the ACL.
+    pub tokens: u64,
 }
 
 /// The principal that a handle acts for.
@@ -67,6 +95,8 @@ pub struct Whoami {
     pub token: Option<TokenInfo>,
     /// The earlier secrets of the token that are still valid after a rotation, newest first.
     pub old_secrets: Vec<OldSecret>,
+    /// Whether the token has a password.
+    pub has_password: bool,
     /// The tenant to which the token belongs. Requests count towards the quotas of this tenant.
     pub tenant: Option<String>,
     /// The permissions that apply to all keys and to the cluster.
@@ -111,14 +141,14 @@ impl Concord {
         Ok(policy(&seen).tokens(after, PAGE_MAX)?)
     }
 
-    /// Returns a token by its id or name.
+    /// Returns a token by its id, name or secret.
     ///
     /// # Errors
     ///
     /// `not_found`, `forbidden`; otherwise those of [`Concord::get`].
     pub async fn token(&self, token: &str) -> Result<TokenInfo, Error> {
         let seen = self.policy_view().await?;
-        Ok(find(&policy(&seen), token)?)
+        Ok(policy(&seen).find_token(token)?)
     }
 
     /// Returns the earlier secrets of a rotated token that are still valid, newest first.
@@ -129,7 +159,7 @@ impl Concord {
     pub async fn old_secrets(&self, token: &str) -> Result<Vec<OldSecret>, Error> {
         let seen = self.policy_view().await?;
         let policy = policy(&seen);
-        Ok(policy.old_secrets(find(&policy, token)?.id)?)
+        Ok(policy.old_secrets(policy.find_token(token)?.id)?)
     }
 
     /// Returns tokens as [`Concord::tokens`] does, each with its earlier secrets.
@@ -139,6 +169,39 @@ impl Concord {
     ) -> Result<Vec<(TokenInfo, Vec<OldSecret>)>, Error> {
         let seen = self.policy_view().await?;
         Ok(policy(&seen).tokens_with_secrets(after, PAGE_MAX)?)
+    }
+
+    /// Returns a token with its earlier secrets, and whether it has a password.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::token`].
+    pub async fn token_details(&self, token: &str) -> Result<TokenDetails, Error> {
+        let seen = self.policy_view().await?;
+        let policy = policy(&seen);
+        let token = policy.find_token(token)?;
+        Ok(TokenDetails {
+            old_secrets: policy.old_secrets(token.id)?,
+            has_password: policy.has_password(token.id),
+            token,
+        })
+    }
+
+    /// Returns tokens as [`Concord::tokens`] does, each with its details.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::tokens`].
+    pub async fn tokens_with_details(&self, after: Option<TokenId>) -> Result<Vec<TokenDetails>, Error> {
+        let seen = self.policy_view().await?;
+        let policy = policy(&seen);
+        let tokens = policy.tokens_with_secrets(after, PAGE_MAX)?.into_iter();
+        let details = tokens.map(|(token, old_secrets)| TokenDetails {
+            has_password: policy.has_password(token.id),
+            token,
+            old_secrets,
+        });
+        Ok(details.collect())
     }
 
     /// Revokes a token and all of its secrets permanently. When this returns, Concord applies no further writes of
@@ -155,14 +218,16 @@ impl Concord {
     /// Does the same for interfaces, which can force the change.
     #[doc(hidden)]
     pub async fn revoke(&self, token: &str, insists: Insists) -> Result<Revision, Error> {
-        let revoke = |policy: &Policy<&ReadView>, _| Ok((policy.revoke_token(find(policy, token)?.id)?, ()));
+        let revoke =
+            |policy: &Policy<&ReadView>, _| Ok((policy.revoke_token(policy.find_token(token)?.id)?, ()));
         self.change_as(insists, revoke)
             .await
             .map(|((), revision)| revision)
     }
 
     /// Creates a new secret for a token. The earlier secrets remain valid for at most `grace`. Name, id, expiry,
-    /// roles and permissions do not change.
+    /// roles and permissions do not change. If the token has a password, its logins end at once, but the password
+    /// stays valid.
     ///
     /// # Errors
     ///
@@ -170,18 +235,17 @@ impl Concord {
     pub async fn rotate_token(&self, token: &str, grace: Duration) -> Result<IssuedToken, Error> {
         let secret = Secret::from_entropy(&random::<ENTROPY_BYTES>()?);
         let hash = secret.hash();
-        let ((id, expires_at), _) = self
-            .change_with(|policy, now| {
-                let old = find(policy, token)?;
-                let edits = policy.rotate_token(old.id, hash, now, later(now, grace))?;
-                Ok((edits, (old.id, old.expires_at)))
-            })
-            .await?;
-        Ok(IssuedToken {
-            secret,
-            id,
-            expires_at,
-        })
+        let rotated = self.change_with(|policy, now| {
+            let old = policy.find_token(token)?;
+            let issued = IssuedToken {
+                secret: secret.clone(),
+                id: old.id,
+                expires_at: old.expires_at,
+                has_password: policy.has_password(old.id),
+            };
+            Ok((policy.rotate_token(old.id, hash, now, later(now, grace))?, issued))
+        });
+        Ok(rotated.await?.0)
     }
 
     /// Grants a role to a token.
@@ -191,7 +255,7 @@ impl Concord {
     /// `not_found`, `forbidden`; otherwise those of [`Concord::put`].
     pub async fn grant_role(&self, token: &str, role: &str) -> Result<Revision, Error> {
         let role = name_of(role)?;
-        self.change_policy(|policy, _| Ok((policy.grant_role(find(policy, token)?.id, &role)?, ())))
+        self.change_policy(|policy, _| Ok((policy.grant_role(policy.find_token(token)?.id, &role)?, ())))
             .await
     }
 
@@ -209,7 +273,7 @@ impl Concord {
     pub async fn take(&self, token: &str, role: &str, insists: Insists) -> Result<Revision, Error> {
         let role = name_of(role)?;
         let take =
-            |policy: &Policy<&ReadView>, _| Ok((policy.take_role(find(policy, token)?.id, &role)?, ()));
+            |policy: &Policy<&ReadView>, _| Ok((policy.take_role(policy.find_token(token)?.id, &role)?, ()));
         self.change_as(insists, take).await.map(|((), revision)| revision)
     }
 
@@ -295,23 +359,61 @@ impl Concord {
 
     /// Adds an ACL to a role: the role applies to keys that match this pattern, with at most these permissions. In a
     /// pattern, `*` matches any characters, and all other characters match themselves. The first ACL restricts a
-    /// role, which applied to all keys before. An ACL with the same pattern is replaced.
+    /// role, which applied to all keys before. An ACL with the same pattern is replaced. Of the built-in roles,
+    /// `editor` and `viewer` can have ACLs.
     ///
     /// # Errors
     ///
-    /// `not_found`, `invalid_request`, `quota_exceeded`, `forbidden`; otherwise those of [`Concord::put`].
+    /// `not_found`, `invalid_request`, `quota_exceeded`, `forbidden`; `unsupported` for a built-in role while a member
+    /// runs a release before 0.3.0; otherwise those of [`Concord::put`].
     pub async fn set_acl(
         &self,
         role: &str,
         pattern: impl AsRef<[u8]>,
         permissions: Permissions,
     ) -> Result<Revision, Error> {
+        Ok(self.narrow_role(role, pattern, permissions).await?.revision)
+    }
+
+    /// Adds an ACL as [`Concord::set_acl`] does, and returns how many tokens lose permissions by it.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::set_acl`].
+    pub async fn narrow_role(
+        &self,
+        role: &str,
+        pattern: impl AsRef<[u8]>,
+        permissions: Permissions,
+    ) -> Result<Narrowed, Error> {
         let (role, pattern) = (name_of(role)?, pattern_of(pattern)?);
-        self.change_policy(|policy, _| Ok((policy.set_acl(&role, &pattern, permissions)?, ())))
+        if BuiltinRole::named(role.as_str()).is_some_and(BuiltinRole::takes_acls) {
+            self.wait_for_fourth("would ignore the ACLs of a built-in role")
+                .await?;
+        }
+        let set = self.change_with(|policy, now| {
+            let edits = policy.set_acl(&role, &pattern, permissions)?;
+            Ok((edits, policy.tokens_narrowed(&role, &pattern, permissions, now)?))
+        });
+        let (tokens, revision) = set.await?;
+        Ok(Narrowed { revision, tokens })
+    }
+
+    /// Waits until all members know the records of machine version 4. A caller that may not change the policy does not
+    /// wait: its change is rejected.
+    pub(super) async fn wait_for_fourth(&self, otherwise: &str) -> Result<(), Error> {
+        let (service, timeout) = (self.service(), self.request_timeout());
+        if service.has_version(MachineVersion::FOURTH) {
+            return Ok(());
+        }
+        self.check_policy_access().await?;
+        service
+            .wait_for_version(MachineVersion::FOURTH, otherwise, timeout)
             .await
     }
 
-    /// Removes an ACL from a role. The last ACL cannot be removed, because the role would then apply to all keys.
+    /// Removes an ACL from a role. The last ACL of a custom role cannot be removed, because the role would then apply to
+    /// all keys. Without their last ACL, `editor` and `viewer` do apply to all keys again.
     ///
     /// # Errors
     ///
@@ -338,6 +440,7 @@ impl Concord {
                 .map(|id| policy(&seen).old_secrets(id))
                 .transpose()?
                 .unwrap_or_default(),
+            has_password: id.is_some_and(|id| policy(&seen).has_password(id)),
             tenant: principal
                 .tenant()
                 .map(|id| String::from_utf8_lossy(id).into_owned()),
@@ -390,7 +493,7 @@ impl Concord {
     pub async fn explain_access(&self, token: &str, key: impl AsRef<[u8]>) -> Result<Explanation, Error> {
         let seen = self.policy_view().await?;
         let policy = policy(&seen);
-        let id = find(&policy, token)?.id;
+        let id = policy.find_token(token)?.id;
         Ok(policy.explain(id, key.as_ref(), present(seen.view()))?)
     }
 
@@ -406,21 +509,20 @@ impl Concord {
         Ok(revision)
     }
 
-    async fn change_with<T>(
+    async fn change_with<T: Outcome>(
         &self,
         change: impl Fn(&Policy<&ReadView>, Timestamp) -> Change<T>,
     ) -> Result<(T, Revision), Error> {
         self.change_as(Insists::No, change).await
     }
 
-    async fn change_as<T>(
+    async fn change_as<T: Outcome>(
         &self,
         insists: Insists,
         change: impl Fn(&Policy<&ReadView>, Timestamp) -> Change<T>,
     ) -> Result<(T, Revision), Error> {
-        let (caller, timeout) = (self.caller(), self.request_timeout());
         // A caller that needs no token can always create another administrator.
-        let may_lock_out = insists == Insists::Yes || !caller.is_restricted();
+        let may_lock_out = insists == Insists::Yes || !self.caller().is_restricted();
         let change = |policy: &Policy<&ReadView>, now| {
             let (edits, outcome) = change(policy, now)?;
             if !may_lock_out && policy.loses_administrators(&edits, now)? {
@@ -428,23 +530,12 @@ impl Concord {
             }
             Ok((PolicyChange::new(policy.revision(), edits), outcome))
         };
-        self.service().change_policy(caller, change, timeout).await
+        self.change_once(change).await
     }
 }
 
 fn policy(seen: &AuthorizedView) -> Policy<&ReadView> {
     Policy::of(seen.view())
-}
-
-/// Returns a token by its id or, if no token has this id, by its name. A name can have the form of an id.
-fn find<R: Records>(policy: &Policy<R>, token: &str) -> Result<TokenInfo, PolicyError> {
-    if let Ok(id) = TokenId::parse(token) {
-        match policy.token(id) {
-            Err(PolicyError::NotFound { .. }) => {}
-            found => return found,
-        }
-    }
-    policy.token_named(&Name::new(token)?)
 }
 
 fn last_administrator() -> PolicyError {
@@ -532,14 +623,15 @@ impl CreateToken<'_> {
                 permissions: self.permissions,
                 roles: roles.clone(),
             };
-            Ok((policy.create_token(&token)?, expires_at))
+            let issued = IssuedToken {
+                secret: secret.clone(),
+                id: hash.id(),
+                expires_at,
+                has_password: false,
+            };
+            Ok((policy.create_token(&token)?, issued))
         });
-        let (expires_at, _) = made.await?;
-        Ok(IssuedToken {
-            secret,
-            id: hash.id(),
-            expires_at,
-        })
+        Ok(made.await?.0)
     }
 }
 

@@ -15,6 +15,7 @@ use concord_auth::{Policy, Read};
 use concord_core::NamespaceQuota;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::KeyRange;
+use concord_core::namespace::SharedQuota;
 use concord_core::view::{ReadView, Usage};
 
 pub use concord_auth::Name;
@@ -34,7 +35,7 @@ use crate::service::AuthorizedView;
 pub struct Tenant {
     /// The id. The keys of the tenant begin with this id and a `:`.
     pub id: TenantId,
-    /// The display name.
+    /// The display name. It can be free text.
     pub name: Name,
     /// The limits on storage and request rate.
     pub quota: Quota,
@@ -57,8 +58,8 @@ impl Tenant {
         format!("{}:*", self.id)
     }
 
-    fn of(info: TenantInfo, view: &ReadView) -> Self {
-        let (quota, usage) = of_namespace(view, info.id.namespace());
+    fn of(info: TenantInfo, concord: &Concord, view: &ReadView) -> Self {
+        let (quota, usage) = of_namespace(concord, view, info.id.namespace());
         Self {
             id: info.id,
             name: info.name,
@@ -83,16 +84,30 @@ pub struct TenantUsage {
     /// Whether Concord is still deleting the keys of an earlier tenant with this id. Until that is complete, the
     /// tenant accepts no writes.
     pub is_emptying: bool,
+    /// The number of leases.
+    pub leases: u64,
+    /// The maximum number of leases: the quota, or its default.
+    pub max_leases: Limit,
+    /// The number of open watches on the node that answers.
+    pub watches: u64,
+    /// The maximum number of open watches on each node: the quota, or its default.
+    pub max_watches_per_node: Limit,
 }
 
-fn of_namespace(view: &ReadView, namespace: &[u8]) -> (Quota, TenantUsage) {
+fn of_namespace(concord: &Concord, view: &ReadView, namespace: &[u8]) -> (Quota, TenantUsage) {
     let status = view.namespace(namespace);
     let Usage { keys, bytes, .. } = view.usage(namespace);
+    let (watches, max_watches) = concord.service().tenant_watches(namespace, view);
+    let limit = |number| Limit::from(Some(number).filter(|number| *number < u64::MAX));
     let usage = TenantUsage {
         keys,
         storage_bytes: bytes,
         operations_left: operations_left(view, namespace),
         is_emptying: status.is_emptying,
+        leases: view.tenant_leases(namespace),
+        max_leases: limit(view.tenant_leases_allowed(namespace)),
+        watches,
+        max_watches_per_node: limit(max_watches),
     };
     (status.quota.into(), usage)
 }
@@ -155,6 +170,7 @@ impl<'a> Tenants<'a> {
             id: id.into(),
             name: None,
             quota: Quota::INITIAL,
+            shared: SharedQuota::default(),
         }
     }
 
@@ -166,7 +182,7 @@ impl<'a> Tenants<'a> {
     pub async fn get(&self, id: &str) -> Result<Tenant, Error> {
         let id = tenant_id(id)?;
         let seen = self.look().await?;
-        Ok(Tenant::of(policy(&seen).tenant(&id)?, seen.view()))
+        Ok(Tenant::of(policy(&seen).tenant(&id)?, self.concord, seen.view()))
     }
 
     /// Returns up to 1,000 tenants after `after`, in the order of their ids.
@@ -177,7 +193,7 @@ impl<'a> Tenants<'a> {
     pub async fn list(&self, after: Option<&str>) -> Result<Vec<Tenant>, Error> {
         let after = after.map(tenant_id).transpose()?;
         let seen = self.look().await?;
-        page(&seen, after.as_ref())
+        page(self.concord, &seen, after.as_ref())
     }
 
     /// Changes the quotas that you set, and keeps the others. The recorded usage and request rate continue to count.
@@ -190,6 +206,7 @@ impl<'a> Tenants<'a> {
             concord: self.concord,
             id: id.into(),
             change: QuotaChange::default(),
+            shared: SharedQuota::default(),
         }
     }
 
@@ -228,13 +245,13 @@ impl<'a> Tenants<'a> {
         if self.concord.service().is_administrator(self.concord.caller()) {
             let seen = self.look().await?;
             policy(&seen).tenant(&id)?;
-            return Ok(of_namespace(seen.view(), id.namespace()));
+            return Ok(of_namespace(self.concord, seen.view(), id.namespace()));
         }
         let keys = KeyRange::prefix([id.namespace(), b":"].concat());
         let plan = self.concord.read_plan();
         let seen = self.concord.view(keys, |keys| Read::Usage(keys), &plan).await?;
         policy(&seen).tenant(&id)?;
-        Ok(of_namespace(seen.view(), id.namespace()))
+        Ok(of_namespace(self.concord, seen.view(), id.namespace()))
     }
 
     /// Returns the usage of all tenants at one revision, for billing. The result has no size limit, because it reads
@@ -246,6 +263,7 @@ impl<'a> Tenants<'a> {
     pub async fn export(&self) -> Result<TenantExport, Error> {
         let seen = self.look().await?;
         Ok(TenantExport {
+            concord: self.concord.clone(),
             seen,
             page: Vec::new().into_iter(),
             after: None,
@@ -264,9 +282,11 @@ fn policy(seen: &AuthorizedView) -> Policy<&ReadView> {
     Policy::of(seen.view())
 }
 
-fn page(seen: &AuthorizedView, after: Option<&TenantId>) -> Result<Vec<Tenant>, Error> {
+fn page(concord: &Concord, seen: &AuthorizedView, after: Option<&TenantId>) -> Result<Vec<Tenant>, Error> {
     let found = policy(seen).tenants(after, PAGE_MAX)?;
-    let tenants = found.into_iter().map(|info| Tenant::of(info, seen.view()));
+    let tenants = found
+        .into_iter()
+        .map(|info| Tenant::of(info, concord, seen.view()));
     Ok(tenants.collect())
 }
 
@@ -283,6 +303,7 @@ impl From<InvalidTenantId> for Error {
 /// All tenants at one revision, in the order of their ids: see [`Tenants::export`].
 #[derive(Debug)]
 pub struct TenantExport {
+    concord: Concord,
     seen: AuthorizedView,
     page: std::vec::IntoIter<Tenant>,
     after: Option<TenantId>,
@@ -301,7 +322,7 @@ impl TenantExport {
     }
 
     fn turn(&mut self) -> Result<(), Error> {
-        let tenants = page(&self.seen, self.after.as_ref())?;
+        let tenants = page(&self.concord, &self.seen, self.after.as_ref())?;
         self.is_over = tenants.len() < PAGE_MAX;
         self.after = tenants.last().map(|tenant| tenant.id.clone());
         self.page = tenants.into_iter();
@@ -350,10 +371,11 @@ pub struct CreateTenant<'a> {
     id: String,
     name: Option<String>,
     quota: Quota,
+    shared: SharedQuota,
 }
 
 impl CreateTenant<'_> {
-    /// Sets the display name, which is the id by default.
+    /// Sets the display name: any text of up to 128 bytes without control characters. The default is the id.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
         self
@@ -377,7 +399,21 @@ impl CreateTenant<'_> {
         self
     }
 
-    /// Sets all quotas.
+    /// Sets the maximum number of leases. The default is the maximum number of keys, but at least 1,000 and at most
+    /// 500,000.
+    pub fn max_leases(mut self, limit: impl Into<Limit>) -> Self {
+        self.shared.max_leases = Some(limit.into().number().unwrap_or(u64::MAX));
+        self
+    }
+
+    /// Sets the maximum number of open watches on each node. By default the tenant can open a watch while it has fewer
+    /// than are free on the node.
+    pub fn max_watches_per_node(mut self, limit: impl Into<Limit>) -> Self {
+        self.shared.max_watches_per_node = Some(limit.into().number().unwrap_or(u64::MAX));
+        self
+    }
+
+    /// Sets the quotas of keys, bytes and requests.
     pub fn quota(mut self, quota: Quota) -> Self {
         self.quota = quota;
         self
@@ -385,24 +421,37 @@ impl CreateTenant<'_> {
 
     async fn create(self) -> Result<Revision, Error> {
         let id = TenantId::new(self.id)?;
-        let name = self.name.map(Name::new).transpose()?;
-        let quota = NamespaceQuota::from(self.quota);
-        let (service, caller) = (self.concord.service(), self.concord.caller());
-        let made = service.change_policy(
-            caller,
-            |policy, now| {
-                let new = NewTenant {
-                    id: id.clone(),
-                    name: name.clone(),
-                    quota,
-                    now,
-                };
-                Ok((policy.create_tenant(&new)?, ()))
-            },
-            self.concord.request_timeout(),
-        );
+        let name = self.name.map(Name::for_display).transpose();
+        let name = name.map_err(|invalid| Error::invalid_request(invalid.to_string()))?;
+        if name.as_ref().is_some_and(Name::is_free_text) {
+            self.concord
+                .wait_for_fourth("cannot read such a display name")
+                .await?;
+        }
+        wait_for_shared_quotas(self.concord, self.shared).await?;
+        let made = self.concord.change_once(|policy, now| {
+            let new = NewTenant {
+                id: id.clone(),
+                name: name.clone(),
+                quota: NamespaceQuota::from(self.quota),
+                now,
+            };
+            let mut change = policy.create_tenant(&new)?;
+            change.edits.extend(policy.set_shared_quota(&id, self.shared));
+            Ok((change, ()))
+        });
         Ok(made.await?.1)
     }
+}
+
+/// Waits until all members keep quotas of leases and watches, if one of them is to be set.
+async fn wait_for_shared_quotas(concord: &Concord, quota: SharedQuota) -> Result<(), Error> {
+    if quota == SharedQuota::default() {
+        return Ok(());
+    }
+    concord
+        .wait_for_fourth("has no quotas of leases and watches")
+        .await
 }
 
 /// A change of quotas, which runs when awaited: see [`Tenants::update`].
@@ -412,6 +461,8 @@ pub struct UpdateTenant<'a> {
     concord: &'a Concord,
     id: String,
     change: QuotaChange,
+    /// `None` keeps a quota as it is.
+    shared: SharedQuota,
 }
 
 impl UpdateTenant<'_> {
@@ -434,7 +485,21 @@ impl UpdateTenant<'_> {
         self
     }
 
-    /// Sets all quotas.
+    /// Sets the maximum number of leases. The default is the maximum number of keys, but at least 1,000 and at most
+    /// 500,000.
+    pub fn max_leases(mut self, limit: impl Into<Limit>) -> Self {
+        self.shared.max_leases = Some(limit.into().number().unwrap_or(u64::MAX));
+        self
+    }
+
+    /// Sets the maximum number of open watches on each node. By default the tenant can open a watch while it has fewer
+    /// than are free on the node.
+    pub fn max_watches_per_node(mut self, limit: impl Into<Limit>) -> Self {
+        self.shared.max_watches_per_node = Some(limit.into().number().unwrap_or(u64::MAX));
+        self
+    }
+
+    /// Sets the quotas of keys, bytes and requests.
     pub fn quota(self, quota: Quota) -> Self {
         self.max_keys(quota.max_keys)
             .max_storage_bytes(quota.max_storage_bytes)
@@ -443,18 +508,18 @@ impl UpdateTenant<'_> {
 
     async fn update(self) -> Result<Revision, Error> {
         let id = TenantId::new(self.id)?;
-        let change = self.change;
-        let (service, caller) = (self.concord.service(), self.concord.caller());
-        let made = service.change_policy(
-            caller,
-            |policy, now| {
-                // Uses the view to which the policy belongs, so that two concurrent changes both take effect.
-                let before = policy.records().namespace(id.namespace()).quota;
-                let after = change.of(before.into());
-                Ok((policy.update_tenant(&id, after.into(), now)?, ()))
-            },
-            self.concord.request_timeout(),
-        );
+        wait_for_shared_quotas(self.concord, self.shared).await?;
+        let made = self.concord.change_once(|policy, now| {
+            // Uses the view to which the policy belongs, so that two concurrent changes both take effect.
+            let view = policy.records();
+            let after = self.change.of(view.namespace(id.namespace()).quota.into());
+            let mut shared = view.shared_quota(id.namespace());
+            shared.max_leases = self.shared.max_leases.or(shared.max_leases);
+            shared.max_watches_per_node = self.shared.max_watches_per_node.or(shared.max_watches_per_node);
+            let mut change = policy.update_tenant(&id, after.into(), now)?;
+            change.edits.extend(policy.set_shared_quota(&id, shared));
+            Ok((change, ()))
+        });
         Ok(made.await?.1)
     }
 }
@@ -478,13 +543,9 @@ impl DeleteTenant<'_> {
 
     async fn delete(self) -> Result<Revision, Error> {
         let id = TenantId::new(self.id)?;
-        let delete_keys = self.delete_keys;
-        let (service, caller) = (self.concord.service(), self.concord.caller());
-        let made = service.change_policy(
-            caller,
-            |policy, _| Ok((policy.delete_tenant(&id, delete_keys)?, ())),
-            self.concord.request_timeout(),
-        );
+        let made = self
+            .concord
+            .change_once(|policy, _| Ok((policy.delete_tenant(&id, self.delete_keys)?, ())));
         Ok(made.await?.1)
     }
 }

@@ -1,6 +1,8 @@
 //! Request counts and limits of tenants.
 
 use concord_auth::{Principal, Read, authorize};
+use concord_core::PrincipalId;
+use concord_core::view::ReadView;
 
 use super::{Service, is_refusal};
 use crate::authorizer::Caller;
@@ -24,6 +26,20 @@ impl Service {
         let view = &self.views.load().view;
         let principal = self.authorizer.principal(caller, view);
         principal.is_ok_and(|principal| authorize(&principal, Read::Policy).is_ok())
+    }
+
+    /// Returns the id under which the store keeps the leases and idempotency keys of a caller.
+    pub(crate) fn principal_id(&self, caller: &Caller, view: &ReadView) -> Result<PrincipalId, Error> {
+        Ok(self.authorizer.principal(caller, view)?.id())
+    }
+
+    /// Returns the number of watches that a tenant has open on this node, and how many it may have at most.
+    pub(crate) fn tenant_watches(&self, tenant: &[u8], view: &ReadView) -> (u64, u64) {
+        let quota = view.shared_quota(tenant).max_watches_per_node;
+        (
+            self.watches.open_by(tenant),
+            quota.unwrap_or_else(|| self.watches.largest_share()),
+        )
     }
 
     /// Returns how many requests the caller may still send, if its rate is limited. The call itself does not count.

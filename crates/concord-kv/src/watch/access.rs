@@ -15,8 +15,10 @@ use concord_core::view::{KeyFilter, ReadView};
 use concord_query::watch::Selector;
 use tokio::time::Sleep;
 
+use super::Hub;
 use crate::authorizer::{Authorizer, Caller, KeyVisibility};
 use crate::error::Error;
+use crate::rates::shares::Share;
 use crate::service::AuthorizedView;
 
 /// The key or range that contains all watched keys, as the request states it for authorization and the audit log.
@@ -62,6 +64,8 @@ pub(crate) struct WatchAccess {
     authorized_by: u64,
     /// A timer for the expiry of the token.
     end: Option<Pin<Box<Sleep>>>,
+    /// Counts the watch for the tenant of its caller.
+    _share: Option<Share<Box<[u8]>>>,
 }
 
 impl WatchAccess {
@@ -74,7 +78,20 @@ impl WatchAccess {
             sight: seen.sight().clone(),
             authorized_by: seen.view().policy_revision(),
             end: sleep_until_end(seen.principal(), authorizer.present(seen.view())),
+            _share: None,
         }
+    }
+
+    /// Counts the watch for the tenant of its caller, or rejects it because of the tenant's quota.
+    pub(crate) fn counted(self, hub: &Hub, view: &ReadView) -> Result<Self, Error> {
+        let Some(tenant) = self.sight.principal().tenant() else {
+            return Ok(self);
+        };
+        let share = hub.share(tenant, view.shared_quota(tenant).max_watches_per_node)?;
+        Ok(Self {
+            _share: Some(share),
+            ..self
+        })
     }
 
     /// Ends the watch as soon as the caller may not read all of these keys.

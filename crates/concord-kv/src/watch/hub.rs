@@ -15,12 +15,15 @@ use super::shared_filter::{Pages, SharedFilters};
 use super::slot::{Slot, WatcherStatus};
 use crate::error::{Error, ErrorKind};
 use crate::limits;
+use crate::rates::shares::{Share, Shares, is_fair};
 use crate::telemetry::{Event, Telemetry};
 
 /// The watchers of one node. Dropping the last handle closes all of them.
 #[derive(Debug)]
 pub(crate) struct Hub {
     shared: Arc<Shared>,
+    /// The open watches of each tenant.
+    tenants: Shares<Box<[u8]>>,
 }
 
 /// The state that the routing task shares with the watchers.
@@ -74,7 +77,41 @@ impl Hub {
         };
         Self {
             shared: Arc::new(shared),
+            tenants: Shares::new(),
         }
+    }
+
+    /// Counts a new watch of a tenant, until the result is dropped. Without a quota, a tenant can open a watch only
+    /// while it has fewer than are free on this node.
+    pub(crate) fn share(&self, tenant: &[u8], quota: Option<u64>) -> Result<Share<Box<[u8]>>, Error> {
+        let free = self.shared.watchers_max.saturating_sub(self.count());
+        let may = |held: usize, _| match quota {
+            Some(quota) => u64::try_from(held).is_ok_and(|held| held < quota),
+            // `open` reports that the node is full.
+            None => free == 0 || is_fair(held, free),
+        };
+        self.tenants.take(tenant.into(), may).ok_or_else(|| {
+            let limit = quota.unwrap_or_else(|| self.open_by(tenant));
+            let message = format!(
+                "the watches of this tenant on this node are limited to {limit}: \
+                 close some, or raise its quota max_watches_per_node"
+            );
+            // Recipes and clients treat it like the limit of the node: they wait, or ask another node.
+            let refused = Error::new(ErrorKind::Overloaded, message);
+            refused
+                .with("quota", "watches of this tenant".to_owned())
+                .with("limit", limit)
+        })
+    }
+
+    /// Returns the number of open watches of a tenant.
+    pub(crate) fn open_by(&self, tenant: &[u8]) -> u64 {
+        u64::try_from(self.tenants.of(&tenant.into())).unwrap_or(u64::MAX)
+    }
+
+    /// Returns the most watches that a tenant without a quota can open.
+    pub(crate) fn largest_share(&self) -> u64 {
+        u64::try_from(self.shared.watchers_max.div_ceil(2)).unwrap_or(u64::MAX)
     }
 
     /// Adds a watcher of all changes after `after`. Must be called inside a tokio runtime.

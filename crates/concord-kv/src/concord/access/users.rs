@@ -3,18 +3,21 @@
 //!
 //! A user is a token with a name. Everything here changes the same policy as the rest of this module.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use concord_auth::policy::{Lifetime, NewToken};
 use concord_auth::token::ENTROPY_BYTES;
 use concord_auth::{
-    HiddenText, InvalidRange, LoginToken, Name, PasswordHash, Pattern, Permissions, PolicyError, Read, Secret,
+    HiddenText, InvalidRange, LoginToken, Name, PasswordHash, Pattern, Permissions, Policy, PolicyError,
+    Read, Secret, TokenId,
 };
-use concord_core::KeyRange;
 use concord_core::ids::Revision;
+use concord_core::view::ReadView;
+use concord_core::{KeyRange, MachineVersion};
 
 use super::{Concord, Insists, RoleInfo, TokenInfo, name_of, policy};
-use crate::authorizer::present;
+use crate::authorizer::{Caller, present};
 use crate::error::{Error, ErrorKind};
 use crate::service::random;
 
@@ -55,11 +58,16 @@ impl Concord {
 
     /// Sets or removes the password of a user. Its logins end.
     pub async fn set_password(&self, name: &str, password: Option<HiddenText>) -> Result<Revision, Error> {
-        let name = name_of(name)?;
         self.check_policy_access().await?;
         let hash = self.hashed(password).await?;
-        self.change_policy(|policy, _| Ok((policy.set_password(&name, hash.as_ref())?, ())))
-            .await
+        self.change_policy(|policy, _| {
+            let name = user_in(policy, name)?.name.ok_or(PolicyError::Protected {
+                name: "a token without a name".to_owned(),
+                reason: "a login needs a name, so it cannot have a password",
+            })?;
+            Ok((policy.set_password(&name, hash.as_ref())?, ()))
+        })
+        .await
     }
 
     async fn hashed(&self, password: Option<HiddenText>) -> Result<Option<PasswordHash>, Error> {
@@ -75,8 +83,40 @@ impl Concord {
         password: HiddenText,
         ttl: Duration,
     ) -> Result<Option<LoginToken>, Error> {
+        self.log_in_from(None, name, password, ttl).await
+    }
+
+    /// Does the same for a client at this address. Addresses share the node fairly, and wrong passwords delay only
+    /// further attempts for the same name from the same address.
+    pub async fn log_in_from(
+        &self,
+        address: Option<IpAddr>,
+        name: &str,
+        password: HiddenText,
+        ttl: Duration,
+    ) -> Result<Option<LoginToken>, Error> {
         self.service()
-            .log_in(name, password, ttl, self.request_timeout())
+            .log_in(address, name, password, ttl, self.request_timeout())
+            .await
+    }
+
+    /// Keeps a login that is in use valid for `ttl`. Does nothing for other callers, and does not wait.
+    pub fn extend_login(&self, caller: &Caller, ttl: Duration) {
+        if let Some(extension) = self.service().due_extension(caller, ttl) {
+            let node = self.clone();
+            tokio::spawn(async move {
+                node.service()
+                    .extend_login(extension, node.request_timeout())
+                    .await
+            });
+        }
+    }
+
+    /// Waits until all members know that the policy can require tokens, and ACLs for ranges of keys.
+    async fn wait_for_users(&self) -> Result<(), Error> {
+        let (version, timeout) = (MachineVersion::new(3), self.request_timeout());
+        self.service()
+            .wait_for_version(version, "would not require tokens", timeout)
             .await
     }
 
@@ -89,7 +129,7 @@ impl Concord {
     ) -> Result<Revision, Error> {
         let (role, keys) = (name_of(role)?, Pattern::of_range(keys)?);
         if keys.bounds().is_some() {
-            self.service().wait_for_users(self.request_timeout()).await?;
+            self.wait_for_users().await?;
         }
         self.change_policy(|policy, _| Ok((policy.add_permissions(&role, &keys, permissions)?, ())))
             .await
@@ -105,7 +145,7 @@ impl Concord {
     /// Makes all clients of all nodes need a token, or leaves the decision to the setting of each node again.
     pub async fn require_tokens(&self, are_required: bool) -> Result<Revision, Error> {
         if are_required {
-            self.service().wait_for_users(self.request_timeout()).await?;
+            self.wait_for_users().await?;
         }
         // The last administrator may turn authentication off, because then everyone is one.
         self.change_as(Insists::Yes, |policy, now| {
@@ -129,14 +169,14 @@ impl Concord {
         }
     }
 
-    /// Returns a token by its name. A caller may always read its own.
+    /// Returns a token by its name or its secret. A caller may always read its own.
     pub async fn user(&self, name: &str) -> Result<TokenInfo, Error> {
         let own = self.whoami().await?.token;
         let is_own = |token: &TokenInfo| token.name.as_ref().is_some_and(|own| own.as_str() == name);
         if let Some(own) = own.filter(is_own) {
             return Ok(own);
         }
-        Ok(policy(&self.policy_view().await?).token_named(&name_of(name)?)?)
+        Ok(user_in(&policy(&self.policy_view().await?), name)?)
     }
 
     /// Returns the names of all tokens that have one, in order.
@@ -171,6 +211,14 @@ impl Concord {
     /// Checks that the caller may change the policy, before anything expensive is done for it.
     pub async fn check_policy_access(&self) -> Result<(), Error> {
         self.policy_view().await.map(drop)
+    }
+}
+
+/// Returns a user by its name or its secret. Unlike in other requests, a name never counts as an id.
+fn user_in(policy: &Policy<&ReadView>, name: &str) -> Result<TokenInfo, PolicyError> {
+    match TokenId::of_secret(name) {
+        Some(_) => policy.find_token(name),
+        None => policy.token_named(&Name::new(name)?),
     }
 }
 

@@ -74,6 +74,7 @@ impl Schedule {
             let concord = Concord {
                 inner,
                 caller: Caller::Embedder,
+                once: None,
             };
             // One backup of the cluster is enough, and the leader has the most recent state.
             let status = concord.service().node().status();

@@ -39,7 +39,7 @@ impl Quota {
         max_ops_per_sec: Limit::AtMost(1_000),
     };
 
-    /// No limits except those of the store.
+    /// No limits on keys, bytes and requests except those of the store. Leases and watches have quotas of their own.
     pub const UNLIMITED: Self = Self {
         max_keys: Limit::Unlimited,
         max_storage_bytes: Limit::Unlimited,

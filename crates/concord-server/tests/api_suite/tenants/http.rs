@@ -116,7 +116,7 @@ async fn quotas_that_are_none_are_refused_with_their_field() {
         (r#"{"id":"lock"}"#, "id"),
         (long.as_str(), "id"),
         (r#"{"id":7}"#, "id"),
-        (r#"{"id":"b","name":"two words"}"#, "name"),
+        (r#"{"id":"b","name":"two\nlines"}"#, "name"),
     ] {
         let reply = ask(url, ROOT, "POST", "/tenants", body).await;
         assert_eq!(
