@@ -2,7 +2,6 @@
 
 mod acl;
 
-use std::fs;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 
@@ -27,17 +26,7 @@ const ROLES: &str = "/api/v1/roles";
 
 /// Returns the token that the command sends: from the file, otherwise from the variable.
 pub(super) fn token(file: Option<&Path>) -> Result<Option<Zeroizing<String>>, CliError> {
-    let text = match file {
-        Some(path) => {
-            let read = fs::read_to_string(path);
-            let read =
-                read.map_err(|error| CliError::io(format!("cannot read {}", path.display()), error))?;
-            Some(Zeroizing::new(read))
-        }
-        None => std::env::var("CONCORD_TOKEN").ok().map(Zeroizing::new),
-    };
-    let text = text.map(|text| Zeroizing::new(text.trim().to_owned()));
-    Ok(text.filter(|text| !text.is_empty()))
+    crate::input::token(file)
 }
 
 /// `concord token ...`

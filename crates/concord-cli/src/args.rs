@@ -43,11 +43,13 @@ pub(crate) use self::backup::{
     BackupCommand, CleanupArgs, CreateBackupArgs, DoctorArgs, LocalArgs, RecoverArgs, RestoreArgs,
 };
 pub(crate) use self::bench::BenchArgs;
-pub(crate) use self::cert::{CaArgs, CertCommand, CertOutArgs, ClientCertArgs, NodeCertArgs, SignerArgs};
+pub(crate) use self::cert::{
+    CaArgs, CertArgs, CertCommand, CertOutArgs, ClientCertArgs, HttpsCertArgs, NodeCertArgs, SignerArgs,
+};
 pub(crate) use self::cluster::{Bound, ClusterCommand, SettingsArgs, SettingsCommand};
 pub(crate) use self::context::ContextCommand;
 pub(crate) use self::fitted::fitted;
-pub(crate) use self::given::{check_values, without_empty_variables};
+pub(crate) use self::given::{check_values, has_variable, without_empty_variables};
 pub(crate) use self::hold::{
     CampaignArgs, ElectionCommand, HoldArgs, LockArgs, RegisterArgs, RegistryCommand,
 };
@@ -177,8 +179,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Audit(AuditCommand),
     /// Create certificates for TLS: for an authority, nodes and clients.
-    #[command(subcommand)]
-    Cert(CertCommand),
+    Cert(CertArgs),
     /// Manage backups. Each contains all replicated data at one revision.
     #[command(subcommand)]
     Backup(BackupCommand),

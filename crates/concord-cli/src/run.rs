@@ -123,12 +123,7 @@ fn client_args(
     // An option that names a context overrides the variables. They may belong to another cluster, which must not get
     // the token of this one.
     let variables_count = !is_option("context");
-    let is_variable = |name: &str| {
-        leaf.value_source(name) == Some(ValueSource::EnvVariable)
-            || (name == "token_file"
-                && std::env::var_os("CONCORD_TOKEN").is_some_and(|token| !token.is_empty()))
-    };
-    let is_said = |name: &str| is_option(name) || (variables_count && is_variable(name));
+    let is_said = |name: &str| is_option(name) || (variables_count && args::has_variable(name));
     context::fill(&mut client, wanted.as_deref(), is_said)?;
     Ok(Some(client))
 }
@@ -263,8 +258,7 @@ impl Session {
                 &args.tls.client_tls().map_err(CliError::Usage)?,
                 access::token(args.token_file.as_deref())?
                     .as_deref()
-                    // Some editors write a byte order mark at the start of a text file.
-                    .map(|token| token.trim_start_matches('\u{feff}')),
+                    .map(String::as_str),
             )?,
             out: Out::new(args.output),
         })

@@ -3,8 +3,9 @@
 use super::graph::{Dependency, Graph, Package};
 
 /// The workspace crates, and on which of them each may depend. All other dependencies are rejected.
-const OURS: [(&str, &[&str]); 20] = [
-    ("concord-tls", &["concord-core"]),
+const OURS: [(&str, &[&str]); 21] = [
+    ("concord-input", &[]),
+    ("concord-tls", &["concord-core", "concord-input"]),
     ("concord-value", &["concord-core"]),
     ("concord-api", &["concord-core", "concord-value"]),
     ("concord-core", &[]),
@@ -16,6 +17,7 @@ const OURS: [(&str, &[&str]); 20] = [
     (
         "concord-kv",
         &[
+            "concord-input",
             "concord-value",
             "concord-core",
             "concord-auth",
@@ -63,6 +65,7 @@ const OURS: [(&str, &[&str]); 20] = [
     (
         "concord-cli",
         &[
+            "concord-input",
             "concord-core",
             "concord-auth",
             "concord-query",
@@ -77,6 +80,7 @@ const OURS: [(&str, &[&str]); 20] = [
     (
         "concord-server",
         &[
+            "concord-input",
             "concord-core",
             "concord-auth",
             "concord-query",
