@@ -174,7 +174,10 @@ fn debian(staged: &Path, dist: &Path, version: &str) -> Result<PathBuf, Failure>
         &root.join("lib/systemd/system/concord.service"),
         &unit.replace("/usr/local/bin/concord", "/usr/bin/concord"),
     )?;
-    write(&root.join("DEBIAN/control"), &control(version, machine))?;
+    write(
+        &root.join("DEBIAN/control"),
+        &control(version, machine, &libraries(dist, &root)?),
+    )?;
     for (name, text) in [("postinst", POSTINST), ("prerm", PRERM), ("postrm", POSTRM)] {
         let script = root.join("DEBIAN").join(name);
         write(&script, text)?;
@@ -191,11 +194,32 @@ fn debian(staged: &Path, dist: &Path, version: &str) -> Result<PathBuf, Failure>
     Ok(package)
 }
 
-fn control(version: &str, machine: &str) -> String {
+/// Returns the packages of the libraries that the program needs, with their oldest suitable versions.
+fn libraries(dist: &Path, root: &Path) -> Result<String, Failure> {
+    // The tool insists on the directory of a source package.
+    let source = dist.join("shlibdeps");
+    write(&source.join("debian/control"), "Source: concord\n")?;
+    let mut command = std::process::Command::new("dpkg-shlibdeps");
+    let found = shell::output(
+        command
+            .current_dir(&source)
+            .arg("-O")
+            .arg(root.join("usr/bin/concord")),
+    );
+    shell::remove(&source)?;
+    let found = found?;
+    let list = found
+        .lines()
+        .find_map(|line| line.strip_prefix("shlibs:Depends="));
+    list.map(str::to_owned)
+        .ok_or_else(|| format!("dpkg-shlibdeps names no library: {found}"))
+}
+
+fn control(version: &str, machine: &str, libraries: &str) -> String {
     format!(
         "Package: concord\nVersion: {version}\nArchitecture: {machine}\nMaintainer: The Concord developers <concord@localhost>\n\
-         Section: database\nPriority: optional\nDepends: libc6, adduser, ca-certificates\n\
-         Homepage: https://github.com/concord-kv/concord\nDescription: Strongly consistent, durable key-value store\n \
+         Section: database\nPriority: optional\nDepends: {libraries}, adduser, ca-certificates\n\
+         Description: Strongly consistent, durable key-value store\n \
          One process is a complete store; three or five form a Raft cluster with the same API.\n"
     )
 }

@@ -13,6 +13,8 @@ use super::output::{cell, plain};
 use crate::run::Session;
 use concord_audit::{AuditHead, Filter, Moment, UNKNOWN_SECRET};
 use concord_client::http::Request;
+use concord_input::secret::{oddity, read_shared};
+use concord_input::value::{Origin, clean};
 use concord_kv::audit::{AuditCursor, AuditDirectory};
 use concord_kv::config::Secret;
 
@@ -170,7 +172,7 @@ async fn export(session: &mut Session, request: &Request) -> Result<(), CliError
         let answer = session.client.send(&asked.query("cursor", cursor)).await?;
         let page: Page = answer.data()?;
         for line in &page.lines {
-            session.out.line(line.get())?;
+            session.out.json_lines(format!("{line}\n").as_bytes())?;
         }
         cursor = page.next_cursor;
         if cursor.is_none() {
@@ -188,7 +190,7 @@ fn export_files(
     let directory = directory(dir, place.secret_file.as_slice())?;
     let mut printed = Ok(());
     let exported = directory.export(&filter(wanted)?, |chunk| {
-        printed = session.out.bytes(&chunk);
+        printed = session.out.json_lines(&chunk);
         printed.is_ok()
     });
     exported.map_err(|error| CliError::io(dir.display().to_string(), error))?;
@@ -212,9 +214,7 @@ async fn verify(session: &mut Session, args: &AuditVerifyArgs) -> Result<(), Cli
             .data()?,
     };
     if is_unchecked(&report) {
-        let message = "no line was checked: the lines are sealed with a secret, give its file \
-                       with --secret-file";
-        return Err(CliError::Usage(message.to_owned()));
+        return Err(unchecked(&args.secret_file));
     }
     let is_intact = report.get("intact") == Some(&Value::Bool(true));
     if session.out.is_json() {
@@ -284,15 +284,33 @@ fn noted(text: &str) -> Result<AuditHead, CliError> {
     })
 }
 
-fn directory(dir: &Path, secret_files: &[PathBuf]) -> Result<AuditDirectory, CliError> {
-    let read = |path: &PathBuf| {
-        let text = std::fs::read_to_string(path)
-            .map(zeroize::Zeroizing::new)
-            .map_err(|error| CliError::io(path.display().to_string(), error))?;
-        Ok(Secret::new(text.trim_end_matches(['\r', '\n'])))
+/// Returns the error for lines that are sealed with none of these secrets.
+fn unchecked(secret_files: &[PathBuf]) -> CliError {
+    let odd = |path: &PathBuf| {
+        let found = oddity(&read_shared(path).ok()?, Origin::Other)?;
+        Some(format!(". The secret in {} {found}", path.display()))
     };
-    let secrets: Result<Vec<Secret>, CliError> = secret_files.iter().map(read).collect();
-    Ok(AuditDirectory::new(dir, &secrets?))
+    let reason = match secret_files {
+        [] => "a secret, give its file with --secret-file".to_owned(),
+        files => format!(
+            "another secret than that of --secret-file. Use an exact copy of the node's file, because a space or a \
+             byte order mark in it is part of the secret{}",
+            files.iter().find_map(odd).unwrap_or_default()
+        ),
+    };
+    CliError::Usage(format!("no line was checked: the lines are sealed with {reason}"))
+}
+
+fn directory(dir: &Path, secret_files: &[PathBuf]) -> Result<AuditDirectory, CliError> {
+    let mut secrets = Vec::new();
+    for path in secret_files {
+        let text = read_shared(path).map_err(|error| CliError::io(path.display().to_string(), error))?;
+        secrets.push(Secret::new(text.as_str()));
+        // An editor may have added something to this copy of the node's file.
+        let cleaned = clean(&text, Origin::Other);
+        secrets.extend((cleaned != *text).then(|| Secret::new(cleaned)));
+    }
+    Ok(AuditDirectory::new(dir, &secrets))
 }
 
 /// Adds the filter to the request.

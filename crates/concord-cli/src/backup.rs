@@ -1,10 +1,11 @@
 //! `concord backup`: backups of a running cluster, and backup files.
 
+mod download;
 mod place;
 mod restore;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use concord_core::Store;
@@ -13,11 +14,12 @@ use concord_raft::StorageError;
 use concord_raft::backup::{BackupFile, BackupHeader};
 use concord_raft::offline::{self, OfflineError};
 use concord_raft::os::{OsClock, OsDisk, OsEntropy};
-use concord_raft::ports::{Clock as _, Disk, OpenMode};
+use concord_raft::ports::{Clock as _, Disk};
 use serde_json::{Value, json};
 
 use super::args::{BackupCommand, CleanupArgs, CreateBackupArgs, LocalArgs, Output, RestoreArgs};
 use super::error::CliError;
+use super::input::name_of;
 use super::output::{Out, plain};
 use super::progress::Progress;
 use crate::run::Session;
@@ -77,53 +79,7 @@ async fn create(session: &mut Session, args: &CreateBackupArgs) -> Result<(), Cl
     };
     let request = Request::get(format!("{BACKUPS}/now")).query("consistency", consistency);
     place::check_file(to)?;
-    let arriving = download(session, &request, to).await?;
-    // The file is verified before it gets its final name.
-    let file = open(&arriving)?;
-    file.verify(|_| {}).map_err(storage)?;
-    land(&arriving, to)?;
-    let file = open(to)?;
-    if session.out.is_json() {
-        return session.out.json(&described(&file));
-    }
-    session.out.line(format!(
-        "{}: revision {}, {} bytes",
-        to.display(),
-        file.header().revision,
-        file.file_bytes()
-    ))
-}
-
-/// Downloads the answer into a temporary file next to `to`.
-async fn download(session: &Session, request: &Request, to: &Path) -> Result<PathBuf, CliError> {
-    let mut arriving = to.as_os_str().to_owned();
-    arriving.push(".tmp");
-    let arriving = PathBuf::from(arriving);
-    let failed = |error| CliError::io(format!("cannot write {}", arriving.display()), error);
-    let mut download = session.client.download(request).await?;
-    // A file left by an interrupted download.
-    if OsDisk.exists(&arriving).map_err(failed)? {
-        OsDisk.remove(&arriving).map_err(failed)?;
-    }
-    let file = OsDisk.open(&arriving, OpenMode::Create).map_err(failed)?;
-    let mut progress = Progress::new("receiving", None);
-    let mut received = 0_u64;
-    while let Some(chunk) = download.chunk().await? {
-        file.write_all_at(&chunk, received).map_err(failed)?;
-        received = received.saturating_add(chunk.len() as u64);
-        progress.show(received);
-    }
-    file.sync_data().map_err(failed)?;
-    progress.end();
-    Ok(arriving)
-}
-
-/// Renames the temporary file to its final name and syncs the directory.
-fn land(arriving: &Path, to: &Path) -> Result<(), CliError> {
-    let failed = |error| CliError::io(format!("cannot write {}", to.display()), error);
-    OsDisk.rename(arriving, to).map_err(failed)?;
-    let parent = to.parent().filter(|parent| !parent.as_os_str().is_empty());
-    OsDisk.sync_dir(parent.unwrap_or(Path::new("."))).map_err(failed)
+    download::to(session, &request, to).await
 }
 
 /// Each node has its own backups, unless several nodes share a bucket. All given endpoints are therefore
@@ -248,7 +204,7 @@ fn verify(path: &Path, config: Option<&Path>, local: LocalArgs) -> Result<(), Cl
         return out.flush();
     }
     let header = file.header();
-    out.line(format!("{} is a complete backup", path.display()))?;
+    out.line(format!("{} is a complete backup", name_of(path)))?;
     out.facts([
         ("cluster", format!("{:032x}", header.cluster_id)),
         (
@@ -313,10 +269,6 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
     }
     out.line(format!("start it with: concord start --data-dir {directory}"))?;
     out.flush()
-}
-
-fn open(path: &Path) -> Result<BackupFile, CliError> {
-    BackupFile::open(Arc::new(OsDisk), path).map_err(storage)
 }
 
 fn described(file: &BackupFile) -> Value {

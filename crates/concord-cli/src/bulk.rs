@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 
 use super::args::{ConditionArgs, DeleteArgs, GetArgs, PutManyArgs, TouchArgs, TxnArgs};
 use super::error::CliError;
-use super::key::{json_from, print_revision, with_read};
-use super::lines::Lines;
+use super::input::name_of;
+use super::key::{check_size, json_from, print_revision, with_read};
+use super::lines::{Lines, Records, operations};
 use super::output::{cell, plain};
 use crate::run::Session;
 use concord_client::http::Request;
@@ -113,9 +114,13 @@ pub(super) async fn touch(session: &mut Session, args: &TouchArgs) -> Result<(),
 
 /// `concord put-many`
 pub(super) async fn put(session: &mut Session, args: &PutManyArgs) -> Result<(), CliError> {
-    let lines = Lines::read(&json_from(&args.file)?)?;
+    let (mut records, _) = Records::open(&args.file, 1)?;
+    let mut lines = Lines::default();
+    while lines.read(&mut records)? {
+        check_size(&name_of(&args.file), lines.bytes())?;
+    }
     let request = Request::post(BULK)
-        .body("application/json", lines.operations().into())
+        .body("application/json", operations(lines.records()).into())
         .idempotent(args.idempotency.idempotency_key.as_ref());
     let sent = session.client.send(&request).await;
     let answer = sent.map_err(|error| lines.placed(error))?;

@@ -1,23 +1,27 @@
-//! `concord cert`: creates an authority, and certificates for nodes and clients.
+//! `concord cert`: creates an authority, certificates for nodes and clients, and a self-signed one for development.
 //!
 //! These commands work only on files. The required contents of a node certificate are defined in
 //! `concord_net::tls`. For the use of certificates see `docs/tls.md`.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use concord_net::tls::{
-    CLUSTER_URI, CertificateFacts, NODE_URI, TlsError, check_issued, check_key, read_certificates,
+    Authority, CLUSTER_URI, CertificateFacts, NODE_URI, NamePart, TlsError, check_issued, read_certificates,
 };
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose, SanType, date_time_ymd,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, SanType, date_time_ymd,
 };
 use zeroize::Zeroizing;
 
-use super::args::{CaArgs, CertCommand, CertOutArgs, ClientCertArgs, NodeCertArgs, Output, SignerArgs};
+use super::args::{
+    CaArgs, CertArgs, CertCommand, CertOutArgs, ClientCertArgs, HttpsCertArgs, NodeCertArgs, Output,
+    SignerArgs,
+};
 use super::error::CliError;
 use super::output::Out;
 
@@ -26,15 +30,64 @@ use super::output::Out;
 const BACKDATE: Duration = Duration::from_mins(5);
 
 /// `concord cert ...`
-pub(super) fn run(command: &CertCommand) -> Result<(), CliError> {
+pub(super) fn run(args: &CertArgs) -> Result<(), CliError> {
     let mut out = Out::new(Output::Table);
-    match command {
-        CertCommand::Ca(args) => ca(args, &mut out)?,
-        CertCommand::Node(args) => node(args, &mut out)?,
-        CertCommand::Client(args) => client(args, &mut out)?,
-        CertCommand::Show { file } => show(file, &mut out)?,
+    match &args.command {
+        None => https(&args.https, &mut out)?,
+        Some(CertCommand::Ca(args)) => ca(args, &mut out)?,
+        Some(CertCommand::Node(args)) => node(args, &mut out)?,
+        Some(CertCommand::Client(args)) => client(args, &mut out)?,
+        Some(CertCommand::Show { file }) => show(file, &mut out)?,
     }
     out.flush()
+}
+
+fn https(args: &HttpsCertArgs, out: &mut Out) -> Result<(), CliError> {
+    let mut params = params(args.days)?;
+    let first = args.host.first().map_or("localhost", String::as_str);
+    let is_name = |host: &&String| host.parse::<IpAddr>().is_err() && !host.starts_with('*');
+    let below = args.host.iter().filter(is_name).map(|host| format!("*.{host}"));
+    let local = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
+    for host in args.host.iter().cloned().chain(below).chain(local) {
+        let name = alternative_name(&host)?;
+        if !params.subject_alt_names.contains(&name) {
+            params.subject_alt_names.push(name);
+        }
+    }
+    params
+        .distinguished_name
+        .push(DnType::CommonName, format!("{first:.64}"));
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    let files = Files::claim_as(&args.out, "selfsigned.pem", "selfsigned_key.pem")?;
+    let key = KeyPair::generate().map_err(cannot_make)?;
+    files.write(&params.self_signed(&key).map_err(cannot_make)?.pem(), &key)?;
+    files.report(out, first)?;
+    out.line(format!(
+        "\nAdd to the configuration of the node:\n  [http.tls]\n{}\n\
+         Clients must trust it: concord --ca-cert {} ...\n\
+         Use it only for development. For a cluster, begin with `concord cert ca`.",
+        files.settings(),
+        files.certificate.display()
+    ))
+}
+
+/// Returns the entry for a host name or an address. Clients do not accept an address that is entered as a name.
+fn alternative_name(host: &str) -> Result<SanType, CliError> {
+    if let Ok(address) = host.parse() {
+        return Ok(SanType::IpAddress(address));
+    }
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._*".contains(c);
+    let name = host
+        .try_into()
+        .ok()
+        .filter(|_| !host.is_empty() && host.chars().all(is_plain));
+    let invalid = || {
+        CliError::Usage(format!(
+            "`{host}` is not a valid host name: write it without a scheme and a port"
+        ))
+    };
+    name.map(SanType::DnsName).ok_or_else(invalid)
 }
 
 fn ca(args: &CaArgs, out: &mut Out) -> Result<(), CliError> {
@@ -66,9 +119,7 @@ fn node(args: &NodeCertArgs, out: &mut Out) -> Result<(), CliError> {
         .distinguished_name
         .push(DnType::CommonName, format!("node {}", args.node_id));
     for host in &args.host {
-        let name = host.as_str().try_into();
-        let name = name.map_err(|_| CliError::Usage(format!("`{host}` is not a valid host name")))?;
-        params.subject_alt_names.push(SanType::DnsName(name));
+        params.subject_alt_names.push(alternative_name(host)?);
     }
     params
         .subject_alt_names
@@ -182,6 +233,18 @@ fn unusable(error: TlsError) -> CliError {
     CliError::Usage(format!("{error}{}", cause.unwrap_or_default()))
 }
 
+/// Returns a part of the name of an authority with its original type, because names are compared byte by byte.
+fn name_value(part: &NamePart) -> Result<DnValue, rcgen::Error> {
+    const PRINTABLE_STRING: u8 = 0x13;
+    const IA5_STRING: u8 = 0x16;
+    let text = part.text.clone();
+    Ok(match part.tag {
+        PRINTABLE_STRING => DnValue::PrintableString(text.try_into()?),
+        IA5_STRING => DnValue::Ia5String(text.try_into()?),
+        _ => DnValue::Utf8String(text),
+    })
+}
+
 /// The authority that signs certificates.
 struct Signer {
     issuer: Issuer<'static, KeyPair>,
@@ -207,18 +270,18 @@ impl Signer {
             );
             return Err(CliError::Usage(reason));
         }
-        check_key(&ca, &key).map_err(unusable)?;
-        let facts = read_certificates(&ca).map_err(unusable)?;
-        let name = facts.into_iter().next().and_then(|facts| facts.common_name);
-        let text = fs::read_to_string(&key)
-            .map_err(|e| CliError::io(format!("cannot read {}", key.display()), e))?;
-        let key = KeyPair::from_pem(&Zeroizing::new(text)).map_err(cannot_make)?;
-        // The parameters of a certificate created by `ca`. If this authority differs, the check of the
-        // signature fails.
+        let authority = Authority::read(&ca, &key).map_err(unusable)?;
+        let key = KeyPair::try_from(authority.key.as_slice()).map_err(|error| {
+            CliError::Usage(format!("{}: cannot sign with this key: {error}", key.display()))
+        })?;
         let mut params = params(1)?;
-        params
-            .distinguished_name
-            .push(DnType::CommonName, name.unwrap_or_default());
+        for part in &authority.subject {
+            let value = name_value(part).map_err(cannot_make)?;
+            params.distinguished_name.push(DnType::from_oid(&part.id), value);
+        }
+        if let Some(identifier) = authority.key_identifier {
+            params.key_identifier_method = KeyIdMethod::PreSpecified(identifier);
+        }
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         Ok(Self {
             issuer: Issuer::new(params, key),
@@ -247,8 +310,7 @@ impl Signer {
         let key = KeyPair::generate().map_err(cannot_make)?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(cannot_make)?;
         check_issued(certificate.der(), &self.ca).map_err(|error| {
-            let reason =
-                "only authorities of `concord cert ca` can sign here; use the tool that created this one";
+            let reason = "this authority cannot sign here; use the tool that created it";
             CliError::Usage(format!("{error}: {reason}"))
         })?;
         files.write(&certificate.pem(), &key)
@@ -265,12 +327,16 @@ struct Files {
 impl Files {
     /// Returns the paths of the new files. Fails if that would replace existing files without `--force`.
     fn claim(out: &CertOutArgs, name: &str) -> Result<Self, CliError> {
+        Self::claim_as(out, &format!("{name}.pem"), &format!("{name}-key.pem"))
+    }
+
+    fn claim_as(out: &CertOutArgs, certificate: &str, key: &str) -> Result<Self, CliError> {
         let directory = absolute(out.out.clone());
         fs::create_dir_all(&directory)
             .map_err(|e| CliError::io(format!("cannot create {}", directory.display()), e))?;
         let files = Self {
-            certificate: directory.join(format!("{name}.pem")),
-            key: directory.join(format!("{name}-key.pem")),
+            certificate: directory.join(certificate),
+            key: directory.join(key),
             force: out.force,
         };
         for path in [&files.certificate, &files.key] {

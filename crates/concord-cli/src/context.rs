@@ -3,12 +3,16 @@
 //! Flags take precedence over variables, variables over the context, and the context over the defaults.
 
 use std::collections::BTreeMap;
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
+use concord_input::path;
+use concord_input::text::{Encoding, TextFile};
+use concord_input::value::{Origin, clean};
 use concord_query::duration;
 use serde::Deserialize;
 use serde_json::json;
+use toml::Spanned;
 
 use super::args::{ClientArgs, ContextCommand, Output};
 use super::error::CliError;
@@ -16,17 +20,21 @@ use super::output::Out;
 
 /// The variable with the path of the contexts file. If it is empty, there is no file.
 const FILE_VARIABLE: &str = "CONCORD_CONTEXTS";
-/// The maximum size of the file, far above any real use.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The contents of the contexts file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Contexts {
     /// The context that is used if none is named.
-    current: Option<String>,
+    current: Option<Spanned<String>>,
     #[serde(default)]
     contexts: BTreeMap<String, Context>,
+}
+
+impl Contexts {
+    fn current(&self) -> Option<&str> {
+        self.current.as_ref().map(|name| name.get_ref().as_str())
+    }
 }
 
 /// The connection options of one cluster. Paths are relative to the file.
@@ -36,10 +44,10 @@ struct Context {
     endpoints: Vec<String>,
     #[serde(default, deserialize_with = "length")]
     timeout: Option<std::time::Duration>,
-    ca_cert: Option<PathBuf>,
-    client_cert: Option<PathBuf>,
-    client_key: Option<PathBuf>,
-    token_file: Option<PathBuf>,
+    ca_cert: Option<String>,
+    client_cert: Option<String>,
+    client_key: Option<String>,
+    token_file: Option<String>,
 }
 
 fn length<'de, D: serde::Deserializer<'de>>(
@@ -58,7 +66,7 @@ pub(super) fn fill(
     wanted: Option<&str>,
     is_said: impl Fn(&str) -> bool,
 ) -> Result<(), CliError> {
-    let Some(file) = File::find() else {
+    let Some(file) = File::find()? else {
         return match wanted {
             Some(name) => Err(CliError::Usage(format!(
                 "there is no context `{name}`, because there is no contexts file: set {FILE_VARIABLE}"
@@ -67,7 +75,10 @@ pub(super) fn fill(
         };
     };
     let mut contexts = file.read()?;
-    let Some(name) = wanted.map(str::to_owned).or(contexts.current.take()) else {
+    let Some(name) = wanted
+        .map(str::to_owned)
+        .or(contexts.current.take().map(Spanned::into_inner))
+    else {
         return Ok(());
     };
     let Some(context) = contexts.contexts.remove(&name) else {
@@ -77,16 +88,14 @@ pub(super) fn fill(
         return Err(file.wrong(format!("context `{name}` has no endpoints")));
     }
     if !is_said("endpoints") {
-        client.endpoints = context.endpoints;
+        let endpoints = context.endpoints.iter();
+        client.endpoints = endpoints
+            .map(|one| clean(one, Origin::Other).to_owned())
+            .collect();
     }
     if let Some(timeout) = context.timeout.filter(|_| !is_said("timeout")) {
         client.timeout = timeout;
     }
-    let beside = |path: PathBuf| {
-        file.path
-            .parent()
-            .map_or_else(|| path.clone(), |dir| dir.join(&path))
-    };
     for (own, given, name) in [
         (&mut client.tls.ca_cert, context.ca_cert, "ca_cert"),
         (&mut client.tls.client_cert, context.client_cert, "client_cert"),
@@ -94,7 +103,7 @@ pub(super) fn fill(
         (&mut client.token_file, context.token_file, "token_file"),
     ] {
         if let Some(given) = given.filter(|_| !is_said(name)) {
-            *own = Some(beside(given));
+            *own = Some(file.beside(name, &given)?);
         }
     }
     Ok(())
@@ -102,7 +111,7 @@ pub(super) fn fill(
 
 /// `concord context ...`
 pub(super) fn run(command: &ContextCommand) -> Result<(), CliError> {
-    let file = File::find();
+    let file = File::find()?;
     match command {
         ContextCommand::List { output } => list(file.as_ref(), *output),
         ContextCommand::Use { name } => match file {
@@ -117,7 +126,7 @@ pub(super) fn run(command: &ContextCommand) -> Result<(), CliError> {
 fn list(file: Option<&File>, output: Output) -> Result<(), CliError> {
     let contexts = file.map(File::read).transpose()?.unwrap_or_default();
     let mut out = Out::new(output);
-    let is_current = |name: &String| contexts.current.as_ref() == Some(name);
+    let is_current = |name: &String| contexts.current() == Some(name);
     if out.is_json() {
         let all = contexts.contexts.iter().map(|(name, context)| {
             json!({ "name": name, "current": is_current(name), "endpoints": context.endpoints })
@@ -140,44 +149,49 @@ struct File {
 }
 
 impl File {
-    fn find() -> Option<Self> {
+    fn find() -> Result<Option<Self>, CliError> {
         let of = |name: &str| std::env::var_os(name);
         if let Some(named) = of(FILE_VARIABLE) {
-            let path = PathBuf::from(named);
+            let path = match named.to_str().map(|text| path::resolve(text, Origin::Variable)) {
+                Some(Ok(resolved)) => PathBuf::from(resolved.path),
+                Some(Err(error)) => return Err(CliError::Usage(format!("{FILE_VARIABLE} {error}"))),
+                None => PathBuf::from(named),
+            };
             let is_none = path.as_os_str().is_empty();
-            return (!is_none).then_some(Self { path, is_named: true });
+            return Ok((!is_none).then_some(Self { path, is_named: true }));
         }
         let absolute = |path: PathBuf| path.is_absolute().then_some(path);
         let settings = of("XDG_CONFIG_HOME").map(PathBuf::from).and_then(absolute);
         let home = || of("HOME").map(PathBuf::from).and_then(absolute);
-        let directory = settings.or_else(|| home().map(|home| home.join(".config")))?;
-        Some(Self {
+        let directory = settings.or_else(|| home().map(|home| home.join(".config")));
+        Ok(directory.map(|directory| Self {
             path: directory.join("concord/contexts.toml"),
             is_named: false,
-        })
+        }))
     }
 
-    fn text(&self) -> Result<String, CliError> {
-        let failed = |error| CliError::io(format!("cannot read {}", self.path.display()), error);
-        let file = match std::fs::File::open(&self.path) {
-            Ok(file) => file,
+    /// Returns the path that the option `name` of this file means.
+    fn beside(&self, name: &str, written: &str) -> Result<PathBuf, CliError> {
+        let resolved = path::resolve_in(self.path.parent().unwrap_or(Path::new("")), written);
+        resolved.map_err(|error| self.wrong(format!("`{name}` {error}")))
+    }
+
+    fn text(&self) -> Result<(String, Encoding), CliError> {
+        match TextFile::read(&self.path) {
+            Ok(file) => Ok((file.text.to_string(), file.encoding)),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound && !self.is_named => {
-                return Ok(String::new());
+                Ok((String::new(), Encoding::of(&[])))
             }
-            Err(error) => return Err(failed(error)),
-        };
-        let mut text = String::new();
-        file.take(FILE_BYTES_MAX + 1)
-            .read_to_string(&mut text)
-            .map_err(failed)?;
-        if u64::try_from(text.len()).unwrap_or(u64::MAX) > FILE_BYTES_MAX {
-            return Err(self.wrong("it is larger than 1 MiB"));
+            Err(error) if error.kind() == std::io::ErrorKind::FileTooLarge => Err(self.wrong(error)),
+            Err(error) => Err(CliError::io(
+                format!("cannot read {}", self.path.display()),
+                error,
+            )),
         }
-        Ok(text)
     }
 
     fn read(&self) -> Result<Contexts, CliError> {
-        self.parse(&self.text()?)
+        self.parse(&self.text()?.0)
     }
 
     fn parse(&self, text: &str) -> Result<Contexts, CliError> {
@@ -198,45 +212,42 @@ impl File {
         self.wrong(format!("there is no context `{name}`; known contexts: {known}"))
     }
 
-    /// Changes only the line that names the current context, and keeps the rest of the file.
+    /// Changes only the name of the current context, and keeps every other byte of the file.
     fn make_current(&self, name: &str) -> Result<(), CliError> {
-        let before = self.text()?;
-        let contexts = self.parse(&before)?;
+        let (mut text, encoding) = self.text()?;
+        let contexts = self.parse(&text)?;
         if !contexts.contexts.contains_key(name) {
             return Err(self.no_such(name, &contexts));
         }
-        let line = format!("current = {name:?}");
-        let is_current = |text: &str| {
-            let rest = text.trim_start().strip_prefix("current");
-            rest.is_some_and(|rest| rest.trim_start().starts_with('='))
-        };
-        let mut lines: Vec<&str> = before.lines().collect();
-        let head = lines
-            .iter()
-            .take_while(|text| !text.trim_start().starts_with('['))
-            .count();
-        match lines.iter().take(head).position(|text| is_current(text)) {
-            Some(place) => lines.splice(place..=place, [line.as_str()]).for_each(drop),
-            None => lines.insert(0, &line),
+        let value = toml::Value::from(name).to_string();
+        match &contexts.current {
+            Some(current) => text.replace_range(current.span(), &value),
+            None => {
+                let end = if text.contains("\r\n") { "\r\n" } else { "\n" };
+                text.insert_str(0, &format!("current = {value}{end}"));
+            }
         }
-        let after = lines.join("\n") + "\n";
-        if self.parse(&after)?.current.as_deref() != Some(name) {
+        if self.parse(&text)?.current() != Some(name) {
             return Err(self.wrong("cannot change the current context: set `current` in this file"));
         }
-        self.replace(&after)
+        self.replace(&encoding.encode(&text))
     }
 
-    fn replace(&self, text: &str) -> Result<(), CliError> {
+    fn replace(&self, bytes: &[u8]) -> Result<(), CliError> {
         let failed = |error| CliError::io(format!("cannot write {}", self.path.display()), error);
-        let directory = self.path.parent().unwrap_or(Path::new("."));
-        let name = self.path.file_name().unwrap_or_default().to_string_lossy();
-        let beside = directory.join(format!(".{name}.{}", std::process::id()));
-        let written = std::fs::metadata(&self.path).and_then(|before| {
+        // A symbolic link stays, and its target changes.
+        let target = self.path.canonicalize().map_err(failed)?;
+        let name = target.file_name().unwrap_or_default().to_string_lossy();
+        let beside = target.with_file_name(format!(".{name}.{}", std::process::id()));
+        let written = std::fs::metadata(&target).and_then(|before| {
+            if !before.is_file() {
+                return Err(std::io::Error::other("it is not a regular file"));
+            }
             let mut file = std::fs::File::create_new(&beside)?;
             file.set_permissions(before.permissions())?;
-            file.write_all(text.as_bytes())?;
+            file.write_all(bytes)?;
             file.sync_all()?;
-            std::fs::rename(&beside, &self.path)
+            std::fs::rename(&beside, &target)
         });
         written.map_err(|error| {
             // The original file stays. The partial file is removed.

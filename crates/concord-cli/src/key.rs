@@ -10,10 +10,12 @@ use serde_json::{Value, json};
 
 use super::args::{ConditionArgs, DeleteArgs, GetArgs, IncrArgs, KeyArgs, PutArgs, ReadArgs, TouchArgs};
 use super::error::CliError;
+use super::input::is_standard;
 use super::output::{is_watched, plain, shown_in_lines};
 use super::{bulk, dots};
 use crate::run::Session;
 use concord_client::http::{Answer, Request, key_path};
+use concord_input::text;
 use concord_query::duration;
 
 /// The maximum size of a value from a file or a pipe. The limit of the cluster is lower. This one prevents a
@@ -130,6 +132,7 @@ pub(super) async fn put(session: &mut Session, args: &PutArgs) -> Result<(), Cli
 
 fn input(args: &PutArgs) -> Result<Bytes, CliError> {
     match (&args.file, args.value.as_deref()) {
+        (Some(path), _) if is_standard(path) && !path.exists() => from_stdin(),
         (Some(path), _) => from_file(path),
         (None, Some("-")) => from_stdin(),
         (None, value) => Ok(Bytes::from(value.unwrap_or_default().to_owned())),
@@ -150,23 +153,24 @@ fn from_stdin() -> Result<Bytes, CliError> {
 
 /// Reads JSON from a file, or from standard input for `-`.
 pub(super) fn json_from(path: &Path) -> Result<Bytes, CliError> {
-    let bytes = match path == Path::new("-") {
+    let bytes = match is_standard(path) {
         true => from_stdin()?,
         false => from_file(path)?,
     };
     unmarked(bytes)
 }
 
-/// Removes the byte order mark that some editors write at the start of a text.
+/// Returns a text as UTF-8 without a byte order mark.
 fn unmarked(bytes: Bytes) -> Result<Bytes, CliError> {
-    match bytes.as_ref() {
-        [0xef, 0xbb, 0xbf, ..] => Ok(bytes.slice(3..)),
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(CliError::Request {
-            code: "invalid_value",
-            message: "the input is UTF-16: save it as UTF-8".to_owned(),
-        }),
-        _ => Ok(bytes),
-    }
+    let utf8 = match text::converted(&bytes) {
+        Cow::Borrowed(part) => bytes.slice_ref(part),
+        Cow::Owned(converted) => converted.into(),
+    };
+    text::checked(&utf8).map_err(|place| CliError::Request {
+        code: "invalid_value",
+        message: place.to_string(),
+    })?;
+    Ok(utf8)
 }
 
 fn read_all(what: &str, source: &mut dyn Read) -> Result<Bytes, CliError> {
@@ -175,14 +179,20 @@ fn read_all(what: &str, source: &mut dyn Read) -> Result<Bytes, CliError> {
         .take(INPUT_BYTES_MAX + 1)
         .read_to_end(&mut bytes)
         .map_err(|e| CliError::io(what, e))?;
-    if bytes.len() as u64 > INPUT_BYTES_MAX {
+    check_size(what, bytes.len())?;
+    Ok(Bytes::from(bytes))
+}
+
+/// Rejects an input that is too large to keep in memory.
+pub(super) fn check_size(what: &str, bytes: usize) -> Result<(), CliError> {
+    if bytes as u64 > INPUT_BYTES_MAX {
         let message = format!("{what} has more than {INPUT_BYTES_MAX} bytes");
         return Err(CliError::Request {
             code: "value_too_large",
             message,
         });
     }
-    Ok(Bytes::from(bytes))
+    Ok(())
 }
 
 /// Adds the condition of a write to the request.
@@ -389,12 +399,8 @@ mod tests {
         let bytes = |text: &'static [u8]| unmarked(Bytes::from_static(text));
         assert_eq!(bytes(b"\xef\xbb\xbf{}").unwrap(), "{}");
         assert_eq!(bytes(b"{}").unwrap(), "{}");
-        assert!(
-            bytes(b"\xff\xfe{\0}\0")
-                .unwrap_err()
-                .to_string()
-                .contains("UTF-8")
-        );
+        assert_eq!(bytes(b"\xff\xfe{\0}\0").unwrap(), "{}");
+        assert!(bytes(b"\n\xfc").unwrap_err().to_string().starts_with("line 2"));
     }
 
     #[test]

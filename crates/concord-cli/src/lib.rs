@@ -21,6 +21,7 @@ mod election;
 mod error;
 mod hold;
 mod index;
+mod input;
 mod key;
 mod keyspace;
 mod lease;

@@ -1,10 +1,19 @@
-//! Records as lines of JSON: the input of `put-many`, and the output of other commands.
+//! Records as JSON: the input of `put-many` and `import`, and the output of other commands.
 
-use std::fmt::Write as _;
+mod foreign;
+mod split;
+#[cfg(test)]
+mod tests;
+
+use std::fmt::{self, Write as _};
 
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
+use self::foreign::Other;
+pub(crate) use self::foreign::record_of;
+use self::split::Found;
+pub(crate) use self::split::Records;
 use super::error::CliError;
 use concord_client::http::ClientError;
 
@@ -12,9 +21,39 @@ use concord_client::http::ClientError;
 /// round values that the node stores exactly.
 #[derive(Debug, Default)]
 pub(super) struct Lines {
-    /// Each record in the format of the node, with its line number.
-    records: Vec<(usize, String)>,
+    /// Each record in the format of the node.
+    records: Vec<String>,
+    places: Vec<Place>,
     bytes: usize,
+}
+
+/// Where a record starts in the input, counted from 1.
+#[derive(Clone, Copy, Debug)]
+struct Place {
+    line: usize,
+    column: usize,
+    /// Whether it is part of an array, which may have all records in one line.
+    is_item: bool,
+}
+
+impl Place {
+    /// Converts a line and a column of the record into those of the input.
+    const fn outside(self, line: usize, column: usize) -> (usize, usize) {
+        match line {
+            0 | 1 => (self.line, self.column - 1 + column),
+            _ => (self.line + line - 1, column),
+        }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}", self.line)?;
+        if self.is_item {
+            write!(f, ": column {}", self.column)?;
+        }
+        Ok(())
+    }
 }
 
 /// A record as written by a user, or as printed by `scan`, `query` and `get` with `--output json`.
@@ -35,10 +74,10 @@ struct Line<'a> {
     ttl_ms: Option<u64>,
     /// Keys that are not text cannot be written over HTTP.
     key_base64: Option<String>,
-    #[serde(borrow, rename = "create_revision")]
-    _create_revision: Option<&'a RawValue>,
-    #[serde(borrow, rename = "mod_revision")]
-    _mod_revision: Option<&'a RawValue>,
+    #[serde(borrow)]
+    create_revision: Option<&'a RawValue>,
+    #[serde(borrow)]
+    mod_revision: Option<&'a RawValue>,
     #[serde(borrow, rename = "version")]
     _version: Option<&'a RawValue>,
     #[serde(borrow, rename = "expires_at")]
@@ -51,25 +90,17 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de Raw
 }
 
 impl Lines {
-    pub(super) fn read(bytes: &[u8]) -> Result<Self, CliError> {
-        let text = std::str::from_utf8(bytes).map_err(|error| invalid(error.to_string()))?;
-        let mut lines = Self::default();
-        for (at, line) in text.lines().enumerate() {
-            lines.add(at + 1, line)?;
+    /// Adds the next record of the input. Returns `false` at the end.
+    pub(super) fn read(&mut self, records: &mut Records) -> Result<bool, CliError> {
+        let Some(found) = records.take()? else {
+            return Ok(false);
+        };
+        if let Some(record) = record(&found).map_err(invalid)? {
+            self.bytes += record.len();
+            self.records.push(record);
+            self.places.push(found.place);
         }
-        Ok(lines)
-    }
-
-    /// Adds a line, unless it is empty.
-    pub(super) fn add(&mut self, number: usize, line: &str) -> Result<(), CliError> {
-        let line = line.trim();
-        if line.is_empty() {
-            return Ok(());
-        }
-        let record = record(line).map_err(|reason| invalid(format!("line {number}: {reason}")))?;
-        self.bytes += record.len();
-        self.records.push((number, record));
-        Ok(())
+        Ok(true)
     }
 
     /// Returns the number of records.
@@ -84,30 +115,39 @@ impl Lines {
 
     /// Returns the line number of the first record.
     pub(super) fn first(&self) -> Option<usize> {
-        self.records.first().map(|(number, _)| *number)
+        self.places.first().map(|place| place.line)
     }
 
-    /// Returns the body of a bulk put.
-    pub(super) fn operations(&self) -> String {
-        let mut body = String::from("{\"operations\":[");
-        for (at, (_, record)) in self.records.iter().enumerate() {
-            body.push_str(if at == 0 { "" } else { "," });
-            body.push_str(record);
-        }
-        body.push_str("]}");
-        body
+    /// Returns the records in the format of the node.
+    pub(super) fn records(&self) -> &[String] {
+        &self.records
+    }
+
+    /// Removes the first records.
+    pub(super) fn remove(&mut self, count: usize) {
+        self.bytes -= self
+            .records
+            .drain(..count)
+            .map(|record| record.len())
+            .sum::<usize>();
+        self.places.drain(..count);
     }
 
     /// Adds the line number to an error about an item.
     pub(super) fn placed(&self, mut error: ClientError) -> ClientError {
         let item = error.details().get("item").and_then(serde_json::Value::as_u64);
         let item = item.and_then(|item| usize::try_from(item).ok());
-        let line = item.and_then(|item| self.records.get(item));
-        if let (ClientError::Refused { message, .. }, Some((number, _))) = (&mut error, line) {
-            *message = format!("line {number}: {message}");
+        let line = item.and_then(|item| self.places.get(item));
+        if let (ClientError::Refused { message, .. }, Some(place)) = (&mut error, line) {
+            *message = format!("{place}: {message}");
         }
         error
     }
+}
+
+/// Returns the body of a bulk put.
+pub(super) fn operations(records: &[String]) -> String {
+    format!("{{\"operations\":[{}]}}", records.join(","))
 }
 
 fn invalid(message: String) -> CliError {
@@ -115,12 +155,36 @@ fn invalid(message: String) -> CliError {
     CliError::Request { code, message }
 }
 
-/// Converts a line into an item of a bulk put, or returns a description of the error.
-fn record(line: &str) -> Result<String, String> {
-    if !line.starts_with('{') {
-        return Err(r#"must be an object such as {"key":"a","value":1}"#.to_owned());
+/// Converts a record into an item of a bulk put, or returns a description of the error. `None`: there is nothing to write.
+fn record(found: &Found) -> Result<Option<String>, String> {
+    let placed = |reason: String| format!("{}: {reason}", found.place);
+    let fields = || serde_json::from_str(&found.text).map_err(|error| in_input(&error, found.place));
+    if found.is_etcd {
+        return foreign::of_etcd(&fields()?).map(Some).map_err(placed);
     }
-    let line: Line<'_> = serde_json::from_str(line).map_err(|error| in_line(&error))?;
+    let line: Line<'_> = match serde_json::from_str(&found.text) {
+        Ok(line) => line,
+        Err(error) => {
+            let other = foreign::of_other(&fields()?).map_err(placed)?;
+            return match other {
+                Other::Record(record) => Ok(Some(record)),
+                Other::Nothing => Ok(None),
+                Other::Unknown => Err(in_input(&error, found.place)),
+            };
+        }
+    };
+    if line.format.is_none()
+        && line.mod_revision.or(line.create_revision).is_some()
+        && let Ok(fields) = fields()
+        && foreign::is_of_etcd(&fields)
+    {
+        return foreign::of_etcd(&fields).map(Some).map_err(placed);
+    }
+    own(&line).map(Some).map_err(placed)
+}
+
+/// Converts a record of Concord.
+fn own(line: &Line<'_>) -> Result<String, String> {
     if line.key_base64.is_some() {
         return Err("the key is not text, so it cannot be written over HTTP".to_owned());
     }
@@ -148,80 +212,13 @@ fn record(line: &str) -> Result<String, String> {
     Ok(record)
 }
 
-/// Returns the message of the parser with only the column, because the parser reads a single line.
-fn in_line(error: &serde_json::Error) -> String {
+/// Returns the message of the parser with the position in the input, because the parser reads a single record.
+fn in_input(error: &serde_json::Error, place: Place) -> String {
     let text = error.to_string();
-    let place = format!(" at line {} column {}", error.line(), error.column());
-    match text.strip_suffix(&place) {
-        Some(reason) => format!("column {}: {reason}", error.column()),
-        None => text,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    fn operations(text: &str) -> Result<String, String> {
-        let lines = Lines::read(text.as_bytes());
-        lines
-            .map(|lines| lines.operations())
-            .map_err(|error| error.to_string())
-    }
-
-    #[test]
-    fn lines_become_operations_digit_by_digit() {
-        let lines = "{\"key\":\"a\",\"value\":12345678901234567890123}\n\n{\"key\":\"b\",\"value\":null,\"ttl\":\"5s\"}\n";
-        assert_eq!(
-            operations(lines).unwrap(),
-            r#"{"operations":[{"key":"a","value":12345678901234567890123},{"key":"b","value":null,"ttl":"5s"}]}"#
-        );
-        assert_eq!(operations("").unwrap(), r#"{"operations":[]}"#);
-    }
-
-    #[test]
-    fn printed_records_are_taken_back() {
-        let printed = r#"{"key":"a","value":"AAE=","format":"binary","create_revision":2,"mod_revision":3,"version":2,"ttl":4,"ttl_ms":3001,"expires_at":9}"#;
-        assert_eq!(
-            operations(printed).unwrap(),
-            r#"{"operations":[{"key":"a","value":"AAE=","ttl":"3001ms","format":"binary"}]}"#
-        );
-        let for_ever = r#"{"key":"a","value":1,"lease":7,"ttl":null,"ttl_ms":null,"expires_at":null}"#;
-        assert_eq!(
-            operations(for_ever).unwrap(),
-            r#"{"operations":[{"key":"a","value":1,"lease":7}]}"#
-        );
-    }
-
-    #[test]
-    fn what_is_wrong_is_said_with_its_line() {
-        for (text, expected) in [
-            ("{}\n{\n", "line 1: `key` is missing"),
-            ("\n{\"key\":\"a\"}", "line 2: `value` is missing"),
-            (
-                "\n\n{\"key\":\"a\",\"vlaue\":1}",
-                "line 3: column 18: unknown field `vlaue`",
-            ),
-            ("{\"key\":\"a\",", "line 1: column 11: EOF"),
-            ("[\"a\",1,5]", "line 1: must be an object"),
-            (
-                "{\"key_base64\":\"/w==\",\"value\":1}",
-                "line 1: the key is not text",
-            ),
-        ] {
-            let error = operations(text).unwrap_err();
-            assert!(error.starts_with(expected), "{text}: {error}");
-        }
-        let lines = Lines::read(b"\n{\"key\":\"a\",\"value\":1}").unwrap();
-        let refused = ClientError::Refused {
-            endpoint: String::new(),
-            status: 400,
-            code: "invalid_key".to_owned(),
-            message: "key is empty".to_owned(),
-            details: json!({ "item": 0 }),
-        };
-        assert_eq!(lines.placed(refused).to_string(), "line 2: key is empty");
-    }
+    let inside = format!(" at line {} column {}", error.line(), error.column());
+    let (line, column) = place.outside(error.line(), error.column());
+    format!(
+        "line {line}: column {column}: {}",
+        text.strip_suffix(&inside).unwrap_or(&text)
+    )
 }

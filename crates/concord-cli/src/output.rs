@@ -1,10 +1,13 @@
 //! The output of commands: tables for people, JSON for programs.
 
+use std::borrow::Cow;
+use std::fmt::Write as _;
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::os::fd::AsFd as _;
 use std::sync::OnceLock;
 
 use comfy_table::{Table, presets};
+use concord_input::value::is_direction;
 use serde_json::Value;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
@@ -33,9 +36,12 @@ impl Out {
         self.format == Output::Json
     }
 
-    /// Prints a line.
+    /// Prints a line. On a terminal, characters that would control it are escaped.
     pub fn line(&mut self, text: impl AsRef<str>) -> Result<(), CliError> {
-        self.bytes(text.as_ref().as_bytes())?;
+        match is_watched() {
+            true => self.bytes(shown_in_lines(text.as_ref()).as_bytes())?,
+            false => self.bytes(text.as_ref().as_bytes())?,
+        }
         self.bytes(b"\n")
     }
 
@@ -46,7 +52,15 @@ impl Out {
 
     /// Prints a JSON value on one line.
     pub fn json(&mut self, value: &Value) -> Result<(), CliError> {
-        self.line(value.to_string())
+        self.json_lines(format!("{value}\n").as_bytes())
+    }
+
+    /// Prints whole lines of JSON. Programs get them unchanged, and a terminal gets the same values with more escapes.
+    pub(crate) fn json_lines(&mut self, lines: &[u8]) -> Result<(), CliError> {
+        match is_watched() {
+            true => self.bytes(shown_in_json(&String::from_utf8_lossy(lines)).as_bytes()),
+            false => self.bytes(lines),
+        }
     }
 
     /// Prints rows under a header. The last column is not padded, so that one large value does not widen all
@@ -79,7 +93,7 @@ impl Out {
     pub fn hint(&mut self, text: &str) -> Result<(), CliError> {
         self.flush()?;
         // If standard error is closed, the hint is dropped.
-        let _ = writeln!(io::stderr(), "{text}");
+        let _ = writeln!(io::stderr(), "{}", shown_in_lines(text));
         Ok(())
     }
 
@@ -178,10 +192,32 @@ pub(crate) fn shown_in_lines(text: &str) -> String {
     escaped(text, |c| matches!(c, '\n' | '\t'))
 }
 
+/// Escapes the same characters in the way of JSON, which can have them only inside of strings.
+pub(crate) fn shown_in_json(json: &str) -> Cow<'_, str> {
+    let is_escaped = |c: char| controls_terminal(c) && c != '\n';
+    if !json.contains(is_escaped) {
+        return Cow::Borrowed(json);
+    }
+    let mut shown = String::with_capacity(json.len());
+    for c in json.chars() {
+        if is_escaped(c) {
+            // Writing to a string cannot fail.
+            let _ = write!(shown, "\\u{:04x}", u32::from(c));
+        } else {
+            shown.push(c);
+        }
+    }
+    Cow::Owned(shown)
+}
+
+fn controls_terminal(c: char) -> bool {
+    c.is_control() || is_direction(c)
+}
+
 fn escaped(text: &str, is_kept: impl Fn(char) -> bool) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
-        if c.is_control() && !is_kept(c) {
+        if controls_terminal(c) && !is_kept(c) {
             shown.extend(c.escape_default());
         } else {
             shown.push(c);
@@ -200,6 +236,16 @@ mod tests {
     fn control_characters_are_shown_and_not_obeyed() {
         assert_eq!(shown("a\u{1b}[31m\n"), "a\\u{1b}[31m\\n");
         assert_eq!(shown_in_lines("a\u{9b}1m\n\tb\r"), "a\\u{9b}1m\n\tb\\r");
+    }
+
+    #[test]
+    fn text_direction_is_shown_and_json_keeps_its_value() {
+        let text = "a\u{9b}2J\u{7f}b\u{202e}c\u{2066}é";
+        assert_eq!(shown(text), "a\\u{9b}2J\\u{7f}b\\u{202e}c\\u{2066}é");
+        let line = format!("{}\n", json!(text));
+        let line = shown_in_json(&line);
+        assert_eq!(line, "\"a\\u009b2J\\u007fb\\u202ec\\u2066é\"\n");
+        assert_eq!(serde_json::from_str::<String>(&line).unwrap(), text);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use concord_core::limits::DELETE_WHERE_KEYS_MAX;
 use serde_json::{Map, Value, json};
 
 use super::args::QueryArgs;
@@ -22,11 +23,14 @@ pub(super) async fn query(session: &mut Session, args: &QueryArgs) -> Result<(),
     }
     let is_json = session.out.is_json();
     if args.delete || args.count || args.explain {
-        let answer = match is_everything(args) {
-            true => delete_everything(session, args).await?,
-            false => session.client.send(&request(args, None, is_json)?).await?,
+        let answer: Value = match args.delete {
+            true => delete(session, args).await?,
+            false => session
+                .client
+                .send(&request(args, None, is_json)?)
+                .await?
+                .data()?,
         };
-        let answer: Value = answer.data()?;
         if session.out.is_json() {
             return session.out.json(&answer);
         }
@@ -66,6 +70,43 @@ pub(super) async fn query(session: &mut Session, args: &QueryArgs) -> Result<(),
             return Ok(());
         }
     }
+}
+
+/// Deletes the matching records. With `--repeat`, the answer has the count of all requests and the revision of the last.
+async fn delete(session: &Session, args: &QueryArgs) -> Result<Value, CliError> {
+    let mut deleted = 0_u64;
+    loop {
+        let answer = async {
+            let answer = match is_everything(args) {
+                true => delete_everything(session, args).await?,
+                false => session.client.send(&request(args, None, false)?).await?,
+            };
+            Ok(answer.data::<Value>()?)
+        };
+        let mut answer = answer.await.map_err(|error| with_advice(error, args, deleted))?;
+        let count = answer.get("count").and_then(Value::as_u64).unwrap_or_default();
+        deleted = deleted.saturating_add(count);
+        if !args.repeat || count == 0 || answer.get("more") != Some(&Value::Bool(true)) {
+            if let Some(count) = answer.get_mut("count") {
+                *count = json!(deleted);
+            }
+            return Ok(answer);
+        }
+    }
+}
+
+/// Adds to the error of a delete how to go on.
+fn with_advice(error: CliError, args: &QueryArgs, deleted: u64) -> CliError {
+    let hint = if deleted > 0 {
+        format!("earlier requests deleted {deleted} keys; run the same command again to delete the rest")
+    } else if error.code() == "batch_too_large" && !args.repeat {
+        "nothing was deleted: add --repeat to delete all in several requests, or --limit N for the first N"
+            .to_owned()
+    } else {
+        return error;
+    };
+    let error = Box::new(error);
+    CliError::Stopped { error, hint }
 }
 
 /// Returns whether the command deletes every key.
@@ -154,7 +195,8 @@ fn body(args: &QueryArgs, cursor: Option<&str>, with_ttl: bool) -> Result<Map<St
     add("order_by", args.order_by.as_ref().map(|path| json!(path)));
     add("order", args.reverse.then(|| json!("desc")));
     add("offset", args.offset.map(|offset| json!(offset)));
-    add("limit", args.limit.map(|limit| json!(limit)));
+    let most = args.repeat.then(|| json!(DELETE_WHERE_KEYS_MAX));
+    add("limit", args.limit.map(|limit| json!(limit)).or(most));
     add("max_scanned", args.max_scanned.map(|most| json!(most)));
     add("cursor", cursor.map(|cursor| json!(cursor)));
     add(

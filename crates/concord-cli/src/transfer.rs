@@ -5,8 +5,6 @@
 
 mod etcd;
 
-use std::fs::File;
-use std::io::{BufRead, BufReader, Read as _};
 use std::path::Path;
 
 use concord_core::limits::BATCH_ITEMS_MAX;
@@ -15,11 +13,10 @@ use serde_json::Value;
 use super::args::{ExportArgs, ImportArgs};
 use super::bulk::BULK;
 use super::error::CliError;
-use super::lines::Lines;
+use super::lines::{Lines, Records, operations};
 use super::progress::Progress;
 use crate::run::Session;
-use concord_client::http::Request;
-use concord_kv::limits::BODY_BYTES_MAX;
+use concord_client::http::{ClientError, Request};
 
 /// The size in bytes at which a batch is sent.
 const BATCH_BYTES: usize = 4 << 20;
@@ -75,35 +72,21 @@ pub(super) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
         return etcd::import(session, snapshot, args).await;
     }
     let path = args.file.as_deref().unwrap_or(Path::new("-"));
-    let (mut source, total) = open(path)?;
+    let (mut records, total) = Records::open(path, args.from_line)?;
     let mut progress = Progress::new("importing", total);
-    let (mut batch, mut line) = (Lines::default(), String::new());
-    let (mut number, mut read, mut written) = (0_usize, 0_u64, 0_usize);
+    let (mut batch, mut sender, mut written) = (Lines::default(), Sender::new(), 0_usize);
     loop {
-        let count = next_line(&mut *source, &mut line)?;
-        number += 1;
-        read = read.saturating_add(count as u64);
-        if number >= args.from_line {
-            // Some editors write a byte order mark at the start of a text file.
-            let text = if number == 1 {
-                line.trim_start_matches('\u{feff}')
-            } else {
-                &line
-            };
-            batch
-                .add(number, text)
-                .map_err(|error| at(error, written, batch.first().unwrap_or(number)))?;
-        }
-        let is_end = count == 0;
-        let is_full = batch.count() >= BATCH_ITEMS_MAX || batch.bytes() >= BATCH_BYTES;
-        if batch.count() > 0 && (is_end || is_full) {
-            let first = batch.first().unwrap_or(number);
-            put(session, &batch)
-                .await
-                .map_err(|error| at(error, written, first))?;
-            written += batch.count();
-            batch = Lines::default();
-            progress.show(read);
+        let is_end = !batch.read(&mut records).map_err(|error| match written {
+            0 => stopped(error, "wrote 0 records".to_owned()),
+            _ => at(error, written, batch.first().unwrap_or(records.start())),
+        })?;
+        while sender.is_full(batch.count(), batch.bytes()) || (is_end && batch.count() > 0) {
+            let first = batch.first().unwrap_or(records.start());
+            let sent = sender.send(session, batch.records()).await;
+            let count = sent.map_err(|error| at(batch.placed(error).into(), written, first))?;
+            batch.remove(count);
+            written += count;
+            progress.show(records.bytes_read());
         }
         if is_end {
             progress.end();
@@ -112,42 +95,58 @@ pub(super) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
     }
 }
 
-async fn put(session: &Session, batch: &Lines) -> Result<(), CliError> {
-    let request = Request::post(BULK).body("application/json", batch.operations().into());
-    let sent = session.client.send(&request.idempotent(None)).await;
-    sent.map(|_| ()).map_err(|error| batch.placed(error).into())
+/// Sends batches, and makes them smaller if a gateway or a node limits the size of requests.
+#[derive(Debug)]
+struct Sender {
+    bytes_max: usize,
 }
 
-/// Opens a file or standard input. Also returns its size in bytes, if it is known.
-fn open(path: &Path) -> Result<(Box<dyn BufRead>, Option<u64>), CliError> {
-    if path == Path::new("-") {
-        return Ok((Box::new(std::io::stdin().lock()), None));
+impl Sender {
+    const fn new() -> Self {
+        Self {
+            bytes_max: BATCH_BYTES,
+        }
     }
-    let failed = |error| CliError::io(path.display().to_string(), error);
-    let file = File::open(path).map_err(failed)?;
-    let bytes = file.metadata().map_err(failed)?.len();
-    Ok((Box::new(BufReader::new(file)), Some(bytes)))
+
+    const fn is_full(&self, count: usize, bytes: usize) -> bool {
+        count >= BATCH_ITEMS_MAX || bytes >= self.bytes_max
+    }
+
+    /// Writes as many of the first records as one request can have, at least one. Returns their number.
+    async fn send(&mut self, session: &Session, records: &[String]) -> Result<usize, ClientError> {
+        loop {
+            let mut bytes = 0;
+            let fitting = records.iter().take_while(|record| {
+                bytes += record.len();
+                bytes <= self.bytes_max
+            });
+            let part = records.get(..fitting.count().max(1)).unwrap_or_default();
+            let request = Request::post(BULK).body("application/json", operations(part).into());
+            match session.client.send(&request.idempotent(None)).await {
+                Ok(_) => return Ok(part.len()),
+                Err(error) if part.len() > 1 && is_too_large(&error) => {
+                    self.bytes_max = part.iter().map(String::len).sum::<usize>() / 2;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
 }
 
-/// Reads a line and returns its length in bytes, 0 at the end. A line must not exceed the maximum size of a
-/// request.
-fn next_line(source: &mut dyn BufRead, line: &mut String) -> Result<usize, CliError> {
-    let mut bytes = std::mem::take(line).into_bytes();
-    bytes.clear();
-    let limit = u64::try_from(BODY_BYTES_MAX).unwrap_or(u64::MAX);
-    let failed = |error| CliError::io("cannot read the lines", error);
-    let count = source.take(limit).read_until(b'\n', &mut bytes).map_err(failed)?;
-    *line = String::from_utf8(bytes).map_err(|error| CliError::Request {
-        code: "invalid_value",
-        message: format!("a line is not UTF-8: {error}"),
-    })?;
-    Ok(count)
+/// Returns whether a request was rejected for its own size, not for that of one record.
+fn is_too_large(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused { status: 413, .. }) && error.details().get("item").is_none()
 }
 
 /// Adds to an error what is already written and where to continue.
 fn at(error: CliError, written: usize, line: usize) -> CliError {
-    CliError::Stopped {
-        error: Box::new(error),
-        hint: format!("wrote {written} records; continue with --from-line {line}"),
-    }
+    stopped(
+        error,
+        format!("wrote {written} records; continue with --from-line {line}"),
+    )
+}
+
+fn stopped(error: CliError, hint: String) -> CliError {
+    let error = Box::new(error);
+    CliError::Stopped { error, hint }
 }

@@ -49,8 +49,17 @@ impl Hosts {
         };
         name.eq_ignore_ascii_case("localhost")
             || name.parse::<IpAddr>().is_ok()
-            || names.iter().any(|allowed| allowed.eq_ignore_ascii_case(name))
+            || names.iter().any(|allowed| is_named(allowed, name))
     }
+}
+
+/// Returns whether a host has this name, or lies below a name with `*.` in front.
+fn is_named(allowed: &str, host: &str) -> bool {
+    let Some(domain) = allowed.strip_prefix("*.") else {
+        return allowed.eq_ignore_ascii_case(host);
+    };
+    let mut above = host.match_indices('.').filter_map(|(dot, _)| host.get(dot + 1..));
+    above.any(|above| above.eq_ignore_ascii_case(domain))
 }
 
 impl Browsers {
@@ -125,6 +134,17 @@ fn refusal(message: String, advice: &'static str) -> Box<ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_star_stands_for_the_names_below_a_domain() {
+        let hosts = Hosts::Only(vec!["*.db.example".to_owned()]);
+        for host in ["a.db.example", "a.b.DB.example:4000"] {
+            assert!(hosts.allows(Some(host)), "{host}");
+        }
+        for host in ["db.example", "adb.example", "a.db.example.org"] {
+            assert!(!hosts.allows(Some(host)), "{host}");
+        }
+    }
 
     #[test]
     fn foreign_names_are_refused_only_where_names_are_listed() {

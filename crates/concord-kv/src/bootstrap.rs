@@ -13,6 +13,8 @@ use concord_auth::policy::{Lifetime, NewToken};
 use concord_auth::token::{ENTROPY_BYTES, Secret, TokenId};
 use concord_auth::{BuiltinRole, Name, Permissions};
 use concord_core::PolicyChange;
+use concord_input::secret::read_credential;
+use concord_input::value::{Origin, clean};
 use tokio::sync::oneshot;
 
 use crate::concord::WeakConcord;
@@ -22,6 +24,10 @@ use crate::service::{self, Service};
 
 /// The name of the first token.
 const ROOT: &str = "root";
+
+/// The names of the two sources of the secret, for errors.
+const GIVEN: &str = "root_token";
+const FILE: &str = "auth.root_token_file";
 
 /// The timeout of one attempt.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -60,7 +66,7 @@ impl Root {
         }
         let (secret, is_drawn) = match &config.root_token {
             None => (draw()?, true),
-            Some(RootToken::Given(secret)) => (parse(secret.expose())?, false),
+            Some(RootToken::Given(secret)) => (parse(secret.expose(), GIVEN)?, false),
             Some(RootToken::File(path)) => (in_file(path)?, false),
         };
         Ok(Some(Self {
@@ -191,7 +197,7 @@ pub fn check(config: &Config) -> Result<(), ConfigError> {
     }
     let path = match &config.root_token {
         None => return Ok(()),
-        Some(RootToken::Given(secret)) => return parse(secret.expose()).map(|_| ()),
+        Some(RootToken::Given(secret)) => return parse(secret.expose(), GIVEN).map(|_| ()),
         Some(RootToken::File(path)) => path,
     };
     if path.exists() {
@@ -203,7 +209,7 @@ pub fn check(config: &Config) -> Result<(), ConfigError> {
         let (path, directory) = (path.display(), directory.display());
         let reason =
             format!("names {path}, which does not exist and cannot be created in {directory}: {error}");
-        ConfigError::invalid("auth.root_token_file", reason)
+        ConfigError::invalid(FILE, reason)
     })
 }
 
@@ -213,9 +219,9 @@ fn draw() -> Result<Secret, ConfigError> {
     Ok(Secret::from_entropy(&entropy))
 }
 
-fn parse(text: &str) -> Result<Secret, ConfigError> {
+fn parse(text: &str, setting: &str) -> Result<Secret, ConfigError> {
     let wrong = "must contain a token: `sk_concord_` and 43 characters of URL-safe base64";
-    Secret::parse(text).map_err(|_| ConfigError::invalid("auth.root_token_file", wrong))
+    Secret::parse(clean(text, Origin::Other)).map_err(|_| ConfigError::invalid(setting, wrong))
 }
 
 fn in_file(path: &Path) -> Result<Secret, ConfigError> {
@@ -223,8 +229,8 @@ fn in_file(path: &Path) -> Result<Secret, ConfigError> {
         path: path.to_owned(),
         source,
     };
-    match fs::read_to_string(path).map(zeroize::Zeroizing::new) {
-        Ok(text) => parse(text.trim_end_matches(['\r', '\n'])),
+    match read_credential(path) {
+        Ok(text) => parse(&text, FILE),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let secret = draw()?;
             write(path, &secret).map_err(unreadable)?;

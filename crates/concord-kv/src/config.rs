@@ -142,8 +142,8 @@ pub struct Config {
     /// The leader removes a member that has been silent for this long: one at a time, and only while a quorum remains.
     /// `None`: the leader removes no members. At least 10 times `timing.election_max`.
     pub remove_dead_after: Option<Duration>,
-    /// If the data of this node is damaged, the node keeps it in the subdirectory `damaged`, and returns to its cluster as a
-    /// new member. Needs other members in `peers`, and no fixed `node_id`. Otherwise the node does not start.
+    /// Whether the node repairs a damaged, outdated or empty data directory when it starts. It rewrites files that have lost
+    /// nothing. Otherwise it keeps them in the subdirectory `damaged`, and returns to its cluster under the same node id.
     pub replace_damaged: bool,
     /// Logs requests that take at least this long. `None`: logs no slow requests.
     pub slow_request: Option<Duration>,
@@ -263,7 +263,8 @@ pub struct LogConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SnapshotConfig {
-    /// Takes a snapshot when this many entries follow the last one.
+    /// Takes a snapshot when this many entries follow the last one. The number grows, at most by a factor of 32, with a
+    /// snapshot that is larger than `after_bytes`.
     pub after_entries: u64,
     /// Takes a snapshot when entries of this many bytes follow the last one, or of the size of the last one if that is
     /// larger.
@@ -271,7 +272,7 @@ pub struct SnapshotConfig {
     /// The number of log entries to keep although a snapshot covers them. A node that was away briefly then needs no
     /// snapshot.
     pub log_entries_kept: u64,
-    /// The largest size of these entries, in bytes.
+    /// The largest size of these entries, in bytes. The log may exceed it by twice the snapshot while a follower catches up.
     pub log_bytes_kept: u64,
 }
 

@@ -24,6 +24,7 @@ mod environment;
 mod file;
 mod gossip;
 mod load;
+mod log_filter;
 mod named_files;
 mod raw;
 mod reference;
@@ -33,6 +34,7 @@ mod settings;
 mod tests;
 mod tls;
 mod traces;
+mod written;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -177,7 +179,7 @@ config! {
     /// The leader removes a member that has been silent for this long: one at a time, and only while a quorum remains.
     /// `None`: the leader removes no members. At least 10 times `timing.election_max`.
     remove_dead_after: Option<Duration>,
-    /// Whether a node with damaged data returns to its cluster as a new member.
+    /// Whether the node repairs a damaged, outdated or empty data directory when it starts.
     replace_damaged: bool,
     /// Logs requests that take at least this long. `None`: logs no slow requests.
     slow_request: Option<Duration>,

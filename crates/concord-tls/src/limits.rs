@@ -13,7 +13,7 @@ pub const LOG_WINDOW: Duration = Duration::from_secs(10);
 pub const LOG_WINDOW_MAX: Duration = Duration::from_secs(3_600);
 
 /// The largest file of certificates or a key.
-pub const PEM_BYTES_MAX: u64 = 1 << 20;
+pub const PEM_BYTES_MAX: u64 = concord_input::limits::FILE_BYTES_MAX;
 
 /// The number of days before the expiry of a certificate from which Concord warns.
 pub const CERTIFICATE_WARNING_DAYS: i64 = 30;
@@ -23,3 +23,6 @@ pub const PARTING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How many bytes are read from it in this time: see [`PARTING_TIMEOUT`].
 pub const PARTING_BYTES_MAX: usize = 64 << 10;
+
+/// How often an open connection compares the time with the end of its client's certificate, because the clock may jump.
+pub(crate) const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(60);

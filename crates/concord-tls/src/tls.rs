@@ -10,12 +10,16 @@
 //! listener is less strict than the others. A configured check is always required: if authorities for clients are
 //! configured, each client needs a certificate, and no connection falls back to a weaker mode (D-SEC-10).
 //!
-//! A reload affects later connections. Open connections keep their certificates.
+//! A reload affects later connections. [`Tls::until_refused`] tells a listener when to close the connection of a client
+//! whose certificate is no longer accepted.
 
+mod authority;
 mod certificate;
 mod files;
 mod policy;
+mod reasons;
 mod stream;
+mod trusted;
 mod verify;
 
 use std::path::{Path, PathBuf};
@@ -24,8 +28,11 @@ use std::time::SystemTime;
 
 use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{ClientConfig, ServerConfig};
+use tokio::sync::watch;
 
+pub use self::authority::{Authority, NamePart};
 pub use self::certificate::{CLUSTER_URI, CertificateFacts, NODE_URI, UnfitCertificate};
 use self::files::PemFile;
 pub use self::files::TlsError;
@@ -84,6 +91,8 @@ pub struct Tls {
     /// Why the current content of the files is not in use.
     problem: Mutex<Option<String>>,
     lines: LogWindow,
+    /// Announces new content of the files.
+    reloads: watch::Sender<()>,
 }
 
 /// The content of the files.
@@ -93,6 +102,8 @@ struct Loaded {
     server: Arc<ServerConfig>,
     /// The configuration for connections to peers. `None` for clients.
     client: Option<Arc<ClientConfig>>,
+    /// The check of the certificates of clients. `None` for peers, and if clients need none.
+    clients: Option<Arc<dyn ClientCertVerifier>>,
     facts: CertificateFacts,
     ca: Option<CertificateFacts>,
 }
@@ -133,6 +144,7 @@ impl Tls {
             current: RwLock::new(Arc::new(loaded)),
             problem: Mutex::default(),
             lines: LogWindow::default(),
+            reloads: watch::Sender::new(()),
         })
     }
 
@@ -169,6 +181,7 @@ impl Tls {
                     return Ok(Reloaded::Unchanged);
                 };
                 *self.current.write() = Arc::new(loaded);
+                self.reloads.send_replace(());
                 Ok(Reloaded::Changed)
             }
             Err(error) => {
@@ -257,6 +270,8 @@ fn load(
         ca: settings.ca.as_deref().unwrap_or(&settings.certificate),
     };
     let roots = authorities.as_ref().map(|(roots, _)| roots);
+    let for_clients = ca.as_ref().filter(|_| purpose != TlsPurpose::Peers);
+    let clients = for_clients.map(policy::client_verifier).transpose()?;
     let (server, client) = match purpose {
         TlsPurpose::Peers => {
             if identity.facts.node_id.is_none() {
@@ -271,12 +286,16 @@ fn load(
                 Some(Arc::new(policy::peer_client(&identity, roots, origin)?)),
             )
         }
-        TlsPurpose::Clients(alpn) => (policy::client_server(&identity, roots, alpn, origin)?, None),
+        TlsPurpose::Clients(alpn) => (
+            policy::client_server(&identity, clients.as_ref(), alpn, origin)?,
+            None,
+        ),
     };
     Ok(Some(Loaded {
         digests,
         server: Arc::new(server),
         client,
+        clients,
         facts: identity.facts,
         ca: authorities.map(|(_, facts)| facts),
     }))
@@ -298,13 +317,16 @@ pub enum Trust<'a> {
 ///
 /// Those of [`Tls::open`].
 pub fn client_config(trust: Trust<'_>, identity: Option<(&Path, &Path)>) -> Result<ClientConfig, TlsError> {
-    let (roots, ca) = match trust {
-        Trust::File(path) => (policy::authorities(&PemFile::read(path)?)?.0, path),
-        Trust::Authorities(certificates) => {
-            let mut roots = RootCertStore::empty();
-            roots.add_parsable_certificates(certificates);
-            (Arc::new(roots), Path::new("the system's certificate authorities"))
+    let (trusted, ca) = match trust {
+        Trust::File(path) => {
+            let file = PemFile::read(path)?;
+            policy::authorities(&file)?;
+            (
+                file.certificates()?.into_iter().map(|(_, one)| one).collect(),
+                path,
+            )
         }
+        Trust::Authorities(certificates) => (certificates, Path::new("the system's certificate authorities")),
     };
     let shown = identity
         .map(|(certificate, key)| {
@@ -313,7 +335,7 @@ pub fn client_config(trust: Trust<'_>, identity: Option<(&Path, &Path)>) -> Resu
         })
         .transpose()?;
     let shown = shown.as_ref().map(|(identity, origin)| (identity, *origin));
-    policy::named_client(roots, ca, shown)
+    policy::named_client(trusted, ca, shown)
 }
 
 /// Returns the facts of all certificates in a PEM file, in their order. Blocks.
@@ -350,7 +372,10 @@ pub fn check_issued(certificate: &CertificateDer<'_>, ca: &Path) -> Result<(), T
         .map_err(|reason| TlsError::unfit(ca, reason))?
         .verify_client_cert(certificate, &[], UnixTime::now())
         .map(|_| ())
-        .map_err(|error| TlsError::unfit(ca, format!("did not issue the certificate: {error}")))
+        .map_err(|error| {
+            let reason = reasons::of_certificate(&error).unwrap_or_else(|| error.to_string());
+            TlsError::unfit(ca, format!("did not issue the certificate: {reason}"))
+        })
 }
 
 #[cfg(test)]

@@ -5,6 +5,29 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueHint};
 
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, arg_required_else_help = true)]
+pub(crate) struct CertArgs {
+    #[command(subcommand)]
+    pub(crate) command: Option<CertCommand>,
+    #[command(flatten)]
+    pub(crate) https: HttpsCertArgs,
+}
+
+/// A self-signed certificate for HTTPS in development.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct HttpsCertArgs {
+    /// Without a command: create a self-signed certificate for HTTPS in development, for this host name or address. It is
+    /// also valid for the names below it, and for this machine. Can be repeated.
+    #[arg(long, value_name = "NAME", default_value = "localhost")]
+    pub(crate) host: Vec<String>,
+    /// The validity in days.
+    #[arg(long, default_value_t = 365, value_parser = days())]
+    pub(crate) days: u32,
+    #[command(flatten)]
+    pub(crate) out: CertOutArgs,
+}
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertCommand {
     /// Create an authority: a certificate that signs others, and its key.

@@ -65,6 +65,10 @@ pub(crate) struct QueryArgs {
     /// Delete all matching records at one revision. Without any filter, this requires --all.
     #[arg(long, group = "verb")]
     pub(crate) delete: bool,
+    /// With --delete: repeat the request until no record matches, for any number of keys. Each request deletes up to
+    /// --limit keys [default: 10000] at a revision of its own.
+    #[arg(long, requires = "delete")]
+    pub(crate) repeat: bool,
     /// Print how the query would run.
     #[arg(long, group = "verb")]
     pub(crate) explain: bool,

@@ -23,13 +23,14 @@ pub(crate) struct ExportArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// A file with lines such as {"key":"a","value":1,"ttl":"30s"}, or `-` for standard input.
+    /// A file with lines such as {"key":"a","value":1,"ttl":"30s"}, or `-` for standard input. Arrays, indented
+    /// records, and the JSON of `scan`, `etcdctl get` and `consul kv export` work too.
     #[arg(value_hint = ValueHint::FilePath, required_unless_present = "etcd_snapshot")]
     pub(crate) file: Option<PathBuf>,
     /// Start with this line. A failed import prints the line to continue from.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) from_line: usize,
-    /// Write the keys and leases of an etcd snapshot, or of a copy of the file `member/snap/db`.
+    /// Write the keys and leases of an etcd snapshot, or of a copy of the file `member/snap/db`. `-` is standard input.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with_all = ["file", "from_line"])]
     pub(crate) etcd_snapshot: Option<PathBuf>,
     /// Only keys of the snapshot with this prefix.

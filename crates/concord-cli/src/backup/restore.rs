@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use super::super::access::{moment, pages};
 use super::super::args::RestoreArgs;
 use super::super::error::CliError;
+use super::super::input::is_standard;
 use super::super::output::{plain, shown};
 use super::super::progress::Progress;
 use super::{BACKUPS, described, patient, place, storage};
@@ -29,6 +30,11 @@ const PAUSE: Duration = Duration::from_millis(200);
 const TOKENS_NAMED_MAX: usize = 5;
 
 pub(super) async fn restore(session: &mut Session, args: &RestoreArgs) -> Result<(), CliError> {
+    if !args.on_node && is_standard(&args.file) && std::io::stdin().is_terminal() {
+        let message =
+            "`-` stands for standard input, which is a terminal: redirect a backup into the command";
+        return Err(CliError::Usage(message.to_owned()));
+    }
     let file = match args.on_node {
         true => None,
         false => Some(checked(args).await.map_err(|error| with_place(error, args))?),

@@ -8,22 +8,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io;
 use std::path::Path;
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use concord_client::http::{ClientError, Request};
-use concord_core::limits::{BATCH_ITEMS_MAX, KEY_BYTES_MAX, TTL_MS_MAX};
+use concord_core::limits::{KEY_BYTES_MAX, TTL_MS_MAX};
 use concord_etcd::snapshot::{SnapshotError, SnapshotFile, SnapshotKey};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::BATCH_BYTES;
+use super::Sender;
 use crate::args::ImportArgs;
-use crate::bulk::BULK;
 use crate::error::CliError;
+use crate::input::{self, Binary, name_of};
 use crate::lease::LEASES;
+use crate::lines::record_of;
 use crate::progress::Progress;
 use crate::run::Session;
 
@@ -32,7 +30,8 @@ const ATTEMPTS: usize = 5;
 
 pub(super) async fn import(session: &mut Session, path: &Path, args: &ImportArgs) -> Result<(), CliError> {
     let unreadable = |error| unreadable(path, error);
-    let file = open(path).map_err(|error| CliError::io(path.display().to_string(), error))?;
+    let file = input::open_seekable(path).map_err(|error| CliError::io(name_of(path), error))?;
+    Binary::EtcdSnapshot.check(path, &file)?;
     let mut snapshot = SnapshotFile::open(file).map_err(unreadable)?;
     let leases = snapshot.leases().map_err(unreadable)?;
     let leases: BTreeMap<i64, i64> = leases.iter().map(|lease| (lease.id, lease.ttl_seconds)).collect();
@@ -54,7 +53,9 @@ pub(super) async fn import(session: &mut Session, path: &Path, args: &ImportArgs
         session,
         leases,
         granted: BTreeSet::new(),
+        sender: Sender::new(),
         batch: Vec::new(),
+        batch_leases: Vec::new(),
         bytes: 0,
         written: 0,
     };
@@ -70,15 +71,6 @@ pub(super) async fn import(session: &mut Session, path: &Path, args: &ImportArgs
     })?;
     let (keys, leases) = (import.written, import.granted.len());
     report(session, "wrote", keys, leases, found.invalid)
-}
-
-fn open(path: &Path) -> io::Result<File> {
-    let file = File::open(path)?;
-    // A directory has no size, so it would be reported as a damaged file.
-    if file.metadata()?.is_dir() {
-        return Err(io::ErrorKind::IsADirectory.into());
-    }
-    Ok(file)
 }
 
 fn report(session: &mut Session, done: &str, keys: u64, leases: usize, invalid: u64) -> Result<(), CliError> {
@@ -151,10 +143,10 @@ fn invalid(key: &Bytes, count: u64) -> CliError {
 
 fn unreadable(path: &Path, error: SnapshotError) -> CliError {
     match error {
-        SnapshotError::Io(error) => CliError::io(path.display().to_string(), error),
+        SnapshotError::Io(error) => CliError::io(name_of(path), error),
         error @ (SnapshotError::Damaged { .. } | _) => CliError::Request {
             code: "corrupt",
-            message: format!("{}: {error}", path.display()),
+            message: format!("{}: {error}", name_of(path)),
         },
     }
 }
@@ -165,8 +157,10 @@ struct Import<'s> {
     /// The TTLs of all leases in seconds, by id.
     leases: BTreeMap<i64, i64>,
     granted: BTreeSet<i64>,
-    /// The records of the next batch.
-    batch: Vec<Value>,
+    sender: Sender,
+    /// The records of the next batch, and their leases.
+    batch: Vec<String>,
+    batch_leases: Vec<i64>,
     bytes: usize,
     written: u64,
 }
@@ -204,46 +198,35 @@ impl Import<'_> {
     /// Adds a key to the batch. Returns whether the batch is full.
     fn add(&mut self, found: &SnapshotKey) -> bool {
         let key = String::from_utf8_lossy(&found.key);
-        let mut record = match std::str::from_utf8(&found.value) {
-            Ok(text) => json!({ "key": key, "value": text, "format": "text" }),
-            Err(_) => {
-                json!({ "key": key, "value": BASE64_STANDARD.encode(&found.value), "format": "binary" })
-            }
-        };
         // After a restore, etcd keeps a key whose lease does not exist. It then lives as if it had none.
-        if self.leases.contains_key(&found.lease)
-            && let Some(record) = record.as_object_mut()
-        {
-            record.insert("lease".to_owned(), json!(found.lease));
-        }
-        self.bytes += found.key.len() + found.value.len();
+        let lease = self.leases.contains_key(&found.lease).then_some(found.lease);
+        let record = record_of(&key, &found.value, lease);
+        self.bytes += record.len();
         self.batch.push(record);
-        self.batch.len() >= BATCH_ITEMS_MAX || self.bytes >= BATCH_BYTES
+        self.batch_leases.extend(lease);
+        self.sender.is_full(self.batch.len(), self.bytes)
     }
 
     /// Writes the batch.
     async fn write(&mut self) -> Result<(), CliError> {
-        if self.batch.is_empty() {
-            return Ok(());
-        }
-        let lease_of = |record: &Value| record.get("lease")?.as_i64();
-        let leases: Vec<i64> = self.batch.iter().filter_map(lease_of).collect();
-        let request = Request::post(BULK).json(&json!({ "operations": self.batch }));
-        for attempt in 1.. {
+        let leases = std::mem::take(&mut self.batch_leases);
+        let mut attempt = 1;
+        while !self.batch.is_empty() {
             self.grant(&leases).await?;
-            match self.session.client.send(&request.clone().idempotent(None)).await {
-                Ok(_) => break,
+            match self.sender.send(self.session, &self.batch).await {
+                Ok(count) => {
+                    self.batch.drain(..count);
+                    self.written += count as u64;
+                    attempt = 1;
+                }
                 // A lease with a short TTL has expired in between, with the keys of earlier batches.
                 Err(error) if error.code() == "lease_not_found" && attempt < ATTEMPTS => {
-                    for lease in &leases {
-                        self.granted.remove(lease);
-                    }
+                    self.granted.retain(|lease| !leases.contains(lease));
+                    attempt += 1;
                 }
                 Err(error) => return Err(error.into()),
             }
         }
-        self.written += self.batch.len() as u64;
-        self.batch.clear();
         self.bytes = 0;
         Ok(())
     }

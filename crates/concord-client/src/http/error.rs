@@ -48,7 +48,7 @@ pub enum ClientError {
         /// How the request ended.
         reason: String,
     },
-    /// The node answered with an error. Whether anything was written depends on its code.
+    /// The node answered with an error, or a gateway has rejected the size of the request. Whether anything was written depends on its code.
     #[error("{message}")]
     Refused {
         /// The node that has answered.
@@ -76,6 +76,8 @@ pub enum ClientError {
 
 /// The statuses of a gateway that gets no answer from the server behind it.
 const GATEWAY: [u16; 3] = [502, 503, 504];
+/// The status for a request that is too large.
+const TOO_LARGE: u16 = 413;
 /// The error codes with which nothing was written and another node may succeed.
 const ASK_ANOTHER: [&str; 4] = ["no_quorum", "not_ready", "overloaded", "shutting_down"];
 
@@ -123,6 +125,11 @@ impl ClientError {
     /// Whether a write may have been applied, or may still be.
     pub fn may_have_happened(&self) -> bool {
         self.code() == "outcome_unknown"
+    }
+
+    /// Whether a gateway has rejected the request, so that no node has seen it.
+    fn is_of_gateway(&self) -> bool {
+        self.details().get("gateway").is_some()
     }
 
     /// Converts an answer that is not a success or does not come from Concord.
@@ -176,6 +183,19 @@ impl ClientError {
         if effect == Effect::Reads && GATEWAY.contains(&status) {
             return Self::Unreachable {
                 tried: vec![format!("{}: HTTP {status} from a gateway", answer.endpoint)],
+            };
+        }
+        if status == TOO_LARGE {
+            return Self::Refused {
+                endpoint: answer.endpoint.clone(),
+                status,
+                code: "value_too_large".to_owned(),
+                message: format!(
+                    "a gateway at {} limits the size of requests, and has rejected this one (HTTP 413): send less at \
+                     once, or raise its limit, such as client_max_body_size of nginx",
+                    answer.endpoint
+                ),
+                details: serde_json::json!({ "gateway": true }),
             };
         }
         let reason = format!("{kind} without X-Concord-Revision: this is not a node (default port: 4000)");
@@ -234,7 +254,7 @@ impl ClientError {
         match self {
             // If the effect of a write is uncertain, the error is `Unknown`.
             Self::Unreachable { .. } | Self::Garbled { .. } => true,
-            Self::Refused { code, .. } => ASK_ANOTHER.contains(&code.as_str()),
+            Self::Refused { code, .. } => ASK_ANOTHER.contains(&code.as_str()) || self.is_of_gateway(),
             Self::BadEndpoint { .. }
             | Self::Certificates { .. }
             | Self::BadToken
@@ -249,7 +269,10 @@ impl ClientError {
         match self {
             Self::Unreachable { .. } | Self::Unknown { .. } | Self::Garbled { .. } => true,
             Self::Refused { code, .. } => {
-                code == "timeout" || self.may_have_happened() || ASK_ANOTHER.contains(&code.as_str())
+                code == "timeout"
+                    || self.may_have_happened()
+                    || ASK_ANOTHER.contains(&code.as_str())
+                    || self.is_of_gateway()
             }
             Self::BadEndpoint { .. } | Self::Certificates { .. } | Self::BadToken | Self::BadName { .. } => {
                 false

@@ -4,7 +4,9 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use concord_core::ids::NodeId;
+use concord_input::value::{Origin, clean};
 use concord_net::tls::{Trust, client_config};
+use percent_encoding::percent_decode_str;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Response, StatusCode};
@@ -126,13 +128,15 @@ async fn rejected(mut answer: Response) -> u64 {
     }
 }
 
-/// Parses `name=value,name=value`. The error omits the values, because they may be secret.
+/// Parses `name=value,name=value`, with percent-encoding in the values. The error omits the values, because they may be
+/// secret.
 fn headers(text: &str) -> Result<HeaderMap, ExportError> {
     let mut headers = HeaderMap::new();
+    let text = clean(text, Origin::Variable);
     for pair in text.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
         let name: Result<HeaderName, _> = name.trim().parse();
-        let value = HeaderValue::from_str(value.trim());
+        let value = HeaderValue::from_bytes(&percent_decode_str(value.trim()).collect::<Vec<_>>());
         let (Ok(name), Ok(mut value)) = (name, value) else {
             return Err(ExportError(format!("{HEADERS} must be name=value,name=value")));
         };
@@ -166,6 +170,15 @@ mod tests {
         let (sent, _stream) = tokio::join!(otlp.send(&[]), answer);
         let error = sent.unwrap_err().to_string();
         assert!(error.contains("invalid HTTP version"), "{error}");
+    }
+
+    #[test]
+    fn values_of_headers_are_percent_decoded() {
+        let read = headers("\"Authorization=Basic%20a+b%3D,x-list=1%2C2,x-part=5%\"\r").unwrap();
+        assert_eq!(read["authorization"], "Basic a+b=");
+        assert_eq!(read["x-list"], "1,2");
+        assert_eq!(read["x-part"], "5%");
+        assert!(headers("a=b%0D%0Ac").is_err());
     }
 
     #[test]

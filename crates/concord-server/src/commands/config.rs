@@ -12,7 +12,7 @@ pub(super) fn run(command: &ConfigCommand) -> Result<(), CliError> {
     match command {
         ConfigCommand::Check(args) => {
             let loaded = check(args)?;
-            for warning in loaded.config.warnings() {
+            for warning in loaded.warnings().iter().chain(&loaded.config.warnings()) {
                 out.line(format!("warning: {warning}"))?;
             }
             for warning in certificate_warnings(&loaded.config.clone().into())? {

@@ -31,8 +31,12 @@ const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a node until the process receives a signal to stop, or the node fails.
 pub(super) fn run(args: &StartArgs) -> Result<(), CliError> {
-    let config = config::load(args)?.config;
-    start_logging(&config.logging)?;
+    let loaded = config::load(args)?;
+    start_logging(&loaded.config.logging)?;
+    for warning in loaded.warnings() {
+        tracing::warn!("{warning}");
+    }
+    let config = loaded.config;
     if cfg!(debug_assertions) {
         tracing::info!(
             "this program was built without optimization, so it is slow; `--release` optimizes it"

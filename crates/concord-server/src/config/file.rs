@@ -1,15 +1,13 @@
 //! Reads a TOML file into dotted names with their lines.
 
-use std::fs::File;
-use std::io::{self, Read as _};
 use std::path::Path;
 
+use concord_input::text::TextFile;
 use toml::de::{DeTable, DeValue};
 
 use super::raw::Raw;
 use super::settings;
 use super::{ConfigError, Place};
-use crate::limits;
 
 /// One setting in a file.
 pub(super) struct Line {
@@ -24,20 +22,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Line>, ConfigError> {
         path: path.to_owned(),
         source,
     };
-    let mut text = String::new();
-    let file = File::open(path).map_err(unreadable)?;
-    // Reads one byte more than the limit, to distinguish a file of exactly this size from a larger one.
-    let read = file
-        .take(limits::CONFIG_BYTES_MAX + 1)
-        .read_to_string(&mut text)
-        .map_err(unreadable)?;
-    if u64::try_from(read).is_ok_and(|read| read > limits::CONFIG_BYTES_MAX) {
-        return Err(unreadable(io::Error::new(
-            io::ErrorKind::FileTooLarge,
-            "more than 1 MiB",
-        )));
-    }
-    parse(path, &text)
+    parse(path, &TextFile::read(path).map_err(unreadable)?.text)
 }
 
 pub(super) fn parse(path: &Path, text: &str) -> Result<Vec<Line>, ConfigError> {

@@ -2,18 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs;
 use std::path::{Path, PathBuf};
+
+use concord_input::secret;
+use concord_input::value::{Origin, clean, distance};
 
 use super::environment::{self, Variable};
 use super::named_files;
 use super::raw::Raw;
 use super::settings::{self, Draft, Setting};
-use super::tls;
 use super::{
     AuthMode, BackupConfig, Config, ConfigError, DEV_DATA_DIR, EtcdConfig, HttpConfig, LogFormat, PeerConfig,
     Place, Profile, RootToken, Secret, Start,
 };
+use super::{log_filter, tls, written};
 
 /// The default address of the HTTP listener.
 pub(super) const HTTP_LISTEN: &str = "127.0.0.1:4000";
@@ -73,6 +75,7 @@ pub struct Loaded {
     /// The validated configuration.
     pub config: Config,
     places: BTreeMap<&'static str, Place>,
+    warnings: Vec<String>,
 }
 
 impl Loader {
@@ -144,17 +147,15 @@ impl Loader {
             }
             Err(error) => errors.push(error),
         }
-        // An empty variable counts as not set, because Compose passes `${NAME:-}` in this way.
-        let set = self
-            .environment
-            .into_iter()
-            .filter(|(_, value)| !value.is_empty());
-        for (name, value) in set {
-            let place = Place::Environment(name.clone());
+        for (name, value) in self.environment {
+            // The first name of a file with variables may have its byte order mark.
+            let name = clean(&name, Origin::Other).to_owned();
+            let (place, cleaned) = (Place::Environment(name.clone()), clean(&value, Origin::Variable));
             match environment::classify(&name, &value) {
                 Variable::Setting(key) => errors.extend(layers.take(key, Raw::Text(value), place).err()),
-                Variable::Foreign if name == ROOT_TOKEN => layers.root_token = Some(Secret::new(value)),
-                Variable::Foreign => layers.draft.s3.hear(&name, &value),
+                Variable::Foreign | Variable::Unknown if cleaned.is_empty() => {}
+                Variable::Foreign if name == ROOT_TOKEN => layers.root_token = Some(Secret::new(cleaned)),
+                Variable::Foreign => layers.draft.s3.hear(&name, cleaned),
                 Variable::Unknown => {
                     errors.push(unknown(place, &name, |setting| environment::name_of(setting.key)));
                 }
@@ -174,6 +175,12 @@ impl Loaded {
     /// Returns the source of a setting, if it was set.
     pub fn place(&self, key: &str) -> Option<&Place> {
         self.places.get(key)
+    }
+
+    /// Returns a sentence for each value that is used, but is probably not meant as it is written. Each names its source.
+    /// [`Config::warnings`] has those about the meaning of settings.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
     }
 
     /// Returns the whole configuration as TOML, with the source of each line. Secrets are hidden.
@@ -210,6 +217,8 @@ struct Layers {
     draft: Draft,
     root_token: Option<Secret>,
     places: BTreeMap<&'static str, Place>,
+    /// What is odd about the value of a setting.
+    doubts: BTreeMap<&'static str, String>,
 }
 
 impl Layers {
@@ -217,11 +226,19 @@ impl Layers {
         let Some(setting) = settings::find(key) else {
             return Err(unknown(place, key, |setting| setting.key.to_owned()));
         };
-        (setting.read)(&mut self.draft, &raw).map_err(|reason| ConfigError::Invalid {
+        let invalid = |reason| ConfigError::Invalid {
             place: place.clone(),
             key: key.to_owned(),
             reason,
-        })?;
+        };
+        let (raw, doubt) = written::meant(key, raw, &place).map_err(invalid)?;
+        // An empty variable counts as not set, because Compose passes `${NAME:-}` in this way.
+        if matches!(place, Place::Environment(_)) && raw == Raw::Text(String::new()) {
+            return Ok(());
+        }
+        (setting.read)(&mut self.draft, &raw).map_err(invalid)?;
+        self.doubts.remove(setting.key);
+        self.doubts.extend(doubt.map(|doubt| (setting.key, doubt)));
         let is_chosen = match setting.key {
             "peers.wait" => self.draft.peers_wait == Some(true),
             "peers.discover" => self.draft.peers_discover == Some(true),
@@ -256,7 +273,10 @@ impl Layers {
 
     fn finish(self) -> Result<Loaded, ConfigError> {
         let places = self.places;
-        let place_of = |key: &str| named_files::source(&places, key).cloned().unwrap_or(Place::Code);
+        let place_of = |key: &str| match key {
+            "root_token" => Place::Environment(ROOT_TOKEN.to_owned()),
+            _ => named_files::source(&places, key).cloned().unwrap_or(Place::Code),
+        };
         let root_token = self.root_token;
         let config = build(self.draft, &places)
             .and_then(|config| with_root_token(config, root_token))
@@ -267,8 +287,33 @@ impl Layers {
                 concord_kv::interface::certificate_warnings(&node).map(|_| config)
             })
             .map_err(|error| error.placed(place_of))?;
-        Ok(Loaded { config, places })
+        let doubts = self.doubts.into_iter().chain(doubts(&config, &places));
+        let warnings = doubts.map(|(key, doubt)| format!("{}: `{key}` {doubt}", place_of(key)));
+        let warnings = warnings.collect();
+        Ok(Loaded {
+            config,
+            places,
+            warnings,
+        })
     }
+}
+
+/// Returns what is odd about the content of the files with shared secrets, and about the filter of the log.
+fn doubts(config: &Config, places: &BTreeMap<&'static str, Place>) -> Vec<(&'static str, String)> {
+    let odd = |secret: &Option<Secret>| written::odd_secret(secret.as_ref()?.expose(), Origin::Other);
+    let all = [
+        (
+            "peers.secret_file",
+            config.peers.as_ref().and_then(|peers| odd(&peers.secret)),
+        ),
+        (
+            "audit.secret_file",
+            config.audit.as_ref().and_then(|audit| odd(&audit.secret)),
+        ),
+        ("logging.filter", log_filter::warning(&config.logging.filter)),
+    ];
+    let set = all.into_iter().filter(|(key, _)| places.contains_key(key));
+    set.filter_map(|(key, doubt)| Some((key, doubt?))).collect()
 }
 
 fn with_root_token(mut config: Config, given: Option<Secret>) -> Result<Config, ConfigError> {
@@ -281,6 +326,7 @@ fn with_root_token(mut config: Config, given: Option<Secret>) -> Result<Config, 
         ));
     }
     config.root_token = Some(RootToken::Given(secret));
+    concord_kv::interface::check_root_token(&config.clone().into())?;
     Ok(config)
 }
 
@@ -515,16 +561,25 @@ fn secret(inline: Option<Secret>, path: Option<&str>) -> Result<Option<Secret>, 
     }
 }
 
-/// Reads the secret from a file, without the line feed at its end.
+/// Reads a shared secret from a file.
 pub(super) fn secret_of(path: &str) -> Result<Secret, ConfigError> {
-    let path = Path::new(path);
-    let text = fs::read_to_string(path)
-        .map(zeroize::Zeroizing::new)
-        .map_err(|source| ConfigError::Unreadable {
-            path: path.to_owned(),
-            source,
-        })?;
-    Ok(Secret::new(text.trim_end_matches(['\r', '\n'])))
+    in_file(path, secret::read_shared)
+}
+
+/// Reads a credential from a file.
+pub(super) fn credential_of(path: &str) -> Result<Secret, ConfigError> {
+    in_file(path, secret::read_credential)
+}
+
+fn in_file(
+    path: &str,
+    read: fn(&Path) -> std::io::Result<zeroize::Zeroizing<String>>,
+) -> Result<Secret, ConfigError> {
+    let text = read(Path::new(path)).map_err(|source| ConfigError::Unreadable {
+        path: path.into(),
+        source,
+    })?;
+    Ok(Secret::new(text.as_str()))
 }
 
 pub(super) fn unused(
@@ -567,22 +622,4 @@ fn unknown(place: Place, key: &str, name_of: impl Fn(&Setting) -> String) -> Con
         key: key.to_owned(),
         suggestion,
     }
-}
-
-/// Returns the edit distance of two names: the number of bytes to insert, remove or replace.
-fn distance(left: &str, right: &str) -> usize {
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (above, a) in left.bytes().enumerate() {
-        let mut diagonal = above;
-        let mut before = above + 1;
-        let mut next = vec![before];
-        for (b, up) in right.bytes().zip(row.iter().skip(1)) {
-            let replaced = diagonal + usize::from(a != b);
-            before = replaced.min(up + 1).min(before + 1);
-            next.push(before);
-            diagonal = *up;
-        }
-        row = next;
-    }
-    row.last().copied().unwrap_or(0)
 }

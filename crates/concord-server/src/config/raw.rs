@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use concord_input::value;
 use concord_query::duration;
 
 /// The value of a setting as it was written.
@@ -107,7 +108,7 @@ impl Raw {
     pub(super) fn list(&self) -> Result<Vec<String>, String> {
         let items: Vec<String> = match self {
             Self::List(items) => items.clone(),
-            Self::Text(text) => text.split(',').map(|item| item.trim().to_owned()).collect(),
+            Self::Text(text) => value::items(text).map(str::to_owned).collect(),
             Self::Number(_) | Self::Bool(_) | Self::Other(_) => {
                 return Err(self.instead_of("a list of texts"));
             }

@@ -23,8 +23,32 @@ items of a list with commas.
 `concord config reference` generates this page, and a test compares the two. Defaults are those of the profile
 `dev`. Where `prod` differs, the meaning says so.
 
+## Settings
+
 | setting | variable | default | meaning |
 | --- | --- | --- | --- |
+";
+
+const TAIL: &str = "
+## How files and values are read
+
+These rules apply to settings, to the variables of the client, to contexts, and to files with secrets, certificates,
+records and transactions.
+
+- **Encoding.** A file is UTF-8 or UTF-16, with or without a byte order mark, and with LF or CRLF. Any other encoding is
+  an error that names the line.
+- **Values.** Spaces, invisible characters and quotes around a value are removed. In a variable, a word that starts with
+  `#` begins a comment, unless a digit follows it. A variable that has nothing else is not set.
+- **Paths.** `~` or `$HOME` at the start is the home directory. Concord replaces no other variable, and rejects a path
+  that has one, a quote without its partner, or an invisible character. A path that exists exactly as it is
+  written is always used as it is written, so that a node keeps its data. The node then logs a warning.
+- **Tokens and access keys** are values, from a file as from a variable.
+- **The cluster secret and the audit secret** lose only the line ends at the end of their files. Every other character
+  counts, also a line feed at the end of `CONCORD_PEERS_SECRET`, because other nodes and old audit logs depend on it. A
+  warning names a space, quote or invisible character that is probably a mistake. To remove one from the secret of a
+  running cluster, stop all nodes.
+- **Log levels** are `off`, `error`, `warn`, `info`, `debug` and `trace`. Common names such as `warning`, `fatal` and
+  `verbose` work too. A filter that names no level and no part of the program is rejected.
 ";
 
 /// Returns a Markdown page with the name, variable, default and meaning of each setting.
@@ -55,5 +79,5 @@ pub fn reference() -> String {
         // Writing to a string cannot fail.
         let _ = writeln!(page, "| `{}` | `{variable}` | {default} | {about} |", setting.key);
     }
-    page
+    page + TAIL
 }

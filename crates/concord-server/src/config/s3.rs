@@ -6,7 +6,7 @@ use std::fmt;
 use concord_kv::config::{S3Config, S3Credentials};
 
 use super::ConfigError;
-use super::load::{secret_of, unused};
+use super::load::{credential_of, unused};
 use super::settings::Draft;
 use super::{Place, Secret};
 
@@ -101,10 +101,14 @@ impl S3Draft {
                 ));
             }
             (Some(secret), None) => Some(secret.clone()),
-            (None, Some(path)) => Some(secret_of(path)?),
+            (None, Some(path)) => Some(credential_of(path)?),
             (None, None) => None,
         };
-        let token = self.session_token_file.as_deref().map(secret_of).transpose()?;
+        let token = self
+            .session_token_file
+            .as_deref()
+            .map(credential_of)
+            .transpose()?;
         match (self.access_key_id.clone(), secret) {
             (Some(id), Some(secret)) => Ok(S3Credentials::Keys {
                 id,

@@ -6,6 +6,7 @@ use super::*;
 
 mod s3;
 mod tls;
+mod written;
 
 fn load(toml: &str) -> Result<Loaded, ConfigError> {
     load_with(toml, &[], Overrides::new())

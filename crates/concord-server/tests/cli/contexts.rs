@@ -66,7 +66,7 @@ async fn a_context_has_endpoints_and_flags_and_variables_override_it() {
     assert_eq!(stdout(&run(&file, &["get", "k"], &[])), "v\n");
     let now = std::fs::read_to_string(&file).unwrap();
     assert!(
-        now.starts_with("# mine\ncurrent = \"on\"\n\n[contexts.off]\n"),
+        now.starts_with("# mine\ncurrent = \"on\" # for now\n\n[contexts.off]\n"),
         "{now}"
     );
     let listed = run(&file, &["context", "list", "-o", "json"], &[]);

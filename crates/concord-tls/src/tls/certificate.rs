@@ -9,6 +9,8 @@ use std::time::{Duration, SystemTime};
 use concord_core::ids::NodeId;
 use rustls::pki_types::CertificateDer;
 
+use super::authority::NamePart;
+
 /// The prefix of a node's name in a certificate, before the node id.
 pub const NODE_URI: &str = "concord://node/";
 /// The prefix of a cluster's name in a certificate, before the cluster id with 32 hexadecimal digits.
@@ -112,22 +114,30 @@ const PRINTABLE: u8 = 0x13;
 const IA5: u8 = 0x16;
 const UTC_TIME: u8 = 0x17;
 const GENERALIZED_TIME: u8 = 0x18;
-const SEQUENCE: u8 = 0x30;
+pub(super) const SEQUENCE: u8 = 0x30;
 const SET: u8 = 0x31;
 const VERSION: u8 = 0xa0;
-const OCTETS: u8 = 0x04;
+pub(super) const OCTETS: u8 = 0x04;
 const EXTENSIONS: u8 = 0xa3;
 const DNS_NAME: u8 = 0x82;
 const IP_ADDRESS: u8 = 0x87;
 /// The object identifier 2.5.29.17.
 const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 0x11];
+/// The object identifier 2.5.29.14.
+const KEY_IDENTIFIER: &[u8] = &[0x55, 0x1d, 0x0e];
 /// The object identifier 2.5.4.3.
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 
-/// Reads the validity, the common name and the hosts; see RFC 5280, section 4.1.
-fn read_outline(der: &[u8]) -> Option<CertificateFacts> {
-    let mut whole = der;
-    let mut certificate = take(&mut whole, SEQUENCE)?;
+/// The fields of a certificate that this module reads; see RFC 5280, section 4.1.
+struct Fields<'a> {
+    validity: &'a [u8],
+    subject: &'a [u8],
+    /// All fields after the subject.
+    rest: &'a [u8],
+}
+
+fn fields(mut der: &[u8]) -> Option<Fields<'_>> {
+    let mut certificate = take(&mut der, SEQUENCE)?;
     let mut body = take(&mut certificate, SEQUENCE)?;
     if body.first() == Some(&VERSION) {
         take(&mut body, VERSION)?;
@@ -135,47 +145,80 @@ fn read_outline(der: &[u8]) -> Option<CertificateFacts> {
     take(&mut body, INTEGER)?;
     take(&mut body, SEQUENCE)?;
     take(&mut body, SEQUENCE)?;
-    let mut validity = take(&mut body, SEQUENCE)?;
-    let not_before = take_time(&mut validity)?;
-    let not_after = take_time(&mut validity)?;
-    let subject = take(&mut body, SEQUENCE)?;
-    Some(CertificateFacts {
-        common_name: common_name(subject)?,
-        node_id: None,
-        cluster_id: None,
-        hosts: hosts(body).unwrap_or_default(),
-        not_before,
-        not_after,
+    Some(Fields {
+        validity: take(&mut body, SEQUENCE)?,
+        subject: take(&mut body, SEQUENCE)?,
+        rest: body,
     })
 }
 
-/// Returns the host names and addresses among the alternative names, in the fields after the subject.
-fn hosts(mut body: &[u8]) -> Option<Vec<String>> {
-    let mut hosts = Vec::new();
-    while !body.is_empty() {
-        let (tag, mut field) = take_any(&mut body)?;
-        if tag != EXTENSIONS {
-            continue;
-        }
-        let mut extensions = take(&mut field, SEQUENCE)?;
-        while !extensions.is_empty() {
-            let mut extension = take(&mut extensions, SEQUENCE)?;
-            if take(&mut extension, OID)? != ALTERNATIVE_NAMES {
-                continue;
-            }
+/// Reads the validity, the common name and the hosts.
+fn read_outline(der: &[u8]) -> Option<CertificateFacts> {
+    let mut fields = fields(der)?;
+    Some(CertificateFacts {
+        common_name: common_name(fields.subject)?,
+        node_id: None,
+        cluster_id: None,
+        hosts: hosts(fields.rest).unwrap_or_default(),
+        not_before: take_time(&mut fields.validity)?,
+        not_after: take_time(&mut fields.validity)?,
+    })
+}
+
+/// Returns the parts of the subject, if all of them are text.
+pub(super) fn subject(der: &[u8]) -> Option<Vec<NamePart>> {
+    let part = |(id, tag, value): (&[u8], u8, &[u8])| {
+        let text = str::from_utf8(value)
+            .ok()
+            .filter(|_| matches!(tag, UTF8 | PRINTABLE | IA5))?;
+        Some(NamePart {
+            id: object_id(id)?,
+            tag,
+            text: text.to_owned(),
+        })
+    };
+    name_parts(fields(der)?.subject)?.into_iter().map(part).collect()
+}
+
+/// Returns the numbers of an object identifier. Each has seven bits in a byte, and the first two share their bytes.
+fn object_id(bytes: &[u8]) -> Option<Vec<u64>> {
+    let number = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .fold(0, |number, byte| number << 7 | u64::from(byte & 0x7f))
+    };
+    let mut numbers = bytes.split_inclusive(|byte| *byte < 0x80).map(number);
+    let both = numbers.next()?;
+    let first = (both / 40).min(2);
+    Some([first, both - first * 40].into_iter().chain(numbers).collect())
+}
+
+/// Returns the identifier of the certificate's key, if it has one.
+pub(super) fn key_identifier(der: &[u8]) -> Option<Vec<u8>> {
+    let mut value = extension(fields(der)?.rest, KEY_IDENTIFIER)?;
+    take(&mut value, OCTETS).map(<[u8]>::to_vec)
+}
+
+/// Returns the value of an extension, from the fields after the subject.
+fn extension<'a>(mut rest: &'a [u8], id: &[u8]) -> Option<&'a [u8]> {
+    let mut field = take_next(&mut rest, EXTENSIONS)?;
+    let mut extensions = take(&mut field, SEQUENCE)?;
+    loop {
+        let mut extension = take(&mut extensions, SEQUENCE)?;
+        if take(&mut extension, OID)? == id {
             // An optional field before the value says whether the extension is critical.
-            let mut octets = loop {
-                let (tag, value) = take_any(&mut extension)?;
-                if tag == OCTETS {
-                    break value;
-                }
-            };
-            let mut names = take(&mut octets, SEQUENCE)?;
-            while !names.is_empty() {
-                let (tag, value) = take_any(&mut names)?;
-                hosts.extend(host(tag, value));
-            }
+            return take_next(&mut extension, OCTETS);
         }
+    }
+}
+
+/// Returns the host names and addresses among the alternative names, in the fields after the subject.
+fn hosts(rest: &[u8]) -> Option<Vec<String>> {
+    let mut names = take(&mut extension(rest, ALTERNATIVE_NAMES)?, SEQUENCE)?;
+    let mut hosts = Vec::new();
+    while !names.is_empty() {
+        let (tag, value) = take_any(&mut names)?;
+        hosts.extend(host(tag, value));
     }
     Some(hosts)
 }
@@ -196,25 +239,44 @@ fn host(tag: u8, value: &[u8]) -> Option<String> {
 
 /// Returns the common name. The outer `None` means a malformed subject, the inner one that there is no single printable
 /// name.
-fn common_name(mut subject: &[u8]) -> Option<Option<String>> {
-    let mut names = Vec::new();
-    while !subject.is_empty() {
-        let mut parts = take(&mut subject, SET)?;
-        while !parts.is_empty() {
-            let mut part = take(&mut parts, SEQUENCE)?;
-            let is_common_name = take(&mut part, OID)? == COMMON_NAME;
-            let (tag, value) = take_any(&mut part)?;
-            if is_common_name {
-                let text = matches!(tag, UTF8 | PRINTABLE | IA5).then(|| str::from_utf8(value));
-                names.push(text.and_then(Result::ok));
-            }
-        }
-    }
+fn common_name(subject: &[u8]) -> Option<Option<String>> {
+    let parts = name_parts(subject)?.into_iter();
+    let names: Vec<Option<&str>> = parts
+        .filter(|(id, ..)| *id == COMMON_NAME)
+        .map(|(_, tag, value)| {
+            str::from_utf8(value)
+                .ok()
+                .filter(|_| matches!(tag, UTF8 | PRINTABLE | IA5))
+        })
+        .collect();
     let single = match names.as_slice() {
         [Some(name)] if !name.is_empty() && !name.contains(char::is_control) => Some((*name).to_owned()),
         _ => None,
     };
     Some(single)
+}
+
+/// The object identifier, the tag and the value of a part of a name.
+type RawPart<'a> = (&'a [u8], u8, &'a [u8]);
+
+fn name_parts(mut name: &[u8]) -> Option<Vec<RawPart<'_>>> {
+    let mut all = Vec::new();
+    while !name.is_empty() {
+        let mut parts = take(&mut name, SET)?;
+        while !parts.is_empty() {
+            let mut part = take(&mut parts, SEQUENCE)?;
+            let id = take(&mut part, OID)?;
+            let (tag, value) = take_any(&mut part)?;
+            all.push((id, tag, value));
+        }
+    }
+    Some(all)
+}
+
+/// Takes the next value with this tag, and all before it.
+fn take_next<'a>(rest: &mut &'a [u8], wanted: u8) -> Option<&'a [u8]> {
+    let found = std::iter::from_fn(|| take_any(rest)).find(|(tag, _)| *tag == wanted);
+    found.map(|(_, value)| value)
 }
 
 /// Takes one value with this tag from the front.

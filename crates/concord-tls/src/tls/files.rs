@@ -1,15 +1,14 @@
 //! Reads certificates and keys from PEM files, with a size limit and with line numbers in errors.
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 
+use concord_input::text;
 use rustls::pki_types::pem::{PemObject as _, SectionKind};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
-
-use crate::limits::PEM_BYTES_MAX;
 
 /// Why TLS cannot be set up. Never contains a part of a key.
 #[derive(Debug, thiserror::Error)]
@@ -71,7 +70,7 @@ const ENCRYPTED_KEY: &str = "the private key in it is encrypted, which is not su
 /// The header of a key with encryption in the format of RFC 1421.
 const LEGACY_ENCRYPTED: &[u8] = b"Proc-Type: 4,ENCRYPTED";
 
-/// The byte order mark that editors and shells of some systems write at the start of a text.
+/// A byte order mark, which stands inside a file if `cat` has joined several.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The content of a PEM file.
@@ -117,16 +116,15 @@ impl PemFile {
             path: path.to_owned(),
             source,
         };
-        let mut text = Zeroizing::new(Vec::new());
         let file = File::open(path).map_err(unreadable)?;
         check(&file)?;
-        let read = file
-            .take(PEM_BYTES_MAX + 1)
-            .read_to_end(&mut text)
-            .map_err(unreadable)?;
-        if u64::try_from(read).is_ok_and(|read| read > PEM_BYTES_MAX) {
-            return Err(TlsError::unfit(path, "file has more than 1 MiB"));
-        }
+        let bytes =
+            text::read_bytes(file).map_err(|error| match error.kind() == io::ErrorKind::FileTooLarge {
+                true => TlsError::unfit(path, error.to_string()),
+                false => unreadable(error),
+            })?;
+        // The text between the sections may have any encoding.
+        let text = Zeroizing::new(text::converted(&bytes).into_owned());
         Ok(Self {
             path: path.to_owned(),
             text,

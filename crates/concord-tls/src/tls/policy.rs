@@ -5,9 +5,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::client::danger::ServerCertVerifier;
+use rustls::client::{Resumption, WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate};
 use rustls::sign::CertifiedKey;
 use rustls::{
@@ -17,6 +19,7 @@ use rustls::{
 
 use super::certificate::CertificateFacts;
 use super::files::{PemFile, TlsError};
+use super::trusted::OrTrusted;
 use super::verify::{self, DialerVerifier, ListenerVerifier};
 
 /// For clients, because some do not support the newest version.
@@ -105,7 +108,7 @@ impl Identity {
     }
 }
 
-const UNKNOWN_KEY: &str = "the private key in it is damaged or has an unsupported type: \
+pub(super) const UNKNOWN_KEY: &str = "the private key in it is damaged or has an unsupported type: \
                            use ECDSA (P-256 or P-384), Ed25519, or RSA of 2048 bits or more";
 
 /// Converts an error of rustls to an error of the key's file.
@@ -193,11 +196,20 @@ pub(super) fn peer_client(
     Ok(config)
 }
 
+/// Returns the check of the certificates of clients, which the authorities in this file must have signed.
+pub(super) fn client_verifier(ca: &PemFile) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+    let inner = verify::required_clients(authorities(ca)?.0, provider());
+    Ok(Arc::new(OrTrusted {
+        inner: inner.map_err(|reason| TlsError::unfit(ca.path(), reason))?,
+        trusted: ca.certificates()?.into_iter().map(|(_, one)| one).collect(),
+    }))
+}
+
 /// Returns the configuration for connections of clients. With authorities, each client must present a certificate that
 /// one of them has signed. An optional certificate would protect nothing (D-SEC-10).
 pub(super) fn client_server(
     identity: &Identity,
-    clients: Option<&Arc<RootCertStore>>,
+    clients: Option<&Arc<dyn ClientCertVerifier>>,
     alpn: &[&[u8]],
     origin: Origin<'_>,
 ) -> Result<ServerConfig, TlsError> {
@@ -205,11 +217,7 @@ pub(super) fn client_server(
         .with_protocol_versions(CLIENT_VERSIONS)
         .map_err(unusable(origin.key, origin.certificate))?;
     let builder = match clients {
-        Some(roots) => {
-            let clients = verify::required_clients(Arc::clone(roots), provider())
-                .map_err(|reason| TlsError::unfit(origin.ca, reason))?;
-            builder.with_client_cert_verifier(clients)
-        }
+        Some(clients) => builder.with_client_cert_verifier(Arc::clone(clients)),
         None => builder.with_no_client_auth(),
     };
     let mut config = builder
@@ -231,16 +239,26 @@ fn forget_sessions(config: &mut ServerConfig) {
 
 /// Returns the configuration of a client that verifies the name of its server.
 pub(super) fn named_client(
-    roots: Arc<RootCertStore>,
+    trusted: Vec<CertificateDer<'static>>,
     ca: &Path,
     identity: Option<(&Identity, Origin<'_>)>,
 ) -> Result<ClientConfig, TlsError> {
     let unfit = |reason: String| TlsError::unfit(ca, reason);
     let builder = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(CLIENT_VERSIONS)
-        .map_err(|error| unfit(error.to_string()))?
-        // Verifies the name and the authority. Without an authority, every server is rejected.
-        .with_root_certificates(roots);
+        .map_err(|error| unfit(error.to_string()))?;
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(trusted.iter().cloned());
+    // Both verify the name and the authority. Without an authority, every server is rejected.
+    let builder = if roots.is_empty() {
+        builder.with_root_certificates(roots)
+    } else {
+        let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
+        let inner: Arc<dyn ServerCertVerifier> = inner.map_err(|error| unfit(error.to_string()))?;
+        builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(OrTrusted { trusted, inner }))
+    };
     match identity {
         Some((identity, origin)) => builder
             .with_client_auth_cert(identity.chain.clone(), identity.key.clone_key())

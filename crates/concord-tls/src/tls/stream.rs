@@ -5,14 +5,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::certificate::CertificateFacts;
-use super::{Tls, TlsError};
-use crate::limits::{PARTING_BYTES_MAX, PARTING_TIMEOUT};
+use super::{Tls, TlsError, reasons};
+use crate::limits::{EXPIRY_CHECK_INTERVAL, PARTING_BYTES_MAX, PARTING_TIMEOUT};
 
 /// The listener's side of a connection.
 pub type TlsServerStream<S> = tokio_rustls::server::TlsStream<S>;
@@ -91,15 +91,12 @@ pub fn is_refused(error: &(dyn Error + 'static)) -> bool {
 
 /// Returns the library's message, with an explanation for certificates.
 fn words_of(error: &rustls::Error) -> String {
-    use rustls::{CertificateError, Error, InvalidMessage};
+    use rustls::{Error, InvalidMessage};
     if let Error::AlertReceived(alert) = error {
         return format!("the other side refused the TLS handshake ({alert:?}); its log says why");
     }
-    if let Error::InvalidCertificate(why) = error {
-        if let CertificateError::Other(why) = why {
-            return format!("the other side's {why}");
-        }
-        return format!("the other side's certificate is not accepted: {why}");
+    if let Some(reason) = reasons::of_certificate(error) {
+        return format!("the other side's {reason}");
     }
     if *error == Error::InvalidMessage(InvalidMessage::InvalidContentType) {
         return "the other side does not use TLS".to_owned();
@@ -148,6 +145,40 @@ impl Tls {
         };
         let facts = facts_of(stream.get_ref().1.peer_certificates())?;
         Ok((stream, facts))
+    }
+
+    /// Returns a future that ends, with the reason, when a new handshake with the certificate of this client would fail:
+    /// the certificate has expired, or a reload has removed its authority. `None`: the client has shown no certificate.
+    pub fn until_refused<S>(
+        self: &Arc<Self>,
+        stream: &TlsServerStream<S>,
+    ) -> Option<impl Future<Output = String> + Send + use<S>> {
+        let chain = stream.get_ref().1.peer_certificates()?.to_vec();
+        Some(Arc::clone(self).refusal(chain))
+    }
+
+    pub(super) async fn refusal(self: Arc<Self>, chain: Vec<CertificateDer<'static>>) -> String {
+        let mut reloads = self.reloads.subscribe();
+        loop {
+            let now = UnixTime::now();
+            // The first check finds a reload that has happened since the handshake began.
+            if let (Some(clients), Some((own, between))) = (&self.loaded().clients, chain.split_first())
+                && let Err(error) = clients.verify_client_cert(own, between, now)
+            {
+                return words_of(&error);
+            }
+            let facts = chain
+                .iter()
+                .filter_map(|one| CertificateFacts::read_issuer(one).ok());
+            let ends = facts.filter_map(|facts| u64::try_from(facts.not_after).ok());
+            let end = ends.filter(|end| *end >= now.as_secs()).min().unwrap_or(u64::MAX);
+            while let Some(left) = end.checked_sub(UnixTime::now().as_secs()) {
+                let pause = Duration::from_secs(left.saturating_add(1)).min(EXPIRY_CHECK_INTERVAL);
+                if tokio::time::timeout(pause, reloads.changed()).await.is_ok() {
+                    break;
+                }
+            }
+        }
     }
 
     /// Performs the handshake of an outgoing connection. Also returns the facts of the other side's certificate.

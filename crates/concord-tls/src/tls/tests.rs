@@ -9,6 +9,8 @@ use tempfile::TempDir;
 
 use super::*;
 
+mod foreign;
+
 struct Files {
     directory: TempDir,
     settings: TlsSettings,

@@ -1,0 +1,141 @@
+//! The exports of other programs: converts the records of etcd and Consul, and names the forms that are not read.
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use serde_json::{Map, Value, json};
+
+/// All fields of a record of etcd. The first three are in each one.
+const ETCD: [&str; 6] = [
+    "create_revision",
+    "mod_revision",
+    "version",
+    "key",
+    "value",
+    "lease",
+];
+/// The command that turns the fields of an object into records.
+const TO_RECORDS: &str = "jq -c 'to_entries[]'";
+
+type Fields = Map<String, Value>;
+
+/// Returns the record for a key and the bytes of its value. The value is text if it can be.
+pub(crate) fn record_of(key: &str, value: &[u8], lease: Option<i64>) -> String {
+    let mut record = match std::str::from_utf8(value) {
+        Ok(text) => json!({ "key": key, "value": text, "format": "text" }),
+        Err(_) => json!({ "key": key, "value": BASE64_STANDARD.encode(value), "format": "binary" }),
+    };
+    if let (Some(lease), Some(record)) = (lease, record.as_object_mut()) {
+        record.insert("lease".to_owned(), json!(lease));
+    }
+    record.to_string()
+}
+
+/// Returns the bytes of a field in Base64. Both programs leave out an empty value.
+fn decoded(fields: &Fields, name: &str) -> Result<Vec<u8>, String> {
+    let text = fields
+        .get(name)
+        .filter(|value| !value.is_null())
+        .map_or(Some(""), Value::as_str);
+    let bytes = text.and_then(|text| BASE64_STANDARD.decode(text).ok());
+    bytes.ok_or_else(|| format!("`{name}` must be Base64 in a record of etcd or Consul"))
+}
+
+/// Returns whether a record with a revision is one of etcd. Those of Concord have `format`, unless a script has removed it.
+pub(super) fn is_of_etcd(fields: &Fields) -> bool {
+    let (Ok(key), Ok(_)) = (decoded(fields, "key"), decoded(fields, "value")) else {
+        return false;
+    };
+    let is_whole = ETCD.iter().take(3).all(|name| fields.contains_key(*name));
+    // A word such as `user` is Base64 by chance, but rarely that of a text.
+    fields.keys().all(|name| ETCD.contains(&name.as_str())) && (is_whole || str::from_utf8(&key).is_ok())
+}
+
+/// Converts a record of `etcdctl get -w json`, or of the JSON gateway.
+pub(super) fn of_etcd(fields: &Fields) -> Result<String, String> {
+    let key = String::from_utf8(decoded(fields, "key")?).map_err(|_| {
+        "this is a record of etcd whose key is not text, so it cannot be written over HTTP; a record of Concord needs \
+         `format` beside its revisions"
+    })?;
+    let lease = match fields.get("lease") {
+        None | Some(Value::Null) => Some(0),
+        // The gateway writes numbers as strings.
+        Some(Value::String(digits)) => digits.parse().ok(),
+        Some(number) => number.as_i64(),
+    };
+    let lease = lease.ok_or("`lease` must be a whole number")?;
+    Ok(record_of(
+        &key,
+        &decoded(fields, "value")?,
+        (lease != 0).then_some(lease),
+    ))
+}
+
+/// An object that is not a record of Concord.
+pub(super) enum Other {
+    /// A record of Consul, converted.
+    Record(String),
+    /// An answer of etcd without records.
+    Nothing,
+    /// Probably a record with a mistake.
+    Unknown,
+}
+
+/// Recognizes an object that is not a record of Concord.
+pub(super) fn of_other(fields: &Fields) -> Result<Other, String> {
+    // The first names are those of `consul kv export`, the second those of Consul's HTTP API.
+    for [key, value, flags] in [["key", "value", "flags"], ["Key", "Value", "Flags"]] {
+        if let Some(Value::String(key)) = fields.get(key)
+            && fields.get(flags).is_some_and(Value::is_number)
+        {
+            return Ok(Other::Record(record_of(key, &decoded(fields, value)?, None)));
+        }
+    }
+    if fields.len() == 1
+        && fields
+            .get("header")
+            .is_some_and(|header| header.get("revision").is_some())
+    {
+        return Ok(Other::Nothing);
+    }
+    let is_record = ["key", "value"].iter().any(|name| fields.contains_key(*name));
+    if is_record || fields.is_empty() {
+        return Ok(Other::Unknown);
+    }
+    Err(format!(
+        "this object has no `key` and `value`: make a record of each of its fields with `{TO_RECORDS} FILE`, or store it \
+         whole with `concord put KEY --json --file FILE`"
+    ))
+}
+
+/// Names the form of a text that is no JSON, and how to convert it.
+pub(super) fn form_of(sample: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(sample);
+    if text.contains('\0') {
+        return Some("this is neither UTF-8 nor UTF-16 text".to_owned());
+    }
+    let line = text
+        .lines()
+        .map(str::trim)
+        .find(|line| !line.is_empty() && !line.starts_with('#'))?;
+    let mark = line
+        .find(['=', ':', ',', ';', '\t'])
+        .and_then(|at| line.get(at..));
+    let (form, command) =
+        match mark.map(str::as_bytes) {
+            mark if line.starts_with('-') || matches!(mark, Some([b':'] | [b':', b' ', ..])) => {
+                ("YAML", format!("yq -o=json FILE | {TO_RECORDS}"))
+            }
+            Some([b'=', ..]) => (
+                "a .env file",
+                r#"jq -Rc 'capture("^(export )?(?<key>[^#= ]+) *= *(?<value>[^\r]*)")' FILE"#.to_owned(),
+            ),
+            Some([b',' | b';' | b'\t', ..]) => ("CSV", "mlr --icsv --ojsonl cat FILE".to_owned()),
+            _ => return Some(
+                "this is plain text: let the program that wrote it print JSON, as `etcdctl get -w json` does"
+                    .to_owned(),
+            ),
+        };
+    Some(format!(
+        "this looks like {form}: convert it, for example with `{command}`"
+    ))
+}

@@ -1,0 +1,295 @@
+//! Finds the records in a stream of JSON of any length. It only finds their ends: [`super::record`] parses them.
+//!
+//! Records may be lines, indented objects, items of an array, or items of a page of `scan` or `etcdctl get`.
+
+use std::io::{self, BufRead as _, BufReader, Read};
+use std::path::Path;
+
+use concord_input::text::{self, TextReader};
+use concord_kv::limits::BODY_BYTES_MAX;
+
+use super::{Place, foreign, invalid};
+use crate::error::CliError;
+use crate::input::{self, Binary};
+
+/// How much of a text that is no JSON is read to recognize its form.
+const SAMPLE_BYTES: u64 = 8 << 10;
+
+/// What the next record is part of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Within {
+    Nothing,
+    /// An array that starts in this line.
+    Array(usize),
+    /// The array `items` of a page of Concord.
+    Page,
+    /// The array `kvs` of an answer of etcd.
+    EtcdPage,
+}
+
+/// The text of a record.
+#[derive(Debug)]
+pub(crate) struct Found {
+    pub(super) place: Place,
+    pub(super) text: String,
+    /// Whether it is part of an answer of etcd.
+    pub(super) is_etcd: bool,
+}
+
+/// The records of an input.
+pub(crate) struct Records {
+    source: BufReader<TextReader<Box<dyn Read>>>,
+    /// Records that start before this line are skipped, whatever they contain.
+    from_line: usize,
+    /// The line of the next byte.
+    line: usize,
+    column: usize,
+    start: usize,
+    bytes_read: u64,
+    within: Within,
+    has_begun: bool,
+}
+
+/// How the text of an object ends.
+enum End {
+    Closed,
+    /// Before its closing brace.
+    Cut,
+    /// At the start of an array with records.
+    Opens(Within),
+}
+
+impl Records {
+    /// Opens a file or standard input. Also returns its size in bytes, if it is known.
+    pub(crate) fn open(path: &Path, from_line: usize) -> Result<(Self, Option<u64>), CliError> {
+        let failed = |error| CliError::io(input::name_of(path), error);
+        let file = input::open(path).map_err(failed)?;
+        let head = input::head(&file).map_err(failed)?;
+        if let Some(binary) = Binary::of(&head) {
+            return Err(binary.refusal(path));
+        }
+        let size = file.metadata().ok().filter(std::fs::Metadata::is_file);
+        let records = Self::of(io::Cursor::new(head).chain(file), from_line)?;
+        Ok((records, size.map(|facts| facts.len())))
+    }
+
+    pub(super) fn of(source: impl Read + 'static, from_line: usize) -> Result<Self, CliError> {
+        let source: Box<dyn Read> = Box::new(source);
+        Ok(Self {
+            source: BufReader::new(TextReader::new(source).map_err(unreadable)?),
+            from_line,
+            line: 1,
+            column: 1,
+            start: 1,
+            bytes_read: 0,
+            within: Within::Nothing,
+            has_begun: false,
+        })
+    }
+
+    /// Returns the line in which the last record starts, or the text that stands in the place of one.
+    pub(crate) const fn start(&self) -> usize {
+        self.start
+    }
+
+    pub(crate) const fn bytes_read(&self) -> u64 {
+        self.bytes_read
+    }
+
+    /// Returns the next record, or `None` at the end.
+    pub(crate) fn take(&mut self) -> Result<Option<Found>, CliError> {
+        loop {
+            self.start = self.line;
+            let is_wanted = self.line >= self.from_line;
+            match (self.peek()?, self.within) {
+                (None, Within::Nothing) => return Ok(None),
+                (None, _) => return Err(self.cut_off()),
+                // The last three are a byte order mark, which stands inside the input if `cat` has joined files.
+                (Some(b' ' | b'\t' | b'\r' | b'\n' | b',' | 0xef | 0xbb | 0xbf), _) => self.advance(1),
+                (Some(b'['), Within::Nothing) => {
+                    self.within = Within::Array(self.line);
+                    self.advance(1);
+                }
+                (Some(b']'), Within::Array(_)) => {
+                    self.within = Within::Nothing;
+                    self.advance(1);
+                }
+                (Some(b']'), Within::Page | Within::EtcdPage) => self.leave_page()?,
+                (Some(b'{'), _) => {
+                    if let Some(found) = self.record(is_wanted)? {
+                        return Ok(Some(found));
+                    }
+                }
+                (Some(_), _) if is_wanted => return Err(self.no_record()),
+                (Some(_), _) => self.skip_line()?,
+            }
+        }
+    }
+
+    /// Reads an object. Returns `None` if it is not wanted, or is a page whose records follow.
+    fn record(&mut self, is_wanted: bool) -> Result<Option<Found>, CliError> {
+        let place = Place {
+            line: self.line,
+            column: self.column,
+            is_item: self.within != Within::Nothing,
+        };
+        let mut bytes = Vec::new();
+        if let End::Opens(page) = self.object(&mut bytes, 0)? {
+            self.within = page;
+            return Ok(None);
+        }
+        if !is_wanted {
+            return Ok(None);
+        }
+        self.has_begun = true;
+        let text = text::checked(&bytes).map_err(|mut inside| {
+            (inside.line, inside.column) = place.outside(inside.line, inside.column);
+            let (code, message) = ("invalid_value", inside.to_string());
+            CliError::Request { code, message }
+        })?;
+        Ok(Some(Found {
+            place,
+            text: text.trim_end().to_owned(),
+            is_etcd: self.within == Within::EtcdPage,
+        }))
+    }
+
+    /// Skips the fields of a page that follow its records.
+    fn leave_page(&mut self) -> Result<(), CliError> {
+        self.advance(1);
+        let end = self.object(&mut Vec::new(), 1)?;
+        self.within = Within::Nothing;
+        match end {
+            End::Closed => Ok(()),
+            End::Cut | End::Opens(_) => Err(self.cut_off()),
+        }
+    }
+
+    /// Reads the rest of an object, of which `depth` braces are open.
+    fn object(&mut self, bytes: &mut Vec<u8>, mut depth: usize) -> Result<End, CliError> {
+        let (mut name, mut has_key, mut last) = (0..0, false, b':');
+        // Whether the first field is in the line of the opening brace.
+        let (first_line, mut is_line) = (self.line, false);
+        while let Some(byte) = self.peek()? {
+            // A record without its end must not swallow the next one.
+            if byte == b'{' && ((depth == 1 && last != b':') || (is_line && self.column == 1)) {
+                return Ok(End::Cut);
+            }
+            let start = bytes.len();
+            self.copy(1, bytes)?;
+            let named = |wanted: &[u8]| depth == 1 && bytes.get(name.clone()) == Some(wanted);
+            let is_page = !has_key && self.within == Within::Nothing;
+            match byte {
+                b'"' => {
+                    is_line |= self.line == first_line && self.within == Within::Nothing;
+                    if !self.string(bytes)? {
+                        return Ok(End::Cut);
+                    }
+                    name = start..bytes.len();
+                }
+                b':' => has_key |= named(b"\"key\""),
+                b'[' if is_page && named(b"\"items\"") => return Ok(End::Opens(Within::Page)),
+                b'[' if is_page && named(b"\"kvs\"") => return Ok(End::Opens(Within::EtcdPage)),
+                b'{' | b'[' => depth += 1,
+                b'}' | b']' if depth == 1 => return Ok(End::Closed),
+                b'}' | b']' => depth -= 1,
+                _ => {}
+            }
+            if !byte.is_ascii_whitespace() {
+                last = byte;
+            }
+        }
+        Ok(End::Cut)
+    }
+
+    /// Reads the rest of a string. Returns `false` if its line ends first.
+    fn string(&mut self, bytes: &mut Vec<u8>) -> Result<bool, CliError> {
+        loop {
+            let buffer = self.source.fill_buf().map_err(unreadable)?;
+            let plain = buffer
+                .iter()
+                .position(|byte| matches!(byte, b'"' | b'\\' | b'\n'));
+            match (plain.unwrap_or(buffer.len()), buffer.first().copied()) {
+                (_, None | Some(b'\n')) => return Ok(false),
+                (_, Some(b'"')) => return self.copy(1, bytes).map(|()| true),
+                (0, _) => {
+                    self.copy(1, bytes)?;
+                    if self.peek()?.is_some_and(|escaped| escaped != b'\n') {
+                        self.copy(1, bytes)?;
+                    }
+                }
+                (count, _) => self.copy(count, bytes)?,
+            }
+        }
+    }
+
+    fn peek(&mut self) -> Result<Option<u8>, CliError> {
+        Ok(self.source.fill_buf().map_err(unreadable)?.first().copied())
+    }
+
+    /// Moves bytes of the buffer into a record, which must not exceed the maximum size of a request.
+    fn copy(&mut self, count: usize, bytes: &mut Vec<u8>) -> Result<(), CliError> {
+        if bytes.len() > BODY_BYTES_MAX {
+            let message = format!(
+                "line {}: the record has more than {BODY_BYTES_MAX} bytes",
+                self.line
+            );
+            let code = "value_too_large";
+            return Err(CliError::Request { code, message });
+        }
+        bytes.extend_from_slice(self.source.buffer().get(..count).unwrap_or_default());
+        self.advance(count);
+        Ok(())
+    }
+
+    fn advance(&mut self, count: usize) {
+        for byte in self.source.buffer().iter().take(count) {
+            match byte {
+                b'\n' => (self.line, self.column) = (self.line + 1, 1),
+                // The rest of a character.
+                0x80..=0xbf => {}
+                _ => self.column += 1,
+            }
+        }
+        self.source.consume(count);
+        self.bytes_read = self.bytes_read.saturating_add(count as u64);
+    }
+
+    /// Skips a line that is no JSON. A bracket at its start has not opened an array.
+    fn skip_line(&mut self) -> Result<(), CliError> {
+        if self.within == Within::Array(self.line) {
+            self.within = Within::Nothing;
+        }
+        while self.peek()?.is_some_and(|byte| byte != b'\n') {
+            self.advance(1);
+        }
+        Ok(())
+    }
+
+    fn cut_off(&self) -> CliError {
+        invalid(format!(
+            "line {}: the array or page with the records has no end: the input is incomplete",
+            self.line
+        ))
+    }
+
+    /// Returns the error for text in the place of a record. At the start of the input, it names the form of the text.
+    fn no_record(&mut self) -> CliError {
+        let mut sample = Vec::new();
+        if !self.has_begun && self.within == Within::Nothing {
+            // Without a sample, the message only lacks the form.
+            let _ = self.source.by_ref().take(SAMPLE_BYTES).read_to_end(&mut sample);
+        }
+        let form = foreign::form_of(&sample).map(|form| format!(", but {form}"));
+        let expected = r#"must be an object such as {"key":"a","value":1}"#;
+        invalid(format!(
+            "line {}: {expected}{}",
+            self.line,
+            form.unwrap_or_default()
+        ))
+    }
+}
+
+fn unreadable(error: io::Error) -> CliError {
+    CliError::io("cannot read the records", error)
+}

@@ -1,0 +1,207 @@
+//! Tests the forms of records, and the messages about them.
+
+use concord_input::text::Encoding;
+use serde_json::{Value, json};
+
+use super::*;
+
+fn read(bytes: &[u8], from_line: usize) -> Result<Lines, String> {
+    let mut records = Records::of(std::io::Cursor::new(bytes.to_vec()), from_line).unwrap();
+    let mut lines = Lines::default();
+    while lines.read(&mut records).map_err(|error| error.to_string())? {}
+    Ok(lines)
+}
+
+fn operations(text: &str) -> Result<String, String> {
+    read(text.as_bytes(), 1).map(|lines| super::operations(lines.records()))
+}
+
+fn values(bytes: &[u8], from_line: usize) -> Value {
+    let lines = read(bytes, from_line).unwrap();
+    lines
+        .records()
+        .iter()
+        .map(|record| serde_json::from_str::<Value>(record).unwrap())
+        .collect()
+}
+
+#[test]
+fn lines_become_operations_digit_by_digit() {
+    let lines = "{\"key\":\"a\",\"value\":12345678901234567890123}\n\n{\"key\":\"b\",\"value\":null,\"ttl\":\"5s\"}\n";
+    assert_eq!(
+        operations(lines).unwrap(),
+        r#"{"operations":[{"key":"a","value":12345678901234567890123},{"key":"b","value":null,"ttl":"5s"}]}"#
+    );
+    assert_eq!(operations("").unwrap(), r#"{"operations":[]}"#);
+}
+
+#[test]
+fn printed_records_are_taken_back() {
+    let printed = r#"{"key":"a","value":"AAE=","format":"binary","create_revision":2,"mod_revision":3,"version":2,"ttl":4,"ttl_ms":3001,"expires_at":9}"#;
+    assert_eq!(
+        operations(printed).unwrap(),
+        r#"{"operations":[{"key":"a","value":"AAE=","ttl":"3001ms","format":"binary"}]}"#
+    );
+    let for_ever = r#"{"key":"a","value":1,"lease":7,"ttl":null,"ttl_ms":null,"expires_at":null}"#;
+    assert_eq!(
+        operations(for_ever).unwrap(),
+        r#"{"operations":[{"key":"a","value":1,"lease":7}]}"#
+    );
+}
+
+#[test]
+fn what_is_wrong_is_said_with_its_line() {
+    for (text, expected) in [
+        ("{}\n{\n", "line 1: `key` is missing"),
+        ("\n{\"key\":\"a\"}", "line 2: `value` is missing"),
+        (
+            "\n\n{\"key\":\"a\",\"vlaue\":1}",
+            "line 3: column 18: unknown field `vlaue`",
+        ),
+        ("{\"key\":\"a\",", "line 1: column 11: EOF"),
+        ("[\"a\",1,5]", "line 1: must be an object"),
+        (
+            "{\"key_base64\":\"/w==\",\"value\":1}",
+            "line 1: the key is not text",
+        ),
+    ] {
+        let error = operations(text).unwrap_err();
+        assert!(error.starts_with(expected), "{text}: {error}");
+    }
+    let lines = read(b"\n{\"key\":\"a\",\"value\":1}", 1).unwrap();
+    let refused = ClientError::Refused {
+        endpoint: String::new(),
+        status: 400,
+        code: "invalid_key".to_owned(),
+        message: "key is empty".to_owned(),
+        details: json!({ "item": 0 }),
+    };
+    assert_eq!(lines.placed(refused).to_string(), "line 2: key is empty");
+}
+
+#[test]
+fn lines_arrays_and_pages_give_the_same_records_in_every_encoding() {
+    let all = json!([
+        {"key": "ü\"}", "value": {"items": [{"key": 1}], "a": "\\"}},
+        {"value": [[{}], "]"], "key": "items"},
+    ]);
+    let page = json!({"count": 2, "items": all, "next_cursor": null, "other": {"items": []}});
+    for text in [
+        format!("{}\r\n\u{feff}{}", all[0], all[1]),
+        format!("{:#}\n{:#}\n", all[0], all[1]),
+        format!("{all}"),
+        format!("[]{all:#}"),
+        format!("{page}\n"),
+        format!("{page:#}"),
+    ] {
+        for head in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"] {
+            assert_eq!(values(&Encoding::of(head).encode(&text), 1), all, "{text}");
+        }
+    }
+}
+
+#[test]
+fn an_input_that_is_cut_off_is_never_taken_for_a_whole_one() {
+    let all = json!([{"key": "a\\", "value": [1]}, {"key": "b", "value": {"c": 2}}]);
+    for text in [
+        format!("{all:#}"),
+        json!({"items": all, "more": false}).to_string(),
+    ] {
+        for end in 1..text.len() {
+            assert!(operations(&text[..end]).is_err(), "{}", &text[..end]);
+        }
+    }
+}
+
+#[test]
+fn records_of_etcd_and_consul_are_decoded() {
+    let expected = json!([{"key": "app/name", "value": "shop", "format": "text"}]);
+    let etcd =
+        r#"{"key":"YXBwL25hbWU=","create_revision":2,"mod_revision":2,"version":1,"value":"c2hvcA=="}"#;
+    for text in [
+        etcd,
+        &format!(r#"{{"header":{{"revision":2}},"kvs":[{etcd}],"count":1}} {{"header":{{"revision":2}}}}"#),
+        r#"{"key":"YXBwL25hbWU=","mod_revision":"2","value":"c2hvcA==","lease":"0"}"#,
+        "[\n\t{\n\t\t\"key\": \"app/name\",\n\t\t\"flags\": 0,\n\t\t\"value\": \"c2hvcA==\"\n\t}\n]\n",
+        r#"[{"LockIndex":0,"Key":"app/name","Flags":0,"Value":"c2hvcA==","ModifyIndex":9}]"#,
+    ] {
+        assert_eq!(values(text.as_bytes(), 1), expected, "{text}");
+    }
+    let others = r#"{"kvs":[{"key":"YQ==","lease":"7"},{"key":"Yg==","value":"/w=="}]}"#;
+    assert_eq!(
+        values(others.as_bytes(), 1),
+        json!([
+            {"key": "a", "value": "", "format": "text", "lease": 7},
+            {"key": "b", "value": "/w==", "format": "binary"},
+        ])
+    );
+}
+
+#[test]
+fn own_records_that_look_like_base64_stay_as_they_are() {
+    for (rest, key) in [
+        ("", "YQ=="),
+        (r#","mod_revision":2,"format":"text""#, "YQ=="),
+        (r#","mod_revision":2"#, "user"),
+    ] {
+        let text = format!(r#"{{"key":"{key}","value":"shop"{rest}}}"#);
+        let found = values(text.as_bytes(), 1);
+        assert_eq!(
+            (&found[0]["key"], &found[0]["value"]),
+            (&json!(key), &json!("shop"))
+        );
+    }
+}
+
+#[test]
+fn other_forms_are_named_with_their_conversion() {
+    for (text, expected) in [
+        ("# settings\nexport A=1\n", "a .env file"),
+        ("db:\n  host: a\n", "YAML"),
+        ("---\n", "YAML"),
+        ("key;value\na;1\n", "CSV"),
+        ("app/name\nshop\n", "plain text"),
+        ("{\n \"db\": {\"host\": \"a\"}\n}", "to_entries"),
+    ] {
+        let error = operations(text).unwrap_err();
+        assert!(error.contains(expected), "{text}: {error}");
+    }
+}
+
+#[test]
+fn errors_have_the_position_in_the_input() {
+    for (bytes, expected) in [
+        (
+            &b"\n{\"key\":\"z\",\"value\":\"Gr\xfcn\"}"[..],
+            "line 2: column 23: this character is neither",
+        ),
+        (
+            b"[\n {\n  \"key\": \"a\",\n  \"value\": tru\n }\n]",
+            "line 5: column 0: expected",
+        ),
+        (
+            b"[{\"key\":\"a\",\"value\":1},{\"key\":\"b\"}]",
+            "line 1: column 24: `value` is missing",
+        ),
+    ] {
+        let error = read(bytes, 1).unwrap_err();
+        assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn lines_before_the_first_wanted_one_may_have_anything() {
+    for before in [
+        &b"[INFO] {"[..],
+        b"{\"key\":\"a",
+        b"{\"key\":\"a\",\"value\":",
+        b"{\"value\":[[",
+        b"{",
+        b"\xfc",
+    ] {
+        let text = [before, b"\n{\"key\":\"b\",\"value\":2}\n"].concat();
+        assert_eq!(values(&text, 2), json!([{"key": "b", "value": 2}]), "{before:?}");
+    }
+    let array = b"[\n{\n\"key\":\"a\",\"value\":1\n},\n{\n\"key\":\"b\",\"value\":2\n}\n]";
+    assert_eq!(values(array, 5), json!([{"key": "b", "value": 2}]));
+}
