@@ -402,12 +402,19 @@ fn a_role_can_begin_with_its_patterns() {
 fn names_and_protected_roles_are_guarded() {
     let mut stored = Stored::default();
     for role in BuiltinRole::ALL {
+        let acl = stored
+            .policy()
+            .set_acl(&name(role.name()), &Pattern::new("*").unwrap(), READ);
+        assert_eq!(
+            acl.is_ok(),
+            ["editor", "viewer"].contains(&role.name()),
+            "{acl:?}"
+        );
         let role = name(role.name());
         for refused in [
             stored.change(|policy| policy.create_role(&role, READ)),
             stored.change(|policy| policy.update_role(&role, READ)),
             stored.change(|policy| policy.delete_role(&role)),
-            stored.change(|policy| policy.set_acl(&role, &Pattern::new("*").unwrap(), READ)),
         ] {
             assert!(
                 matches!(refused, Err(PolicyError::Protected { .. })),

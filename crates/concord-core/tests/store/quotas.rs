@@ -78,6 +78,31 @@ fn of_tenant(tenant: &'static str, command: Command) -> Command {
     }
 }
 
+/// I24: replicas of earlier releases grant every lease, so the quota begins with machine version 4.
+#[test]
+fn leases_count_for_their_tenant_from_the_fourth_version_until_they_end() {
+    let mut log = Log::new();
+    let mut quota = namespace::SharedQuota::default();
+    quota.max_leases = Some(1);
+    log.run(Command::EditPolicy(PolicyChange::new(0, vec![quota.edit(b"a")])));
+    let grant = |log: &mut Log, tenant| {
+        let (lease, ttl) = (LeaseId::new(0), Millis::new(1_000));
+        log.run(of_tenant(tenant, Command::LeaseGrant { lease, ttl }))
+    };
+    log.bytes(vec![Store::raise(MachineVersion::new(3)).unwrap()]);
+    for _ in 0..2 {
+        assert!(matches!(grant(&mut log, "a"), Reply::LeaseGranted { .. }));
+    }
+    assert_eq!(log.view().tenant_leases(b"a"), 0);
+    log.bytes(vec![Store::raise(MachineVersion::FOURTH).unwrap()]);
+    assert!(matches!(grant(&mut log, "a"), Reply::LeaseGranted { .. }));
+    assert_eq!(grant(&mut log, "a"), exceeded(Quota::Leases, 1));
+    assert!(matches!(grant(&mut log, "b"), Reply::LeaseGranted { .. }));
+    assert_eq!(restored(&log.view()).view().tenant_leases(b"a"), 1);
+    log.tick(log.view().now().get() + 2_000);
+    assert_eq!(log.view().tenant_leases(b"a"), 0);
+}
+
 /// Programs find these names in the `quota` field of errors.
 #[test]
 fn the_names_of_quotas_are_stable() {

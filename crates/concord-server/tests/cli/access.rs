@@ -1,8 +1,10 @@
 //! Tokens on the command line, and where their secrets are not.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
 
-use super::process::{Cluster, eventually, run};
+use super::process::{Cluster, eventually, free_address, run};
 use super::{fails, ok};
 
 /// All bytes of all files below a directory.
@@ -84,4 +86,27 @@ async fn d_sec_11_only_the_owner_receives_a_secret() {
             assert!(!everywhere.contains(part), "a secret was found");
         }
     }
+}
+
+/// Logins are shared and delayed by address, so the address must get from the listener to the login.
+#[tokio::test]
+async fn a_wrong_password_is_logged_with_its_user_and_address() {
+    let (mut cluster, etcd) = (Cluster::of(1), free_address());
+    cluster.nodes[0].settings(&format!("[auth]\nmode = \"on\"\n[etcd]\nlisten = \"{etcd}\"\n"));
+    cluster.start_all();
+    cluster.ready().await;
+    let body = r#"{"name":"root","password":"not the password"}"#;
+    let head = format!("POST /v3/auth/authenticate HTTP/1.1\r\nhost: {etcd}\r\nconnection: close");
+    let line = eventually("the warning", async || {
+        let mut stream = TcpStream::connect(etcd).ok()?;
+        write!(stream, "{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).ok()?;
+        stream.read_to_end(&mut Vec::new()).ok()?;
+        let log = cluster.nodes[0].log();
+        log.lines()
+            .find(|line| line.contains("wrong password"))
+            .map(str::to_owned)
+    })
+    .await;
+    assert!(line.contains("root") && line.contains("127.0.0.1"), "{line}");
+    assert!(!cluster.nodes[0].log().contains("not the password"));
 }

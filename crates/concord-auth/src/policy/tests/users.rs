@@ -92,7 +92,12 @@ fn a_login_ends_with_its_password_and_with_its_user() {
     rotated
         .change(|policy| policy.rotate_token(joe, secret(5).hash(), NOW, NOW))
         .unwrap();
-    assert!(is_good(&rotated), "the secret and the password are independent");
+    assert!(!is_good(&rotated), "a rotation ends the logins");
+    let (_, kept) = rotated.policy().password(&name("joe"), NOW).unwrap().unwrap();
+    assert_eq!(
+        kept,
+        stored.policy().password(&name("joe"), NOW).unwrap().unwrap().1
+    );
     stored.change(|policy| policy.revoke_token(joe)).unwrap();
     assert!(!is_good(&stored));
     assert!(!stored.records.keys().any(|key| key.starts_with(b"p")));
