@@ -178,7 +178,7 @@ pub(crate) enum Command {
     /// Search the audit log, or verify that it is unchanged.
     #[command(subcommand)]
     Audit(AuditCommand),
-    /// Create certificates for TLS: for an authority, nodes and clients.
+    /// Create certificates for TLS: for an authority, nodes and clients, or a self-signed one for development.
     Cert(CertArgs),
     /// Manage backups. Each contains all replicated data at one revision.
     #[command(subcommand)]

@@ -36,13 +36,17 @@ pub(super) async fn run(session: &mut Session, command: &TenantCommand) -> Resul
         }
         TenantCommand::Usage(args) => usage(session, &args.id).await,
         TenantCommand::Export { format, .. } => {
-            let format = match format {
+            let name = match format {
                 ExportFormat::Jsonl => "jsonl",
                 ExportFormat::Csv => "csv",
             };
-            let request = Request::get("/api/v1/usage").query("format", Some(format));
+            let request = Request::get("/api/v1/usage").query("format", Some(name));
             let answer = session.client.send(&request).await?;
-            session.out.bytes(&answer.body)
+            match format {
+                ExportFormat::Jsonl => session.out.json_lines(&answer.body),
+                // No name has control characters.
+                ExportFormat::Csv => session.out.bytes(&answer.body),
+            }
         }
     }
 }
