@@ -25,6 +25,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method as Verb, StatusCode}
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;
 use bytes::Bytes;
+use concord_kv::interface::room;
 use concord_kv::limits::HTTP_BODY_TIMEOUT;
 use futures::{Stream, stream};
 use tonic::Status;
@@ -34,6 +35,7 @@ use self::input::{Cut, Input};
 use self::methods::{Method, Unreadable, methods};
 pub(crate) use self::output::error_text;
 use crate::error::EtcdError;
+use crate::limits::{JSON_ANSWER_COPIES, JSON_VALUES_MAX};
 use crate::services::Services;
 
 /// The start of the headers that become metadata.
@@ -66,28 +68,41 @@ async fn answer(State(gateway): State<Arc<Gateway>>, Path(path): Path<String>, r
 }
 
 async fn call(method: &Method, services: &Services, request: Request) -> Result<Response, Status> {
-    let (parts, body) = request.into_parts();
-    let mut input = Input::new(body);
-    let first = first(method, services, &mut input).await?;
-    let body = match method.takes_stream {
-        true => Body::from_stream(messages(method.clone(), first, input)),
-        false => Body::from(first.unwrap_or_else(|| frame(&[]))),
-    };
-    let mut request = Request::new(body);
-    *request.method_mut() = Verb::POST;
-    *request.uri_mut() = method.uri.clone();
-    *request.headers_mut() = metadata(&parts.headers);
+    let (mut parts, body) = request.into_parts();
+    parts.headers = metadata(&parts.headers);
     // HTTP/2 has the host in the URI.
     if let Some(host) = parts.uri.authority().and_then(|host| host.as_str().parse().ok()) {
-        request.headers_mut().insert(HOST, host);
+        parts.headers.insert(HOST, host);
     }
-    *request.extensions_mut() = parts.extensions;
-    let (parts, body) = services.call(request).await.into_parts();
+    parts.uri = method.uri.clone();
+    let answer = match services
+        .admit(parts.uri.path(), &parts.headers, &parts.extensions)
+        .await
+    {
+        Ok(mut call) => {
+            let input = Input::new(body, call.lacks_token());
+            let body = encoded(method, services, input).await;
+            let body = body.inspect_err(|refused| call.fail(refused))?;
+            room::convert_answer(JSON_ANSWER_COPIES);
+            call.answer(Request::from_parts(parts, body)).await
+        }
+        Err(refused) => refused.into_http(),
+    };
+    let (parts, body) = answer.into_parts();
     let frames = Frames::new(&parts.headers, body);
     match method.returns_stream {
         true => Ok(output::lines(method.clone(), frames).await),
         false => output::message(method, frames).await,
     }
+}
+
+/// Returns the body of the request as gRPC carries it, when its first message has arrived.
+async fn encoded(method: &Method, services: &Services, mut input: Input) -> Result<Body, Status> {
+    let first = first(method, services, &mut input).await?;
+    Ok(match method.takes_stream {
+        true => Body::from_stream(messages(method.clone(), first, input)),
+        false => Body::from(first.unwrap_or_else(|| frame(&[]))),
+    })
 }
 
 /// Reads the first message. The errors of further ones cannot be answered, because the answer has begun by then.
@@ -105,6 +120,10 @@ async fn first(method: &Method, services: &Services, input: &mut Input) -> Resul
     };
     let text = text.map_err(|cut| match cut {
         Cut::TooLarge => Status::resource_exhausted("the request body is too large"),
+        Cut::TooManyValues => {
+            Status::resource_exhausted(format!("the request body has more than {JSON_VALUES_MAX} values"))
+        }
+        Cut::NoMemory => EtcdError::TooManyRequests.into(),
         Cut::Late => Status::deadline_exceeded("the request body took too long"),
         Cut::Ended => Status::invalid_argument("the request body ended early"),
     })?;

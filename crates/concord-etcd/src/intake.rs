@@ -1,20 +1,30 @@
-//! Limits the messages of a request while they arrive: their size, and the time for each of them.
+//! Limits the messages of a request while they arrive: their size, their memory, and the time for each of them.
 
+use std::mem;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use axum::body::{Bytes, HttpBody};
-use concord_kv::limits::HTTP_BODY_TIMEOUT;
+use concord_kv::Error;
+use concord_kv::interface::room::Upload;
+use concord_kv::limits::{BODY_FREE_BYTES, BODY_SMALL_BYTES, HTTP_BODY_TIMEOUT};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use hyper::body::{Frame, SizeHint};
 use tokio::time::Sleep;
 use tonic::Status;
 
-use crate::error::EtcdError;
+use crate::error::{EtcdError, status};
+use crate::limits::WITHOUT_TOKEN_BYTES_MAX;
 
 /// The largest message: a request of 1.5 MiB, and 512 KiB for its encoding.
 const MESSAGE_BYTES_MAX: usize = 2 << 20;
+
+/// The largest size of a compressed message after it is unpacked: the limit of the gRPC library.
+const UNPACKED_BYTES_MAX: usize = 4 << 20;
+
+/// The highest ratio that gzip can reach.
+const GZIP_RATIO_MAX: usize = 1_032;
 
 /// The bytes before each message: one for compression, and the length.
 pub(crate) const PREFIX_BYTES: usize = 5;
@@ -23,40 +33,122 @@ pub(crate) const PREFIX_BYTES: usize = 5;
 pub(crate) struct Intake<B> {
     body: B,
     frame: Position,
-    /// The time limit for the current message. It exists only while the rest of a message is missing.
-    deadline: Option<Pin<Box<Sleep>>>,
-    /// Completes when requests without an end have to end.
+    /// Completes when requests without an end have to end. `None`: the request has one message.
     stopping: Option<BoxFuture<'static, ()>>,
+    lacks_token: bool,
+    /// The number of bytes that have arrived.
+    received: usize,
+    /// `None` for most requests: they are small and arrive at once.
+    arriving: Option<Box<Arriving>>,
+}
+
+/// The limits of a message that is large or arrives in pieces.
+#[derive(Default)]
+struct Arriving {
+    upload: Upload,
+    /// The time limit for the message.
+    deadline: Option<Pin<Box<Sleep>>>,
+    /// Completes when the work on the complete request has its memory.
+    finishing: Option<BoxFuture<'static, Result<(), Error>>>,
 }
 
 impl<B> Intake<B> {
     /// `stopping` completes when the node stops: for requests that end only when the client wants it.
-    pub(crate) fn new(body: B, stopping: Option<BoxFuture<'static, ()>>) -> Self {
+    pub(crate) fn new(body: B, stopping: Option<BoxFuture<'static, ()>>, lacks_token: bool) -> Self {
         Self {
             body,
             frame: Position::default(),
-            deadline: None,
             stopping,
+            lacks_token,
+            received: 0,
+            arriving: None,
         }
     }
 
-    /// Completes with an error if the next bytes are late, or no longer expected.
+    /// Returns the bytes that wait in memory for more bytes: an incomplete message of a stream, or the only message of
+    /// a request until its body ends.
+    const fn unfinished(&self) -> usize {
+        match self.stopping {
+            Some(_) if self.frame.rest == 0 => 0,
+            Some(_) | None => self.frame.size,
+        }
+    }
+
+    /// Reserves the memory of the unfinished message. That of a client without a token is counted by the listener.
+    fn hold(&mut self) -> Result<(), Status> {
+        let bytes = if self.lacks_token { 0 } else { self.unfinished() };
+        let held = self.arriving.get_or_insert_default().upload.hold(bytes);
+        held.map_err(|error| status(&error))
+    }
+
+    /// Checks the next bytes.
+    fn take(&mut self, data: &[u8]) -> Result<(), Status> {
+        self.received = self.received.saturating_add(data.len());
+        let bytes_max = if self.lacks_token {
+            WITHOUT_TOKEN_BYTES_MAX
+        } else {
+            MESSAGE_BYTES_MAX
+        };
+        let has_ended = self.frame.advance(data, bytes_max)?;
+        if let Some(arriving) = self
+            .arriving
+            .as_mut()
+            .filter(|_| has_ended && self.stopping.is_some())
+        {
+            arriving.deadline = None;
+            if !self.lacks_token {
+                arriving.upload = Upload::default();
+            }
+        }
+        if self.lacks_token && self.frame.packed > 0 {
+            // The library keeps its buffer for unpacking until the request ends.
+            let bytes = (self.frame.packed * GZIP_RATIO_MAX).min(UNPACKED_BYTES_MAX);
+            let upload = &mut self.arriving.get_or_insert_default().upload;
+            upload.hold_without_token(bytes).map_err(|error| status(&error))?;
+        }
+        if self.unfinished() > BODY_SMALL_BYTES {
+            self.hold()?;
+        }
+        Ok(())
+    }
+
+    /// Completes with an error if the next bytes are late, no longer expected, or without memory.
     fn wait(&mut self, context: &mut Context<'_>) -> Poll<Status> {
         if let Some(stopping) = &mut self.stopping
             && stopping.poll_unpin(context).is_ready()
         {
             return Poll::Ready(EtcdError::Stopped.into());
         }
-        if self.frame.is_between() {
-            self.deadline = None;
+        if self.frame.is_between() && self.unfinished() <= BODY_FREE_BYTES {
             return Poll::Pending;
         }
-        let limit = || Box::pin(tokio::time::sleep(HTTP_BODY_TIMEOUT));
-        let deadline = self.deadline.get_or_insert_with(limit);
+        if let Err(refused) = self.hold() {
+            return Poll::Ready(refused);
+        }
+        let Arriving { upload, deadline, .. } = &mut **self.arriving.get_or_insert_default();
+        if let Poll::Ready(stalled) = upload.poll_stalled(context, self.received) {
+            return Poll::Ready(Status::deadline_exceeded(stalled.message()));
+        }
+        let deadline = deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(HTTP_BODY_TIMEOUT)));
         ready!(deadline.as_mut().poll(context));
         Poll::Ready(Status::deadline_exceeded(
             "the rest of the request did not arrive in time",
         ))
+    }
+
+    /// Waits for the memory that the work on a large message needs, at the end of the body.
+    fn poll_finish(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
+        let bytes = self.unfinished();
+        let mut finished = Ok(());
+        if let Some(arriving) = self.arriving.as_mut().filter(|_| bytes > BODY_SMALL_BYTES) {
+            let Arriving {
+                upload, finishing, ..
+            } = &mut **arriving;
+            let finishing = finishing.get_or_insert_with(|| mem::take(upload).finish(bytes).boxed());
+            finished = ready!(finishing.poll_unpin(context));
+        }
+        self.arriving = None;
+        Poll::Ready(finished.map_err(|error| status(&error)))
     }
 }
 
@@ -73,20 +165,26 @@ where
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::BoxError>>> {
         let this = &mut *self;
-        let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(context) else {
-            return this.wait(context).map(|late| Some(Err(late.into())));
-        };
-        let frame = frame.transpose().map_err(Into::into)?;
-        if let Some(data) = frame.as_ref().and_then(Frame::data_ref)
-            && this.frame.advance(data)?
+        if this
+            .arriving
+            .as_ref()
+            .is_none_or(|arriving| arriving.finishing.is_none())
         {
-            this.deadline = None;
+            let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(context) else {
+                return this.wait(context).map(|late| Some(Err(late.into())));
+            };
+            // Trailers end the body, too. Requests of gRPC have none.
+            if let Some(Ok(data)) = frame.transpose().map_err(Into::into)?.map(Frame::into_data) {
+                this.take(&data)?;
+                return Poll::Ready(Some(Ok(Frame::data(data))));
+            }
         }
-        Poll::Ready(frame.map(Ok))
+        ready!(this.poll_finish(context))?;
+        Poll::Ready(None)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.arriving.is_none() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -99,10 +197,14 @@ where
 struct Position {
     /// The number of bytes of the prefix that have arrived.
     prefix: usize,
-    /// The length in the prefix, as far as it has arrived.
-    length: u32,
+    /// The prefix, as far as it has arrived.
+    head: u64,
+    /// The size of the last message that has begun.
+    size: usize,
     /// The number of bytes that the message still lacks.
     rest: usize,
+    /// The size of the largest compressed message.
+    packed: usize,
 }
 
 impl Position {
@@ -112,7 +214,7 @@ impl Position {
     }
 
     /// Reads the next bytes. Returns whether a message has ended.
-    fn advance(&mut self, mut data: &[u8]) -> Result<bool, Status> {
+    fn advance(&mut self, mut data: &[u8], bytes_max: usize) -> Result<bool, Status> {
         let mut has_ended = false;
         while !data.is_empty() {
             if self.rest > 0 {
@@ -126,20 +228,24 @@ impl Position {
                 break;
             };
             data = left;
-            // The first byte says whether the message is compressed. It leaves the length again.
-            self.length = (self.length << 8) | u32::from(*byte);
+            self.head = (self.head << 8) | u64::from(*byte);
             self.prefix += 1;
             if self.prefix < PREFIX_BYTES {
                 continue;
             }
-            let length = usize::try_from(self.length).unwrap_or(usize::MAX);
-            if length > MESSAGE_BYTES_MAX {
+            // The first byte says whether the message is compressed.
+            let (is_packed, length) = (self.head >> 32 != 0, self.head & u64::from(u32::MAX));
+            let length = usize::try_from(length).unwrap_or(usize::MAX);
+            if length > bytes_max {
                 return Err(Status::resource_exhausted(format!(
-                    "grpc: received message larger than max ({length} vs. {MESSAGE_BYTES_MAX})"
+                    "grpc: received message larger than max ({length} vs. {bytes_max})"
                 )));
             }
+            has_ended |= length == 0;
             *self = Self {
+                size: length,
                 rest: length,
+                packed: self.packed.max(if is_packed { length } else { 0 }),
                 ..Self::default()
             };
         }
@@ -163,7 +269,7 @@ mod tests {
 
     async fn outcome(parts: Vec<Vec<u8>>) -> Result<usize, Status> {
         let parts = stream::iter(parts.into_iter().map(Ok::<_, std::io::Error>));
-        let mut body = Body::new(Intake::new(Body::from_stream(parts), None)).into_data_stream();
+        let mut body = Body::new(Intake::new(Body::from_stream(parts), None, false)).into_data_stream();
         let mut bytes = 0;
         while let Some(part) = body.next().await {
             bytes += part.map_err(|error| status(&error))?.len();
@@ -206,7 +312,7 @@ mod tests {
         for (start, is_late) in [(message(9), false), (message(9)[..7].to_vec(), true)] {
             let began = Instant::now();
             let parts = stream::iter([Ok::<_, std::io::Error>(start)]).chain(stream::pending());
-            let mut body = Body::new(Intake::new(Body::from_stream(parts), None)).into_data_stream();
+            let mut body = Body::new(Intake::new(Body::from_stream(parts), None, false)).into_data_stream();
             body.next().await.unwrap().unwrap();
             let late = tokio::time::timeout(2 * HTTP_BODY_TIMEOUT, body.next()).await;
             assert_eq!(late.is_ok(), is_late);
@@ -221,7 +327,7 @@ mod tests {
     async fn a_request_without_an_end_ends_when_the_node_stops() {
         let parts = stream::pending::<Result<Bytes, std::io::Error>>();
         let stopping = Some(std::future::ready(()).boxed());
-        let mut body = Body::new(Intake::new(Body::from_stream(parts), stopping)).into_data_stream();
+        let mut body = Body::new(Intake::new(Body::from_stream(parts), stopping, false)).into_data_stream();
         let ended = body.next().await.unwrap().unwrap_err();
         assert_eq!(status(&ended).message(), EtcdError::Stopped.message());
     }

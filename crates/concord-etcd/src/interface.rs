@@ -104,6 +104,7 @@ impl Bound for Reserved {
         tls: Option<Arc<Tls>>,
     ) -> Result<Vec<Box<dyn Server>>, OpenError> {
         let Self { address, config: own } = *self;
+        Limits::set_budget(&own.http);
         let mut limits = Limits::new(&own.http).within_open_files(config, "etcd");
         limits.streams_max = limits::ETCD_STREAMS_MAX;
         limits.cancelled_max = Some(limits::ETCD_CANCELLED_MAX);
@@ -142,6 +143,10 @@ impl Server for Running {
 
     fn drain(&self) -> Option<Duration> {
         self.drain
+    }
+
+    fn connections(&self) -> Option<(usize, usize)> {
+        Some(self.listener.connections())
     }
 
     fn shutdown(self: Box<Self>) -> BoxFuture<'static, ()> {

@@ -3,6 +3,16 @@
 /// The largest request that changes data, as in etcd.
 pub(crate) const REQUEST_BYTES_MAX: usize = 3 << 19;
 
+/// The largest message of a client without a token. A login, a health check and the start of a watch are smaller.
+pub(crate) const WITHOUT_TOKEN_BYTES_MAX: usize = 16 << 10;
+
+/// The number of values in a message of the JSON gateway. The largest transaction has half as many. A value takes a
+/// hundred times more memory when it is parsed than as text.
+pub(crate) const JSON_VALUES_MAX: usize = 32_768;
+
+/// The memory that the JSON gateway needs for an answer, as a multiple of its message: the message and growing text.
+pub(crate) const JSON_ANSWER_COPIES: u8 = 4;
+
 /// The largest answer: the limit of etcd and of its clients.
 pub(crate) const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
 

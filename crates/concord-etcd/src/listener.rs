@@ -88,6 +88,7 @@ impl Application for Served {
     const NAME: &'static str = "etcd";
     const AWAITS_REQUESTS: bool = true;
     const RESERVES_STREAMS: bool = true;
+    const AUTHENTICATES: bool = true;
 
     fn traffic(&self) -> Option<&Arc<Traffic>> {
         Some(&self.traffic)
@@ -115,6 +116,15 @@ impl Application for Served {
             client.progress.set();
             if let Some(name) = &name {
                 request.extensions_mut().insert(name.clone());
+            }
+            // Logins share the node by address.
+            if let Some(address) = client.source
+                && request.uri().path().ends_with("uthenticate")
+            {
+                request.extensions_mut().insert(address);
+            }
+            if !client.progress.is_trusted() {
+                request.extensions_mut().insert(client.progress.clone());
             }
             let is_audited = served.concord.service().audit().is_on();
             let origin = is_audited.then(|| Origin::new(client.source, None, None));

@@ -22,6 +22,9 @@ use crate::{authenticate, gateway};
 
 const PLAIN: (axum::http::HeaderName, &str) = (CONTENT_TYPE, "text/plain; charset=utf-8");
 
+/// The methods of a probe. Some load balancers check with `OPTIONS`.
+const PROBE: MethodFilter = MethodFilter::GET.or(MethodFilter::OPTIONS);
+
 #[derive(Clone, Debug)]
 struct Pages {
     node: Node,
@@ -44,10 +47,10 @@ pub(crate) fn router(node: &Node, services: &Services, traffic: Arc<Traffic>) ->
         gateway::readable(answer)
     };
     Router::new()
-        .route("/version", on(MethodFilter::GET, version))
-        .route("/health", on(MethodFilter::GET, health))
-        .route("/livez", on(MethodFilter::GET, async || "ok\n"))
-        .route("/readyz", on(MethodFilter::GET, ready))
+        .route("/version", on(PROBE, version))
+        .route("/health", on(PROBE, health))
+        .route("/livez", on(PROBE, async || "ok\n"))
+        .route("/readyz", on(PROBE, ready))
         .with_state(pages)
         .route("/metrics", on(MethodFilter::GET, metrics))
         .merge(gateway::router(services.clone()))

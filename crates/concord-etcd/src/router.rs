@@ -9,9 +9,7 @@ use tonic::service::Routes;
 use crate::listener::Served;
 use crate::node::Node;
 use crate::services::Services;
-use crate::{
-    auth, authenticate, cluster, election, health, kv, lease, lock, maintenance, pages, reflection, watch,
-};
+use crate::{auth, cluster, election, health, kv, lease, lock, maintenance, pages, reflection, watch};
 
 /// Adds a service to the routes.
 type Add = fn(Routes, &Node) -> Routes;
@@ -35,8 +33,7 @@ pub(crate) fn build(node: &Node, config: &EtcdConfig, is_secure: bool) -> Served
         .iter()
         .fold(Routes::default(), |routes, add| add(routes, node))
         .into_axum_router();
-    let services = authenticate::add(services, node);
-    let services = Services::new(cluster::note_host(services, is_secure)).with_direct(node);
+    let services = Services::new(cluster::note_host(services, is_secure)).with_node(node);
     let traffic = Arc::new(Traffic::default());
     Served {
         pages: pages::router(node, &services, Arc::clone(&traffic)),

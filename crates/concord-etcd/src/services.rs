@@ -1,9 +1,11 @@
 //! Calls the gRPC services, for requests over gRPC and for those of the JSON gateway.
 //!
 //! ```text
-//!   request ── Calls: is there such a method? ── Intake: limits ──┬── authentication ── service ──┬── Outcome: counts the end
-//!                                                                 └── Direct: common calls ───────┘
+//!   request ── Calls: is there such a method? ── authentication ── Intake: limits ──┬── service ───────────────┬── Outcome
+//!                                                                                   └── Direct: common calls ──┘
 //! ```
+//!
+//! No byte of a body is read before its caller is known.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,15 +14,19 @@ use std::task::{Context, Poll, ready};
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::Request;
+use axum::http::{Extensions, HeaderMap};
 use axum::response::Response;
 use concord_audit::StreamOrigin;
+use concord_kv::interface::Caller;
+use concord_listener::Progress;
 use futures::FutureExt as _;
 use hyper::body::{Frame, SizeHint};
 use tokio::sync::watch;
 use tonic::{Code, Status};
 use tower::Service as _;
 
-use crate::calls::{Calls, Underway};
+use crate::authenticate;
+use crate::calls::{Calls, Method, Underway};
 use crate::intake::Intake;
 use crate::node::Node;
 
@@ -28,8 +34,8 @@ use crate::node::Node;
 #[derive(Clone, Debug)]
 pub(crate) struct Services {
     router: Router,
-    /// Answers common calls without the router.
-    direct: Option<Node>,
+    /// Authenticates requests, and answers common calls without the router. `None`: the router does both.
+    node: Option<Node>,
     calls: Arc<Calls>,
     /// Whether the node stops.
     stopping: watch::Sender<bool>,
@@ -39,15 +45,15 @@ impl Services {
     pub(crate) fn new(router: Router) -> Self {
         Self {
             router,
-            direct: None,
+            node: None,
             calls: Arc::new(Calls::new()),
             stopping: watch::Sender::new(false),
         }
     }
 
-    /// Sets the node that answers common calls without the router, which must authenticate with the same node.
-    pub(crate) fn with_direct(mut self, node: &Node) -> Self {
-        self.direct = Some(node.clone());
+    /// Sets the node that authenticates requests and answers common calls.
+    pub(crate) fn with_node(mut self, node: &Node) -> Self {
+        self.node = Some(node.clone());
         self
     }
 
@@ -74,21 +80,85 @@ impl Services {
         B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<axum::BoxError>,
     {
-        let method = match self.calls.find(request.uri().path()) {
-            Ok(method) => method,
-            Err(unknown) => return unknown.into_http(),
+        let (path, headers, extensions) = (request.uri().path(), request.headers(), request.extensions());
+        match self.admit(path, headers, extensions).await {
+            Ok(call) => call.answer(request).await,
+            Err(refused) => refused.into_http(),
+        }
+    }
+
+    /// Starts a call and authenticates it.
+    pub(crate) async fn admit(
+        &self,
+        path: &str,
+        headers: &HeaderMap,
+        extensions: &Extensions,
+    ) -> Result<Call<'_>, Status> {
+        let method = self.calls.find(path)?;
+        let mut call = Call {
+            services: self,
+            method,
+            underway: method.start(),
+            caller: Caller::Anonymous,
         };
-        let mut underway = method.start();
-        let stopping = method.takes_stream.then(|| self.stopping().boxed());
-        let request = request.map(|body| Intake::new(body, stopping));
-        let answered = match (method.direct, &self.direct) {
-            (Some(direct), Some(node)) => direct.call(node, request).await,
+        if let Some(node) = &self.node {
+            let admitted = authenticate::admit(node, path, headers, extensions).await;
+            call.caller = admitted.inspect_err(|refused| call.fail(refused))?;
+        }
+        // The listener adds this extension while the connection is not trusted.
+        if let Some(connection) = extensions.get::<Progress>()
+            && !call.lacks_token()
+        {
+            connection.trust();
+        }
+        Ok(call)
+    }
+}
+
+/// A call whose caller is known, and whose body is not read yet.
+#[derive(Debug)]
+pub(crate) struct Call<'a> {
+    services: &'a Services,
+    method: &'a Method,
+    underway: Underway,
+    caller: Caller,
+}
+
+impl Call<'_> {
+    /// Whether the node requires tokens, and the caller has none.
+    pub(crate) const fn lacks_token(&self) -> bool {
+        matches!(self.caller, Caller::Nobody)
+    }
+
+    /// Counts the call as ended with this error.
+    pub(crate) fn fail(&mut self, status: &Status) {
+        self.underway.ended(status.code());
+    }
+
+    /// Reads the request and answers it.
+    pub(crate) async fn answer<B>(self, request: Request<B>) -> Response
+    where
+        B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
+        B::Error: Into<axum::BoxError>,
+    {
+        let lacks_token = self.lacks_token();
+        let Self {
+            services,
+            method,
+            mut underway,
+            caller,
+        } = self;
+        let stopping = method.takes_stream.then(|| services.stopping().boxed());
+        let request = request.map(|body| Intake::new(body, stopping, lacks_token));
+        let answered = match (method.direct, &services.node) {
+            (Some(direct), Some(node)) => direct.call(node, &caller, request).await,
             _ => Err(request.map(Body::new)),
         };
         let response = match answered {
             Ok(response) => response,
-            Err(request) => {
-                let Ok(response) = self.router.clone().call(request).await;
+            Err(mut request) => {
+                request.extensions_mut().insert(caller);
+                let Ok(response) = services.router.clone().call(request).await;
                 response
             }
         };

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use concord_etcd::Etcd;
 use concord_kv::interface::room;
-use concord_kv::limits::ANSWERS_BYTES_MAX;
 use concord_kv::{Concord, Config};
 use concord_net::tls::{Trust, client_config};
 use reqwest::StatusCode;
@@ -29,8 +28,9 @@ async fn a_sorted_answer_reserves_memory_for_its_records_and_its_message() {
         let status = answer.status();
         (status, answer.bytes().await.unwrap().len() > 600_000)
     };
-    // The rest is enough for one copy of the records, and not for two.
-    let taken = room::seat(ANSWERS_BYTES_MAX - 900_000).await;
+    // The rest is enough for one copy of the records, and not for two. The gateway needs four times as much.
+    let [answers, ..] = room::usage();
+    let taken = room::seat(answers.bytes_max - 4 * 900_000).await;
     assert_eq!(range("KEY").await, (StatusCode::OK, true));
     let waiting = tokio::time::timeout(Duration::from_millis(300), range("VALUE")).await;
     assert!(waiting.is_err(), "{waiting:?}");

@@ -5,12 +5,11 @@ mod objects;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use axum::body::{Body, Bytes, HttpBody as _};
+use axum::body::{Body, BodyDataStream, Bytes, HttpBody as _};
 use axum::extract::{FromRequest, FromRequestParts, Request};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
-use bytes::BytesMut;
 use concord_core::reply::RequestPart;
 use futures::TryStreamExt as _;
 use serde::Deserialize;
@@ -21,8 +20,8 @@ use serde_path_to_error::Segment;
 use self::objects::Objects;
 use super::app::Shared;
 use super::error::{ApiError, ApiResult};
-use concord_kv::ErrorKind;
-use concord_kv::limits;
+use concord_kv::interface::room::Upload;
+use concord_kv::{Error, ErrorKind, limits};
 use concord_query::duration;
 
 /// The content type that a request declares.
@@ -138,54 +137,81 @@ fn unsupported_type(message: &str) -> ApiError {
         .advice("send the header Content-Type with one of the supported types")
 }
 
-/// Reads the whole body. Fails if it is longer than `limit_bytes` or takes too long.
+/// Reads the whole body. Fails if it is longer than `limit_bytes`, takes too long or finds no memory.
 pub(crate) async fn read(body: Body, limit_bytes: usize) -> ApiResult<Bytes> {
-    let too_large = || {
-        ApiError::new(
-            ErrorKind::ValueTooLarge,
-            format!("request body is over {limit_bytes} bytes"),
-        )
-        .with("limit_bytes", u64::try_from(limit_bytes).unwrap_or(u64::MAX))
-    };
+    let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     // The declared size is over the limit: reject the body before reading any of it.
-    if usize::try_from(body.size_hint().lower()).map_or(true, |bytes| bytes > limit_bytes) {
-        return Err(too_large());
+    if declared > limit_bytes {
+        return Err(too_large(limit_bytes));
     }
-    match tokio::time::timeout(limits::HTTP_BODY_TIMEOUT, collect(body, limit_bytes)).await {
-        Ok(Ok(Some(bytes))) => Ok(bytes),
-        Ok(Ok(None)) => Err(too_large()),
-        Ok(Err(_)) => Err(ApiError::invalid_request(
-            "request body ended early or is malformed",
-        )),
-        // The only case of 408: the request never arrived completely.
-        Err(_) => Err(ApiError::new(ErrorKind::Timeout, "request body took too long")
-            .status(StatusCode::REQUEST_TIMEOUT)),
-    }
+    let collected = collect(body.into_data_stream(), declared, limit_bytes);
+    let collected = tokio::time::timeout(limits::HTTP_BODY_TIMEOUT, collected).await;
+    collected.unwrap_or_else(|_| Err(late(Error::new(ErrorKind::Timeout, "request body took too long"))))
 }
 
-/// Returns all bytes of a body, or `None` if there are more than `limit_bytes`. A body that arrives in one piece is
-/// not copied.
-async fn collect(body: Body, limit_bytes: usize) -> Result<Option<Bytes>, axum::Error> {
-    let mut stream = body.into_data_stream();
-    let Some(first) = stream.try_next().await? else {
-        return Ok(Some(Bytes::new()));
-    };
-    if first.len() > limit_bytes {
-        return Ok(None);
+fn too_large(limit_bytes: usize) -> ApiError {
+    ApiError::new(
+        ErrorKind::ValueTooLarge,
+        format!("request body is over {limit_bytes} bytes"),
+    )
+    .with("limit_bytes", u64::try_from(limit_bytes).unwrap_or(u64::MAX))
+}
+
+/// The only case of 408: the request never arrived completely.
+fn late(error: Error) -> ApiError {
+    ApiError::from(error).status(StatusCode::REQUEST_TIMEOUT)
+}
+
+fn broken(_: axum::Error) -> ApiError {
+    ApiError::invalid_request("request body ended early or is malformed")
+}
+
+/// Returns all bytes of a body. A small body that arrives in one piece is neither copied nor counted.
+async fn collect(mut stream: BodyDataStream, declared: usize, limit_bytes: usize) -> ApiResult<Bytes> {
+    let mut first = Bytes::new();
+    if declared <= limits::BODY_SMALL_BYTES {
+        let Some(piece) = stream.try_next().await.map_err(broken)? else {
+            return Ok(first);
+        };
+        if stream.is_end_stream() && piece.len() <= limit_bytes.min(limits::BODY_SMALL_BYTES) {
+            return Ok(piece);
+        }
+        first = piece;
     }
-    let Some(second) = stream.try_next().await? else {
-        return Ok(Some(first));
-    };
-    let mut whole = BytesMut::from(first);
-    let mut next = Some(second);
+    // Boxed, because the future of every write contains this one.
+    Box::pin(gather(first, stream, declared, limit_bytes)).await
+}
+
+/// Reserves memory before it reads: for the declared size, or in doubling steps if there is none.
+async fn gather(
+    first: Bytes,
+    mut stream: BodyDataStream,
+    declared: usize,
+    limit_bytes: usize,
+) -> ApiResult<Bytes> {
+    let (mut upload, mut whole, mut next) = (Upload::default(), Vec::new(), Some(first));
     while let Some(piece) = next {
-        if whole.len().saturating_add(piece.len()) > limit_bytes {
-            return Ok(None);
+        let needed = whole.len().saturating_add(piece.len());
+        if needed > limit_bytes {
+            return Err(too_large(limit_bytes));
+        }
+        if needed.max(declared) > whole.capacity() {
+            let room = match needed <= declared {
+                true => declared,
+                false => needed.next_power_of_two().min(limit_bytes),
+            };
+            upload.reserve(room).await?;
+            whole.reserve_exact(room - whole.len());
         }
         whole.extend_from_slice(&piece);
-        next = stream.try_next().await?;
+        drop(piece);
+        let arrived = upload.next(whole.len(), stream.try_next()).await;
+        next = arrived.map_err(late)?.map_err(broken)?;
     }
-    Ok(Some(whole.freeze()))
+    upload.finish(whole.len()).await?;
+    // A stored value may keep these bytes.
+    whole.shrink_to_fit();
+    Ok(whole.into())
 }
 
 /// Removes a byte order mark, which some editors add to JSON. Names the encoding if it is not UTF-8, because the

@@ -11,9 +11,8 @@ use super::body::Json;
 use super::condition::NoConditions;
 use super::docs::{ReadRefusals, WriteRefusals};
 use super::error::ApiResult;
-use super::hold::{
-    self, HolderBody, LeaseOfBody, LeaseOfParams, NamesParams, NoIdempotencyKey, PathName, Wish,
-};
+use super::hold::{self, HolderBody, LeaseOfBody, LeaseOfParams, NamesParams, PathName, Wish};
+use super::idempotency::{IdempotencyHeader, IdempotencyParams};
 use super::query::{NoQuery, Nothing, Query};
 use super::value::value_of;
 use concord_kv::interface::recipes::{Application, Kind, Place};
@@ -50,7 +49,7 @@ pub(crate) struct CampaignBody {
 /// its lease and its fencing token.
 #[utoipa::path(
     post, path = "/api/v1/elections/{name}", tag = "elections",
-    params(("name" = String, Path, description = "The name, percent-encoded")),
+    params(("name" = String, Path, description = "The name, percent-encoded"), IdempotencyParams),
     request_body = CampaignBody,
     responses(
         (status = 200, description = "The caller is the leader", body = super::answer::Ok<HeldBody>),
@@ -60,7 +59,7 @@ pub(crate) async fn campaign(
     PathName(name): PathName,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    idempotency: IdempotencyHeader,
     Json(body): Json<CampaignBody>,
 ) -> ApiResult {
     let wish = Wish {
@@ -68,6 +67,7 @@ pub(crate) async fn campaign(
         ttl: body.ttl,
         lease: body.lease,
         wait: body.wait,
+        idempotency,
     };
     hold::take(&app, Kind::Election, name, wish).await
 }
@@ -96,7 +96,7 @@ pub(crate) struct ProclaimedBody {
 /// Changes the value that the leader publishes. Fails with 412 `condition_failed` if the lease does not lead.
 #[utoipa::path(
     put, path = "/api/v1/elections/{name}", tag = "elections",
-    params(("name" = String, Path, description = "The name, percent-encoded")),
+    params(("name" = String, Path, description = "The name, percent-encoded"), IdempotencyParams),
     request_body = ProclaimBody,
     responses(
         (status = 200, description = "The new value was published", body = super::answer::Ok<ProclaimedBody>),
@@ -106,7 +106,7 @@ pub(crate) async fn proclaim(
     PathName(name): PathName,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    idempotency: IdempotencyHeader,
     Json(body): Json<ProclaimBody>,
 ) -> ApiResult {
     let value = value_of(&body.value, body.format)?;
@@ -123,7 +123,7 @@ pub(crate) async fn proclaim(
     // The first candidate stays first until its key is deleted.
     let leads = key(&leader.key).create_revision().is(leader.token);
     let put = key(&leader.key).put(value).lease(lease);
-    let done = app.concord.txn().when(leads).then(put).await?;
+    let done = idempotency.name(app.concord.txn().when(leads).then(put)).await?;
     if !done.succeeded {
         return Err(not_leading().into());
     }
@@ -146,7 +146,7 @@ pub(crate) async fn keep_alive(
     PathName(name): PathName,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    _: IdempotencyHeader,
     Json(body): Json<LeaseOfBody>,
 ) -> ApiResult {
     hold::keep_alive(&app, Kind::Election, &name, body.lease).await
@@ -155,7 +155,7 @@ pub(crate) async fn keep_alive(
 /// Resigns as the leader, or withdraws a candidate. The lease is revoked if no other key is attached to it.
 #[utoipa::path(
     delete, path = "/api/v1/elections/{name}", tag = "elections",
-    params(("name" = String, Path, description = "The name, percent-encoded"), LeaseOfParams),
+    params(("name" = String, Path, description = "The name, percent-encoded"), LeaseOfParams, IdempotencyParams),
     responses(
         (status = 200, description = "The caller is no longer a candidate",
             body = super::answer::Ok<hold::ReleasedBody>),
@@ -165,10 +165,10 @@ pub(crate) async fn resign(
     PathName(name): PathName,
     Query(params, ..): Query<LeaseOfParams>,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    idempotency: IdempotencyHeader,
 ) -> ApiResult {
     let held = Place::new(Kind::Election, name.clone())?.key("", hold::lease_id(params.lease)?);
-    hold::release(&app, &name, &held, params.lease).await
+    hold::release(&app, &name, &held, params.lease, idempotency).await
 }
 
 /// Returns the leader and the other candidates, in order.

@@ -1,5 +1,7 @@
 //! Liveness and readiness, for probes and load balancers.
 
+use axum::http::header::ACCESS_CONTROL_REQUEST_METHOD;
+use axum::http::{Method, Request};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -7,6 +9,19 @@ use super::answer::ok;
 use super::app::App;
 use super::error::{ApiError, ApiResult};
 use concord_kv::ErrorKind;
+
+const PROBES: [&str; 4] = ["/health", "/ready", "/api/v1/health", "/api/v1/ready"];
+
+/// Lets a probe answer `OPTIONS` like `GET`: some load balancers check with this method. The preflight request of a
+/// browser stays as it is.
+pub(super) fn treat_options_as_get<B>(request: &mut Request<B>) {
+    if request.method() == Method::OPTIONS
+        && PROBES.contains(&request.uri().path())
+        && !request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD)
+    {
+        *request.method_mut() = Method::GET;
+    }
+}
 
 /// The result of a liveness probe.
 #[derive(Debug, Serialize, ToSchema)]

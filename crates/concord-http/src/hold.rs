@@ -2,6 +2,8 @@
 //!
 //! A lease identifies a holder. A release must name it, so that no client releases the lock of another by accident.
 
+mod named;
+
 use std::time::Duration;
 
 use axum::body::Body;
@@ -63,21 +65,6 @@ fn name(parts: &Parts, place: usize) -> ApiResult<String> {
     let name = percent_decode(segment(parts, place), false)
         .map_err(|malformed| ApiError::invalid_request(format!("name {}", malformed.reason())))?;
     Ok(name.into_owned())
-}
-
-/// Rejects idempotency keys, for requests that can wait. A retry under the same key could not return the first
-/// response while the first request still waits.
-#[derive(Debug)]
-pub(crate) struct NoIdempotencyKey;
-
-impl<S: Sync> FromRequestParts<S> for NoIdempotencyKey {
-    type Rejection = ApiError;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> ApiResult<Self> {
-        let why =
-            "name a lease instead of an idempotency key: a retry with the same lease gets the same answer";
-        IdempotencyHeader::refuse(parts, why).await.map(|()| Self)
-    }
 }
 
 /// The lease of a holder or a waiting client.
@@ -187,6 +174,7 @@ pub(crate) struct Wish {
     pub(crate) lease: Option<u64>,
     pub(crate) wait: Option<String>,
     pub(crate) value: Value,
+    pub(crate) idempotency: IdempotencyHeader,
 }
 
 /// Acquires a name at once, or within the time that the request is ready to wait.
@@ -206,6 +194,13 @@ pub(crate) async fn take(app: &App, kind: Kind, name: String, wish: Wish) -> Api
         None => Duration::ZERO,
         Some(text) => wait_of(&text)?,
     };
+    // With a lease, a retry gets the same answer anyway.
+    if let Some(key) = wish.idempotency.0.filter(|_| application.lease.is_none()) {
+        let Some((lease, token)) = named::take(&app.concord, application.clone(), &key, wait).await? else {
+            return Err(held_by_another(&application, &name).await?.into());
+        };
+        return granted(app, &application, &name, (lease, token), !wait.is_zero()).await;
+    }
     let claim = if wait.is_zero() {
         application.try_alone().await?
     } else {
@@ -214,16 +209,28 @@ pub(crate) async fn take(app: &App, kind: Kind, name: String, wish: Wish) -> Api
     let Some(claim) = claim else {
         return Err(held_by_another(&application, &name).await?.into());
     };
-    let (lease, token) = (claim.lease(), claim.token());
+    let renews = application.lease.is_none() && !wait.is_zero();
     // If this fails, the claim leaves the queue, because the caller does not learn that it holds the name.
-    let found = held(app, &application, lease).await?;
-    let (holder, mut leased) = found.ok_or_else(|| not_held(&name, lease))?;
-    if application.lease.is_none() && !wait.is_zero() {
+    let answer = granted(app, &application, &name, (claim.lease(), claim.token()), renews).await?;
+    claim.hand_over();
+    Ok(answer)
+}
+
+/// Returns the answer for a new holder. `renews`: this node has renewed the lease while the request waited.
+async fn granted(
+    app: &App,
+    application: &Application,
+    name: &str,
+    (lease, token): (LeaseId, Revision),
+    renews: bool,
+) -> ApiResult {
+    let found = held(app, application, lease).await?;
+    let (holder, mut leased) = found.ok_or_else(|| not_held(name, lease))?;
+    if renews {
         // The caller renews the lease from now on, and has its whole time to live for that.
         leased = app.concord.lease_keep_alive(lease).await?;
     }
-    claim.hand_over();
-    ok(held_body(&name, &holder, leased), token)
+    ok(held_body(name, &holder, leased), token)
 }
 
 async fn held_by_another(application: &Application, name: &str) -> Result<Error, Error> {
@@ -280,10 +287,18 @@ pub(crate) struct ReleasedBody {
 }
 
 /// Deletes the key of a holder, and revokes its lease if no other key is attached to it.
-pub(crate) async fn release(app: &App, name: &str, held: &str, lease: u64) -> ApiResult {
+pub(crate) async fn release(
+    app: &App,
+    name: &str,
+    held: &str,
+    lease: u64,
+    idempotency: IdempotencyHeader,
+) -> ApiResult {
     let (concord, lease) = (&app.concord, lease_id(lease)?);
     let is_mine = key(held).lease().is(lease);
-    let done = concord.txn().when(is_mine).then(key(held).delete()).await?;
+    let done = idempotency
+        .name(concord.txn().when(is_mine).then(key(held).delete()))
+        .await?;
     if !done.succeeded {
         return Err(not_held(name, lease).into());
     }

@@ -2,14 +2,19 @@
 //! again.
 
 use axum::extract::FromRequestParts;
+use axum::http::header::IF_MODIFIED_SINCE;
 use axum::http::request::Parts;
 use axum::http::{HeaderName, HeaderValue};
 use concord_api::header;
 use utoipa::IntoParams;
 
+use super::app::App;
 use super::condition::NoConditions;
 use super::error::{ApiError, ApiResult};
+use super::intake::is_harmless;
 use concord_kv::ErrorKind;
+use concord_kv::interface::random;
+use concord_kv::write::Write;
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static(header::IDEMPOTENCY_KEY);
 
@@ -28,16 +33,17 @@ pub(crate) struct IdempotencyParams {
 pub(crate) struct IdempotencyHeader(pub(crate) Option<HeaderValue>);
 
 impl IdempotencyHeader {
-    /// Rejects a request with an idempotency key, for endpoints that cannot support one.
-    pub(crate) async fn refuse(parts: &mut Parts, why: &'static str) -> ApiResult<()> {
-        match Self::from_request_parts(parts, &()).await? {
-            Self(None) => Ok(()),
-            Self(Some(_)) => Err(ApiError::new(ErrorKind::Unsupported, why)),
+    /// Adds the key to a write.
+    pub(crate) fn name<K>(self, write: Write<'_, K>) -> Write<'_, K> {
+        match self.0 {
+            Some(name) => write.idempotency_key(name),
+            None => write,
         }
     }
 }
 
-/// Rejects conditions and idempotency keys, for administrative requests.
+/// For administrative requests whose repetition is harmless: it has the same effect, or is refused. So an idempotency key
+/// is not needed, and is accepted. Conditions are rejected if the request changes data.
 #[derive(Debug)]
 pub(crate) struct Bare;
 
@@ -45,10 +51,42 @@ impl<S: Sync> FromRequestParts<S> for Bare {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> ApiResult<Self> {
-        NoConditions::from_request_parts(parts, state).await?;
-        let why = "this request accepts no idempotency key, and nothing was done: before you repeat \
-                   such a request, check whether it has already taken effect";
-        IdempotencyHeader::refuse(parts, why).await.map(|()| Self)
+        // HTTP defines this header only for reads. Some clients send it with every request, to pass caches.
+        parts.headers.remove(IF_MODIFIED_SINCE);
+        if !is_harmless(&parts.method, parts.uri.path()) {
+            NoConditions::from_request_parts(parts, state).await?;
+        }
+        IdempotencyHeader::from_request_parts(parts, state)
+            .await
+            .map(|_| Self)
+    }
+}
+
+/// For a request whose repetition would lose data, and whose response the cluster does not remember. It uses up its
+/// idempotency key before it starts, so that a repetition is refused.
+#[derive(Debug)]
+pub(crate) struct AtMostOnce;
+
+impl<S: Sync> FromRequestParts<S> for AtMostOnce {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> ApiResult<Self> {
+        Bare::from_request_parts(parts, state).await?;
+        let Some(name) = parts.headers.get(IDEMPOTENCY_KEY).cloned() else {
+            return Ok(Self);
+        };
+        let app = App::from_request_parts(parts, state).await?;
+        // This delete finds no key. It is different each time, so the cluster reports a second one as a conflict.
+        let absent = format!("{:032x}", u128::from_be_bytes(*random()?));
+        match app.concord.delete(absent).idempotency_key(name).await {
+            Ok(_) => Ok(Self),
+            Err(error) if error.kind() == ErrorKind::IdempotencyConflict => Err(ApiError::new(
+                ErrorKind::IdempotencyConflict,
+                "this idempotency key was used before, and nothing was done now: check whether the earlier \
+                 request has taken effect, and use a new key to repeat it",
+            )),
+            Err(error) => Err(error.into()),
+        }
     }
 }
 

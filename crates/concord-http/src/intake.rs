@@ -1,22 +1,26 @@
 //! Checks request bodies before a handler reads them. It rejects headers that change the meaning of the bytes, and
-//! bodies that no handler would read. If the node ignored them, the client would believe that they took effect.
+//! bodies that no handler would read, wherever ignoring them could lose data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _};
 use axum::http::header::{CONTENT_ENCODING, CONTENT_RANGE};
-use axum::http::{HeaderMap, HeaderName, Method, Request, StatusCode};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use serde::de::IgnoredAny;
 
 use super::body::read;
 use super::error::{ApiError, ApiResult};
 use super::routes::Routes;
 use concord_kv::ErrorKind;
-use concord_kv::limits::HTTP_NO_BODY_BYTES_MAX;
+use concord_kv::limits::{HTTP_NO_BODY_BYTES_MAX, HTTP2_STREAMS_KEPT, HTTP2_STREAMS_MAX};
+use concord_listener::Progress;
 
 /// A header of mail, not of HTTP. Some clients send it anyway.
 const CONTENT_TRANSFER_ENCODING: HeaderName = HeaderName::from_static("content-transfer-encoding");
+
+/// The values of `Content-Encoding` that leave the bytes as they are. Some clients name the charset there.
+const PLAIN: [&str; 7] = ["", "identity", "none", "binary", "utf-8", "utf8", "us-ascii"];
 
 /// The routes that accept a body.
 #[derive(Debug, Default)]
@@ -36,8 +40,12 @@ impl Intake {
         if request.body().is_end_stream() {
             return Ok(false);
         }
-        check_headers(request.headers())?;
-        Ok(!self.takes_body(request.method(), request.uri().path()))
+        let (method, path) = (request.method(), request.uri().path());
+        let takes_body = self.takes_body(method, path);
+        if takes_body {
+            check_headers(request.headers())?;
+        }
+        Ok(!takes_body && !is_harmless(method, path))
     }
 
     fn takes_body(&self, method: &Method, path: &str) -> bool {
@@ -50,6 +58,28 @@ impl Intake {
     }
 }
 
+/// Returns the first segments of a path after `/api/v1/`.
+fn segments(path: &str) -> Vec<&str> {
+    path.split('/').skip(3).take(4).collect()
+}
+
+/// Whether a request cannot change or remove data. Its client loses nothing if a body or a condition is ignored.
+pub(super) fn is_harmless(method: &Method, path: &str) -> bool {
+    if method != Method::POST {
+        return method.is_safe();
+    }
+    matches!(
+        segments(path).as_slice(),
+        ["cluster", "snapshot" | "transfer"]
+            | ["cluster", "members"]
+            | ["cluster", "members", _, "promote"]
+            | ["backups"]
+            | ["backups", _, "verify"]
+            | ["indexes", _, "reindex"]
+            | ["leases", _, "keep_alive"]
+    )
+}
+
 /// Reads a body that must be empty, and returns the request without it.
 pub(super) async fn emptied(request: Request<Body>) -> ApiResult<Request<Body>> {
     let (parts, body) = request.into_parts();
@@ -58,18 +88,43 @@ pub(super) async fn emptied(request: Request<Body>) -> ApiResult<Request<Body>> 
     Ok(Request::from_parts(parts, Body::empty()))
 }
 
+/// Rejects a request that may stay open if it would take one of the last streams of its HTTP/2 connection. Otherwise the
+/// client would hold back all its other requests, without an error.
+pub(super) fn check_streams<B>(request: &Request<B>, connection: &Progress) -> ApiResult<()> {
+    if !connection.is_crowded() || !may_stay_open(request.method(), request.uri().path()) {
+        return Ok(());
+    }
+    let message = format!(
+        "this connection has {} open requests: use another connection for more watches and waiting requests",
+        HTTP2_STREAMS_MAX - HTTP2_STREAMS_KEPT
+    );
+    Err(ApiError::new(ErrorKind::Overloaded, message))
+}
+
+fn may_stay_open(method: &Method, path: &str) -> bool {
+    match segments(path).as_slice() {
+        ["watch"] | ["elections" | "services", _, "observe"] | ["subscriptions", _, "events"] => true,
+        ["locks" | "elections", _] => method == Method::POST,
+        _ => false,
+    }
+}
+
 /// Rejects headers that say that the body is not the value itself.
 fn check_headers(headers: &HeaderMap) -> ApiResult<()> {
     let codings = headers.get_all(CONTENT_ENCODING).iter();
     let is_coded = codings
         .flat_map(|value| value.as_bytes().split(|byte| *byte == b','))
         .map(<[u8]>::trim_ascii)
-        .any(|coding| !coding.is_empty() && !coding.eq_ignore_ascii_case(b"identity"));
+        .any(|coding| {
+            !PLAIN
+                .iter()
+                .any(|plain| coding.eq_ignore_ascii_case(plain.as_bytes()))
+        });
     if is_coded {
         let message = "header content-encoding is not supported: send the body as it is, not compressed";
         return Err(refused(&CONTENT_ENCODING, message).status(StatusCode::UNSUPPORTED_MEDIA_TYPE));
     }
-    if headers.contains_key(CONTENT_RANGE) {
+    if !headers.get_all(CONTENT_RANGE).iter().all(is_whole) {
         let message = "header content-range is not supported: a value is always written as a whole";
         return Err(refused(&CONTENT_RANGE, message));
     }
@@ -87,14 +142,26 @@ fn check_headers(headers: &HeaderMap) -> ApiResult<()> {
     Ok(())
 }
 
+/// Whether a `Content-Range` names the whole value, such as `bytes 0-4/5`.
+fn is_whole(range: &HeaderValue) -> bool {
+    let range = range
+        .to_str()
+        .ok()
+        .and_then(|range| range.strip_prefix("bytes 0-")?.split_once('/'));
+    range.is_some_and(|(last, size)| {
+        let (last, size) = (last.parse::<u64>().ok(), size.parse::<u64>().ok());
+        last.is_some() && last == size.and_then(|size| size.checked_sub(1))
+    })
+}
+
 fn refused(header: &HeaderName, message: &str) -> ApiError {
     ApiError::new(ErrorKind::Unsupported, message).with("header", header.as_str().to_owned())
 }
 
-/// Rejects a body that the handler would not read. An empty object is accepted, because some libraries always send
-/// one.
+/// Rejects a body that the handler would not read. JSON without content is accepted, because some libraries always
+/// send some.
 fn check_empty(method: &Method, bytes: &[u8]) -> ApiResult<()> {
-    if bytes.trim_ascii().is_empty() {
+    if matches!(bytes.trim_ascii(), b"" | b"null" | b"[]" | b"\"\"") {
         return Ok(());
     }
     let fields: Option<BTreeMap<String, IgnoredAny>> = serde_json::from_slice(bytes).ok();
@@ -128,6 +195,21 @@ mod tests {
         ] {
             let headers = HeaderMap::from_iter([(name.parse().unwrap(), value.parse().unwrap())]);
             assert_eq!(check_headers(&headers).is_ok(), is_taken, "{name}: {value}");
+        }
+    }
+
+    #[test]
+    fn watches_and_waits_may_stay_open_and_renewals_do_not() {
+        for (method, path, stays) in [
+            (Method::GET, "/api/v1/watch", true),
+            (Method::GET, "/api/v1/subscriptions/a/events", true),
+            (Method::GET, "/api/v1/services/a/observe", true),
+            (Method::POST, "/api/v1/locks/a", true),
+            (Method::POST, "/api/v1/locks/a/keep_alive", false),
+            (Method::DELETE, "/api/v1/locks/a", false),
+            (Method::GET, "/api/v1/kv/watch", false),
+        ] {
+            assert_eq!(may_stay_open(&method, path), stays, "{method} {path}");
         }
     }
 }

@@ -18,6 +18,7 @@ impl Application for Pipeline {
     const NAME: &'static str = "http";
     const AWAITS_REQUESTS: bool = false;
     const RESERVES_STREAMS: bool = false;
+    const AUTHENTICATES: bool = true;
 
     fn stream<S>(
         &self,

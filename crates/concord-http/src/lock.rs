@@ -8,7 +8,8 @@ use super::body::{Json, MaybeJson};
 use super::condition::NoConditions;
 use super::docs::{ReadRefusals, WriteRefusals};
 use super::error::ApiResult;
-use super::hold::{self, LeaseOfBody, LeaseOfParams, NamesParams, NoIdempotencyKey, PathName, Wish};
+use super::hold::{self, LeaseOfBody, LeaseOfParams, NamesParams, PathName, Wish};
+use super::idempotency::{IdempotencyHeader, IdempotencyParams};
 use super::query::{NoQuery, Nothing, Query};
 use concord_kv::interface::recipes::{Kind, Place};
 
@@ -18,7 +19,7 @@ use concord_kv::interface::recipes::{Kind, Place};
 /// details are its lease and its fencing token.
 #[utoipa::path(
     post, path = "/api/v1/locks/{name}", tag = "locks",
-    params(("name" = String, Path, description = "The name, percent-encoded")),
+    params(("name" = String, Path, description = "The name, percent-encoded"), IdempotencyParams),
     request_body(content = AcquireBody, description = "May be empty"),
     responses(
         (status = 200, description = "The caller holds the lock", body = super::answer::Ok<HeldBody>),
@@ -28,7 +29,7 @@ pub(crate) async fn acquire(
     PathName(name): PathName,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    idempotency: IdempotencyHeader,
     MaybeJson(body): MaybeJson<AcquireBody>,
 ) -> ApiResult {
     let wish = Wish {
@@ -36,6 +37,7 @@ pub(crate) async fn acquire(
         lease: body.lease,
         wait: body.wait,
         value: Value::text(body.owner),
+        idempotency,
     };
     hold::take(&app, Kind::Lock, name, wish).await
 }
@@ -53,7 +55,7 @@ pub(crate) async fn keep_alive(
     PathName(name): PathName,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    _: IdempotencyHeader,
     Json(body): Json<LeaseOfBody>,
 ) -> ApiResult {
     hold::keep_alive(&app, Kind::Lock, &name, body.lease).await
@@ -62,7 +64,7 @@ pub(crate) async fn keep_alive(
 /// Releases a lock, or leaves its queue. The lease is revoked if no other key is attached to it.
 #[utoipa::path(
     delete, path = "/api/v1/locks/{name}", tag = "locks",
-    params(("name" = String, Path, description = "The name, percent-encoded"), LeaseOfParams),
+    params(("name" = String, Path, description = "The name, percent-encoded"), LeaseOfParams, IdempotencyParams),
     responses(
         (status = 200, description = "The lock was released, or the client has left the queue",
             body = super::answer::Ok<hold::ReleasedBody>),
@@ -72,10 +74,10 @@ pub(crate) async fn release(
     PathName(name): PathName,
     Query(params, ..): Query<LeaseOfParams>,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    idempotency: IdempotencyHeader,
 ) -> ApiResult {
     let held = Place::new(Kind::Lock, name.clone())?.key("", hold::lease_id(params.lease)?);
-    hold::release(&app, &name, &held, params.lease).await
+    hold::release(&app, &name, &held, params.lease, idempotency).await
 }
 
 /// Returns the holder of a lock and the queue for it.

@@ -21,12 +21,14 @@ use super::authenticate::Authenticator;
 use super::browsers::Browsers;
 use super::error::{ApiError, Shown};
 use super::handlers::Handlers;
-use super::intake::emptied;
+use super::health;
+use super::intake::{check_streams, emptied};
 use super::rate;
 use super::traced::{self, Tracer};
 use crate::prometheus::HttpStats;
 use concord_audit::Origin;
 use concord_kv::Concord;
+use concord_kv::interface::Caller;
 use concord_kv::limits::HTTP_UNREAD_TIMEOUT;
 use concord_kv::trace::{Arrival, TraceParent};
 
@@ -42,6 +44,8 @@ pub(crate) struct Pipeline {
     tracer: Tracer,
     /// The metrics of the main listener. `None`: the requests are not counted.
     stats: Option<Arc<HttpStats>>,
+    /// The state of the connection that this copy serves.
+    progress: Progress,
 }
 
 impl Pipeline {
@@ -57,6 +61,7 @@ impl Pipeline {
             browsers: Arc::new(browsers),
             tracer,
             stats: None,
+            progress: Progress::default(),
         }
     }
 
@@ -84,7 +89,10 @@ impl Pipeline {
     + Clone
     + Send
     + 'static {
-        let pipeline = Arc::new(self);
+        let pipeline = Arc::new(Self {
+            progress: progress.clone(),
+            ..self
+        });
         service_fn(move |mut request: Request<Incoming>| {
             let pipeline = Arc::clone(&pipeline);
             progress.set();
@@ -95,6 +103,8 @@ impl Pipeline {
                 request.extensions_mut().insert(client.clone());
             }
             let refused = pipeline.browsers.check(&request).err();
+            let refused = refused.or_else(|| check_streams(&request, &progress).err().map(Box::new));
+            health::treat_options_as_get(&mut request);
             let arrival = pipeline.tracer.arrive(&request);
             let origin = pipeline
                 .authenticator
@@ -170,6 +180,9 @@ impl Pipeline {
                 Ok(app) => app,
                 Err(refused) => return Ok(ApiError::from(refused).into_response()),
             };
+            if !self.progress.is_trusted() && !matches!(app.concord.caller(), Caller::Nobody) {
+                self.progress.trust();
+            }
             let request = match self.authenticator.intake().must_be_empty(&request) {
                 Ok(false) => Ok(request),
                 Ok(true) => Box::pin(emptied(request)).await,

@@ -12,7 +12,8 @@ use super::body::{self, Json};
 use super::condition::NoConditions;
 use super::docs::{ReadRefusals, WriteRefusals};
 use super::error::{ApiError, ApiResult};
-use super::hold::{self, LeaseOfBody, LeaseOfParams, NoIdempotencyKey, PathInstance, PathName};
+use super::hold::{self, LeaseOfBody, LeaseOfParams, PathInstance, PathName};
+use super::idempotency::{IdempotencyHeader, IdempotencyParams};
 use super::query::{NoQuery, Query};
 use super::value::value_of;
 use concord_kv::recipes::Instance;
@@ -101,7 +102,7 @@ pub(crate) async fn register(
     PathInstance(instance): PathInstance,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    _: IdempotencyHeader,
     Json(body): Json<RegisterBody>,
 ) -> ApiResult {
     let value = value_of(&body.value, body.format)?;
@@ -155,7 +156,7 @@ pub(crate) async fn keep_alive(
     PathInstance(instance): PathInstance,
     _: NoQuery,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    _: IdempotencyHeader,
     Json(body): Json<LeaseOfBody>,
 ) -> ApiResult {
     let lease = hold::lease_id(body.lease)?;
@@ -177,7 +178,7 @@ pub(crate) async fn keep_alive(
     params(
         ("service" = String, Path, description = "The service, percent-encoded"),
         ("instance" = String, Path, description = "The instance, percent-encoded"),
-        LeaseOfParams),
+        LeaseOfParams, IdempotencyParams),
     responses(
         (status = 200, description = "The instance is no longer registered",
             body = super::answer::Ok<hold::ReleasedBody>),
@@ -188,10 +189,10 @@ pub(crate) async fn deregister(
     PathInstance(instance): PathInstance,
     Query(params, ..): Query<LeaseOfParams>,
     _: NoConditions,
-    _: NoIdempotencyKey,
+    idempotency: IdempotencyHeader,
 ) -> ApiResult {
     let key = app.concord.registry().key(&service, &instance)?;
-    hold::release(&app, &instance, &key.to_string(), params.lease).await
+    hold::release(&app, &instance, &key.to_string(), params.lease, idempotency).await
 }
 
 /// The instances of a service.

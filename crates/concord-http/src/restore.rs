@@ -14,7 +14,7 @@ use super::backup::{BackupBody, PathBackup};
 use super::body::{Declared, MaybeJson, MediaType};
 use super::docs::{ReadRefusals, WriteRefusals};
 use super::error::{ApiError, ApiResult};
-use super::idempotency::Bare;
+use super::idempotency::AtMostOnce;
 use super::query::{NoQuery, Query};
 use concord_kv::ErrorKind;
 use concord_kv::backup::{RestoreOptions, RestoredBackup};
@@ -85,7 +85,7 @@ pub(crate) struct ProgressAnswer {
 pub(crate) async fn receive(
     app: App,
     Query(params, ..): Query<RestoreParams>,
-    _: Bare,
+    _: AtMostOnce,
     declared: Declared,
     body: Body,
 ) -> ApiResult {
@@ -140,7 +140,7 @@ pub(crate) async fn restore(
     app: App,
     PathBackup(name): PathBackup,
     _: NoQuery,
-    _: Bare,
+    _: AtMostOnce,
     MaybeJson(params): MaybeJson<RestoreParams>,
 ) -> ApiResult {
     answer(app.concord.backups().restore(&name, params.into()).await?)

@@ -35,6 +35,7 @@ pub(crate) fn serve(
     let (router, tables) = router::build(common, config).map_err(io::Error::other)?;
     let names = tables.methods.iter().map(|(route, _)| route.clone());
     let routes = Arc::new(Routes::new(names.collect()));
+    Limits::set_budget(config);
     let limits = Limits::new(config).within_open_files(node, "http");
     let stats = HttpStats::new(Arc::clone(&routes), &tables.methods, limits.connections_max);
     let stats = Arc::new(stats);

@@ -37,7 +37,7 @@ pub mod recipes {
     pub use crate::recipes::name::{Home, Kind, Place};
 }
 
-/// Memory limits for large answers.
+/// The budget for memory in flight: request bodies, large answers and clients without a token.
 pub mod room {
     pub use crate::room::*;
 }
@@ -92,6 +92,11 @@ pub trait Server: Send + Sync {
 
     /// How long it continues to serve requests after a shutdown has begun.
     fn drain(&self) -> Option<Duration>;
+
+    /// The number of open connections, and their limit. `None`: it does not report them here.
+    fn connections(&self) -> Option<(usize, usize)> {
+        None
+    }
 
     /// Accepts no more requests, and waits for those in flight.
     fn shutdown(self: Box<Self>) -> BoxFuture<'static, ()>;

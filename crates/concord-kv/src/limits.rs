@@ -31,8 +31,33 @@ pub const ELECTION_MAX: Duration = Duration::from_secs(60);
 /// Answers up to this size never wait for memory. Larger ones are sent in chunks of this size.
 pub const ANSWER_SMALL_BYTES: usize = 64 << 10;
 
-/// The memory for larger answers, over all connections. Further answers wait until memory is free.
+/// The memory for larger answers in release 0.2.0. It is now a part of the budget for memory in flight: see
+/// [`room::usage`](crate::interface::room::usage).
 pub const ANSWERS_BYTES_MAX: usize = 256 << 20;
+
+/// The default budget for memory in flight, as a fraction of the memory of the process: one part in this many.
+pub const IN_FLIGHT_PART_OF_MEMORY: u64 = 6;
+
+/// The smallest budget for memory in flight.
+pub const IN_FLIGHT_BYTES_MIN: usize = 32 << 20;
+
+/// The largest budget for memory in flight, unless a larger one is set.
+pub const IN_FLIGHT_DEFAULT_BYTES_MAX: usize = 2 << 30;
+
+/// Request bodies up to this size do not count against the budget. They are smaller than the state of their request.
+pub const BODY_FREE_BYTES: usize = 4 << 10;
+
+/// Request bodies up to this size never wait for memory, and count only while they are incomplete.
+pub const BODY_SMALL_BYTES: usize = 64 << 10;
+
+/// The number of copies that are reserved for the work on a larger body: command, log entry and messages to other nodes.
+pub const BODY_COPIES: usize = 3;
+
+/// The time in which a client must send [`BODY_SMALL_BYTES`] of its body while other requests need the memory.
+pub const BODY_STALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The memory that is counted for each open request on a connection on which nobody has authenticated.
+pub const STREAM_BYTES: usize = 32 << 10;
 
 /// The memory reserved for a page whose size is not yet known.
 pub const PAGE_ROOM_BYTES: usize = 8 << 20;
@@ -199,8 +224,8 @@ pub const TOKEN_USES_RETRY: Duration = Duration::from_secs(30);
 /// The number of token uses that one command records.
 pub const TOKEN_USES_AT_ONCE: usize = 500;
 
-/// The number of requests that can wait for the hash of a password.
-pub const PASSWORDS_WAITING_MAX: usize = 100;
+/// The number of requests that can wait for the hash of a password. One address gets at most half of them.
+pub const PASSWORDS_WAITING_MAX: usize = 2_048;
 
 /// The pause between two attempts to create the first token while the cluster is not ready.
 pub const BOOTSTRAP_PAUSE: Duration = Duration::from_millis(200);
@@ -248,7 +273,10 @@ pub const HTTP_NO_BODY_BYTES_MAX: usize = 64 << 10;
 pub const HTTP_HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// The largest number of concurrent requests on one HTTP/2 connection.
-pub const HTTP2_STREAMS_MAX: u32 = 256;
+pub const HTTP2_STREAMS_MAX: u32 = 16_384;
+
+/// The number of these that watches and other requests that stay open cannot take.
+pub const HTTP2_STREAMS_KEPT: u32 = 256;
 
 /// The idle time after which an HTTP/2 client receives a ping.
 pub const HTTP2_PING_INTERVAL: Duration = Duration::from_secs(30);

@@ -1,12 +1,22 @@
-//! Limits the memory for large answers.
+//! The budget for memory in flight: what the requests and answers of all clients of this process may use together.
 //!
-//! An answer stays in memory until its client has read it, and there may be many slow clients. An answer that may be
-//! large therefore waits for free memory before it is created. Small answers never wait. Neither do those to a program
-//! that embeds the node, because the program keeps them anyway.
+//! The budget has fixed parts, so that no kind of use can take the memory of another:
 //!
 //! ```text
-//!   listener: scope ─▶ handler ─▶ read: a view, then enter ─▶ the page is created ─▶ listener: its bytes hold the seat
+//!   a client without a token ─▶ without_token: the connection that uses most is closed
+//!   a small body that is incomplete ─▶ small_bodies
+//!   a large body arrives ─▶ bodies ─▶ it is complete ─▶ work ─▶ a large answer is created ─▶ answers ─▶ it is read
 //! ```
+//!
+//! A request waits for the parts in this order only, and never for a part of which it holds something. So requests
+//! cannot wait for each other in a circle. Small requests that arrive whole and small answers use no part. Neither do
+//! the calls of a program that embeds the node, because the program keeps their data anyway.
+
+mod part;
+mod strangers;
+#[cfg(test)]
+mod tests;
+mod upload;
 
 use std::cell::RefCell;
 
@@ -14,25 +24,36 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+use self::part::{ANSWERS, BODIES, SMALL_BODIES, WITHOUT_TOKEN, WORK};
+pub use self::part::{Seat, Usage, set_budget};
+pub use self::strangers::Stranger;
+pub use self::upload::Upload;
 use crate::error::{Error, ErrorKind};
-use crate::limits::{ANSWER_SMALL_BYTES, ANSWERS_BYTES_MAX, EXPORTS_MAX, REQUEST_TIMEOUT};
-
-/// The unit in which memory is counted.
-const UNIT_BYTES: usize = 1 << 10;
-
-/// One limit for the whole process, because the process shares its memory.
-static ROOM: Semaphore = Semaphore::const_new(ANSWERS_BYTES_MAX / UNIT_BYTES);
+use crate::limits::{ANSWER_SMALL_BYTES, EXPORTS_MAX};
 
 /// The limit for answers that are created while they are sent.
 static EXPORTS: Semaphore = Semaphore::const_new(EXPORTS_MAX);
 
 tokio::task_local! {
-    static REQUEST: RefCell<Option<Seat>>;
+    static REQUEST: RefCell<Request>;
 }
 
-/// The memory reserved for one answer. Dropping this value releases it.
+/// The state of the current request.
 #[derive(Debug)]
-pub struct Seat(SemaphorePermit<'static>);
+struct Request {
+    answer: Option<Seat>,
+    /// The memory of a large body and of its copies. Boxed, because every request moves this state.
+    body: Option<Box<[Seat; 2]>>,
+    /// The factor for the memory of its answer.
+    answer_copies: u8,
+    /// Whether other requests share its connection.
+    is_multiplexed: bool,
+}
+
+/// Returns the use of each part of the budget.
+pub fn usage() -> [Usage; 5] {
+    [&ANSWERS, &BODIES, &SMALL_BODIES, &WORK, &WITHOUT_TOKEN].map(part::Part::usage)
+}
 
 /// Reserves one of the concurrent exports until the result is dropped. Each export holds a thread, an old view or a
 /// file for as long as the client reads it.
@@ -49,18 +70,18 @@ pub async fn enter(bytes: usize) -> Result<(), Error> {
     if bytes <= ANSWER_SMALL_BYTES {
         return Ok(());
     }
-    match REQUEST.try_with(|seat| seat.borrow().is_some()) {
+    match REQUEST.try_with(|request| request.borrow().answer.is_some()) {
         // The request has its reservation already, or the caller is the embedding program, which sends no answer.
         Ok(true) | Err(_) => return Ok(()),
         Ok(false) => {}
     }
-    let Ok(Ok(permit)) = tokio::time::timeout(REQUEST_TIMEOUT, ROOM.acquire_many(units(bytes))).await else {
+    let Some(seat) = ANSWERS.take_in_time(bytes).await else {
         return Err(Error::new(
             ErrorKind::Overloaded,
             "too many large answers are waiting for slow clients: try again, or request less at once",
         ));
     };
-    REQUEST.with(|seat| seat.replace(Some(Seat(permit))));
+    REQUEST.with(|request| request.borrow_mut().answer = Some(seat));
     Ok(())
 }
 
@@ -69,17 +90,46 @@ pub fn is_scope() -> bool {
     REQUEST.try_with(|_| ()).is_ok()
 }
 
-/// Limits the request to the total, so that the largest answers are created one by one.
-fn units(bytes: usize) -> u32 {
-    let units = bytes.div_ceil(UNIT_BYTES).min(ANSWERS_BYTES_MAX / UNIT_BYTES);
-    u32::try_from(units).unwrap_or(u32::MAX)
+/// Runs the work of a request that has its connection to itself. Also returns the memory that was reserved for its
+/// answer.
+pub fn scope<T>(work: impl Future<Output = T>) -> impl Future<Output = (T, Option<Seat>)> {
+    scope_on(false, work)
 }
 
-/// Runs the work of a request. Also returns the memory that was reserved for its answer.
+/// Like [`scope`]. `is_multiplexed`: other requests share the connection, as in HTTP/2.
 // Not `async`: that would make the future several times as large as `work`.
-pub fn scope<T>(work: impl Future<Output = T>) -> impl Future<Output = (T, Option<Seat>)> {
-    let work = work.map(|done| (done, REQUEST.with(RefCell::take)));
-    REQUEST.scope(RefCell::default(), work)
+pub fn scope_on<T>(
+    is_multiplexed: bool,
+    work: impl Future<Output = T>,
+) -> impl Future<Output = (T, Option<Seat>)> {
+    let work = work.map(|done| (done, REQUEST.with(|request| request.borrow_mut().answer.take())));
+    let request = Request {
+        answer: None,
+        body: None,
+        answer_copies: 1,
+        is_multiplexed,
+    };
+    REQUEST.scope(RefCell::new(request), work)
+}
+
+/// Says that the answer to the current request is converted to another format, which needs `copies` times its size.
+/// [`seat`] and [`Seat::fit`] then reserve that much.
+pub fn convert_answer(copies: u8) {
+    // Outside a request, no answer is sent.
+    let _ = REQUEST.try_with(|request| request.borrow_mut().answer_copies = copies);
+}
+
+/// Counts the finished answer to the current request. Never waits, because the bytes are already in memory.
+pub fn count_answer(bytes: usize) {
+    if bytes > ANSWER_SMALL_BYTES {
+        // Outside a request, no answer is sent.
+        let _ = REQUEST.try_with(|request| request.borrow_mut().answer = Some(ANSWERS.count(bytes)));
+    }
+}
+
+fn with_copies(bytes: usize) -> usize {
+    let copies = REQUEST.try_with(|request| request.borrow().answer_copies);
+    bytes.saturating_mul(copies.map_or(1, usize::from))
 }
 
 /// Waits for memory for a part of an endless answer. The wait is limited by the time that other clients have to read.
@@ -87,12 +137,23 @@ pub async fn seat(bytes: usize) -> Option<Seat> {
     if bytes <= ANSWER_SMALL_BYTES {
         return None;
     }
-    ROOM.acquire_many(units(bytes)).await.ok().map(Seat)
+    Some(ANSWERS.take(with_copies(bytes)).await)
 }
 
-/// Whether large answers have to wait now, or will soon.
+/// Like [`seat`], and counts a refusal if `timeout` passes.
+pub async fn seat_within(bytes: usize, timeout: std::time::Duration) -> Result<Option<Seat>, Error> {
+    tokio::time::timeout(timeout, seat(bytes)).await.map_err(|_| {
+        ANSWERS.refuse();
+        Error::new(
+            ErrorKind::Overloaded,
+            "too many large answers are waiting for slow clients",
+        )
+    })
+}
+
+/// Whether large answers have to wait now.
 pub fn is_scarce() -> bool {
-    ROOM.available_permits() < ANSWERS_BYTES_MAX / UNIT_BYTES / 2
+    ANSWERS.is_scarce()
 }
 
 /// Bytes that keep their reservation until the last reference is dropped.
@@ -114,59 +175,11 @@ impl Seat {
     }
 
     /// Adjusts the reservation to an answer whose size is now known. Never waits, because the bytes are already in
-    /// memory.
+    /// memory. If they exceed the budget, later answers wait longer.
     pub fn fit(seat: Option<Self>, bytes: usize) -> Option<Self> {
-        let wanted = units(bytes);
-        let Some(Self(mut permit)) = seat else {
-            return ROOM.try_acquire_many(wanted).ok().map(Self);
-        };
-        let held = u32::try_from(permit.num_permits()).unwrap_or(u32::MAX);
-        if held > wanted {
-            drop(permit.split(permit.num_permits() - usize::try_from(wanted).unwrap_or(0)));
-        } else if let Ok(more) = ROOM.try_acquire_many(wanted - held) {
-            permit.merge(more);
-        }
-        Some(Self(permit))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn a_large_answer_waits_for_room_and_a_small_one_does_not() {
-        let large = ANSWERS_BYTES_MAX / 2;
-        let (entered, first) = scope(enter(large)).await;
-        entered.unwrap();
-        let (entered, second) = scope(enter(large)).await;
-        entered.unwrap();
-        assert!(is_scarce());
-        let (small, place) = scope(enter(ANSWER_SMALL_BYTES)).await;
-        assert!(small.is_ok() && place.is_none());
-        enter(large).await.expect("this answer is not sent");
-        let (refused, _) = scope(enter(large)).await;
-        assert_eq!(refused.unwrap_err().kind(), ErrorKind::Overloaded);
-        // The first answer turned out to be small.
-        let first = Seat::fit(first, 2 * UNIT_BYTES);
-        assert_eq!(ROOM.available_permits(), large / UNIT_BYTES - 2);
-        scope(enter(large / 2)).await.0.unwrap();
-        drop((first, second));
-        assert_eq!(ROOM.available_permits(), ANSWERS_BYTES_MAX / UNIT_BYTES);
-        // A part of a stream keeps its reservation as long as any of its bytes are referenced.
-        let part = seat(large).await.unwrap().hold(Bytes::from_static(b"part"));
-        let rest = part.slice(3..);
-        drop(part);
-        assert_eq!(ROOM.available_permits(), large / UNIT_BYTES);
-        drop(rest);
-        assert_eq!(ROOM.available_permits(), ANSWERS_BYTES_MAX / UNIT_BYTES);
-    }
-
-    #[test]
-    fn exports_are_bounded_in_number() {
-        let running: Vec<_> = (0..EXPORTS_MAX).map(|_| export().unwrap()).collect();
-        assert_eq!(export().unwrap_err().kind(), ErrorKind::Overloaded);
-        drop(running);
-        drop(export().unwrap());
+        // Counted first, so that no other answer takes the memory in between.
+        let fitted = ANSWERS.count(with_copies(bytes));
+        drop(seat);
+        Some(fitted)
     }
 }

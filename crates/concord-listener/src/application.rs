@@ -27,6 +27,10 @@ pub trait Application: Clone + Send + Sync + 'static {
     /// each part reserves its own.
     const RESERVES_STREAMS: bool;
 
+    /// Whether the service calls [`Progress::trust`]. If it does, the connections of other clients have limited memory,
+    /// and are closed when new connections wait.
+    const AUTHENTICATES: bool = false;
+
     /// Returns the counters for the bytes of all connections. `None`: they are not counted here.
     fn traffic(&self) -> Option<&Arc<Traffic>> {
         None

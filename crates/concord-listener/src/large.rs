@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
-use axum::http::Request;
+use axum::http::{Request, Version};
 use axum::response::Response;
 use futures::FutureExt as _;
 use hyper::body::{Frame, Incoming, SizeHint};
@@ -120,9 +120,10 @@ where
         + Send
         + 'static,
 {
-    service_fn(move |request| {
+    service_fn(move |request: Request<Incoming>| {
         let pace = Arc::clone(&pace);
-        let answer = room::scope(service.call(request)).map(move |(answer, seat)| {
+        let is_multiplexed = request.version() == Version::HTTP_2;
+        let answer = room::scope_on(is_multiplexed, service.call(request)).map(move |(answer, seat)| {
             let Ok(answer) = answer;
             Ok::<_, Infallible>(sent(answer, seat, pace, reserves_streams))
         });

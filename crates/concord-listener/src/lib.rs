@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The listener limits the number of connections, the time for handshakes, request heads and slow clients, the memory
-//! for large responses, and the time of a shutdown.
+//! for large responses and for clients without a token, and the time of a shutdown.
 
 mod address;
 mod application;
@@ -19,6 +19,7 @@ mod listener;
 mod patience;
 mod progress;
 mod requests;
+mod stranger;
 mod tls;
 mod unread;
 

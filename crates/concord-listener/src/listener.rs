@@ -10,17 +10,21 @@
 //! next request could already be on its way, and the client would not know whether it was performed. Connections
 //! therefore stay open for a moment, and connections in use end with a response.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Context;
 use std::time::Duration;
 
 use concord_kv::config::{Config, ConfigError, HttpConfig};
+use concord_kv::interface::room;
 use concord_kv::limits;
 use concord_net::tls::{LogWindow, Tls};
+use futures::future::{BoxFuture, FutureExt as _};
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
@@ -38,6 +42,7 @@ use crate::linger::Lingering;
 use crate::patience::Patient;
 use crate::progress::Progress;
 use crate::requests::{Requests, Running};
+use crate::stranger::{self, Scale, WINDOW_BYTES};
 use crate::tls::{self, ClientCertificate};
 
 /// The limits of a listener.
@@ -69,7 +74,23 @@ impl Limits {
         if http.drain.is_some_and(|drain| drain > limits::HTTP_DRAIN_MAX) {
             return Err(ConfigError::invalid("http.drain", "must be at most five minutes"));
         }
+        if http
+            .in_flight_bytes_max
+            .is_some_and(|bytes| bytes < limits::IN_FLIGHT_BYTES_MIN)
+        {
+            return Err(ConfigError::invalid(
+                "http.in_flight_bytes_max",
+                "must be at least 32 MiB",
+            ));
+        }
         Ok(())
+    }
+
+    /// Sets the budget for memory in flight, if the settings have one. It applies to all listeners of the process.
+    pub fn set_budget(http: &HttpConfig) {
+        if let Some(bytes) = http.in_flight_bytes_max {
+            room::set_budget(bytes);
+        }
     }
 
     /// Returns the limits in the settings of HTTP.
@@ -99,6 +120,8 @@ pub struct Listener {
     stop: Option<oneshot::Sender<()>>,
     task: JoinHandle<()>,
     name: &'static str,
+    open: Arc<AtomicUsize>,
+    connections_max: usize,
 }
 
 impl Listener {
@@ -115,7 +138,9 @@ impl Listener {
     ) -> io::Result<Self> {
         let local_addr = socket.local_addr()?;
         let (stop, stopped) = oneshot::channel();
+        let open = Arc::new(AtomicUsize::new(0));
         let acceptor = Acceptor {
+            open: Arc::clone(&open),
             application,
             limits: *limits,
             tls,
@@ -129,7 +154,14 @@ impl Listener {
             stop: Some(stop),
             task,
             name: A::NAME,
+            open,
+            connections_max: limits.connections_max,
         })
+    }
+
+    /// Returns the number of open connections, and their limit.
+    pub fn connections(&self) -> (usize, usize) {
+        (self.open.load(Ordering::Relaxed), self.connections_max)
     }
 
     /// Returns the bound address.
@@ -161,6 +193,7 @@ fn builder(limits: &Limits, requests: Requests, between: Between) -> auto::Build
     http2
         .timer(TokioTimer::new())
         .max_concurrent_streams(limits.streams_max)
+        .initial_connection_window_size(WINDOW_BYTES)
         .keep_alive_interval(limits::HTTP2_PING_INTERVAL)
         .keep_alive_timeout(limits.header_timeout);
     if let Some(cancelled_max) = limits.cancelled_max {
@@ -176,6 +209,8 @@ struct Acceptor<A> {
     /// Dropped when the listener stops. TLS handshakes in progress then end too.
     stopping: watch::Sender<()>,
     permits: Arc<Semaphore>,
+    /// The number of connections. The permits do not show it, because the next connection has one already.
+    open: Arc<AtomicUsize>,
     /// Limits the log lines about taken permits.
     at_limit: LogWindow,
 }
@@ -270,11 +305,11 @@ impl<A: Application> Acceptor<A> {
                 idle_timeout: self.limits.idle_timeout,
                 permits: Arc::clone(&self.permits),
             },
-            permit,
+            place: Place::new(permit, &self.open),
             watcher: graceful.watcher(),
         };
         let Some(tls) = self.tls.clone() else {
-            tokio::spawn(connection.serve(stream, None));
+            tokio::spawn(connection.serve(stream, None, pending().boxed()));
             return;
         };
         let mut stopping = self.stopping.subscribe();
@@ -287,9 +322,33 @@ impl<A: Application> Acceptor<A> {
                 secured = tls::secure(&tls, stream, connection.source, connection.limits.header_timeout, refusal) => secured,
             };
             if let Some(secured) = secured {
-                connection.serve(secured.stream, secured.client).await;
+                connection
+                    .serve(secured.stream, secured.client, secured.refused)
+                    .await;
             }
         });
+    }
+}
+
+/// A connection's share of the limit.
+struct Place {
+    _permit: OwnedSemaphorePermit,
+    open: Arc<AtomicUsize>,
+}
+
+impl Place {
+    fn new(permit: OwnedSemaphorePermit, open: &Arc<AtomicUsize>) -> Self {
+        open.fetch_add(1, Ordering::Relaxed);
+        Self {
+            _permit: permit,
+            open: Arc::clone(open),
+        }
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -300,20 +359,28 @@ struct Connection<A> {
     source: Option<IpAddr>,
     limits: Limits,
     between: Between,
-    permit: OwnedSemaphorePermit,
+    place: Place,
     watcher: Watcher,
 }
 
 impl<A: Application> Connection<A> {
-    async fn serve<S>(self, stream: S, certificate: Option<ClientCertificate>)
-    where
+    /// `refused` completes when the certificate of the client is no longer accepted.
+    async fn serve<S>(
+        self,
+        stream: S,
+        certificate: Option<ClientCertificate>,
+        refused: BoxFuture<'static, ()>,
+    ) where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let progress = self.between.progress.clone();
+        let (progress, permits) = (self.between.progress.clone(), Arc::clone(&self.between.permits));
+        if !A::AUTHENTICATES {
+            progress.trust();
+        }
         let stream = Patient::new(stream, progress.clone(), limits::HTTP_READ_TIMEOUT)
             .counted(self.application.traffic().cloned());
         let stream = Lingering::new(stream, progress.clone());
-        let requests = Requests::default();
+        let requests = Requests::counted_in(progress.clone());
         let stream = Gathered::new(self.application.stream(stream, &progress), requests.clone());
         let pace = Arc::new(Pace::default());
         let service = self.application.service(Client {
@@ -329,7 +396,12 @@ impl<A: Application> Connection<A> {
         let mut running = Running::new(requests);
         // The next read or write of the HTTP library reports the same error.
         let mut send = move |context: &mut Context<'_>| drop(stream.poll_send(context));
-        let mut connection = poll_fn(move |context| running.poll(connection.as_mut(), &mut send, context));
+        let (mut scale, displaced) = Scale::new(progress.clone());
+        let mut connection = poll_fn(move |context| {
+            let ended = running.poll(connection.as_mut(), &mut send, context);
+            scale.weigh();
+            ended
+        });
         // The time limit of the library starts only when it knows the HTTP version. Without this limit, a client that
         // sends nothing could keep its connection forever.
         let served = async {
@@ -343,17 +415,25 @@ impl<A: Application> Connection<A> {
                 }
             }
         };
-        let ended = tokio::select! {
-            biased; // check for the end of the connection first
-            ended = served => ended,
-            () = pace.given_up() => {
-                tracing::debug!("{} connection closed: the client does not read the response", A::NAME);
-                Ok(())
+        // In a set, so that these futures are polled only when one of them is woken, and not for each request.
+        let mut closed = FuturesUnordered::from_iter([async {
+            tokio::select! {
+                biased; // any order
+                () = refused => "its certificate is no longer accepted",
+                () = pace.given_up() => "the client does not read the response",
+                () = displaced => "other clients without a token need its memory",
+                () = stranger::outstayed(&progress, &permits, self.limits.header_timeout) => {
+                    "it has had no authenticated request, and all connections are in use"
+                }
             }
-        };
-        if let Err(error) = ended {
-            tracing::debug!(%error, "{} connection ended early", A::NAME);
+        }]);
+        tokio::select! {
+            biased; // a connection that must be closed takes no more requests
+            Some(why) = closed.next() => tracing::debug!("{} connection closed: {why}", A::NAME),
+            ended = served => if let Err(error) = ended {
+                tracing::debug!(%error, "{} connection ended early", A::NAME);
+            },
         }
-        drop(self.permit);
+        drop(self.place);
     }
 }

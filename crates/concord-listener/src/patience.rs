@@ -113,13 +113,18 @@ impl<S: AsyncRead + Unpin> AsyncRead for Patient<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if !self.progress.may_read() {
+            // The task of the connection counts its memory, and then reads on.
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
         self.progress.read();
+        let bytes = buffer.filled().len().saturating_sub(before);
+        self.progress.received(bytes);
         if let Some(traffic) = &self.traffic {
-            traffic
-                .received
-                .add(buffer.filled().len().saturating_sub(before) as u64);
+            traffic.received.add(bytes as u64);
         }
         Poll::Ready(Ok(()))
     }

@@ -1,7 +1,12 @@
 //! The state that the listener, the service and the stream of a connection share.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+
+use concord_kv::limits::{HTTP2_STREAMS_KEPT, HTTP2_STREAMS_MAX};
+
+/// The bytes that a connection without an authenticated request may read before its memory is counted again.
+const UNWEIGHED_BYTES_MAX: usize = 16 << 10;
 
 /// The state that the service of a connection shares with the stream below the HTTP library.
 #[derive(Clone, Debug, Default)]
@@ -18,6 +23,12 @@ struct Flags {
     reads: AtomicU64,
     /// Whether anything was written.
     has_written: AtomicBool,
+    /// Whether a request was authenticated, or needed no token.
+    is_trusted: AtomicBool,
+    /// The bytes that were read, and not yet counted against the memory for clients without a token.
+    unweighed: AtomicUsize,
+    /// The number of open requests of HTTP/2.
+    open: AtomicUsize,
 }
 
 impl Progress {
@@ -29,6 +40,46 @@ impl Progress {
     /// Whether a request has passed the HTTP library.
     pub fn is_set(&self) -> bool {
         self.0.has_request.load(Ordering::Relaxed)
+    }
+
+    /// Records that a request was authenticated, or that the node asks for no token.
+    pub fn trust(&self) {
+        self.0.is_trusted.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether [`Progress::trust`] was called.
+    pub fn is_trusted(&self) -> bool {
+        self.0.is_trusted.load(Ordering::Relaxed)
+    }
+
+    /// Whether the connection has so many open requests that it should take no more that stay open.
+    pub fn is_crowded(&self) -> bool {
+        self.open() >= (HTTP2_STREAMS_MAX - HTTP2_STREAMS_KEPT) as usize
+    }
+
+    pub(crate) fn open(&self) -> usize {
+        self.0.open.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_open(&self, requests: usize) {
+        self.0.open.store(requests, Ordering::Relaxed);
+    }
+
+    /// Whether the connection may read before its memory is counted again.
+    pub(crate) fn may_read(&self) -> bool {
+        self.is_trusted() || self.0.unweighed.load(Ordering::Relaxed) < UNWEIGHED_BYTES_MAX
+    }
+
+    /// Records bytes that were read.
+    pub(crate) fn received(&self, bytes: usize) {
+        if !self.is_trusted() {
+            self.0.unweighed.fetch_add(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the bytes that were read since the last call.
+    pub(crate) fn take_unweighed(&self) -> usize {
+        self.0.unweighed.swap(0, Ordering::Relaxed)
     }
 
     /// Counts a read.

@@ -23,6 +23,8 @@ use futures::stream::FuturesUnordered;
 use hyper::rt::Executor;
 use parking_lot::Mutex;
 
+use crate::progress::Progress;
+
 /// The requests that the HTTP library has received and that do not run yet. HTTP/1 does not use it.
 #[derive(Clone, Default)]
 pub(super) struct Requests(Arc<Received>);
@@ -31,9 +33,18 @@ pub(super) struct Requests(Arc<Received>);
 struct Received {
     new: Mutex<Vec<BoxFuture<'static, ()>>>,
     has_any: AtomicBool,
+    progress: Progress,
 }
 
 impl Requests {
+    /// Returns an empty list that counts the open requests in `progress`.
+    pub(super) fn counted_in(progress: Progress) -> Self {
+        Self(Arc::new(Received {
+            progress,
+            ..Received::default()
+        }))
+    }
+
     /// Whether the connection has received a request of HTTP/2.
     pub(super) fn are_http2(&self) -> bool {
         self.0.has_any.load(Ordering::Relaxed)
@@ -43,6 +54,7 @@ impl Requests {
 impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Requests {
     fn execute(&self, request: F) {
         self.0.has_any.store(true, Ordering::Relaxed);
+        self.0.progress.set_open(self.0.progress.open() + 1);
         self.0.new.lock().push(Box::pin(request));
     }
 }
@@ -93,6 +105,7 @@ impl Running {
                 self.requests.extend(new);
             }
             while let Poll::Ready(Some(_)) = self.requests.poll_next_unpin(context) {}
+            self.received.0.progress.set_open(self.requests.len());
             if self.signal.is_woken() {
                 // More output follows.
                 continue;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use concord_kv::config::{ConfigError, TlsNames, open_tls};
 use concord_net::tls::{CertificateFacts, Tls, TlsFailure, TlsPurpose, TlsServerStream, TlsSettings};
+use futures::future::{BoxFuture, FutureExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -54,6 +55,8 @@ impl ClientCertificate {
 pub(super) struct Secured {
     pub(super) stream: TlsServerStream<TcpStream>,
     pub(super) client: Option<ClientCertificate>,
+    /// Completes when the certificate of the client has expired, or its authority was removed.
+    pub(super) refused: BoxFuture<'static, ()>,
 }
 
 /// Performs the TLS handshake within the time limit. `None`: the connection is closed and the reason was logged.
@@ -82,7 +85,12 @@ pub(super) async fn secure(
             if let Some(client) = &client {
                 tracing::debug!(name = client.common_name(), "accepted a client certificate");
             }
-            Some(Secured { stream, client })
+            let refused = std::future::pending().boxed();
+            Some(Secured {
+                stream,
+                client,
+                refused,
+            })
         }
         // Log the reason for the operator. The client receives only a TLS alert.
         Err(error @ (TlsFailure::Refused(_) | TlsFailure::Certificate(_))) => {

@@ -54,6 +54,11 @@ impl Frames {
                 None => return self.status(),
                 Some(Err(error)) => return Err(Status::internal(error.to_string())),
                 Some(Ok(frame)) => match frame.into_data() {
+                    // A large message is not copied, and so keeps the memory that was reserved for it.
+                    Ok(data) if self.buffer.len() == PREFIX_BYTES && self.length() == Some(data.len()) => {
+                        self.buffer.clear();
+                        return Ok(Some(data));
+                    }
                     Ok(data) if self.buffer.is_empty() => self.buffer = BytesMut::from(data),
                     Ok(data) => self.buffer.extend_from_slice(&data),
                     Err(frame) => self.trailers.extend(frame.into_trailers().unwrap_or_default()),
@@ -62,10 +67,13 @@ impl Frames {
         }
     }
 
+    /// Returns the length of the next message, if its prefix has arrived.
+    fn length(&self) -> Option<usize> {
+        usize::try_from(self.buffer.get(1..PREFIX_BYTES)?.get_u32()).ok()
+    }
+
     fn take(&mut self) -> Option<Bytes> {
-        let mut prefix = self.buffer.get(..PREFIX_BYTES)?;
-        prefix.advance(1);
-        let end = PREFIX_BYTES.checked_add(usize::try_from(prefix.get_u32()).ok()?)?;
+        let end = PREFIX_BYTES.checked_add(self.length()?)?;
         if self.buffer.len() < end {
             return None;
         }

@@ -1,10 +1,13 @@
-//! Reads a request body that has one JSON object after another. Limits the size of each, and the time for it.
+//! Reads a request body that has one JSON object after another. Limits the size, the memory and the time of each.
 
 use axum::body::{Body, BodyDataStream};
 use bytes::{Buf as _, Bytes, BytesMut};
-use concord_kv::limits::HTTP_BODY_TIMEOUT;
+use concord_kv::interface::room::Upload;
+use concord_kv::limits::{BODY_FREE_BYTES, HTTP_BODY_TIMEOUT};
 use futures::StreamExt as _;
 use tokio::time::{Instant, timeout_at};
+
+use crate::limits::{JSON_VALUES_MAX, WITHOUT_TOKEN_BYTES_MAX};
 
 /// The largest message as JSON: the largest message over gRPC as base64, with room for the names of fields.
 pub(super) const JSON_BYTES_MAX: usize = 3 << 20;
@@ -15,6 +18,7 @@ pub(super) struct Input {
     body: BodyDataStream,
     buffer: BytesMut,
     scan: Scan,
+    lacks_token: bool,
 }
 
 /// Why the next message cannot be read.
@@ -22,6 +26,10 @@ pub(super) struct Input {
 pub(super) enum Cut {
     /// The message is too large.
     TooLarge,
+    /// The message has too many values.
+    TooManyValues,
+    /// The memory for request bodies is in use.
+    NoMemory,
     /// The rest of the message did not arrive in time.
     Late,
     /// The body ended early.
@@ -29,36 +37,57 @@ pub(super) enum Cut {
 }
 
 impl Input {
-    pub(super) fn new(body: Body) -> Self {
+    pub(super) fn new(body: Body, lacks_token: bool) -> Self {
         Self {
             body: body.into_data_stream(),
             buffer: BytesMut::new(),
             scan: Scan::default(),
+            lacks_token,
         }
     }
 
     /// Returns the text of the next message. `None`: the body has ended. The client can wait between two messages, but
     /// not within one.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Cut> {
-        let mut deadline = None;
+        let bytes_max = if self.lacks_token {
+            WITHOUT_TOKEN_BYTES_MAX
+        } else {
+            JSON_BYTES_MAX
+        };
+        let (mut upload, mut deadline) = (Upload::default(), None);
         loop {
             if self.scan.read == 0 {
                 let spaces = self.buffer.len() - self.buffer.trim_ascii_start().len();
                 self.buffer.advance(spaces);
             }
-            if let Some(end) = self.scan.end(&self.buffer) {
-                self.scan = Scan::default();
-                return Ok(Some(self.buffer.split_to(end).freeze()));
-            }
-            if self.buffer.len() > JSON_BYTES_MAX {
+            let end = self.scan.end(&self.buffer);
+            if end.unwrap_or(self.buffer.len()) > bytes_max {
                 return Err(Cut::TooLarge);
+            }
+            if self.scan.values > JSON_VALUES_MAX {
+                return Err(Cut::TooManyValues);
+            }
+            if let Some(end) = end {
+                self.scan = Scan::default();
+                let text = self.buffer.split_to(end).freeze();
+                if end > BODY_FREE_BYTES {
+                    // A stream must not keep the buffer of its largest message.
+                    self.buffer = BytesMut::from(&*self.buffer);
+                }
+                return Ok(Some(text));
             }
             let part = if self.buffer.is_empty() {
                 self.body.next().await
             } else {
                 let deadline = *deadline.get_or_insert_with(|| Instant::now() + HTTP_BODY_TIMEOUT);
-                let part = timeout_at(deadline, self.body.next()).await;
-                part.map_err(|_| Cut::Late)?
+                let received = self.buffer.len();
+                if !self.lacks_token {
+                    // The buffer grows in the same steps.
+                    let reserved = upload.reserve(received.next_power_of_two()).await;
+                    reserved.map_err(|_| Cut::NoMemory)?;
+                }
+                let part = timeout_at(deadline, upload.next(received, self.body.next())).await;
+                part.ok().and_then(Result::ok).ok_or(Cut::Late)?
             };
             match part {
                 Some(Ok(bytes)) => self.buffer.extend_from_slice(&bytes),
@@ -80,6 +109,8 @@ struct Scan {
     read: usize,
     /// The number of open brackets.
     depth: usize,
+    /// The number of values, or slightly more: each one follows an opening bracket or a comma.
+    values: usize,
     in_string: bool,
     is_escaped: bool,
 }
@@ -96,7 +127,8 @@ impl Scan {
             }
             match byte {
                 b'"' => self.in_string = true,
-                b'{' | b'[' => self.depth += 1,
+                b'{' | b'[' => (self.depth, self.values) = (self.depth + 1, self.values + 1),
+                b',' => self.values += 1,
                 b'}' | b']' => {
                     self.depth = self.depth.saturating_sub(1);
                     if self.depth == 0 {
@@ -118,7 +150,7 @@ mod tests {
 
     async fn texts(parts: &[&'static str]) -> Vec<String> {
         let parts: Vec<_> = parts.iter().map(|part| Ok::<_, std::io::Error>(*part)).collect();
-        let mut input = Input::new(Body::from_stream(stream::iter(parts)));
+        let mut input = Input::new(Body::from_stream(stream::iter(parts)), false);
         let mut texts = Vec::new();
         while let Some(text) = input.next().await.unwrap() {
             texts.push(String::from_utf8(text.to_vec()).unwrap());
@@ -144,16 +176,22 @@ mod tests {
 
     #[tokio::test]
     async fn a_message_that_never_ends_is_refused() {
-        let parts = stream::repeat_with(|| Ok::<_, std::io::Error>("[".repeat(1 << 16)));
-        let mut input = Input::new(Body::from_stream(parts));
-        assert_eq!(input.next().await, Err(Cut::TooLarge));
+        for (piece, lacks_token, cut) in [
+            ("1", false, Cut::TooLarge),
+            ("[", false, Cut::TooManyValues),
+            ("[", true, Cut::TooLarge),
+        ] {
+            let parts = stream::repeat_with(move || Ok::<_, std::io::Error>(piece.repeat(1 << 12)));
+            let mut input = Input::new(Body::from_stream(parts), lacks_token);
+            assert_eq!(input.next().await, Err(cut), "{piece}");
+        }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_message_must_end_in_time_but_the_next_may_wait() {
         for (rest, is_late) in [(" \n", false), (" {", true)] {
             let parts = stream::iter(["{}", rest].map(Ok::<_, std::io::Error>)).chain(stream::pending());
-            let mut input = Input::new(Body::from_stream(parts));
+            let mut input = Input::new(Body::from_stream(parts), false);
             assert_eq!(input.next().await, Ok(Some("{}".into())));
             let next = tokio::time::timeout(2 * HTTP_BODY_TIMEOUT, input.next()).await;
             assert_eq!(next.ok(), is_late.then_some(Err(Cut::Late)), "{rest}");

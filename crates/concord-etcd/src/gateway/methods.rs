@@ -7,8 +7,10 @@ use base64::alphabet::STANDARD;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 use base64::{DecodeError, Engine as _};
 use bytes::Bytes;
+use concord_kv::limits::ANSWER_SMALL_BYTES;
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::prost::Message as _;
-use prost_reflect::{DynamicMessage, Kind, MessageDescriptor, SerializeOptions};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, SerializeOptions};
 use serde::de::Error as _;
 use serde_json::Value;
 
@@ -127,13 +129,81 @@ impl Method {
     /// Writes a message as JSON: names as in the definitions, 64-bit numbers as strings, no fields with their
     /// default.
     pub(super) fn write(&self, message: Bytes, json: &mut Vec<u8>) -> Result<(), Unreadable> {
-        let message = DynamicMessage::decode(self.output.clone(), message).map_err(|_| Unreadable)?;
-        let options = SerializeOptions::new().use_proto_field_name(true);
-        let mut serializer = serde_json::Serializer::new(json);
-        message
-            .serialize_with_options(&mut serializer, &options)
-            .map_err(|_| Unreadable)
+        write(&self.output, message, json).ok_or(Unreadable)
     }
+}
+
+/// Writes a message of this kind. The messages inside a large one are decoded one by one, because a small record takes
+/// many times its size when it is decoded.
+fn write(kind: &MessageDescriptor, message: Bytes, json: &mut Vec<u8>) -> Option<()> {
+    if message.len() <= ANSWER_SMALL_BYTES {
+        return write_whole(kind, message, json);
+    }
+    let is_inner = |field: &FieldDescriptor| field.kind().as_message().is_some();
+    json.push(b'{');
+    for field in kind.fields().filter(is_inner) {
+        write_inner(&field, message.clone(), json)?;
+    }
+    let (mut rest, mut others) = (message, Vec::new());
+    while let Some((number, whole, _)) = next_field(&mut rest) {
+        if !kind.get_field(number).as_ref().is_some_and(is_inner) {
+            others.extend_from_slice(&whole);
+        }
+    }
+    let start = json.len();
+    write_whole(kind, others.into(), json).filter(|()| rest.is_empty())?;
+    // Join the two objects.
+    json.remove(start);
+    if json.ends_with(b",}") {
+        json.remove(json.len() - 2);
+    }
+    Some(())
+}
+
+/// Writes a field that has messages, and a comma. Writes nothing if `message` does not have the field.
+fn write_inner(field: &FieldDescriptor, mut message: Bytes, json: &mut Vec<u8>) -> Option<()> {
+    let (kind, start) = (field.kind(), json.len());
+    let (open, close) = if field.is_list() { ("[", "],") } else { ("", ",") };
+    while let Some((number, _, content)) = next_field(&mut message) {
+        if number != field.number() {
+            continue;
+        }
+        match json.len() == start {
+            true => json.extend_from_slice(format!("\"{}\":{open}", field.name()).as_bytes()),
+            false => json.push(b','),
+        }
+        write(kind.as_message()?, content, json)?;
+    }
+    if json.len() > start {
+        json.extend_from_slice(close.as_bytes());
+    }
+    Some(())
+}
+
+/// Takes the first field from a message. Returns its number, all its bytes, and its content if that has a length.
+fn next_field(message: &mut Bytes) -> Option<(u32, Bytes, Bytes)> {
+    let mut rest: &[u8] = message;
+    let (number, wire) = decode_key(&mut rest).ok()?;
+    let length = match wire {
+        WireType::LengthDelimited => usize::try_from(decode_varint(&mut { rest }).ok()?).ok()?,
+        WireType::Varint
+        | WireType::SixtyFourBit
+        | WireType::StartGroup
+        | WireType::EndGroup
+        | WireType::ThirtyTwoBit => 0,
+    };
+    skip_field(wire, number, &mut rest, DecodeContext::default()).ok()?;
+    let whole = message.split_to(message.len() - rest.len());
+    let content = whole.slice(whole.len() - length..);
+    Some((number, whole, content))
+}
+
+fn write_whole(kind: &MessageDescriptor, message: Bytes, json: &mut Vec<u8>) -> Option<()> {
+    let message = DynamicMessage::decode(kind.clone(), message).ok()?;
+    let options = SerializeOptions::new().use_proto_field_name(true);
+    message
+        .serialize_with_options(&mut serde_json::Serializer::new(json), &options)
+        .ok()
 }
 
 /// Removes the fields that messages of this kind do not have, and the line breaks in base64, also from the messages
@@ -186,9 +256,41 @@ pub(super) struct Unreadable;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::pb::etcdserverpb::{RangeResponse, ResponseHeader, ResponseOp, TxnResponse, response_op};
+    use crate::pb::mvccpb::KeyValue;
 
     #[test]
     fn each_path_calls_a_method_that_exists() {
         assert_eq!(methods().len(), PATHS.len());
+    }
+
+    #[test]
+    fn a_large_answer_has_the_same_json_as_if_it_were_decoded_whole() {
+        let record = |size| KeyValue {
+            key: "k".into(),
+            value: vec![7; size].into(),
+            version: 1,
+            ..KeyValue::default()
+        };
+        let range = |count| RangeResponse {
+            header: Some(ResponseHeader::default()),
+            kvs: [0, ANSWER_SMALL_BYTES, 9].map(record).into(),
+            more: false,
+            count,
+        };
+        let responses = [0, 3].map(|count| ResponseOp {
+            response: Some(response_op::Response::ResponseRange(range(count))),
+        });
+        let txn = TxnResponse {
+            header: None,
+            succeeded: true,
+            responses: responses.into(),
+        };
+        let (kind, message) = (&methods()["kv/txn"].output, Bytes::from(txn.encode_to_vec()));
+        let (mut whole, mut by_parts) = (Vec::new(), Vec::new());
+        write_whole(kind, message.clone(), &mut whole).unwrap();
+        write(kind, message, &mut by_parts).unwrap();
+        let [whole, by_parts] = [whole, by_parts].map(|json| serde_json::from_slice::<Value>(&json).unwrap());
+        assert!(whole == by_parts);
     }
 }

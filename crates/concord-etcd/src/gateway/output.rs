@@ -6,7 +6,8 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use concord_kv::interface::blocking;
-use concord_kv::limits::PACK_INLINE_BYTES;
+use concord_kv::interface::room::{self, Seat};
+use concord_kv::limits::{ANSWER_SMALL_BYTES, PACK_INLINE_BYTES};
 use futures::{Stream, stream};
 use serde::Serialize;
 use tonic::{Code, Status};
@@ -51,7 +52,9 @@ pub(super) async fn message(method: &Method, mut frames: Frames) -> Result<Respo
     };
     // The status follows the message.
     frames.next().await?;
-    let body = written(method, message, [b"", b""]).await?;
+    let body = written(method, message.clone(), [b"", b""]).await?;
+    // The text is counted before the message releases its memory.
+    room::count_answer(body.len());
     Ok(json(StatusCode::OK, body))
 }
 
@@ -69,7 +72,7 @@ fn stream_of(
     method: Method,
     first: Result<Option<Bytes>, Status>,
     frames: Frames,
-) -> impl Stream<Item = Result<Vec<u8>, Status>> {
+) -> impl Stream<Item = Result<Bytes, Status>> {
     stream::unfold((Some(first), Some(frames)), move |(first, frames)| {
         let method = method.clone();
         async move {
@@ -84,11 +87,19 @@ fn stream_of(
                 Err(status) => Err(status),
             };
             Some(match line {
-                Ok(line) => (Ok(line), (None, Some(frames))),
-                Err(status) => (Ok(last_line(&status)), (None, None)),
+                Ok(line) => (Ok(counted(line)), (None, Some(frames))),
+                Err(status) => (Ok(last_line(&status).into()), (None, None)),
             })
         }
     })
+}
+
+/// Counts a large line against the memory for answers until it is sent.
+fn counted(line: Vec<u8>) -> Bytes {
+    match (line.len() > ANSWER_SMALL_BYTES).then(|| Seat::fit(None, line.len())) {
+        Some(Some(seat)) => seat.hold(line.into()),
+        Some(None) | None => line.into(),
+    }
 }
 
 /// The texts around a message of a stream.
@@ -107,6 +118,9 @@ async fn written(
         let mut text = before.to_vec();
         method.write(message, &mut text)?;
         text.extend_from_slice(after);
+        if is_large {
+            text.shrink_to_fit();
+        }
         Ok(text)
     };
     match is_large {

@@ -8,6 +8,7 @@ use axum::extract::Request;
 use axum::http::HeaderValue;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
+use concord_kv::interface::Caller;
 use futures::{StreamExt as _, stream};
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use hyper::body::{Body as HttpBody, Frame};
@@ -16,7 +17,6 @@ use tonic::Status;
 
 use super::large::Whole;
 use super::{range, txn, write};
-use crate::authenticate;
 use crate::intake::PREFIX_BYTES;
 use crate::node::Node;
 
@@ -44,7 +44,12 @@ impl Direct {
     }
 
     /// Answers a request, or returns it unchanged for the generated service.
-    pub(crate) async fn call<B>(self, node: &Node, request: Request<B>) -> Result<Response, Request>
+    pub(crate) async fn call<B>(
+        self,
+        node: &Node,
+        caller: &Caller,
+        request: Request<B>,
+    ) -> Result<Response, Request>
     where
         B: HttpBody<Data = Bytes, Error = axum::BoxError> + Send + Unpin + 'static,
     {
@@ -56,12 +61,7 @@ impl Direct {
             Ok(message) => message,
             Err(body) => return Err(Request::from_parts(parts, body)),
         };
-        let path = parts.uri.path();
-        let caller = match authenticate::admit(node, path, &parts.headers, &parts.extensions).await {
-            Ok(caller) => caller,
-            Err(refused) => return Ok(refused.into_http()),
-        };
-        let concord = node.on_behalf_of(caller);
+        let concord = node.on_behalf_of(caller.clone());
         let answer = match self {
             Self::Range => match Message::decode(content(&message)) {
                 Ok(request) => response(range::range(node, &concord, request).await),

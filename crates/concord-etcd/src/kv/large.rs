@@ -41,7 +41,7 @@ pub(super) async fn reserve(bytes: usize, memory: usize, timeout: Duration) -> R
         );
         return Err(Status::resource_exhausted(message));
     }
-    let seat = tokio::time::timeout(timeout, room::seat(memory)).await;
+    let seat = room::seat_within(memory, timeout).await;
     seat.map_err(|_| EtcdError::TooManyRequests.into())
 }
 

@@ -183,6 +183,16 @@ impl Running {
         servers.iter().filter_map(|server| server.drain()).max()
     }
 
+    /// Returns the number of open connections of an interface, such as `etcd`, and their limit. `None`: it does not
+    /// run, or does not report them here.
+    pub fn connections(&self, interface: &str) -> Option<(usize, usize)> {
+        let servers = self.servers.lock();
+        servers
+            .iter()
+            .find(|server| server.name() == interface)?
+            .connections()
+    }
+
     /// Whether a shutdown has completed.
     pub(crate) fn is_stopped(&self) -> bool {
         self.stopped.initialized()

@@ -249,7 +249,11 @@ async fn a_stopped_listener_lets_its_requests_finish() {
 /// Unread answers take room. When it is scarce, the connections of clients that do not read are closed, and others are served.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_do_not_read_are_closed_when_room_is_scarce() {
-    let cluster = Cluster::start(1).await;
+    let cluster = Cluster::start_as(1, |mut config| {
+        config.http.as_mut().unwrap().in_flight_bytes_max = Some(8 * LARGE_BYTES);
+        config
+    })
+    .await;
     let url = cluster.url(0);
     let target = "/api/v1/kv/large?compress=false";
     let octets = "content-type: application/octet-stream";
@@ -260,7 +264,7 @@ async fn clients_that_do_not_read_are_closed_when_room_is_scarce() {
         "GET /api/v1/kv/large HTTP/1.1\r\nhost: localhost\r\naccept: application/octet-stream\r\n\r\n";
     let mut readers = Vec::new();
     // Together they take all the room that there is.
-    for _ in 0..17 {
+    for _ in 0..3 {
         let mut reader = TcpStream::connect(cluster.node(0).http_address().unwrap())
             .await
             .unwrap();

@@ -91,6 +91,7 @@ async fn a_client_that_sends_too_much_gets_the_reason() {
     .await;
     let mut connection = Connection::open(&cluster.url(0)).await;
     assert_eq!(connection.exchange(PUT, &vec![b'x'; 20 << 20]).await, (413, true));
+    drop(connection);
     cluster.stop().await;
 }
 
@@ -107,5 +108,6 @@ async fn a_refused_client_is_not_asked_for_its_body() {
         head.starts_with("http/1.1 415 ") && head.contains("connection: close"),
         "{head}"
     );
+    drop(connection);
     cluster.stop().await;
 }

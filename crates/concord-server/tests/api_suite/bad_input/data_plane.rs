@@ -379,9 +379,6 @@ pub(super) const DATA_PLANE: &[Case] = &[
     // Bodies of requests that take none.
     ("DELETE", "/kv/k", JSON, b"{\"expected\":\"new\"}", 400, "invalid_request"),
     ("DELETE", "/kv/k", TEXT, b"x", 400, "invalid_request"),
-    ("GET", "/kv/k", JSON, b"{\"revision\":3}", 400, "invalid_request"),
-    ("POST", "/leases/7/keep_alive", JSON, b"{\"ttl\":5}", 400, "invalid_request"),
-    ("POST", "/indexes/mine/reindex", JSON, b"{\"fill\":false}", 400, "invalid_request"),
     ("GET", "/kv/k", JSON, b" {} ", 404, "not_found"),
     // Headers that change what a body means.
     ("PUT", "/kv/k", "content-type: text/plain\r\ncontent-encoding: gzip", b"x", 415, "unsupported"),

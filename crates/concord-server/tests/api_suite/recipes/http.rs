@@ -354,17 +354,6 @@ async fn what_makes_no_sense_is_refused(interface: &Interface) {
     assert_eq!(code(unknown), "invalid_request", "a release names its lease");
     let without = interface.send(Method::POST, "elections/a", Some(json!({}))).await;
     assert_eq!(code(without), "invalid_request");
-    let Interface::Http { client, write, .. } = interface else {
-        unreachable!("only over HTTP")
-    };
-    let url = format!("{write}/api/v1/locks/a");
-    let named = client
-        .post(url)
-        .header("idempotency-key", "x")
-        .send()
-        .await
-        .unwrap();
-    assert_eq!(named.status(), 400);
     let after = interface.put("recipes:after", json!(0), None).await.unwrap();
     assert_eq!(after, before + 1, "nothing was written");
 }
