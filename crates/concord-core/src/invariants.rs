@@ -357,7 +357,8 @@ fn check_changes(state: &State) -> Result<(), Violation> {
         changes_since += u64::from(is_since);
         revisions_since += u64::from(is_since && last.is_none_or(|last| last.revision < place.revision));
         last = Some(place);
-        if change::stored(cell).before == change::Before::Apart {
+        let is_kept = state.keeps_replaced(place) || state.replaced.contains_key(&key);
+        if change::stored(cell).before == change::Before::Apart && is_kept {
             apart.push(key.to_vec());
         }
     }

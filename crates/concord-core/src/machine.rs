@@ -110,9 +110,10 @@ pub trait Machine: Send + 'static {
         let _ = to;
     }
 
-    /// Raises the revision by `count`, and compacts the history before it. Does nothing if `count` is 0. For a
-    /// machine that replaces one whose later revisions are lost: clients may still know them, for example as
-    /// fencing tokens. Called outside the log, like [`Machine::resume_at`].
+    /// Raises the revision by `count` or more, and compacts the history before it. Does nothing if `count` is 0.
+    /// For a machine that replaces one whose later revisions are lost: clients may still know them, for example
+    /// as fencing tokens. The tokens of the machine's own holders become invalid, because the lost revisions may
+    /// have ended them. Called outside the log, like [`Machine::resume_at`].
     fn skip_revisions(&mut self, count: u64) {
         let _ = count;
     }

@@ -38,6 +38,11 @@ pub(crate) trait Consensus<M: Machine>: Send + Sync + 'static {
     /// contains every write acknowledged before this call.
     fn read_index(&self) -> BoxFuture<'static, Result<LogIndex, ReadIndexError>>;
 
+    /// Waits until this node has applied an entry of this term or a later one, and so all entries of earlier leaders.
+    /// Returns how long ago it last heard from a leader: none of those entries is younger. Waits for ever if
+    /// consensus stops.
+    fn inherited(&self, term: Term) -> BoxFuture<'_, Duration>;
+
     /// Returns the views published by apply.
     fn views(&self) -> Views<M::View>;
 

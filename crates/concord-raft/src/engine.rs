@@ -257,6 +257,17 @@ impl<M: Machine> Consensus<M> for Engine<M> {
             .boxed()
     }
 
+    fn inherited(&self, term: Term) -> BoxFuture<'_, Duration> {
+        async move {
+            let is_of_term = |applied: crate::types::LogId| applied.leader_id.term >= term.get();
+            if !self.until(|metrics| metrics.last_applied.is_some_and(is_of_term)).await {
+                std::future::pending::<()>().await;
+            }
+            self.contact.silence()
+        }
+        .boxed()
+    }
+
     fn views(&self) -> Views<M::View> {
         self.views.clone()
     }

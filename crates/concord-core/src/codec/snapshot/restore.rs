@@ -338,7 +338,7 @@ impl StoreRestorer {
         }
         match entry.before {
             change::Before::Nothing => {}
-            change::Before::Apart => self.versions_apart += 1,
+            change::Before::Apart => self.versions_apart += usize::from(self.state.keeps_replaced(place)),
             change::Before::Here(version) => {
                 self.version(version, place.revision)?;
             }
@@ -356,6 +356,7 @@ impl StoreRestorer {
         if !is_apart {
             return Err(malformed("replaced version without a change"));
         }
+        self.versions_apart += usize::from(!self.state.keeps_replaced(place));
         self.state.replaced.set(key, cell);
         self.count_history(key, cell);
         Ok(())
