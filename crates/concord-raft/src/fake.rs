@@ -244,6 +244,8 @@ pub(crate) struct FakeConsensus {
     pub(crate) log: Arc<SharedLog>,
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) mode: Mutex<Mode>,
+    /// Whether a new leader has applied the entries of earlier leaders.
+    pub(crate) has_inherited: watch::Sender<bool>,
     held: Mutex<VecDeque<HeldEntry>>,
     pub(crate) publisher: Publisher<u64>,
     /// Always closed, because these tests check the code that asks a quorum.
@@ -272,6 +274,7 @@ impl FakeConsensus {
             log: Arc::clone(log),
             leadership: watch::Sender::new(Leadership::default()),
             mode: Mutex::new(Mode::Apply),
+            has_inherited: watch::Sender::new(true),
             held: Mutex::default(),
             publisher: Publisher::new(0, LogIndex::new(0)),
             sole_voter: Arc::new(SoleVoter::new(NodeId::new(1))),
@@ -357,6 +360,14 @@ impl Consensus<Tally> for FakeConsensus {
         let (answer, round) = oneshot::channel();
         let _ = self.read_rounds.send(answer);
         async { round.await.unwrap_or(Err(ReadIndexError::Stopped)) }.boxed()
+    }
+
+    fn inherited(&self, _: Term) -> BoxFuture<'_, Duration> {
+        async move {
+            let _ = self.has_inherited.subscribe().wait_for(|has| *has).await;
+            Duration::ZERO
+        }
+        .boxed()
     }
 
     fn views(&self) -> Views<u64> {

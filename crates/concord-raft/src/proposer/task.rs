@@ -8,7 +8,7 @@ use bytes::Bytes;
 use concord_core::batch::Batch;
 use concord_core::ids::SessionId;
 use concord_core::machine::Machine;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -45,7 +45,9 @@ const TAKE_AT_ONCE: usize = 1_024;
 enum Route {
     /// No leader is known, or the leader rejected a group. The task waits for `retry_at` or a change of leader.
     Nowhere { retry_at: Option<Instant> },
-    /// This node leads.
+    /// This node leads, and waits for the entries of earlier leaders: see [`Consensus::inherited`].
+    Inheriting(BoxFuture<'static, Duration>),
+    /// This node leads, and proposes entries.
     Local,
     /// A stream to the leader is being opened.
     Connecting(BoxFuture<'static, Result<Duplex, TransportError>>),
@@ -64,6 +66,8 @@ struct Link {
 enum Event<M: Machine> {
     Stop,
     LeaderChanged,
+    /// The entries of earlier leaders are applied. Contains the time since the last message of a leader.
+    Inherited(Duration),
     Finished(Finished<M>),
     Opened(Result<Duplex, TransportError>),
     /// A message from the leader. `None` if the stream has ended.
@@ -92,6 +96,8 @@ pub(super) struct Task<M: Machine, C> {
     stop: watch::Receiver<bool>,
     leadership: watch::Receiver<Leadership>,
     leader: Leadership,
+    /// Whether this node leads and has applied the entries of earlier leaders.
+    has_inherited: bool,
     route: Route,
     reach: Arc<Reach>,
     retry_pause: Duration,
@@ -146,6 +152,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             stop,
             leadership,
             leader: Leadership::default(),
+            has_inherited: false,
             route: Route::Nowhere { retry_at: None },
             reach,
             retry_pause: RETRY_PAUSE_FIRST,
@@ -177,6 +184,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 Event::Stop if self.ends_at.is_none() => self.begin_stop(),
                 Event::Stop => break,
                 Event::LeaderChanged => self.leader_changed(),
+                Event::Inherited(silence) => self.begin_to_lead(silence),
                 Event::Finished(finished) => {
                     if self.entry_finished(finished).is_err() {
                         break;
@@ -198,10 +206,11 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         let enough = self.enough_requests();
         let forwarded_room = self.entries.room().min(TAKE_AT_ONCE);
         let is_stopping = self.ends_at.is_some();
-        let (opening, link) = match &mut self.route {
-            Route::Nowhere { .. } | Route::Local => (None, None),
-            Route::Connecting(opening) => (Some(opening), None),
-            Route::Connected(link) => (None, Some(link)),
+        let (inheriting, opening, link) = match &mut self.route {
+            Route::Nowhere { .. } | Route::Local => (None, None, None),
+            Route::Inheriting(inheriting) => (Some(inheriting), None, None),
+            Route::Connecting(opening) => (None, Some(opening), None),
+            Route::Connected(link) => (None, None, Some(link)),
         };
         let (sender, receiver) = match link {
             Some(Link {
@@ -219,6 +228,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 Ok(()) => Event::LeaderChanged,
                 Err(_) => Event::Stop,
             },
+            silence = optional(inheriting, |inheriting| inheriting) => Event::Inherited(silence),
             finished = self.entries.finished() => Event::Finished(finished),
             message = optional(receiver, |receiver| receiver.recv()) => Event::Received(message),
             permit = optional(sender, |sender| sender.reserve()) => Event::Room(permit.is_ok()),
@@ -240,7 +250,9 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         }
         let in_flight = match &self.route {
             // The requests wait for an event of another kind.
-            Route::Nowhere { .. } | Route::Connecting(_) => limits::ENTRIES_IN_FLIGHT_MAX,
+            Route::Nowhere { .. } | Route::Inheriting(_) | Route::Connecting(_) => {
+                limits::ENTRIES_IN_FLIGHT_MAX
+            }
             Route::Local => self.entries.in_flight(),
             Route::Connected(_) => self.session.groups_in_flight(),
         };
@@ -273,7 +285,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         let route = match &self.route {
             Route::Nowhere { retry_at } => *retry_at,
             Route::Local => self.next_tick_at(),
-            Route::Connecting(_) | Route::Connected(_) => None,
+            Route::Inheriting(_) | Route::Connecting(_) | Route::Connected(_) => None,
         };
         [sweep, route].into_iter().flatten().min()
     }
@@ -317,11 +329,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         let was_led = self.leader.leader.is_some();
         self.time.observe(self.moment().shown, was_led);
         self.leader = now_leading;
-        if self.leader.leader == Some(LeaderRef::Local) {
-            self.time.begin();
-        } else {
-            self.time.end();
-        }
+        self.time.end();
+        self.has_inherited = false;
         self.leave_route();
         self.reach.end();
         self.retry_pause = RETRY_PAUSE_FIRST;
@@ -331,12 +340,24 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     fn choose_route(&mut self) {
         self.route = match &self.leader.leader {
             None => Route::Nowhere { retry_at: None },
-            Some(LeaderRef::Local) => Route::Local,
+            Some(LeaderRef::Local) if self.has_inherited => Route::Local,
+            Some(LeaderRef::Local) => {
+                let (consensus, term) = (Arc::clone(&self.consensus), self.leader.term);
+                Route::Inheriting(async move { consensus.inherited(term).await }.boxed())
+            }
             Some(LeaderRef::Remote(peer)) => {
                 self.reach.begin();
                 Route::Connecting(self.transport.open(peer, Lane::Forward))
             }
         };
+    }
+
+    /// Only now does the state show the clock that this leader continues, and all deadlines that it must serve.
+    fn begin_to_lead(&mut self, silence: Duration) {
+        let Moment { uptime, shown, .. } = self.moment();
+        self.time.begin(shown, uptime.saturating_sub(silence));
+        self.has_inherited = true;
+        self.choose_route();
     }
 
     fn uptime(&self) -> Duration {
@@ -357,6 +378,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 uptime: uptime.saturating_sub(age),
             },
             keeps_leases,
+            has_deadline: self.consensus.next_deadline().is_some(),
         }
     }
 
@@ -379,7 +401,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     /// Sends everything that can be sent now.
     async fn pump(&mut self) -> Result<(), Stopped> {
         match self.route {
-            Route::Nowhere { .. } | Route::Connecting(_) => Ok(()),
+            Route::Nowhere { .. } | Route::Inheriting(_) | Route::Connecting(_) => Ok(()),
             Route::Local => self.propose_entries().await,
             Route::Connected(_) => {
                 self.send_groups();
@@ -558,7 +580,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     }
 
     fn groups_arrived(&mut self) {
-        let leads = matches!(self.route, Route::Local);
+        let leads = matches!(self.route, Route::Inheriting(_) | Route::Local);
         for group in self.forwarded_buffer.drain(..) {
             if leads {
                 self.entries.enqueue(group);

@@ -387,6 +387,30 @@ async fn the_clock_advances_while_something_can_expire() {
     assert!(ticks.is_sorted_by_key(|batch| batch.proposed_at));
 }
 
+/// I25: the timestamp of an entry depends on the entries before it.
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_proposes_nothing_before_it_has_applied_the_inherited_entries() {
+    let node = TestNode::alone();
+    node.consensus.has_inherited.send_replace(false);
+    let caller = node.propose("a", 10 * SECOND);
+    sleep(SECOND).await;
+    assert!(node.consensus.batches.lock().is_empty());
+    node.consensus.has_inherited.send_replace(true);
+    assert_eq!(applied(caller.await.unwrap()), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_inherited_deadline_advances_the_clock_without_a_request() {
+    let node = TestNode::alone();
+    node.consensus.has_inherited.send_replace(false);
+    sleep(SECOND).await;
+    *node.consensus.deadline.lock() = Some(Timestamp::new(u64::MAX));
+    node.consensus.has_inherited.send_replace(true);
+    sleep(SECOND).await;
+    let ticks = node.consensus.batches.lock().len();
+    assert!((9..=11).contains(&ticks), "{ticks} ticks");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_busy_leader_sends_no_clock_ticks() {
     let node = TestNode::alone();

@@ -8,6 +8,8 @@
 //! Wall clocks can jump or be wrong, but uptime is monotonic. A change of leader or an adjusted clock therefore
 //! neither ends a lease early nor prolongs it. The replicated clock is set forward to a wall clock only after the
 //! whole cluster was stopped, when no node has measured the time. ADR 24 gives the reasons.
+//!
+//! A new leader counts from the last entry of its predecessors, so it stamps nothing before it has applied that entry.
 
 use std::time::Duration;
 
@@ -20,6 +22,9 @@ const FAR: Millis = Millis::new(1_000);
 /// The time in which the replicated clock is corrected by at most a millisecond. So it runs at most 1 % faster or slower
 /// than real time.
 const STEP: Duration = Duration::from_millis(100);
+/// The longest time without an entry that counts against leases. It covers an election. After a longer one, the cluster
+/// had no majority or no working leader, so no holder could renew.
+const OUTAGE: Millis = Millis::new(3_000);
 
 /// A time, and this node's uptime at that time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -44,7 +49,7 @@ impl Mark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stamp {
     pub(super) at: Timestamp,
-    /// Whether the clock had stopped. Leases are then extended by the time that this entry adds.
+    /// Whether the cluster had stopped. Leases are then extended by the time that this entry adds.
     pub(super) resumes: bool,
 }
 
@@ -69,6 +74,8 @@ pub(super) struct Moment {
     pub(super) shown: Mark,
     /// Whether the state machine extends leases when the clock is set forward.
     pub(super) keeps_leases: bool,
+    /// Whether something can expire. A working cluster then has an entry several times a second.
+    pub(super) has_deadline: bool,
 }
 
 /// The replicated clock as this node advances it. Entries use it while the node leads.
@@ -88,7 +95,7 @@ pub(super) struct LeaderTime {
     corrected: Duration,
     /// Whether the first entry of this leader must check if the clock had stopped.
     may_have_stood: bool,
-    /// Whether entries report that the clock had stopped. Each entry does so until one entry of this leader is
+    /// Whether entries report that the cluster had stopped. Each entry does so until one entry of this leader is
     /// applied.
     resumes: bool,
     is_far: bool,
@@ -103,10 +110,15 @@ impl LeaderTime {
         }
     }
 
-    /// Starts the leadership of this node.
-    pub(super) fn begin(&mut self) {
+    /// Starts the leadership of this node, which has applied all entries of earlier leaders. `shown` is the clock after
+    /// them, and `heard` the uptime at the last message of a leader.
+    pub(super) fn begin(&mut self, shown: Mark, heard: Duration) {
+        self.observe(shown, false);
+        // I25: an inherited entry can be applied long after it was stamped, but not be stamped after it was received.
+        // To count from an earlier entry instead would add the difference between the leaders' clocks in one step.
+        let uptime = self.seen.uptime.min(heard.max(self.stamped));
         self.latest = self.seen.at;
-        self.count_from(self.seen);
+        self.count_from(Mark { uptime, ..self.seen });
         (self.may_have_stood, self.resumes) = (!self.is_live, false);
     }
 
@@ -142,14 +154,14 @@ impl LeaderTime {
             wall,
             shown,
             keeps_leases,
+            has_deadline,
         } = moment;
         if mutant!("leader-uses-its-wall-clock") {
             self.latest = self.latest.max(wall);
             let (at, resumes) = (self.latest, false);
             return Stamp { at, resumes };
         }
-        // This leader did not create that timestamp: entries of an earlier leader were applied since, or a restored
-        // backup set the clock.
+        // This leader did not create that timestamp: a restored backup set the clock, before machine version 3.
         if shown.at > self.latest.max(self.from.carried(shown.uptime)) {
             self.count_from(shown);
         }
@@ -167,7 +179,9 @@ impl LeaderTime {
             self.resumes = keeps_leases;
         }
         self.correct(uptime, wall);
-        self.latest = self.latest.max(self.from.carried(uptime));
+        let at = self.latest.max(self.from.carried(uptime));
+        self.resumes |= keeps_leases && has_deadline && at.since(self.latest) > OUTAGE;
+        self.latest = at;
         self.report(wall);
         Stamp {
             at: self.latest,

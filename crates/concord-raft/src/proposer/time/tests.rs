@@ -13,6 +13,7 @@ struct Node {
     shown: Mark,
     /// The flag of the last timestamp.
     resumes: bool,
+    has_deadline: bool,
     time: LeaderTime,
 }
 
@@ -24,6 +25,7 @@ impl Node {
             wall,
             shown,
             resumes: false,
+            has_deadline: false,
             time: LeaderTime::default(),
         }
     }
@@ -42,12 +44,19 @@ impl Node {
         self.time.observe(self.shown, was_led);
     }
 
+    /// Lets the node lead, this long after the last message of another leader.
+    fn leads(&mut self, silence_ms: u64) {
+        let heard = Duration::from_millis(self.uptime_ms - silence_ms);
+        self.time.begin(self.shown, heard);
+    }
+
     fn stamp(&mut self) -> u64 {
         let moment = Moment {
             uptime: Duration::from_millis(self.uptime_ms),
             wall: Timestamp::new(self.wall),
             shown: self.shown,
             keeps_leases: true,
+            has_deadline: self.has_deadline,
         };
         let stamp = self.time.stamp(moment);
         assert_eq!(!stamp.batch().groups.is_empty(), stamp.resumes);
@@ -61,7 +70,7 @@ fn successor(wall: u64) -> Node {
     let mut node = Node::new(wall);
     node.sees(NOON - HOUR, false);
     node.sees(NOON, true);
-    node.time.begin();
+    node.leads(0);
     node
 }
 
@@ -128,7 +137,7 @@ fn timestamps_do_not_decrease() {
 fn after_a_stop_of_the_cluster_its_clock_is_set_forward_once() {
     let mut node = Node::new(NOON + 8 * HOUR);
     node.sees(NOON, false);
-    node.time.begin();
+    node.leads(0);
     assert_eq!(node.stamp(), NOON + 8 * HOUR);
     assert!(node.resumes);
     node.stamp();
@@ -139,7 +148,7 @@ fn after_a_stop_of_the_cluster_its_clock_is_set_forward_once() {
     assert_eq!(node.stamp(), NOON + 8 * HOUR + 1_010);
     assert!(!node.resumes);
     node.sees(NOON + 8 * HOUR + 1_010, true);
-    node.time.begin();
+    node.leads(0);
     assert_eq!(node.stamp(), NOON + 8 * HOUR + 1_010, "it has counted since");
 }
 
@@ -148,13 +157,13 @@ fn after_a_stop_of_the_cluster_its_clock_is_set_forward_once() {
 fn after_a_stop_a_clock_that_is_behind_sets_nothing() {
     let mut node = Node::new(NOON - 8 * HOUR);
     node.sees(NOON, false);
-    node.time.begin();
+    node.leads(0);
     assert_eq!(node.stamp(), NOON);
     node.pass(SECOND);
     assert_eq!(node.stamp(), NOON + 990);
 }
 
-/// Entries of an earlier leader may be applied after this one has begun to lead.
+/// A restored backup sets the clock, before machine version 3.
 #[test]
 fn a_leader_takes_over_a_state_that_is_ahead() {
     let mut node = successor(NOON);
@@ -181,6 +190,61 @@ fn entries_that_are_applied_late_do_not_slow_the_clock() {
 #[test]
 fn an_empty_store_begins_with_the_wall_clock() {
     let mut node = Node::new(NOON);
-    node.time.begin();
+    node.leads(0);
     assert_eq!(node.stamp(), NOON);
+}
+
+/// I25: after an idle day, the last leader stamps an entry and ends. Its successor applies the entry a second later.
+#[test]
+fn an_inherited_entry_after_an_idle_time_is_the_starting_point() {
+    let day = 24 * HOUR;
+    // The clocks of the two leaders can differ by 1 % of the idle time, in either direction.
+    for stamped in [NOON + day - day / 100, NOON + day, NOON + day + day / 100] {
+        for wall in [NOON - HOUR, NOON, NOON + HOUR] {
+            let mut node = Node::new(wall);
+            node.sees(NOON, true);
+            node.pass(day + SECOND);
+            node.sees(stamped, false);
+            node.leads(SECOND);
+            let passed = node.stamp() - stamped;
+            assert!(passed.abs_diff(SECOND) <= SECOND / 100, "{passed} ms");
+        }
+    }
+}
+
+/// I25: the node has heard no other leader since long before the entry that it inherits from itself.
+#[test]
+fn a_leader_that_is_elected_again_counts_from_its_own_last_entry() {
+    let mut node = successor(NOON);
+    node.pass(HOUR);
+    let stamped = node.stamp();
+    node.pass(SECOND);
+    node.sees(stamped, false);
+    node.leads(HOUR + SECOND);
+    assert_eq!(node.stamp(), stamped + SECOND);
+}
+
+#[test]
+fn a_time_without_a_majority_extends_leases_and_an_election_does_not() {
+    for (silence, resumes) in [(2 * SECOND, false), (8 * SECOND, true)] {
+        let mut elected = Node::new(NOON);
+        elected.has_deadline = true;
+        elected.sees(NOON, true);
+        elected.pass(silence);
+        elected.leads(silence);
+        assert_eq!((elected.stamp(), elected.resumes), (NOON + silence, resumes));
+
+        // The leader stays, and its last entry is committed when the majority is back.
+        let mut staying = successor(NOON);
+        staying.has_deadline = true;
+        let last = staying.stamp();
+        staying.pass(silence);
+        staying.sees(last, true);
+        staying.time.applied();
+        assert_eq!((staying.stamp(), staying.resumes), (NOON + silence, resumes));
+        staying.time.applied();
+        staying.pass(100);
+        staying.stamp();
+        assert!(!staying.resumes);
+    }
 }
