@@ -38,7 +38,7 @@ use super::bulk::Item;
 use super::condition::predicate;
 use super::convert::{IntoValue, ttl_millis};
 use super::write::{Stores, Write, WriteKind, key_of, parts};
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use concord_value::Doc;
 
 impl Concord {
@@ -64,6 +64,7 @@ impl Concord {
             compares: txn.compares.into_iter().map(Ok).collect(),
             success: txn.success.into_iter().map(step).collect(),
             failure: txn.failure.into_iter().map(step).collect(),
+            fence: None,
         })
     }
 }
@@ -75,6 +76,8 @@ pub struct Transaction {
     compares: Vec<Result<Compare, Error>>,
     success: Vec<Step>,
     failure: Vec<Step>,
+    /// The condition without which no step runs.
+    fence: Option<When>,
 }
 
 impl Transaction {
@@ -103,15 +106,36 @@ impl Transaction {
 
     fn into_txn(self) -> Result<Txn, Error> {
         let steps = |part, steps: Vec<Step>| parts(part, steps.into_iter().map(|step| step.0));
-        Ok(Txn {
-            compares: parts(RequestPart::Compare, self.compares.into_iter())?,
+        let fence = self.fence.map(|fence| fence.0);
+        let mut txn = Txn {
+            compares: parts(
+                RequestPart::Compare,
+                fence.clone().into_iter().chain(self.compares),
+            )?,
             success: steps(RequestPart::Success, self.success)?,
             failure: steps(RequestPart::Failure, self.failure)?,
-        })
+        };
+        // A false fence selects the other branch like any compare, so that branch asks again. The usual branch is not
+        // nested, and keeps its limits and the positions in its errors.
+        if let Some(fence) = fence {
+            txn.failure = vec![Operation::Txn(Txn {
+                compares: vec![fence?],
+                success: txn.failure,
+                failure: Vec::new(),
+            })];
+        }
+        Ok(txn)
     }
 }
 
 impl Write<'_, Transaction> {
+    /// Lets the steps of both branches run only if this condition is true. [`Transacted::is_fenced_off`] says whether it
+    /// was false.
+    pub(crate) fn fenced(mut self, fence: impl Into<When>) -> Self {
+        self.kind.fence = Some(fence.into());
+        self
+    }
+
     /// Adds a compare. The transaction succeeds only if all compares are true.
     pub fn when(mut self, condition: impl Into<When>) -> Self {
         self.kind = self.kind.when(condition);
@@ -145,6 +169,13 @@ impl WriteKind for Transaction {
             return None;
         };
         Transacted::new(revision, outcome)
+    }
+
+    fn answerer(&self) -> fn(Reply) -> Option<Transacted> {
+        match self.fence {
+            Some(_) => |reply| Self::answer(reply)?.behind_fence(),
+            None => Self::answer,
+        }
     }
 }
 
@@ -457,6 +488,9 @@ pub struct Transacted {
     pub revision: Revision,
     /// The results of the steps that ran, in order.
     pub results: Vec<StepResult>,
+    /// Whether no step ran because the guard of [`Guard::txn`](crate::recipes::Guard::txn) was no longer held. Always
+    /// `false` for other transactions.
+    pub is_fenced_off: bool,
 }
 
 /// The result of one step.
@@ -523,7 +557,32 @@ impl Transacted {
             succeeded: outcome.succeeded,
             revision,
             results: outcome.results.into_iter().map(result).collect::<Option<_>>()?,
+            is_fenced_off: false,
         })
+    }
+
+    /// Converts the result of a transaction with a fence to that of the steps that the caller wrote.
+    fn behind_fence(mut self) -> Option<Self> {
+        if !self.succeeded {
+            let StepResult::Transacted(fenced) = self.results.pop()? else {
+                return None;
+            };
+            (self.results, self.is_fenced_off) = (fenced.results, !fenced.succeeded);
+        }
+        Some(self)
+    }
+
+    /// Returns the result if the guard of [`Guard::txn`](crate::recipes::Guard::txn) was still held.
+    ///
+    /// # Errors
+    ///
+    /// `condition_failed` if it was not. Nothing was written.
+    pub fn if_held(self) -> Result<Self, Error> {
+        if self.is_fenced_off {
+            let message = "the guard of the transaction is no longer held; nothing was written";
+            return Err(Error::new(ErrorKind::ConditionFailed, message));
+        }
+        Ok(self)
     }
 
     /// Returns the records that the step at this position read, or none if it is not a read.

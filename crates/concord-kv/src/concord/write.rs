@@ -194,6 +194,11 @@ pub trait WriteKind: Send {
 
     /// Returns the answer, if the reply belongs to this kind of command.
     fn answer(reply: Reply) -> Option<Self::Answer>;
+
+    /// Returns the function that reads the reply: [`WriteKind::answer`], unless an option changes the form of the reply.
+    fn answerer(&self) -> fn(Reply) -> Option<Self::Answer> {
+        Self::answer
+    }
 }
 
 impl<K> Write<'_, K> {
@@ -240,6 +245,7 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
             packing,
         } = self;
         Operation::waiting(async move {
+            let answer = kind.answerer();
             let mut command = kind.command()?;
             let key = idempotency_name.map(IdempotencyKey::new).transpose();
             let key = key.map_err(|error| Error::invalid_request(error.to_string()))?;
@@ -251,7 +257,7 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
             let reply = service
                 .perform(concord.caller(), command, packing, timeout)
                 .await?;
-            K::answer(reply).ok_or_else(unexpected)
+            answer(reply).ok_or_else(unexpected)
         })
     }
 }

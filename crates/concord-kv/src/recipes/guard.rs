@@ -75,8 +75,9 @@ impl Guard {
         }
     }
 
-    /// Returns a transaction that Concord applies only if this guard is still held at that moment. Otherwise the
-    /// answer has `succeeded: false`, and nothing was written.
+    /// Returns a transaction that Concord applies only if this guard is still held at that moment. Otherwise no step
+    /// runs, not even those of `otherwise`, and the answer has `succeeded: false` and `is_fenced_off: true`.
+    /// [`if_held`](crate::txn::Transacted::if_held) turns that answer into an error.
     ///
     /// ```
     /// # #[tokio::main]
@@ -86,14 +87,14 @@ impl Guard {
     /// use concord_kv::txn::key;
     ///
     /// let lock = db.lock("ledger").acquire().await?;
-    /// let done = lock.txn().then(key("balance").put("70")).then(key("audit").put("paid 30")).await?;
-    /// assert!(done.succeeded, "another client holds the lock now");
+    /// let pay = lock.txn().then(key("balance").put("70")).then(key("audit").put("paid 30"));
+    /// pay.await?.if_held()?;
     /// # db.shutdown().await?;
     /// # Ok(())
     /// # }
     /// ```
     pub fn txn(&self) -> Write<'_, Transaction> {
-        self.concord().txn().when(self.fence())
+        self.concord().txn().fenced(self.fence())
     }
 
     /// Stores a value only if this guard is still held when Concord applies the put.
@@ -122,7 +123,8 @@ impl Guard {
 }
 
 /// The condition that a guard is still held: see [`Guard::fence`]. Use it in a transaction, also in another process
-/// that has received the key and the token.
+/// that has received the key and the token. There it is a compare like any other: if it is false, the steps of
+/// `otherwise` run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fence {
     /// The key of the holder.
