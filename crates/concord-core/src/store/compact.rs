@@ -4,6 +4,9 @@
 //! unreachable is removed in the order of the change log, a bounded number of changes per batch. Once
 //! revision r is compacted, a change at r makes the version before it unreachable. A delete also makes its
 //! own tombstone unreachable. Both are removed together with the change.
+//!
+//! From machine version 4 on, the changes of r itself stay if they are few, without the large versions that they
+//! replaced. A watch of the etcd API can start at r, and must then receive all of them.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -18,6 +21,16 @@ use crate::reply::{InvalidRequestReason, Rejection, Reply};
 use crate::settings::{Compaction, Settings};
 use crate::state::{Mark, State, change};
 use crate::version::MachineVersion;
+
+/// The most changes of the compaction revision that stay. A bulk request has at most 500.
+const CHANGES_KEPT_MAX: u32 = 512;
+
+impl State {
+    /// Returns whether the version that the change at `place` replaced must still be stored.
+    pub(crate) fn keeps_replaced(&self, place: Place) -> bool {
+        place.revision > self.compact_revision || self.version.version < MachineVersion::FOURTH
+    }
+}
 
 /// The time between two marks.
 fn spacing(keep: Millis) -> Millis {
@@ -176,19 +189,54 @@ impl Store {
         let budget = COMPACTIONS_PER_BATCH.saturating_add(self.batch_changes.saturating_mul(2));
         for _ in 0..budget {
             let Some((place, cell)) = self.state.changes.first() else {
-                return;
+                break;
             };
             let revision = place.revision;
             let is_over_bytes = keep_bytes.is_some_and(|keep| self.state.history_bytes > keep);
-            let drops_next = mutant!("compaction-drops-the-next-delete") && self.is_next_a_delete();
-            if revision > self.state.compact_revision && !drops_next {
+            let drops_next = mutant!("compaction-drops-the-next-delete")
+                && (revision == self.state.compact_revision || self.is_next_a_delete());
+            if self.is_kept(place) && !drops_next {
                 if !is_over_bytes {
-                    return;
+                    break;
                 }
                 self.state.compact_revision = revision;
             }
             let oldest = Oldest::of(place, cell);
             self.remove_oldest_change(oldest);
+        }
+        self.free_replaced();
+    }
+
+    /// Returns whether the oldest change, which is at `place`, stays while the history is within its bytes.
+    fn is_kept(&self, place: Place) -> bool {
+        let state = &self.state;
+        if place.revision != state.compact_revision {
+            return place.revision > state.compact_revision;
+        }
+        let beyond = Place {
+            order: CHANGES_KEPT_MAX,
+            ..place
+        };
+        state.version.version >= MachineVersion::FOURTH
+            && place.order == 0
+            && state.changes.get(beyond).is_none()
+    }
+
+    /// Frees the large versions that the kept changes of the compaction revision have replaced.
+    fn free_replaced(&mut self) {
+        while let Some((key, _)) = self.state.replaced.first() {
+            let place = change::stored_key(key);
+            // The versions of a backlog go with their changes, so that the work is bounded.
+            let is_unused = !self.state.keeps_replaced(place)
+                && self
+                    .state
+                    .changes
+                    .first()
+                    .is_some_and(|(oldest, _)| self.is_kept(oldest));
+            let Some((key, version)) = is_unused.then(|| self.state.replaced.pop_first()).flatten() else {
+                return;
+            };
+            self.shrink_history(key.len() + version.len());
         }
     }
 
@@ -196,12 +244,8 @@ impl Store {
     pub(super) fn is_compaction_behind(&self) -> bool {
         let keep_bytes = self.state.settings.compaction.keep_bytes;
         let is_over_bytes = keep_bytes.is_some_and(|keep| self.state.history_bytes > keep);
-        self.oldest_change()
-            .is_some_and(|oldest| is_over_bytes || oldest <= self.state.compact_revision)
-    }
-
-    fn oldest_change(&self) -> Option<Revision> {
-        self.state.changes.first().map(|(place, _)| place.revision)
+        let oldest = self.state.changes.first();
+        oldest.is_some_and(|(place, _)| is_over_bytes || !self.is_kept(place))
     }
 
     /// Returns whether the oldest change is a delete directly after the compaction revision.

@@ -164,7 +164,7 @@ impl ReadView {
             return Err(ViewError::Compacted { compact_revision });
         }
         Ok(self.changes_behind(Place {
-            revision: after,
+            revision: after.max(compact_revision),
             order: u32::MAX,
         }))
     }
@@ -183,6 +183,21 @@ impl ReadView {
         let is_repeated = mutant!("watch-repeats-an-event");
         let order = order.saturating_sub(u32::from(is_repeated));
         Ok(self.changes_behind(Place { revision, order }))
+    }
+
+    /// Returns the changes of the compaction revision itself, or `None` if some of them are no longer known. Their
+    /// previous records are compacted, and can be missing.
+    #[must_use]
+    pub fn changes_at_compaction(&self) -> Option<impl Iterator<Item = Change<'_>>> {
+        let revision = self.state.compact_revision;
+        let changes = self.changes_behind(Place {
+            revision: Revision::new(revision.get().saturating_sub(1)),
+            order: u32::MAX,
+        });
+        // Compaction removes the changes of a revision in their order. A restore has a revision without changes.
+        let first = changes.clone().next().map(|change| change.place);
+        let is_whole = revision <= Revision::EMPTY || first == Some(Place { revision, order: 0 });
+        is_whole.then(|| changes.take_while(move |change| change.revision() == revision))
     }
 
     fn changes_behind(&self, place: Place) -> Changes<'_> {

@@ -279,3 +279,34 @@ fn no_page_of_a_history_shows_compacted_versions() {
         }
     }
 }
+
+/// A watch of the etcd API can start at the compaction revision.
+#[test]
+fn the_changes_of_the_compaction_revision_stay_if_they_are_few() {
+    let known = |log: &mut Log| {
+        let revision = log.view().revision();
+        log.run(Command::Compact { revision });
+        let view = log.view();
+        assert_eq!(invariants::check(&log.store), Ok(()));
+        assert_eq!(snapshot(&restored(&view).view()), snapshot(&view), "I4");
+        assert!(view.statistics().history_bytes < 1_000);
+        let changes = view.changes_at_compaction()?;
+        Some(changes.map(|change| change.kind()).collect::<Vec<_>>())
+    };
+    let mut log = Log::new();
+    log.put("a", "1");
+    assert_eq!(known(&mut log), None, "I24: not before machine version 4");
+    log.bytes(vec![Store::raise(MachineVersion::FOURTH).unwrap()]);
+    log.put("large", &"x".repeat(100_000));
+    log.delete("large");
+    assert_eq!(known(&mut log), Some(vec![ChangeKind::Delete]));
+    assert_eq!(log.store.next_deadline(), None, "no work is left");
+    log.put("large", "small");
+    assert_eq!(known(&mut log), Some(vec![ChangeKind::Put]));
+    for n in 0..513 {
+        log.put_ttl(&n.to_string(), "v", 10);
+    }
+    log.tick(log.clock + 10);
+    assert_eq!(known(&mut log), None);
+    assert_eq!(log.view().statistics().history_bytes, 0);
+}

@@ -1,12 +1,8 @@
 //! Opens a watch as a client requests it.
 
-use std::ops::ControlFlow;
-
 use bytes::Bytes;
 use concord_auth::Read;
 use concord_core::ids::Revision;
-use concord_core::select::{Access, Walk};
-use concord_core::view::Direction;
 use concord_core::{Key, KeyRange, Keys};
 use concord_kv::interface::{ReadPlan, blocking};
 use concord_kv::read::ReadConsistency;
@@ -14,21 +10,21 @@ use concord_kv::watch::{ChangeKind, Position, Watch};
 use concord_kv::{Concord, Error, ErrorKind, Watcher};
 use tonic::{Code, Status};
 
-use super::record::put;
+use super::record::{put, removal};
 use crate::error::{EtcdError, status};
 use crate::kv::key_value;
-use crate::node::signed;
 use crate::pb::etcdserverpb::WatchCreateRequest;
 use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::mvccpb::Event;
+use crate::pb::mvccpb::event::EventType;
 
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 
 /// Why a watch has ended or was not created.
 #[derive(Debug)]
 pub(super) enum End {
-    /// Compaction has removed changes that the client has not received. Contains the oldest revision that remains.
-    Compacted(i64),
+    /// Compaction has removed changes that the client has not received. Contains the compaction revision.
+    Compacted(Revision),
     /// Only this watch ends, with this reason.
     Refused(String),
     /// The whole stream ends. The client continues at another member, or at this one after a moment.
@@ -44,7 +40,7 @@ impl From<&'static str> for End {
 impl From<Error> for End {
     fn from(error: Error) -> Self {
         if let (ErrorKind::Compacted, Some(revision)) = (error.kind(), error.compact_revision()) {
-            return Self::Compacted(signed(revision.get()));
+            return Self::Compacted(revision);
         }
         let answer = status(&error);
         match answer.code() == Code::Unavailable {
@@ -84,12 +80,9 @@ pub(super) async fn open(concord: Concord, request: WatchCreateRequest) -> Resul
         _ => match from(Position::before(start)).await {
             // A compaction keeps the newest version of each key at its revision, and in etcd the changes with it.
             Err(error) if error.compact_revision() == Some(start) => {
-                let wants_puts = !request.filters.contains(&FilterType::Noput.into());
-                let first = if wants_puts {
-                    puts_at(&concord, &keys, start).await?
-                } else {
-                    Vec::new()
-                };
+                let first = events_at(&concord, &keys, start).await?;
+                let mut first = first.ok_or(error)?;
+                first.retain(|event| !request.filters.contains(&filter_of(event).into()));
                 (from(Position::behind(start)).await?, first)
             }
             watcher => (watcher?, Vec::new()),
@@ -98,8 +91,16 @@ pub(super) async fn open(concord: Concord, request: WatchCreateRequest) -> Resul
     Ok(Opened { watcher, first })
 }
 
-/// Returns the puts of a revision whose changes were compacted, from the records at that revision.
-async fn puts_at(concord: &Concord, keys: &Keys, revision: Revision) -> Result<Vec<Event>, Error> {
+/// Returns the filter that omits an event.
+fn filter_of(event: &Event) -> FilterType {
+    match event.r#type() {
+        EventType::Put => FilterType::Noput,
+        EventType::Delete => FilterType::Nodelete,
+    }
+}
+
+/// Returns the events of the compaction revision, or `None` if they are not all known.
+async fn events_at(concord: &Concord, keys: &Keys, revision: Revision) -> Result<Option<Vec<Event>>, Error> {
     let range = match keys {
         Keys::One(key) => KeyRange::between(key.clone().into_bytes(), [key.as_bytes(), b"\0"].concat()),
         Keys::Range(range) => range.clone(),
@@ -110,21 +111,18 @@ async fn puts_at(concord: &Concord, keys: &Keys, revision: Revision) -> Result<V
         timeout: concord.request_timeout(),
     };
     let seen = concord.view(&range, |range| Read::WatchAll(range), &plan).await?;
-    let walk = Walk {
-        direction: Direction::Ascending,
-        revision,
-        after: None,
-    };
     blocking(move || {
-        let mut puts = Vec::new();
-        seen.view().candidates(&Access::Keys(range), walk, |candidate| {
-            let record = candidate
-                .record
-                .filter(|record| record.mod_revision() == revision);
-            puts.extend(record.map(|record| key_value(&record)));
-            ControlFlow::Continue(())
-        })?;
-        puts.into_iter().map(|record| Ok(put(record?))).collect()
+        let view = seen.view();
+        let changes = view.changes_at_compaction();
+        let Some(changes) = changes.filter(|_| view.compact_revision() == revision) else {
+            return Ok(None);
+        };
+        let events = changes.filter(|change| range.contains(change.key()));
+        let events = events.map(|change| match change.record() {
+            Some(record) => Ok(put(key_value(&record)?)),
+            None => Ok(removal(change.to_key(), revision)),
+        });
+        events.collect::<Result<_, Error>>().map(Some)
     })
     .await?
 }

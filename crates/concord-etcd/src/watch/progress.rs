@@ -71,7 +71,8 @@ impl Progress {
     }
 
     /// Returns the next notification: the id of a watch, and a revision that is not less than `sent`. A watch with
-    /// pending events needs none, and an answer to the client waits for all events before it.
+    /// pending events needs none, and an answer to the client waits for all events before it. As in etcd, nothing is
+    /// reported while this node is behind the start of a watch.
     pub(super) fn next(
         &mut self,
         watches: &HashMap<i64, Watching>,
@@ -82,6 +83,11 @@ impl Progress {
             self.routing = None;
             return Some((NO_WATCH, self.asked.take()?.max(sent)));
         };
+        if let Some(needed) = self.asked.map(|asked| asked.max(sent))
+            && watches.values().any(|watching| watching.is_ahead_of(needed))
+        {
+            self.asked = None;
+        }
         loop {
             let (id, complete) = match (self.asked, self.due.front()) {
                 // `None` is less than every revision.
@@ -109,7 +115,8 @@ impl Progress {
                     if self.asked.take().is_none() {
                         self.due.pop_front();
                     }
-                    if let Some(revision) = complete {
+                    let is_ahead = |revision| watches.get(&id).is_some_and(|one| one.is_ahead_of(revision));
+                    if let Some(revision) = complete.filter(|revision| !is_ahead(*revision)) {
                         return Some((id, revision));
                     }
                 }

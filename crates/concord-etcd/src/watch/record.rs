@@ -1,6 +1,8 @@
 //! Changes in the form of etcd.
 
-use concord_kv::watch::{ChangeKind, WatchEvent};
+use concord_core::Key;
+use concord_core::ids::Revision;
+use concord_kv::watch::WatchEvent;
 
 use crate::node::signed;
 use crate::pb::mvccpb::event::EventType;
@@ -15,23 +17,27 @@ pub(super) fn put(record: KeyValue) -> Event {
     }
 }
 
+/// Returns the event of a key that was deleted or has expired.
+pub(super) fn removal(key: Key, revision: Revision) -> Event {
+    Event {
+        r#type: EventType::Delete.into(),
+        kv: Some(KeyValue {
+            key: key.into_bytes(),
+            mod_revision: signed(revision.get()),
+            ..KeyValue::default()
+        }),
+        prev_kv: None,
+    }
+}
+
 /// Returns a change as a client of etcd sees it.
 pub(super) fn event(change: WatchEvent) -> Event {
-    let kind = match change.kind {
-        ChangeKind::Put => EventType::Put,
-        ChangeKind::Delete | ChangeKind::Expire => EventType::Delete,
-    };
-    let record = match change.record {
-        Some(record) => record.into(),
-        None => KeyValue {
-            key: change.key.into_bytes(),
-            mod_revision: signed(change.revision.get()),
-            ..KeyValue::default()
-        },
+    let event = match change.record {
+        Some(record) => put(record.into()),
+        None => removal(change.key, change.revision),
     };
     Event {
-        r#type: kind.into(),
-        kv: Some(record),
         prev_kv: change.previous.map(KeyValue::from),
+        ..event
     }
 }

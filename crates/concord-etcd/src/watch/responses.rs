@@ -23,7 +23,7 @@ use super::progress::Progress;
 use super::sources::Sources;
 use super::watching::{Collected, Watching};
 use crate::error::EtcdError;
-use crate::node::Node;
+use crate::node::{Node, signed};
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 
@@ -266,7 +266,8 @@ impl<R: Stream<Item = Result<WatchRequest, Status>> + Unpin> Responses<R> {
         answer.canceled = true;
         match end {
             End::Compacted(revision) => {
-                answer.compact_revision = revision;
+                // A client starts again at this revision, so it must be one whose changes are all known.
+                answer.compact_revision = signed(self.concord.oldest_whole_revision().max(revision).get());
                 EtcdError::Compacted
                     .message()
                     .clone_into(&mut answer.cancel_reason);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use concord_kv::backup::RestoreOptions;
 use concord_kv::testing::Cluster;
 use concord_kv::txn::{key, prefix};
 use concord_kv::{Concord, Config};
@@ -13,6 +14,7 @@ use tonic::{Code, Status};
 use super::responses::Responses;
 
 use crate::node::Node;
+use crate::pb::etcdserverpb::watch_create_request::FilterType;
 use crate::pb::etcdserverpb::watch_request::RequestUnion;
 use crate::pb::etcdserverpb::{
     WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
@@ -301,6 +303,97 @@ async fn compaction_ends_a_watch_that_is_behind() {
     for _ in 0..2 {
         assert!(words(&client.next().await).ends_with("@5 k=4 2/5/4"));
     }
+    db.shutdown().await.unwrap();
+}
+
+fn all_from(start_revision: i64) -> WatchCreateRequest {
+    WatchCreateRequest {
+        start_revision,
+        ..watch("\0", "\0")
+    }
+}
+
+#[tokio::test]
+async fn a_watch_from_the_compaction_revision_receives_its_removals_in_their_order() {
+    let (db, _, mut client) = open().await;
+    let lease = db.lease_grant(Duration::from_secs(600)).await.unwrap().id;
+    db.put("m", "x".repeat(5_000)).compress(false).await.unwrap();
+    let txn = db
+        .txn()
+        .then(key("z").put("1").lease(lease))
+        .then(key("m").delete());
+    txn.then(key("a").put("2")).await.unwrap();
+    db.compact(db.revision()).await.unwrap();
+    assert_eq!(client.create(all_from(3)).await, "0 @3 created");
+    assert_eq!(
+        words(&client.next().await),
+        "0 @3 z=1 3/3/1 m deleted 3 a=2 3/3/1"
+    );
+    let without_puts = WatchCreateRequest {
+        filters: vec![FilterType::Noput.into()],
+        ..all_from(3)
+    };
+    client.create(without_puts).await;
+    assert_eq!(words(&client.next().await), "1 @3 m deleted 3");
+    client.cancel(0).await;
+    client.cancel(1).await;
+
+    let ended = db.lease_revoke(lease).await.map(|_| db.revision()).unwrap();
+    db.put("z", "again").await.unwrap();
+    db.compact(ended).await.unwrap();
+    client.create(all_from(4)).await;
+    assert_eq!(words(&client.next().await), "2 @5 z deleted 4 z=again 5/5/1");
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_watch_cannot_start_at_the_revision_of_a_restore() {
+    let (db, node, mut client) = open().await;
+    db.put("a", "old").await.unwrap();
+    let backup = db.backups().create().await.unwrap();
+    db.put("a", "new").await.unwrap();
+    let mut connected = Client::new(&node, &db);
+    connected.create(all_from(0)).await;
+    db.backups()
+        .restore(&backup.name, RestoreOptions::default())
+        .await
+        .unwrap();
+    let compacted = "0 @4 canceled compacted 5 (etcdserver: mvcc: required revision has been compacted)";
+    assert_eq!(words(&connected.next().await), compacted);
+    assert_eq!(client.create(all_from(4)).await, "0 @4 created");
+    assert_eq!(words(&client.next().await), compacted);
+    assert_eq!(client.create(all_from(5)).await, "1 @4 created");
+    db.put("a", "next").await.unwrap();
+    assert_eq!(words(&client.next().await), "1 @5 a=next 2/5/2");
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn progress_is_never_before_the_start_of_a_watch() {
+    let (db, node, _) = open().await;
+    let node = node.progress_every(Duration::from_millis(10));
+    let mut client = Client::new(&node, &db);
+    for start_revision in [4, 0] {
+        let request = WatchCreateRequest {
+            start_revision,
+            progress_notify: true,
+            ..watch("k", "")
+        };
+        client.create(request).await;
+    }
+    client.ask_for_progress();
+    for _ in 0..5 {
+        assert_eq!(
+            words(&client.next().await),
+            "1 @1",
+            "only the second watch has begun"
+        );
+    }
+    db.put("other", "1").await.unwrap();
+    db.put("other", "2").await.unwrap();
+    while words(&client.next().await) != "0 @3" {}
+    client.ask_for_progress();
+    while words(&client.next().await) != "-1 @3" {}
     db.shutdown().await.unwrap();
 }
 

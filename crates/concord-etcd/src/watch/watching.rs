@@ -111,6 +111,12 @@ impl Watching {
         self.watcher.complete().filter(|_| is_idle)
     }
 
+    /// Returns whether the watch starts after the revision that follows this one. The client takes a notification as its
+    /// new position, so it would go back.
+    pub(super) fn is_ahead_of(&self, revision: Revision) -> bool {
+        self.watcher.start().revision() > revision
+    }
+
     fn is_full(&self) -> bool {
         let limit = match (self.collected.is_partial, self.takes_fragments) {
             (false, _) => ANSWER_SMALL_BYTES,

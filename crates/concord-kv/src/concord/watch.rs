@@ -25,6 +25,17 @@ use crate::service::{AuthorizedView, ReadPlan};
 use crate::watch::{Plan, Watched, Watcher, WatcherStatus, behind};
 
 impl Concord {
+    /// Returns the oldest revision of which this node knows all changes: for interfaces.
+    #[doc(hidden)]
+    pub fn oldest_whole_revision(&self) -> Revision {
+        let latest = self.service().node().published();
+        let compact_revision = latest.view.compact_revision();
+        match latest.view.changes_at_compaction().is_some() {
+            true => compact_revision,
+            false => compact_revision.next(),
+        }
+    }
+
     /// Watches keys for changes: all keys from now on, unless options set other keys or another start.
     ///
     /// A watcher receives every committed change of these keys exactly once and in the order of revisions: puts,

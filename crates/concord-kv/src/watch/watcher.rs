@@ -95,6 +95,12 @@ impl Watcher {
         (is_idle && !self.registration.slot.has_changes(routed)).then_some(routed)
     }
 
+    /// Returns the position after which this watcher began. The node may not have reached it yet. For interfaces.
+    #[doc(hidden)]
+    pub fn start(&self) -> Position {
+        self.plan.after
+    }
+
     /// Waits until all watchers of this node know whether they have changes up to this revision, which the node must
     /// have applied: for interfaces. The future does not borrow the watcher. It never ends if the node stops first.
     #[doc(hidden)]
