@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use concord_core::Store;
-use concord_core::ids::Millis;
+use concord_core::ids::{Millis, Revision};
 use concord_raft::StorageError;
 use concord_raft::offline::{Forced, Loss, OfflineError, Survivor, SurvivorFacts, resume_recovery};
 use concord_raft::os::{OsClock, OsDisk, OsEntropy};
@@ -11,7 +11,7 @@ use concord_raft::ports::Clock as _;
 use serde_json::{Value, json};
 
 use super::args::{Output, RecoverArgs};
-use super::backup::{REVISIONS_REPEAT, refused};
+use super::backup::refused;
 use super::error::CliError;
 use super::output::Out;
 
@@ -21,7 +21,11 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), CliError> {
         Err(OfflineError::Storage(StorageError::HalfRecovered { .. })) if args.yes => return resume(args),
         opened => opened.map_err(refused)?,
     };
-    survivor.skip_revisions(args.skip_revisions.unwrap_or(0));
+    let last_revision = survivor.facts().revision;
+    match args.skip_revisions {
+        Some(count) => survivor.skip_revisions(count),
+        None => survivor.skip_lost_revisions(OsClock.now()),
+    }
     let facts = survivor.facts().clone();
     let forced = args
         .yes
@@ -30,12 +34,9 @@ pub(super) fn run(args: &RecoverArgs) -> Result<(), CliError> {
         .map_err(refused)?;
     let mut out = Out::new(args.local.output);
     if args.local.output == Output::Json {
-        out.json(&as_json(&facts, loss.as_ref(), forced.as_ref()))?;
+        out.json(&as_json(&facts, last_revision, loss.as_ref(), forced.as_ref()))?;
     } else {
-        print(&mut out, &facts, loss.as_ref())?;
-        if args.skip_revisions.is_none() && forced.is_none() {
-            out.line(REVISIONS_REPEAT)?;
-        }
+        print(&mut out, &facts, last_revision, loss.as_ref())?;
         if let Some(forced) = &forced {
             print_forced(&mut out, forced)?;
         }
@@ -93,7 +94,12 @@ fn open(args: &RecoverArgs) -> Result<(Survivor<Store>, Option<Loss>), OfflineEr
     }
 }
 
-fn print(out: &mut Out, facts: &SurvivorFacts, loss: Option<&Loss>) -> Result<(), CliError> {
+fn print(
+    out: &mut Out,
+    facts: &SurvivorFacts,
+    last_revision: Revision,
+    loss: Option<&Loss>,
+) -> Result<(), CliError> {
     let index = |index: Option<concord_core::ids::LogIndex>| {
         index.map_or_else(|| "none".to_owned(), |index| index.to_string())
     };
@@ -107,6 +113,7 @@ fn print(out: &mut Out, facts: &SurvivorFacts, loss: Option<&Loss>) -> Result<()
         ("known committed", index(facts.committed)),
         ("last entry", format!("{} (term {})", facts.last, facts.term)),
         ("latest term", facts.latest_term.to_string()),
+        ("last revision", last_revision.to_string()),
         ("revision", facts.revision.to_string()),
     ])?;
     for (node, address) in &facts.members {
@@ -168,7 +175,12 @@ fn new_cluster(forced: &Forced) -> String {
     format!("{:032x}", forced.identity.cluster_id.unwrap_or_default())
 }
 
-fn as_json(facts: &SurvivorFacts, loss: Option<&Loss>, forced: Option<&Forced>) -> Value {
+fn as_json(
+    facts: &SurvivorFacts,
+    last_revision: Revision,
+    loss: Option<&Loss>,
+    forced: Option<&Forced>,
+) -> Value {
     let members = facts.members.iter();
     let members: Vec<Value> = members
         .map(|(node, address)| json!({ "node_id": node.get(), "address": address }))
@@ -184,6 +196,7 @@ fn as_json(facts: &SurvivorFacts, loss: Option<&Loss>, forced: Option<&Forced>) 
         "latest_term": facts.latest_term.get(),
         "unconfirmed_entries": facts.unconfirmed_entries,
         "unconfirmed_requests": facts.unconfirmed_requests,
+        "last_revision": last_revision.get(),
         "revision": facts.revision.get(),
         "loss": loss.map(super::loss::as_json),
         "done": forced.is_some(),

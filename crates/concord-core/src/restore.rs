@@ -18,10 +18,37 @@ use bytes::Bytes;
 
 use crate::codec::reader::Reader;
 use crate::codec::{DecodeError, writer};
-use crate::ids::Timestamp;
+use crate::ids::{Revision, Timestamp};
 use crate::state::State;
 
-/// The id of a restore: 128 random bits, drawn by the client that runs it.
+/// The revisions that [`unused_revision`] reserves for each millisecond. No cluster makes as many on average.
+const REVISIONS_PER_MS: u64 = 1_000;
+/// The highest revision that a clock selects, from the year 2200 on. It leaves room for 10^15 writes below 2^53, where
+/// 64-bit floats stop being exact.
+const CLOCK_REVISION_MAX: u64 = 7_258_118_400_000_000;
+/// The revisions that [`unused_revision`] skips if the clock is of no use.
+const SKIPPED_WITHOUT_CLOCK: u64 = 1_000_000_000;
+
+/// Returns the revision at which a cluster continues the data of another one, whose writes after `known` are lost.
+///
+/// Clients may know the lost revisions, as fencing tokens or as positions of watches. The result is the time in
+/// microseconds since 1970. A fixed distance from `known` would repeat when the same backup is restored again.
+#[must_use]
+pub fn unused_revision(known: Revision, now: Timestamp) -> Revision {
+    let by_clock = now.get().saturating_mul(REVISIONS_PER_MS).min(CLOCK_REVISION_MAX);
+    if by_clock > known.get() {
+        Revision::new(by_clock)
+    } else {
+        // The clock is behind the one of an earlier restore.
+        Revision::new(known.get().saturating_add(SKIPPED_WITHOUT_CLOCK))
+    }
+}
+
+/// The bits that are all set in the id of a restore from another cluster.
+const OTHER_CLUSTER: u128 = u128::MAX << 80;
+
+/// The id of a restore: 128 random bits, drawn by the client that runs it. If the backup is from another cluster, the
+/// highest 48 bits are set instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RestoreId(u128);
 
@@ -30,6 +57,17 @@ impl RestoreId {
     #[must_use]
     pub const fn new(raw: u128) -> Self {
         Self(raw)
+    }
+
+    /// Marks the backup as one of another cluster. The state does not know to which cluster it belongs, so the client
+    /// has to say it.
+    #[must_use]
+    pub const fn of_other_cluster(self) -> Self {
+        Self(self.0 | OTHER_CLUSTER)
+    }
+
+    pub(crate) const fn is_of_other_cluster(self) -> bool {
+        self.0 & OTHER_CLUSTER == OTHER_CLUSTER
     }
 
     /// Returns the raw bits.
@@ -234,6 +272,18 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unused_revision_grows_with_the_time_and_stays_exact_as_a_float() {
+        let unused = |known, now| unused_revision(Revision::new(known), Timestamp::new(now)).get();
+        let now = 1_800_000_000_000;
+        let first = unused(22, now);
+        assert_eq!(first, now * 1_000);
+        assert_eq!(unused(22, now + 1), first + 1_000, "the same backup again");
+        assert_eq!(unused(first + 5, now + 1), first + 1_000, "a later backup");
+        assert_eq!(unused(first, 0), first + SKIPPED_WITHOUT_CLOCK);
+        assert!(unused(22, u64::MAX) + 10_u64.pow(15) < 1 << 53);
+    }
 
     #[test]
     fn what_is_staged_reads_back() {

@@ -25,6 +25,7 @@ use std::path::PathBuf;
 
 use concord_core::ids::Timestamp;
 use concord_core::machine::Machine;
+use concord_core::restore::unused_revision;
 
 pub use doctor::{Examination, Finding, LogFacts, SegmentFacts, Severity, SnapshotFacts, examine};
 pub use loss::{Intact, Loss, loss};
@@ -32,6 +33,12 @@ pub use recover::{Forced, Survivor, SurvivorFacts, resume_recovery};
 pub use restore::{RestoreTarget, Restored, restore, restore_to};
 
 use crate::storage_error::StorageError;
+
+/// I26: skips all revisions that the former cluster, or another one from the same data, can have used until `now`.
+fn skip_lost_revisions<M: Machine>(machine: &mut M, now: Timestamp) {
+    let known = M::revision_of(&machine.view());
+    machine.skip_revisions(unused_revision(known, now).get().saturating_sub(known.get()));
+}
 
 /// Prepares the state of a former cluster for use in a new one.
 fn take_over<M: Machine>(machine: &mut M, now: Timestamp) {

@@ -58,8 +58,8 @@ pub(crate) struct RestoreArgs {
     /// The id of the new node. Without it, the id is random.
     #[arg(long, requires = "data_dir", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) node_id: Option<u64>,
-    /// Start this number of revisions later, so that the revisions of lost writes are not used again. Fencing tokens then
-    /// keep their order.
+    /// Skip only this number of revisions. By default the new cluster skips all that clients may know, so that fencing
+    /// tokens keep their order. 0 keeps the revision and the history: use it only for a copy without the old clients.
     #[arg(long, value_name = "N", requires = "data_dir", value_parser = clap::value_parser!(u64).range(..=SKIPPED_MAX))]
     pub(crate) skip_revisions: Option<u64>,
     /// FILE is the name of a backup in the directory or bucket of the node.
@@ -116,8 +116,8 @@ pub(crate) struct RecoverArgs {
     /// If the directory is damaged, keep the data before the damage, and lose all later writes.
     #[arg(long)]
     pub(crate) up_to_damage: bool,
-    /// Start this number of revisions later, so that the revisions of lost writes are not used again. Fencing tokens then
-    /// keep their order.
+    /// Skip only this number of revisions. By default the new cluster skips all that clients may know, so that fencing
+    /// tokens keep their order. 0 keeps the revision and the history: use it only for a copy without the old clients.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=SKIPPED_MAX))]
     pub(crate) skip_revisions: Option<u64>,
     /// Perform the recovery. Without it, the command only shows what it would do and what would be lost.

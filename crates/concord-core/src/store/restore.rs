@@ -1,25 +1,38 @@
 //! Restores a backup: receives it in pieces, then replaces the current data with it.
 
+mod holders;
+mod sequences;
+
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use core::mem;
 
 use bytes::Bytes;
 
+use self::holders::Unknown;
+use super::mutate::Mutation;
 use super::{Store, UsageDelta, index_entries};
+use crate::changelog::ChangeLog;
 use crate::codec::StoreRestorer;
 use crate::idempotency::Remembered;
-use crate::ids::{Millis, Revision, Timestamp};
+use crate::ids::{LeaseId, Millis, Revision, Timestamp};
+use crate::index::Fill;
+use crate::key::Key;
+use crate::lease::lease_key;
 use crate::limits::{
     IDEMPOTENCY_BYTES_MAX, IDEMPOTENCY_KEYS_MAX, REQUEST_BYTES_MAX, RESTORE_IDLE_MS, RESTORE_PIECE_BYTES_MAX,
     SNAPSHOT_CHUNK_BYTES,
 };
 use crate::machine::{Machine, Restorer};
 use crate::mutants::mutant;
+use crate::record::RecordRef;
+use crate::record::cell::Header;
 use crate::reply::{InvalidRequestReason, Rejection, Reply};
-use crate::restore::{Indexed, RestoreId, RestoreStep, Staged};
+use crate::restore::{Indexed, RestoreId, RestoreStep, Staged, unused_revision};
+use crate::state::{State, VersionCell};
 use crate::tree::Tree;
 use crate::version::MachineVersion;
+use crate::view::ChangeKind;
 
 /// The machine that processes the staged data.
 #[derive(Debug)]
@@ -169,10 +182,10 @@ impl Store {
         if !is_ready {
             return Ok(self.restoring());
         }
-        let keeps_policy = staged.keeps_policy;
+        let (restore, keeps_policy) = (staged.restore, staged.keeps_policy);
         self.state.staged = None;
         match self.staging.take() {
-            Some(Staging::Whole(whole)) => self.swap(*whole, keeps_policy),
+            Some(Staging::Whole(whole)) => self.swap(*whole, restore, keeps_policy),
             Some(Staging::Fed(_)) | None => {}
         }
         Ok(Reply::Restored {
@@ -181,8 +194,9 @@ impl Store {
     }
 
     /// Replaces the current data with the restored data.
-    fn swap(&mut self, restored: Self, keeps_policy: bool) {
+    fn swap(&mut self, restored: Self, restore: RestoreId, keeps_policy: bool) {
         self.flush_usage();
+        let before = self.state.clone();
         let old = mem::replace(&mut self.state, restored.state);
         let state = &mut self.state;
         if mutant!("restore-keeps-old-keys") {
@@ -219,17 +233,82 @@ impl Store {
         let names = mem::replace(&mut state.idempotency, old.idempotency);
         self.expiry = restored.expiry;
         self.usage_delta = UsageDelta::default();
-        self.continue_at(self.state.revision.next());
+        let (known, now) = (self.state.revision, self.state.now);
+        if self.state.version.version < MachineVersion::FOURTH {
+            self.forget_history(known.next());
+        } else if restore.is_of_other_cluster() {
+            // I26: this cluster knows neither which leases of the other one have ended, nor its last revision.
+            let holders = self.holders(|lease| !before.leases.contains_key(&lease_key(lease)));
+            self.keep_leases(&before, Unknown::Stay);
+            self.keep_sequences(&before);
+            self.skip_to(known, unused_revision(known, now), &holders);
+        } else {
+            self.keep_leases(&before, Unknown::End);
+            self.keep_sequences(&before);
+            self.forget_history(known.next());
+        }
         self.remember_names(&names);
     }
 
-    /// Continues at a later revision, without the history before it. Watchers therefore receive `compacted`.
+    /// Continues the data of a lost cluster at a later revision.
     pub(super) fn continue_at(&mut self, revision: Revision) {
+        let holders = self.holders(|_| true);
+        self.skip_to(self.state.revision, revision, &holders);
+    }
+
+    /// Skips the revisions after `known`, and as many lease ids. Clients of another cluster may know both.
+    fn skip_to(&mut self, known: Revision, revision: Revision, holders: &[Key]) {
+        let skipped = revision.get().saturating_sub(known.get());
+        let last_lease = self.state.last_lease.get().saturating_add(skipped);
+        self.state.last_lease = LeaseId::new(last_lease.max(revision.get()));
+        let last_token = self.replace_tokens(holders, known, revision);
+        self.forget_history(revision.max(last_token));
+    }
+
+    /// Gives a key a record with any revisions, or removes it. This leaves the revision and the history undefined until
+    /// [`Self::forget_history`].
+    fn transplant(&mut self, key: &[u8], record: Option<(Header, &[u8])>) {
+        // Without a history, any revision can be the open one.
+        self.state.compact_revision = Revision::new(u64::MAX);
+        self.state.changes = ChangeLog::default();
+        self.next_order = 0;
+        let behind = self.current(key).map(|current| current.behind());
+        let Some((header, value)) = record else {
+            if behind.is_some() {
+                self.remove_key(key, ChangeKind::Delete);
+            }
+            return;
+        };
+        // I20: both records must stay, so the index fails, as when it finds a duplicate while it is filled.
+        while let Err(Rejection::UniqueViolation { index: name }) =
+            self.check_unique([(key, header, value)].into_iter(), |_| false)
+        {
+            let indexes = Arc::make_mut(&mut self.state.indexes).iter_mut();
+            for index in indexes.filter(|index| *index.definition.name() == name) {
+                let duplicate = Key::trusted(Bytes::copy_from_slice(key));
+                (index.entries, index.fill) = (Tree::new(), Fill::Failed { duplicate });
+            }
+        }
+        self.state.revision = header.mod_revision;
+        let behind = behind.as_ref();
+        self.mutate(
+            key,
+            Mutation::Put {
+                header,
+                value,
+                behind,
+            },
+        );
+    }
+
+    /// Continues at a revision, without the history before it. Watchers therefore receive `compacted`.
+    fn forget_history(&mut self, revision: Revision) {
+        self.flush_usage();
         let state = &mut self.state;
         state.revision = revision;
         state.compact_revision = revision;
         state.tombstones = Tree::new();
-        state.changes = crate::changelog::ChangeLog::default();
+        state.changes = ChangeLog::default();
         state.replaced = Tree::new();
         state.history_bytes = 0;
         state.marks = Arc::default();
@@ -256,4 +335,9 @@ impl Store {
             self.state.idempotency.set(name, &cell);
         }
     }
+}
+
+/// Returns the live record of a key.
+fn record_in<'a>(state: &'a State, key: &'a [u8]) -> Option<RecordRef<'a>> {
+    RecordRef::new(key, VersionCell::alone(state.live.get(key)?))
 }

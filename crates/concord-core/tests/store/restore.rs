@@ -1,5 +1,8 @@
 //! Restores of a backup into a store that is in use: no restored data is visible before all of it is.
 
+#[path = "restore/holders.rs"]
+mod holders;
+
 use std::sync::Arc;
 
 use bytes::Bytes;

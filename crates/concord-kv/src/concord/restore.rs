@@ -44,6 +44,8 @@ const CHUNKS_AHEAD: usize = 2;
 const STEP_PATIENCE: Duration = Duration::from_secs(40);
 /// The pause between two attempts of a step.
 const STEP_PAUSE: Duration = Duration::from_millis(50);
+/// How long a restore waits for the machine version that keeps locks. A new cluster has it in a moment.
+const UPGRADE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// The options of a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,8 +53,7 @@ pub struct RestoreOptions {
     /// Keeps the current tokens, roles, tenants and quotas. Without this option, those of the backup replace them,
     /// including tokens that were revoked since then.
     pub keep_policy: bool,
-    /// Accepts a backup of another cluster. Revisions and leases that clients remember from this cluster may have
-    /// another meaning in it.
+    /// Accepts a backup of another cluster. The cluster then skips all revisions that the other one may have used.
     pub other_cluster: bool,
 }
 
@@ -84,6 +85,9 @@ impl Backups<'_> {
     /// In the meantime, reads and writes continue with the current data. Then the backup replaces all data at one
     /// revision, which is greater than all earlier ones. If the restore fails or is interrupted, nothing changes. If
     /// two restores run at once, the later one wins.
+    ///
+    /// The current leases stay with their keys, so locks keep their holders. Leases that have ended do not return, and
+    /// sequences do not go back.
     ///
     /// # Errors
     ///
@@ -189,12 +193,12 @@ impl Backups<'_> {
         let backup = BackupInfo::new(name, &file);
         let restore = async |node: Node<Store>| {
             self.check(&node, &file, options).await?;
-            Restoring {
-                concord: self.concord,
-                restore: RestoreId::new(u128::from_be_bytes(*random()?)),
+            let mut restore = RestoreId::new(u128::from_be_bytes(*random()?));
+            if node.status().cluster_id != Some(file.header().cluster_id) {
+                restore = restore.of_other_cluster();
             }
-            .run(&node, file, options)
-            .await
+            let concord = self.concord;
+            Restoring { concord, restore }.run(&node, file, options).await
         };
         let revision = self
             .concord
@@ -229,7 +233,26 @@ impl Backups<'_> {
         blocking(move || whole.verify(|_| {})).await??;
         let needed = blocking(move || machine_of(&first)).await??;
         let deadline = Instant::now() + self.concord.request_timeout();
-        wait_for_machine(|| node.status().machine.version, needed, deadline).await
+        let ours = || node.status().machine.version;
+        wait_for_machine(ours, needed, deadline).await?;
+        wait_for_kept_locks(ours).await;
+        Ok(())
+    }
+}
+
+/// Waits a moment for the machine version from which a restore keeps locks. During an upgrade, the restore follows the
+/// rules of the older members.
+async fn wait_for_kept_locks(ours: impl Fn() -> MachineVersion) {
+    let deadline = Instant::now() + UPGRADE_PATIENCE;
+    while ours() < MachineVersion::FOURTH {
+        if Instant::now() >= deadline {
+            tracing::warn!(
+                "some members run a release before 0.3.0, so this restore replaces leases and locks by those of the \
+                 backup: restart the clients that hold locks"
+            );
+            return;
+        }
+        tokio::time::sleep(STEP_PAUSE).await;
     }
 }
 

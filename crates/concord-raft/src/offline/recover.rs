@@ -41,7 +41,7 @@ pub struct SurvivorFacts {
     pub unconfirmed_entries: u64,
     /// The number of requests in these entries.
     pub unconfirmed_requests: u64,
-    /// The revision with which the new cluster starts.
+    /// The revision of the data, with the revisions that were skipped so far.
     pub revision: Revision,
     /// The latest term that this node knows. If it is later than `term`, another leader may have accepted writes that
     /// never reached this node.
@@ -64,6 +64,8 @@ pub struct Survivor<M: Machine> {
     machine: M,
     applied: LogId,
     facts: SurvivorFacts,
+    /// Whether the revision of the new cluster is decided.
+    has_skipped: bool,
     _lock: Box<dyn DiskLock>,
 }
 
@@ -145,13 +147,27 @@ impl<M: Machine> Survivor<M> {
             machine: rebuilt.machine,
             applied,
             facts,
+            has_skipped: false,
             _lock: lock,
         })
     }
 
-    /// Lets the new cluster start this number of revisions later: see [`Machine::skip_revisions`].
+    /// Lets the new cluster start this number of revisions later: see [`Machine::skip_revisions`]. With 0, it keeps
+    /// the revision and the history, and issues the fencing tokens of lost writes again.
     pub fn skip_revisions(&mut self, count: u64) {
         self.machine.skip_revisions(count);
+        self.note_skipped();
+    }
+
+    /// Lets the new cluster start at an [unused revision](concord_core::restore::unused_revision). This is the default:
+    /// call it to see the revision in [`Survivor::facts`].
+    pub fn skip_lost_revisions(&mut self, now: Timestamp) {
+        super::skip_lost_revisions(&mut self.machine, now);
+        self.note_skipped();
+    }
+
+    fn note_skipped(&mut self) {
+        self.has_skipped = true;
         self.facts.revision = M::revision_of(&self.machine.view());
     }
 
@@ -173,6 +189,9 @@ impl<M: Machine> Survivor<M> {
         now: Timestamp,
         entropy: &dyn Entropy,
     ) -> Result<Forced, OfflineError> {
+        if !self.has_skipped {
+            self.skip_lost_revisions(now);
+        }
         super::take_over(&mut self.machine, now);
         let view = self.machine.view();
         let identity = found::draw(Some(self.facts.identity.node_id), entropy);

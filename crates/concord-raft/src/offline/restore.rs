@@ -30,24 +30,30 @@ pub struct RestoreTarget<'a> {
     pub root: &'a Path,
     /// The id of this member. `None`: a random one.
     pub node_id: Option<NodeId>,
-    /// The number of revisions that it skips: see [`Machine::skip_revisions`].
+    /// The number of revisions that it skips: see [`Machine::skip_revisions`]. With 0, it skips all revisions that
+    /// clients may know, unless [`Self::keeps_revision`] is set.
     pub skipped_revisions: u64,
+    /// Whether it starts with the revision and the history of the backup if [`Self::skipped_revisions`] is 0. It then
+    /// issues the fencing tokens of lost writes again, so use this only for a copy without clients of the old cluster.
+    pub keeps_revision: bool,
 }
 
 impl<'a> RestoreTarget<'a> {
-    /// Returns a target with a random node id and the revision of the backup.
+    /// Returns a target with a random node id, which skips all revisions that clients may know.
     pub const fn new(root: &'a Path) -> Self {
         Self {
             root,
             node_id: None,
             skipped_revisions: 0,
+            keeps_revision: false,
         }
     }
 }
 
 /// Creates the data directory of a new cluster that has one member and the state of the backup. When the node starts
 /// to lead, leases have the remaining time that they had in the backup. If the clock of the backup is ahead of `now`,
-/// it is set back. The whole backup is verified before anything is written.
+/// it is set back. The cluster starts at an [unused revision](concord_core::restore::unused_revision), without
+/// history. The whole backup is verified before anything is written.
 ///
 /// # Errors
 ///
@@ -90,7 +96,10 @@ pub fn restore_to<M: Machine>(
     }
     check_empty(root, &**disk)?;
     let mut machine = backup.machine::<M>(progress)?;
-    machine.skip_revisions(target.skipped_revisions);
+    match target.skipped_revisions {
+        0 if !target.keeps_revision => super::skip_lost_revisions(&mut machine, now),
+        count => machine.skip_revisions(count),
+    }
     super::take_over(&mut machine, now);
     let view = machine.view();
     disk.create_dir_all(root)

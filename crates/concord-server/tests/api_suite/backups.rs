@@ -49,7 +49,9 @@ async fn restore(file: &Path, to: &Path) -> Result<offline::Restored, OfflineErr
     let (file, to) = (file.to_path_buf(), to.to_path_buf());
     offline(move || {
         let file = BackupFile::open(disk(), &file)?;
-        offline::restore::<Store>(&file, &to, None, OsClock.now(), &disk(), &OsEntropy, |_| {})
+        let mut target = offline::RestoreTarget::new(&to);
+        target.keeps_revision = true;
+        offline::restore_to::<Store>(&file, target, OsClock.now(), &disk(), &OsEntropy, |_| {})
     })
     .await
 }
