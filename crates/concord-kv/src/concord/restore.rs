@@ -570,7 +570,7 @@ mod tests {
         assert!(began.elapsed() >= PATIENCE && began.elapsed() < PATIENCE + STEP_PAUSE * 2);
         assert_eq!(error.kind(), ErrorKind::Unsupported);
         for part in [
-            "machine version 3",
+            "machine version 4",
             "this cluster is at 1",
             "Concord 7.8.9 or later",
         ] {

@@ -177,6 +177,15 @@ impl Application {
         check_sight(&self.concord, &self.place.clone()?).await
     }
 
+    /// Rejects a caller that may not take a place in the queue, or give it up again.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden`, and `invalid_request` for an invalid name.
+    pub async fn check_hold(&self) -> Result<(), Error> {
+        self.check_rights(&self.place.clone()?).await
+    }
+
     /// Rejects a client that lacks permission to take the place or to give it up again.
     async fn check_rights(&self, place: &Place) -> Result<(), Error> {
         let lease = self.lease.unwrap_or(LeaseId::new(0));
@@ -220,7 +229,7 @@ impl Application {
 
     /// Takes the place if the queue is empty.
     pub async fn try_alone(&self) -> Result<Option<Claim>, Error> {
-        self.check_rights(&self.place.clone()?).await?;
+        self.check_hold().await?;
         // Reading the queue costs less than a lease that is not needed.
         let first = self.line().await?.into_first();
         if first.is_some_and(|first| Some(first.lease) != self.lease) {
