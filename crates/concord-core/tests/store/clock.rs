@@ -130,7 +130,7 @@ fn older_machines_end_a_lease_at_a_stop() {
 
 fn restore(log: &mut Log, backup: &ReadView) {
     let step = |step| Command::Restore {
-        restore: RestoreId::new(1),
+        restore: RestoreId::new(1).of_other_cluster(),
         step,
     };
     log.run(step(RestoreStep::Begin { keep_policy: false }));

@@ -207,9 +207,9 @@ async fn a_watch_begins_in_the_past_now_or_in_the_future() {
         client.create(from(-1)).await,
         "-1 @3 created canceled (etcdserver: mvcc: required revision has been compacted)"
     );
-    // A watch that has not begun yet does not delay the answer.
+    // Progress at 3 would take the first watch back, so the request is dropped.
     client.ask_for_progress();
-    assert_eq!(words(&client.next().await), "-1 @3");
+    assert!(client.is_silent());
     db.put("k", "3").await.unwrap();
     client.ask_for_progress();
     assert_eq!(

@@ -41,8 +41,7 @@ impl Store {
             self.end_lease(lease);
         }
         for (lease, cell) in leases(before) {
-            self.expiry.insert_lease(cell.expires_at, lease, 0);
-            self.state.leases.set(&lease_key(lease), &cell.encode());
+            self.begin_lease(lease, &cell);
             let keys = attached::keys(&before.lease_keys, lease, None);
             for record in keys.filter_map(|key| record_in(before, key)) {
                 self.transplant(record.key(), Some((record.header(), record.stored().bytes())));
