@@ -96,8 +96,10 @@ pub(super) struct Task<M: Machine, C> {
     stop: watch::Receiver<bool>,
     leadership: watch::Receiver<Leadership>,
     leader: Leadership,
-    /// Whether this node leads and has applied the entries of earlier leaders.
+    /// Whether this node leads and knows the clock that it continues.
     has_inherited: bool,
+    /// Whether another node has led since the start.
+    has_followed: bool,
     route: Route,
     reach: Arc<Reach>,
     retry_pause: Duration,
@@ -153,6 +155,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             leadership,
             leader: Leadership::default(),
             has_inherited: false,
+            has_followed: false,
             route: Route::Nowhere { retry_at: None },
             reach,
             retry_pause: RETRY_PAUSE_FIRST,
@@ -334,7 +337,14 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         self.leave_route();
         self.reach.end();
         self.retry_pause = RETRY_PAUSE_FIRST;
-        self.choose_route();
+        self.has_followed |= matches!(self.leader.leader, Some(LeaderRef::Remote(_)));
+        let is_first = self.leader.leader == Some(LeaderRef::Local) && !self.has_followed;
+        if is_first && self.time.finds_a_stop(self.uptime(), self.clock.now()) {
+            // The first entry after a stop has the time of the wall clock, so it need not wait for older ones.
+            self.begin_to_lead(Duration::ZERO);
+        } else {
+            self.choose_route();
+        }
     }
 
     fn choose_route(&mut self) {
@@ -352,7 +362,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         };
     }
 
-    /// Only now does the state show the clock that this leader continues, and all deadlines that it must serve.
+    /// Starts to propose entries, this long after the last message of another leader.
     fn begin_to_lead(&mut self, silence: Duration) {
         let Moment { uptime, shown, .. } = self.moment();
         self.time.begin(shown, uptime.saturating_sub(silence));

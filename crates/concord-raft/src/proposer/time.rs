@@ -147,6 +147,11 @@ impl LeaderTime {
         self.may_have_stood && self.from.at.get() > 0 && wall.since(self.from.carried(uptime)) > FAR
     }
 
+    /// Returns whether this node, if it began to lead now, would set the clock forward to its wall clock.
+    pub(super) fn finds_a_stop(&self, uptime: Duration, wall: Timestamp) -> bool {
+        !self.is_live && self.seen.at.get() > 0 && wall.since(self.seen.carried(uptime)) > FAR
+    }
+
     /// Returns the timestamp for an entry proposed now. The timestamps of one leader never decrease.
     pub(super) fn stamp(&mut self, moment: Moment) -> Stamp {
         let Moment {
