@@ -10,7 +10,7 @@ use concord_kv::limits::{ETCD_TOKEN_TTL, ETCD_WATCH_PROGRESS};
 use tonic::Extensions;
 
 use crate::pb::etcdserverpb::ResponseHeader;
-use crate::watch::Leadership;
+use crate::watch::{History, Leadership};
 
 /// The election timeout of a node without other settings.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -24,6 +24,7 @@ pub(crate) struct Node {
     cluster_id: Arc<OnceLock<u64>>,
     token_ttl: Duration,
     leadership: Leadership,
+    history: History,
     progress_interval: Duration,
 }
 
@@ -33,6 +34,7 @@ impl Node {
             leadership: Leadership::new(concord.clone(), ELECTION_TIMEOUT),
             concord,
             cluster_id: Arc::default(),
+            history: History::default(),
             token_ttl: ETCD_TOKEN_TTL,
             progress_interval: ETCD_WATCH_PROGRESS,
         }
@@ -64,6 +66,11 @@ impl Node {
     /// Returns the observer of the leader, for streams whose clients require one.
     pub(crate) const fn leadership(&self) -> &Leadership {
         &self.leadership
+    }
+
+    /// Returns what keeps the history for watches.
+    pub(crate) const fn history(&self) -> &History {
+        &self.history
     }
 
     /// Returns the interval of notifications to watches without events.

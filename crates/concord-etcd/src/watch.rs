@@ -11,6 +11,7 @@
 //! Nothing is queued for a client that does not read: its stream is not polled, and its changes stay in the history.
 
 mod create;
+mod history;
 mod leadership;
 mod progress;
 mod record;
@@ -31,6 +32,7 @@ use crate::node::Node;
 use crate::pb::etcdserverpb::watch_server::{Watch, WatchServer};
 use crate::pb::etcdserverpb::{WatchRequest, WatchResponse};
 
+pub(crate) use self::history::History;
 pub(crate) use self::leadership::{Leadership, until};
 
 /// Adds the service.

@@ -224,6 +224,7 @@ impl<R: Stream<Item = Result<WatchRequest, Status>> + Unpin> Responses<R> {
             Ok(opened) => opened,
             Err(end) => return self.end_watch(id, end),
         };
+        self.node.history().keep(&self.concord);
         let waker = self.sources.add(Source::Watch(id));
         let watching = Watching::new(opened, waker, request.progress_notify, request.fragment);
         self.watches.insert(id, watching);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use concord_core::settings::Settings;
 use concord_kv::backup::RestoreOptions;
 use concord_kv::testing::Cluster;
 use concord_kv::txn::{key, prefix};
@@ -303,6 +304,32 @@ async fn compaction_ends_a_watch_that_is_behind() {
     for _ in 0..2 {
         assert!(words(&client.next().await).ends_with("@5 k=4 2/5/4"));
     }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_watch_removes_the_default_bounds_of_the_history_and_no_others() {
+    let (db, _, mut client) = open().await;
+    let bounds = async || db.settings().await.unwrap().into_inner().compaction;
+    client.create(watch("k", "")).await;
+    let lifted = async {
+        while bounds().await.keep_ms.is_some() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), lifted)
+        .await
+        .unwrap();
+    let (mut chosen, kept) = (Settings::INITIAL, bounds().await);
+    assert_eq!(
+        (kept.keep_revisions, kept.keep_bytes),
+        (None, chosen.compaction.keep_bytes)
+    );
+    chosen.compaction.keep_revisions = Some(7);
+    db.configure(chosen).await.unwrap();
+    client.create(watch("k", "")).await;
+    db.put("other", "x").await.unwrap();
+    assert_eq!(bounds().await, chosen.compaction);
     db.shutdown().await.unwrap();
 }
 
