@@ -91,6 +91,12 @@ pub fn distance(left: &str, right: &str) -> usize {
     row.last().copied().unwrap_or(0)
 }
 
+/// Names the first character of a line that looks like a space or like nothing, and that no parser takes for a space.
+pub fn hidden_in(line: &str) -> Option<String> {
+    let is_hidden = |c: &char| !matches!(c, ' ' | '\t') && (c.is_whitespace() || is_invisible(*c));
+    line.chars().find(is_hidden).map(name_of)
+}
+
 /// Names a character for a message.
 pub(crate) fn name_of(c: char) -> String {
     let name = match c {
@@ -99,7 +105,8 @@ pub(crate) fn name_of(c: char) -> String {
         '\t' => "a tab",
         '\u{feff}' => "a byte order mark",
         char::REPLACEMENT_CHARACTER => "a byte that is not UTF-8",
-        c if c.is_whitespace() => "a space",
+        ' ' => "a space",
+        c if c.is_whitespace() => "a special space",
         c if is_quote(c) => "a quote",
         _ => "an invisible character",
     };

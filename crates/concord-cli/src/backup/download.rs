@@ -32,7 +32,13 @@ impl Destination {
     /// Opens a stream at once, so that its reader gets an end also if the command fails.
     fn of(to: &Path) -> io::Result<Self> {
         let output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-        let found = fs::metadata(to).ok();
+        // The system may refuse to follow the link of another user, which must then not be followed by hand.
+        let found = match fs::metadata(to) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound && !input::is_standard(to) => {
+                return Err(error);
+            }
+            found => found.ok(),
+        };
         let identity = |facts: &fs::Metadata| (facts.dev(), facts.ino());
         if input::is_standard(to) || found.as_ref().map(identity) == Some(identity(&output.metadata()?)) {
             if output.is_terminal() {
@@ -42,9 +48,11 @@ impl Destination {
             }
             return Ok(Self::Output(output));
         }
+        // With `create`, the system can refuse the pipe of another user in a shared directory.
         let stream = || {
             File::options()
                 .write(true)
+                .create(true)
                 .truncate(true)
                 .open(to)
                 .map(Self::Stream)

@@ -113,6 +113,11 @@ pub(super) fn form_of(sample: &[u8]) -> Option<String> {
     if text.contains('\0') {
         return Some("this is neither UTF-8 nor UTF-16 text".to_owned());
     }
+    let is_json =
+        |line: &str| line.trim_start().starts_with('{') || line.trim() == "[" || line.starts_with("[{");
+    if ["#", "//", "/*", "```"].iter().any(|mark| text.starts_with(mark)) && text.lines().any(is_json) {
+        return Some("this is a comment or a line of Markdown, which JSON cannot have: remove it".to_owned());
+    }
     let line = text
         .lines()
         .map(str::trim)

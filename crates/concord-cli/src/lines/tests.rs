@@ -159,6 +159,7 @@ fn other_forms_are_named_with_their_conversion() {
         ("# settings\nexport A=1\n", "a .env file"),
         ("db:\n  host: a\n", "YAML"),
         ("---\n", "YAML"),
+        ("// keys\n{}", "a comment"),
         ("key;value\na;1\n", "CSV"),
         ("app/name\nshop\n", "plain text"),
         ("{\n \"db\": {\"host\": \"a\"}\n}", "to_entries"),

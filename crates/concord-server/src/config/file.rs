@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use concord_input::text::TextFile;
+use concord_input::value::hidden_in;
 use toml::de::{DeTable, DeValue};
 
 use super::raw::Raw;
@@ -26,10 +27,15 @@ pub(super) fn read(path: &Path) -> Result<Vec<Line>, ConfigError> {
 }
 
 pub(super) fn parse(path: &Path, text: &str) -> Result<Vec<Line>, ConfigError> {
-    let table = DeTable::parse(text).map_err(|error| ConfigError::Syntax {
-        path: path.to_owned(),
-        line: line_at(text, error.span().map_or(0, |span| span.start)),
-        reason: error.message().to_owned(),
+    let table = DeTable::parse(text).map_err(|error| {
+        let line = line_at(text, error.span().map_or(0, |span| span.start));
+        let hidden = text.lines().nth(line - 1).and_then(hidden_in);
+        let hidden = hidden.map(|name| format!("; the line has {name}"));
+        ConfigError::Syntax {
+            path: path.to_owned(),
+            line,
+            reason: format!("{}{}", error.message(), hidden.unwrap_or_default()),
+        }
     })?;
     let mut lines = Vec::new();
     flatten(path, text, "", table.get_ref(), &mut lines);

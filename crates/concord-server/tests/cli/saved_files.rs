@@ -325,3 +325,25 @@ fn an_authority_of_openssl_signs_with_a_key_in_pkcs_1_or_sec_1() {
         assert!(dir.path().join("node-1.pem").exists() && dir.path().join("client-alice.pem").exists());
     }
 }
+
+#[tokio::test]
+async fn audit_verify_takes_a_copy_of_the_secret_from_an_editor() {
+    let mut cluster = Cluster::of(1);
+    let node = &mut cluster.nodes[0];
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let (path, dir) = (file.path().to_str().unwrap(), node.data_dir().join("audit"));
+    fs::write(path, "0123456789abcdef\n").unwrap();
+    node.settings(&format!(
+        "[audit]\nenabled = true\nsync = 'strict'\nsecret_file = '{path}'\n"
+    ));
+    node.start();
+    ready(node).await;
+    ok(node, &["put", "k", "v"]);
+    node.terminate();
+    node.exited().await;
+    let words = ["audit", "verify", dir.to_str().unwrap(), "--secret-file", path];
+    fs::write(path, "\u{feff}0123456789abcdef \r\n").unwrap();
+    ok(node, &words);
+    fs::write(path, "fedcba9876543210").unwrap();
+    fails(node, &words, 2, "another secret");
+}

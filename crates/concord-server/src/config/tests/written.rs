@@ -141,3 +141,9 @@ fn a_file_may_be_utf_16_and_another_encoding_is_named_with_its_line() {
     let cause = std::error::Error::source(&error).unwrap().to_string();
     assert!(cause.starts_with("line 2: column 5"), "{cause}");
 }
+
+#[test]
+fn a_syntax_error_names_a_character_that_nobody_sees() {
+    assert!(refusal("node_id =\u{a0}7\r\n").contains("a special space (U+00A0)"));
+    assert!(!refusal("node_id = x\r\n").contains("the line has"));
+}
