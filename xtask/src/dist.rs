@@ -121,11 +121,7 @@ fn printed(program: &Path, arguments: &[&str]) -> Result<String, Failure> {
 /// Builds the Debian package. It installs the program in `/usr/bin`. The service reads its
 /// settings from `/etc/concord/concord.toml`.
 fn debian(staged: &Path, dist: &Path, version: &str) -> Result<PathBuf, Failure> {
-    let machine = match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    };
+    let machine = debian_machine();
     let root = dist.join("deb");
     shell::remove(&root)?;
     let documents = root.join("usr/share/doc/concord");
@@ -174,9 +170,10 @@ fn debian(staged: &Path, dist: &Path, version: &str) -> Result<PathBuf, Failure>
         &root.join("lib/systemd/system/concord.service"),
         &unit.replace("/usr/local/bin/concord", "/usr/bin/concord"),
     )?;
+    let libraries = libraries(dist, &root)?;
     write(
         &root.join("DEBIAN/control"),
-        &control(version, machine, &libraries(dist, &root)?),
+        &control(version, machine, &libraries),
     )?;
     for (name, text) in [("postinst", POSTINST), ("prerm", PRERM), ("postrm", POSTRM)] {
         let script = root.join("DEBIAN").join(name);
@@ -192,6 +189,15 @@ fn debian(staged: &Path, dist: &Path, version: &str) -> Result<PathBuf, Failure>
             .arg(&package),
     )?;
     Ok(package)
+}
+
+/// Returns the name that Debian has for the architecture of this machine.
+fn debian_machine() -> &'static str {
+    match std::env::consts::ARCH {
+        "x86_64" => "amd64",
+        "aarch64" => "arm64",
+        other => other,
+    }
 }
 
 /// Returns the packages of the libraries that the program needs, with their oldest suitable versions.

@@ -428,7 +428,8 @@ const fn log_format(profile: Profile) -> LogFormat {
 }
 
 /// The settings of HTTP that also apply to the listener for etcd.
-const SHARED: [&str; 8] = [
+const SHARED: [&str; 9] = [
+    "http.in_flight_bytes_max",
     "http.plaintext",
     "http.connections_max",
     "http.header_timeout",
@@ -487,6 +488,8 @@ fn listener(draft: &Draft) -> Result<HttpConfig, ConfigError> {
         draft.http_body_bytes_max,
         http.body_bytes_max,
     )?;
+    let in_flight = |bytes| size("http.in_flight_bytes_max", Some(bytes), 0);
+    http.in_flight_bytes_max = draft.http_in_flight_bytes_max.map(in_flight).transpose()?;
     http.allowed_hosts.clone_from(&draft.http_allowed_hosts);
     http.allowed_origins = draft.http_allowed_origins.clone().unwrap_or_default();
     http.tls = tls::settings(

@@ -161,6 +161,12 @@ static SETTINGS: &[Setting] = &[
         show: |config| config.http.as_ref().map(|http| http.body_bytes_max.to_string()),
     },
     Setting {
+        key: "http.in_flight_bytes_max",
+        about: "memory for request bodies, large answers and clients without a token, on the HTTP and etcd ports together; if not set, a sixth of the memory that the process may use, from 32 MiB to 2 GiB",
+        read: |draft, raw| set(&mut draft.http_in_flight_bytes_max, raw.bytes()),
+        show: |config| Some(of_clients(config)?.in_flight_bytes_max?.to_string()),
+    },
+    Setting {
         key: "http.allowed_hosts",
         about: "host names by which clients may address this node, besides IP addresses and localhost; `*.example` stands for all names below example",
         read: |draft, raw| set(&mut draft.http_allowed_hosts, raw.list().and_then(hosts)),

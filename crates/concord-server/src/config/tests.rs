@@ -613,3 +613,11 @@ fn the_files_of_a_deployment_name_settings_that_exist() {
         assert!(!matches!(variable, environment::Variable::Unknown), "{name}");
     }
 }
+
+#[test]
+fn the_memory_in_flight_can_be_set_for_the_etcd_port_alone() {
+    let loaded =
+        load("etcd.listen = '127.0.0.1:1'\n[http]\nenabled = false\nin_flight_bytes_max = '256MiB'\n");
+    let etcd = loaded.unwrap().config.etcd.unwrap();
+    assert_eq!(etcd.http.in_flight_bytes_max, Some(256 << 20));
+}

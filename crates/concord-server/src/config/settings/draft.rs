@@ -29,6 +29,7 @@ pub(in crate::config) struct Draft {
     pub(in crate::config) http_idle_timeout: Option<Duration>,
     pub(in crate::config) http_drain: Option<Duration>,
     pub(in crate::config) http_body_bytes_max: Option<u64>,
+    pub(in crate::config) http_in_flight_bytes_max: Option<u64>,
     pub(in crate::config) http_allowed_hosts: Option<Vec<String>>,
     pub(in crate::config) http_allowed_origins: Option<Vec<String>>,
     pub(in crate::config) http_docs: Option<bool>,
