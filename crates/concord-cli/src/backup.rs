@@ -226,10 +226,6 @@ fn verify(path: &Path, config: Option<&Path>, local: LocalArgs) -> Result<(), Cl
     out.flush()
 }
 
-/// The note for a new cluster that skips no revisions.
-pub(super) const REVISIONS_REPEAT: &str = "note: the revisions of lost writes will be used again. If clients of the old \
-                                           cluster still have fencing tokens or revisions, use --skip-revisions";
-
 fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
     let file = place::open(&args.file, args.config.as_deref())?;
     let mut progress = Progress::new("checking", Some(file.file_bytes()));
@@ -237,6 +233,7 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
     let mut target = offline::RestoreTarget::new(data_dir);
     target.node_id = args.node_id.map(NodeId::new);
     target.skipped_revisions = args.skip_revisions.unwrap_or(0);
+    target.keeps_revision = args.skip_revisions == Some(0);
     let restored = offline::restore_to::<Store>(&file, target, OsClock.now(), &disk, &OsEntropy, |done| {
         progress.show(done)
     });
@@ -262,11 +259,6 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
         ("cluster", cluster_id),
         ("revision", restored.revision.to_string()),
     ])?;
-    if args.skip_revisions.is_none() {
-        out.line(format!(
-            "{REVISIONS_REPEAT}: delete the directory, and restore the backup again"
-        ))?;
-    }
     out.line(format!("start it with: concord start --data-dir {directory}"))?;
     out.flush()
 }
