@@ -1,5 +1,8 @@
 //! A data directory of the release before machine versions, and what that release said of it: `testdata/machine-1`,
-//! whose README says how it was made. It is opened, goes on, and stays whole: I24.
+//! whose README says how it was made. It is opened, goes on, and stays whole: I24. `releases` does the same with the
+//! data of each release.
+
+mod releases;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -37,18 +40,22 @@ const KINDS: [u8; 29] = [
 /// What stands before a traced request: version, kind, and the ids of trace and span.
 const TRACE_BYTES: usize = 2 + 16 + 8;
 
-fn testdata(name: &str) -> PathBuf {
+/// The files of the last commit without machine versions.
+const FIRST: &str = "machine-1";
+
+fn testdata(set: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/testdata/machine-1")
+        .join("tests/testdata")
+        .join(set)
         .join(name)
 }
 
 /// A copy of the directory, which a test may use up.
-fn directory() -> TempDir {
+fn directory(set: &str) -> TempDir {
     let dir = TempDir::new().unwrap();
     for part in ["", "log", "snapshots"] {
         fs::create_dir_all(dir.path().join(part)).unwrap();
-        for file in fs::read_dir(testdata("data").join(part)).unwrap() {
+        for file in fs::read_dir(testdata(set, "data").join(part)).unwrap() {
             let file = file.unwrap();
             if file.file_type().unwrap().is_file() {
                 fs::copy(file.path(), dir.path().join(part).join(file.file_name())).unwrap();
@@ -62,8 +69,8 @@ fn the_file_in(dir: &Path) -> PathBuf {
     fs::read_dir(dir).unwrap().next().unwrap().unwrap().path()
 }
 
-fn facts() -> Json {
-    serde_json::from_slice(&fs::read(testdata("facts.json")).unwrap()).unwrap()
+fn facts(set: &str) -> Json {
+    serde_json::from_slice(&fs::read(testdata(set, "facts.json")).unwrap()).unwrap()
 }
 
 fn config(dir: &Path) -> Config {
@@ -112,10 +119,10 @@ fn by_name(mut tokens: Json) -> Json {
 }
 
 /// Everything that the old release was asked is answered as it did.
-async fn answers_as_before(node: &Concord) {
+async fn answers_as_before(set: &str, node: &Concord) {
     let url = format!("http://{}", node.http_address().unwrap());
-    let tokens = &facts()["tokens"];
-    let answers = fs::read_to_string(testdata("answers.jsonl")).unwrap();
+    let tokens = &facts(set)["tokens"];
+    let answers = fs::read_to_string(testdata(set, "answers.jsonl")).unwrap();
     for line in answers.lines() {
         let old: Json = serde_json::from_str(line).unwrap();
         let (token, path) = (
@@ -140,7 +147,7 @@ async fn answers_as_before(node: &Concord) {
         };
         assert!(says(&part, &expected), "{path}: {part}\ninstead of {expected}");
     }
-    assert!(answers.lines().count() > 60);
+    assert!(answers.lines().count() > 30);
 }
 
 async fn is_raised(node: &Concord) {
@@ -175,7 +182,7 @@ async fn has_gone_on(node: &Concord) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_data_directory_is_opened_goes_on_and_stays_whole() {
     for has_snapshot in [true, false] {
-        let (dir, other) = (directory(), TempDir::new().unwrap());
+        let (dir, other) = (directory(FIRST), TempDir::new().unwrap());
         if !has_snapshot {
             fs::remove_file(the_file_in(&dir.path().join("snapshots"))).unwrap();
         }
@@ -183,23 +190,23 @@ async fn an_old_data_directory_is_opened_goes_on_and_stays_whole() {
         let node = open(dir.path()).await;
         let status = node.status().unwrap();
         let cluster = format!("{:032x}", status.cluster_id.unwrap());
-        assert_eq!(Some(&*cluster), facts()["cluster_id"].as_str());
-        answers_as_before(&node).await;
+        assert_eq!(Some(&*cluster), facts(FIRST)["cluster_id"].as_str());
+        answers_as_before(FIRST, &node).await;
         is_raised(&node).await;
         node.put("new/plain", "new").await.unwrap();
         let lease = node.lease_grant(Duration::from_secs(3_600)).await.unwrap();
         node.put("new/leased", "new").lease(lease.id).await.unwrap();
-        answers_as_before(&node).await;
+        answers_as_before(FIRST, &node).await;
         node.snapshot().await.unwrap();
         node.shutdown().await.unwrap();
         assert!(worst(dir.path()).await <= Some(Severity::Note));
 
         let node = open(dir.path()).await;
         assert_eq!(node.status().unwrap().machine.version, NEW);
-        answers_as_before(&node).await;
+        answers_as_before(FIRST, &node).await;
         has_gone_on(&node).await;
         let joined = join(&node, other.path()).await;
-        answers_as_before(&joined).await;
+        answers_as_before(FIRST, &joined).await;
         has_gone_on(&joined).await;
         joined.shutdown().await.unwrap();
         node.shutdown().await.unwrap();
@@ -209,7 +216,7 @@ async fn an_old_data_directory_is_opened_goes_on_and_stays_whole() {
 /// A backup of the old release is restored into a cluster of the newest machine, which stays that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_backup_is_restored_into_a_newer_cluster() {
-    let (dir, backup) = (TempDir::new().unwrap(), testdata("behind.backup"));
+    let (dir, backup) = (TempDir::new().unwrap(), testdata(FIRST, "behind.backup"));
     let node = open(dir.path()).await;
     is_raised(&node).await;
     let refused = node
@@ -239,7 +246,7 @@ async fn an_old_backup_is_restored_into_a_newer_cluster() {
 /// I18: the file and the place, and nothing is changed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn i18_a_flipped_byte_in_an_old_segment_or_snapshot_is_refused_with_its_place() {
-    let dir = directory();
+    let dir = directory(FIRST);
     let snapshot = the_file_in(&dir.path().join("snapshots"));
     let segment = |number: u8| dir.path().join(format!("log/{number:016x}.wal"));
     for (file, at) in [
@@ -300,10 +307,9 @@ fn note_kinds(request: &Bytes, kinds: &mut BTreeSet<u8>) {
     }
 }
 
-/// I9, I24: what the old release applied, this one applies to the same bytes; and what comes again changes nothing (I7).
-#[tokio::test]
-async fn i24_an_old_log_makes_the_old_snapshot_to_the_byte() {
-    let dir = directory();
+/// Applies an old log, and compares the state with the old snapshot. Returns the machine version and the kinds of requests.
+async fn replays_to_the_byte(set: &str) -> (MachineVersion, Vec<u8>) {
+    let dir = directory(set);
     let snapshots = SnapshotStore::open(&dir.path().join("snapshots"), Arc::new(OsDisk)).unwrap();
     let old = snapshots.newest().unwrap().unwrap();
     let covered = old.header().last_log_id.unwrap().index;
@@ -329,16 +335,21 @@ async fn i24_an_old_log_makes_the_old_snapshot_to_the_byte() {
         }
     }
     assert!(compared);
-    assert_eq!(found.into_iter().collect::<Vec<_>>(), KINDS);
-    assert_eq!(store.version().version, OLD);
 
     let (batch, replies) = last.unwrap();
     let before = store.view();
-    assert_eq!(Some(before.revision().get()), facts()["revision"].as_u64());
+    assert_eq!(Some(before.revision().get()), facts(set)["revision"].as_u64());
     let again = Meta {
         index: LogIndex::new(1_000_000),
         term: Term::new(9),
     };
     assert_eq!(store.apply(again, &batch), replies);
     assert_eq!(store.view().revision(), before.revision());
+    (store.version().version, found.into_iter().collect())
+}
+
+/// I9, I24: what the old release applied, this one applies to the same bytes; and what comes again changes nothing (I7).
+#[tokio::test]
+async fn i24_an_old_log_makes_the_old_snapshot_to_the_byte() {
+    assert_eq!(replays_to_the_byte(FIRST).await, (OLD, KINDS.to_vec()));
 }

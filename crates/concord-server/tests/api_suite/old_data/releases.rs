@@ -1,0 +1,57 @@
+//! The data directory and a backup of each release open whole: I24. `testdata/README.md` says how they were made.
+
+use concord_server::RestoreOptions;
+use tempfile::TempDir;
+
+use super::{answers_as_before, directory, facts, is_raised, open, replays_to_the_byte, testdata};
+
+const RELEASES: [&str; 2] = ["release-0.1.0", "release-0.2.0"];
+
+#[tokio::test]
+async fn i24_the_log_of_each_release_makes_its_snapshot_to_the_byte() {
+    for set in RELEASES {
+        let (version, _) = replays_to_the_byte(set).await;
+        assert_eq!(facts(set)["machine"], version.get(), "{set}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_directory_of_each_release_answers_as_before_in_the_newest_machine() {
+    for set in RELEASES {
+        let dir = directory(set);
+        let node = open(dir.path()).await;
+        is_raised(&node).await;
+        answers_as_before(set, &node).await;
+        node.snapshot().await.unwrap();
+        node.shutdown().await.unwrap();
+        let node = open(dir.path()).await;
+        answers_as_before(set, &node).await;
+        node.shutdown().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_backup_of_each_release_is_restored() {
+    for set in RELEASES {
+        let dir = TempDir::new().unwrap();
+        let node = open(dir.path()).await;
+        is_raised(&node).await;
+        let options = RestoreOptions {
+            other_cluster: true,
+            ..RestoreOptions::default()
+        };
+        let backup = testdata(set, "behind.backup");
+        node.backups().restore_file(&backup, options).await.unwrap();
+        let packed = "abc".repeat(1_000);
+        for (key, text) in [
+            ("text", Some("newest")),
+            ("packed", Some(&*packed)),
+            ("behind/a", Some("x")),
+            ("alone", None),
+        ] {
+            let found = node.get(key).await.unwrap();
+            assert_eq!(found.as_ref().and_then(|entry| entry.text()), text, "{set}: {key}");
+        }
+        node.shutdown().await.unwrap();
+    }
+}
