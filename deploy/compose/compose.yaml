@@ -3,6 +3,8 @@
 #
 #   echo "$(head -c 32 /dev/urandom | base64)" > deploy/compose/cluster-secret
 #   docker compose -f deploy/compose/compose.yaml up --build
+#
+# A node whose volume is damaged or removed gets its data from the other two, and keeps its id.
 
 name: concord
 

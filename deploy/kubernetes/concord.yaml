@@ -16,7 +16,7 @@
 #     --from-file=concord-2.pem=certs/node-2.pem --from-file=concord-2-key.pem=certs/node-2-key.pem \
 #     --from-file=concord-3.pem=certs/node-3.pem --from-file=concord-3-key.pem=certs/node-3-key.pem
 #
-# docs/operations.md says how to add and remove nodes, and what to do about a lost volume.
+# docs/operations.md says how to add and remove nodes, and how to replace a volume.
 # Never put certs/ca-key.pem into a secret: it can make nodes and clients. In another namespace, replace `default` here
 # and in CONCORD_HTTP_ALLOWED_HOSTS. docs/tls.md explains the certificates.
 
@@ -43,7 +43,7 @@ spec:
   ports:
     - { name: http, port: 4000 }
 ---
-# The node ID of each pod. A node whose volume is lost gets a new id here and in its certificate: docs/operations.md.
+# The node ID of each pod. A pod whose volume is damaged or lost returns by itself, with the same id and certificate.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -177,5 +177,6 @@ spec:
         name: data
       spec:
         accessModes: ["ReadWriteOnce"]
+        # A node that repairs itself keeps one set of damaged files beside its new data.
         resources:
           requests: { storage: 10Gi }

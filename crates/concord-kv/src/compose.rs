@@ -71,16 +71,7 @@ pub(crate) fn open(config: Config) -> BoxFuture<'static, Result<Concord, OpenErr
         drop(tokio::time::sleep(Duration::ZERO));
         config.validate()?;
         warn(&config);
-        match open_node(&config).boxed().await {
-            Err(error) if repair::is_possible(&config, &error) => {
-                repair::set_aside(&config, error).await?;
-                open_node(&config).boxed().await
-            }
-            Err(error) if error.kind() == OpenErrorKind::Corrupt => {
-                Err(repair::with_loss(&config, error).await)
-            }
-            opened => opened,
-        }
+        repair::open(&config).await
     }
     .boxed()
 }
@@ -257,6 +248,8 @@ async fn finish(concord: &Concord, config: &Config, addresses: Addresses) -> Res
     }
     let running = concord.running();
     match config.peers.as_ref().map_or(&Start::Alone, |peers| &peers.start) {
+        // It knows the addresses of its cluster from its lost data.
+        Start::Alone | Start::Wait if node.has_returned() => form_later(running, node, StartMode::Alone),
         Start::Alone => node.form(StartMode::Alone).boxed().await?,
         Start::Seeds(seeds) => form_later(running, node, StartMode::Seeds(seeds.clone())),
         Start::Join(member) => form_later(running, node, StartMode::Join(member.clone())),
@@ -319,7 +312,7 @@ async fn open_directory(config: &Config) -> Result<DataDirectory, OpenError> {
             Ok(Err(StorageError::Locked { .. })) if began.elapsed() < DIRECTORY_PATIENCE => {
                 tokio::time::sleep(DIRECTORY_PAUSE).await;
             }
-            Ok(opened) => return Ok(opened?),
+            Ok(opened) => return Ok(opened?.returning(config.replace_damaged)),
             // The runtime is shutting down, so the node counts as not started.
             Err(_) => return Err(StartError::Stopped(StopReason::Shutdown).into()),
         }

@@ -31,7 +31,7 @@ use crate::blocking::Blocking;
 use crate::config::StartMode;
 use crate::engine::Engine;
 use crate::error::{MembershipError, StartError};
-use crate::identity::{self, DataDirectory, Identity};
+use crate::identity::{self, DataDirectory, Identity, Stored};
 use crate::message::admin::{
     Acquaintance, Describe, Description, Join, Joined, MembershipAnswer, PromiseRequest, Seat,
 };
@@ -45,6 +45,10 @@ use promise::PromiseBook;
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before a peer that was not ready is asked again.
 const RETRY: Duration = Duration::from_millis(200);
+/// How long one address may take to answer a request for its description.
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// A part of the refusal that every release gives to a new directory with the id of a member.
+const WIPED: &str = "with another data directory";
 
 /// Makes a node part of a cluster, once.
 pub(crate) struct Formation<M: Machine> {
@@ -58,10 +62,6 @@ pub(crate) struct Formation<M: Machine> {
     blocking: Blocking,
     /// The address at which peers reach this node.
     address: Option<String>,
-    /// The only cluster that this node may join, see [`crate::repair`].
-    returns_to: Option<u128>,
-    /// The damaged member that this node replaces.
-    predecessor: Option<NodeId>,
     mode: RwLock<Option<StartMode>>,
     formed: watch::Sender<bool>,
     /// True while a member adds this node and has not answered yet.
@@ -120,8 +120,6 @@ impl<M: Machine> Formation<M> {
         let formed = identity.current().cluster_id.is_some();
         Self {
             engine,
-            returns_to: directory.returns_to(),
-            predecessor: directory.predecessor(),
             directory: RwLock::new(Some(Arc::new(directory))),
             identity,
             promises: Arc::new(promises),
@@ -151,9 +149,18 @@ impl<M: Machine> Formation<M> {
         identity::random_id(&*self.entropy)
     }
 
-    /// Returns the damaged member that this node replaces, if there is one.
-    pub(crate) const fn predecessor(&self) -> Option<NodeId> {
-        self.predecessor
+    /// Returns the data directory, unless the node has stopped.
+    pub(crate) fn directory(&self) -> Option<Arc<DataDirectory>> {
+        self.directory.read().clone()
+    }
+
+    fn stored(&self) -> Option<Stored> {
+        self.directory().map(|directory| directory.stored())
+    }
+
+    /// Returns the only cluster that this node may join: see [`crate::repair`].
+    fn returns_to(&self) -> Option<u128> {
+        self.stored()?.returns_to
     }
 
     /// Returns the address at which peers reach this node, if they can.
@@ -174,12 +181,11 @@ impl<M: Machine> Formation<M> {
     }
 
     /// Returns whether the node was started to form or join a cluster with other nodes. It then asks for a vote once
-    /// it has caught up.
+    /// it has caught up. So does a node that has returned in place of a voter.
     pub(crate) fn wants_to_vote(&self) -> bool {
-        matches!(
-            *self.mode.read(),
-            Some(StartMode::Seeds(_) | StartMode::Join(_) | StartMode::Discover(_))
-        )
+        let comeback = self.stored().and_then(|stored| stored.comeback);
+        let was_voter = comeback.is_some_and(|comeback| comeback.was_voter);
+        was_voter || !matches!(*self.mode.read(), Some(StartMode::Alone) | None)
     }
 
     /// Returns further addresses at which members may be, from the node's start options.
@@ -234,14 +240,18 @@ impl<M: Machine> Formation<M> {
         let mut formed = self.formed.subscribe();
         loop {
             let attempt = async {
-                if let Some(cluster_id) = self.returns_to {
+                if let Some(cluster_id) = self.returns_to() {
                     return self.try_return(cluster_id).await;
                 }
-                match mode {
+                let outcome = match mode {
                     StartMode::Alone => self.initiate(vec![self.seat()]).await,
                     StartMode::Seeds(seeds) => self.try_seeds(seeds).await,
                     StartMode::Join(address) => self.try_join(address, None).await,
                     StartMode::Discover(discovery) => self.try_discover(&**discovery).await,
+                };
+                match outcome {
+                    Err(Setback::Refused(reason)) => Err(self.after_refusal(reason).await),
+                    outcome => outcome,
                 }
             };
             let outcome = tokio::select! {
@@ -311,6 +321,11 @@ impl<M: Machine> Formation<M> {
         let joined: Joined = self
             .ask(address, member, message::encode(Kind::Join, &join))
             .await?;
+        self.accept(joined).await
+    }
+
+    /// Records the cluster that has added this node.
+    async fn accept(&self, joined: Joined) -> Result<(), Setback> {
         self.note_removed(joined.removed.into_iter().collect())
             .await
             .map_err(|error| Setback::Wait(error.to_string()))?;
@@ -405,9 +420,9 @@ impl<M: Machine> Formation<M> {
 
     /// Answers a request for a promise.
     pub(crate) async fn promise(&self, asked: PromiseRequest) -> Result<(), Refusal> {
-        if self.returns_to.is_some() {
+        if self.returns_to().is_some() {
             return Err(Refusal::for_now(
-                "it returns to its cluster after its data was damaged",
+                "it has lost its data, and returns to its cluster",
             ));
         }
         let seeds = match &*self.mode.read() {
@@ -483,9 +498,9 @@ pub(crate) fn acquaintance<M: Machine>(engine: &Engine<M>, other: &Seat) -> Acqu
 pub(crate) fn wiped(seat: &Seat) -> String {
     let id = seat.node_id;
     format!(
-        "the cluster has a member {id} at {} with another data directory: this one is new, so it must not vote in its \
-         place. Clear it and start this node with --join and a new node id, then replace the old member: \
-         `concord cluster replace {id} NEW`",
+        "the cluster has a member {id} at {} {WIPED}, so this one must not vote in its place. If that member runs, give \
+         this node another id. If its data is lost, start this node with --seeds or --join and with \
+         cluster.replace_damaged on, or join under a new id and run `concord cluster replace {id} NEW`",
         seat.peer.address
     )
 }
@@ -540,6 +555,13 @@ pub(crate) async fn describe(
         .map_err(|setback| match setback {
             Setback::Wait(reason) | Setback::Refused(reason) => reason,
         })
+}
+
+/// Returns whether a member answers at its recorded address, with its recorded directory.
+pub(crate) async fn is_running(transport: &dyn Transport, member: NodeId, peer: &Peer, asker: Seat) -> bool {
+    let answer = tokio::time::timeout(ANSWER_TIMEOUT, describe(transport, &peer.address, asker)).await;
+    // Another node, for example the one that asks, may now use the address.
+    matches!(answer, Ok(Ok(found)) if (found.node.node_id, found.node.peer.store_id) == (member, peer.store_id))
 }
 
 /// Asks a member which ids were removed. This uses the join request, which exists since the first release: a member

@@ -9,6 +9,7 @@
 
 mod reconcile;
 pub(crate) mod recovery;
+mod seat;
 mod watcher;
 
 use std::sync::Arc;
@@ -38,6 +39,7 @@ use crate::adapter::serve::Raft;
 use crate::adapter::state_machine::Deadline;
 use crate::consensus::{AppendError, AppendOutcome, Consensus, Leadership, ReadIndexError, Views};
 use crate::contact::Contact;
+use crate::identity::Identity;
 use crate::mutants::mutant;
 use crate::observe::Watching;
 use crate::roster::Roster;
@@ -52,6 +54,7 @@ use crate::versions::Versions;
 /// A running Raft node, shared by all parts that use it.
 pub(crate) struct Engine<M: Machine> {
     pub(crate) node_id: NodeId,
+    identity: Arc<Identity>,
     pub(crate) raft: Raft<M>,
     pub(crate) book: Arc<AddressBook>,
     pub(crate) roster: Arc<Roster>,
@@ -83,6 +86,8 @@ pub(crate) struct Engine<M: Machine> {
 #[derive(Debug, Default)]
 pub(crate) struct VoteGate {
     withheld: AtomicBool,
+    /// Whether [`Engine::wait_for_seat`] was called.
+    waits_for_seat: AtomicBool,
     leases_over: Notify,
 }
 

@@ -5,7 +5,7 @@
 //! identity      node, store and (once it belongs to one) cluster id
 //! log/          the write-ahead log
 //! snapshots/    snapshot files
-//! damaged/      the data of a damaged member, which this node replaces
+//! damaged/      the damaged or outdated data that this node had before its last return
 //! restoring     while a restore creates the directory from a backup
 //! recovering/   the new state, while a recovery replaces the old one
 //! ```
@@ -14,25 +14,22 @@
 //! store id and is not mistaken for the former member (I13). The cluster id is written once (I14). The formats are in
 //! `docs/log-format.md`.
 
+pub(crate) mod generation;
+mod stored;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use concord_core::ids::NodeId;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
-use crate::codec::Decoder;
-use crate::limits;
+pub(crate) use self::stored::{Comeback, Stored};
 use crate::ports::{Disk, DiskLock, Entropy, OpenMode, PeerIdentity};
 use crate::repair;
-use crate::small_file::{self, Kind};
+use crate::small_file;
 use crate::storage_error::StorageError;
 
-const KIND: Kind = Kind {
-    magic: *b"CNCRDidn",
-    version: 1,
-    bytes_max: limits::SMALL_FILE_BYTES,
-};
 pub(crate) const LOCK: &str = "LOCK";
 pub(crate) const IDENTITY: &str = "identity";
 pub(crate) const LOG: &str = "log";
@@ -43,7 +40,7 @@ pub(crate) const RESTORING: &str = "restoring";
 /// The subdirectory in which a recovery writes the new state.
 pub(crate) const RECOVERING: &str = "recovering";
 
-/// The identity of this node, shared by all parts that need it. It changes once.
+/// The identity of this node, shared by all parts that need it. It does not change once the node belongs to a cluster.
 #[derive(Debug)]
 pub struct Identity(RwLock<PeerIdentity>);
 
@@ -60,8 +57,9 @@ pub struct DataDirectory {
     root: PathBuf,
     disk: Arc<dyn Disk>,
     identity: Arc<Identity>,
-    /// The only cluster that the node may join, see [`crate::repair`].
-    returns_to: Option<u128>,
+    /// The content of the identity file. Locked while the file is written.
+    stored: Mutex<Stored>,
+    may_return: bool,
     lock: Arc<dyn DiskLock>,
 }
 
@@ -85,13 +83,14 @@ impl DataDirectory {
         disk.create_dir_all(root)
             .map_err(|e| StorageError::io("create directory", root, 0, e))?;
         let lock = lock(&*disk, root)?;
-        let (identity, returns_to) = match read_stored(&*disk, root)? {
+        let mut stored = match read_stored(&*disk, root)? {
             Some(stored) => {
                 end_restore(&*disk, root)?;
                 stored
             }
-            None => (create_identity(&*disk, root, node_id, entropy)?, None),
+            None => create_identity(&*disk, root, node_id, entropy)?,
         };
+        let identity = stored.among_peers();
         if let Some(configured) = node_id
             && configured != identity.node_id
         {
@@ -102,6 +101,7 @@ impl DataDirectory {
                 configured,
             });
         }
+        repair::move_old_files(root, &*disk, &mut stored)?;
         for directory in [root.join(LOG), root.join(SNAPSHOTS)] {
             disk.create_dir_all(&directory)
                 .map_err(|e| StorageError::io("create directory", &directory, 0, e))?;
@@ -113,9 +113,17 @@ impl DataDirectory {
             root: root.to_path_buf(),
             disk,
             identity,
-            returns_to,
+            stored: Mutex::new(stored),
+            may_return: false,
             lock: Arc::from(lock),
         })
+    }
+
+    /// Sets whether a new directory takes the place of a member that has its node id and has lost its data: see
+    /// [`crate::repair`]. By default, the cluster refuses such a node.
+    #[must_use]
+    pub fn returning(self, may_return: bool) -> Self {
+        Self { may_return, ..self }
     }
 
     /// Returns the identity that this directory belongs to.
@@ -128,14 +136,77 @@ impl DataDirectory {
         Arc::clone(&self.lock)
     }
 
-    /// Returns the only cluster that the node may join, if it has replaced a damaged member of that cluster.
-    pub(crate) const fn returns_to(&self) -> Option<u128> {
-        self.returns_to
+    pub(crate) const fn may_return(&self) -> bool {
+        self.may_return
     }
 
-    /// Returns the damaged member that the node replaces, if the directory still has its data.
-    pub(crate) fn predecessor(&self) -> Option<NodeId> {
-        repair::predecessor(&self.root, &*self.disk)
+    /// Returns the content of the identity file.
+    pub(crate) fn stored(&self) -> Stored {
+        self.stored.lock().clone()
+    }
+
+    /// Records durably that this node, which has no data, returns to a cluster in this generation.
+    pub(crate) fn begin_return(&self, cluster_id: u128, generation: u32) -> Result<(), StorageError> {
+        self.change(|stored| {
+            self.check_may_join(stored, cluster_id)?;
+            if stored.identity.cluster_id.is_none() {
+                stored.returns_to = Some(cluster_id);
+                let comeback = stored.comeback.get_or_insert_default();
+                (comeback.generation, comeback.has_predecessor) = (generation, false);
+            }
+            Ok(())
+        })
+    }
+
+    /// Writes the identity file again if it is damaged. Returns the damage.
+    pub(crate) fn rewrite_identity(&self) -> Result<Option<StorageError>, StorageError> {
+        let stored = self.stored.lock();
+        match Stored::read(&*self.disk, &self.root) {
+            Err(damage @ StorageError::Corrupt { .. }) => {
+                stored.write(&*self.disk, &self.root).map(|()| Some(damage))
+            }
+            read => read.map(|_| None),
+        }
+    }
+
+    /// Asks the system to read the files from the disk at the next time, and not from its cache.
+    pub(crate) fn drop_cached(&self) {
+        for directory in [self.root.clone(), self.log(), self.snapshots()] {
+            for name in self.disk.list(&directory).unwrap_or_default() {
+                self.disk.drop_cached(&directory.join(name));
+            }
+        }
+    }
+
+    fn change(
+        &self,
+        change: impl FnOnce(&mut Stored) -> Result<(), StorageError>,
+    ) -> Result<(), StorageError> {
+        let mut stored = self.stored.lock();
+        let mut changed = stored.clone();
+        change(&mut changed)?;
+        if changed != *stored {
+            changed.write(&*self.disk, &self.root)?;
+            *self.identity.0.write() = changed.among_peers();
+            *stored = changed;
+        }
+        Ok(())
+    }
+
+    fn check_may_join(&self, stored: &Stored, cluster_id: u128) -> Result<(), StorageError> {
+        let found = match stored.identity.cluster_id {
+            Some(own) => Some(own).filter(|own| *own != cluster_id),
+            None => stored
+                .returns_to
+                .filter(|only| !may_join(Some(*only), cluster_id)),
+        };
+        found.map_or(Ok(()), |found| {
+            Err(StorageError::OtherCluster {
+                directory: self.root.clone(),
+                found,
+                wanted: cluster_id,
+            })
+        })
     }
 
     /// Assigns the directory to a cluster, durably and permanently.
@@ -146,29 +217,14 @@ impl DataDirectory {
     ///
     /// Returns [`StorageError::OtherCluster`] if the directory belongs to another cluster (I14).
     pub fn join_cluster(&self, cluster_id: u128) -> Result<(), StorageError> {
-        let mut identity = self.identity.0.write();
-        match identity.cluster_id {
-            Some(found) if found == cluster_id => Ok(()),
-            Some(found) => Err(StorageError::OtherCluster {
-                directory: self.root.clone(),
-                found,
-                wanted: cluster_id,
-            }),
-            None if !may_join(self.returns_to, cluster_id) => Err(StorageError::OtherCluster {
-                directory: self.root.clone(),
-                found: self.returns_to.unwrap_or_default(),
-                wanted: cluster_id,
-            }),
-            None => {
-                let joined = PeerIdentity {
-                    cluster_id: Some(cluster_id),
-                    ..*identity
-                };
-                write_identity(&*self.disk, &self.root, &joined)?;
-                *identity = joined;
-                Ok(())
+        self.change(|stored| {
+            self.check_may_join(stored, cluster_id)?;
+            (stored.identity.cluster_id, stored.returns_to) = (Some(cluster_id), None);
+            if let Some(comeback) = &mut stored.comeback {
+                comeback.addresses.clear();
             }
-        }
+            Ok(())
+        })
     }
 
     /// Returns the path of the directory.
@@ -271,42 +327,22 @@ pub(crate) fn write_identity(
     root: &Path,
     identity: &PeerIdentity,
 ) -> Result<(), StorageError> {
-    small_file::write(
-        disk,
-        &root.join(IDENTITY),
-        KIND,
-        &encode(identity, identity.cluster_id),
-    )
+    Stored::first(*identity).write(disk, root)
 }
 
-/// Writes the identity of a new member, which may join only one cluster.
-pub(crate) fn write_returning(
-    disk: &dyn Disk,
-    root: &Path,
-    identity: &PeerIdentity,
-    returns_to: u128,
-) -> Result<(), StorageError> {
-    small_file::write(
-        disk,
-        &root.join(IDENTITY),
-        KIND,
-        &encode(identity, Some(returns_to)),
-    )
-}
-
-/// Reads the identity of a directory. Returns `None` if the directory contains no data.
+/// Reads the identity that the files of a directory carry. Returns `None` if the directory contains no data.
 pub(crate) fn read_identity(disk: &dyn Disk, root: &Path) -> Result<Option<PeerIdentity>, StorageError> {
-    Ok(read_stored(disk, root)?.map(|(identity, _)| identity))
+    Ok(read_stored(disk, root)?.map(|stored| stored.identity))
 }
 
-/// Does the same, and returns the only cluster that the node may join.
-fn read_stored(disk: &dyn Disk, root: &Path) -> Result<Option<(PeerIdentity, Option<u128>)>, StorageError> {
+/// Does the same, and returns the whole content of the identity file.
+pub(crate) fn read_stored(disk: &dyn Disk, root: &Path) -> Result<Option<Stored>, StorageError> {
     if is_recovering(disk, root)? {
         let directory = root.to_path_buf();
         return Err(StorageError::HalfRecovered { directory });
     }
     let path = root.join(IDENTITY);
-    let Some(body) = small_file::read(disk, &path, KIND)? else {
+    let Some(stored) = Stored::read(disk, root)? else {
         if is_restoring(disk, root)? {
             return Err(StorageError::HalfRestored {
                 directory: root.to_path_buf(),
@@ -325,9 +361,7 @@ fn read_stored(disk: &dyn Disk, root: &Path) -> Result<Option<(PeerIdentity, Opt
         }
         return Ok(None);
     };
-    decode(&body)
-        .map(Some)
-        .map_err(|what| StorageError::corrupt(&path, 0, what))
+    Ok(Some(stored))
 }
 
 /// Returns whether a directory exists and is not empty.
@@ -349,34 +383,8 @@ fn create_identity(
     root: &Path,
     node_id: Option<NodeId>,
     entropy: &dyn Entropy,
-) -> Result<PeerIdentity, StorageError> {
-    let identity = draw(node_id, entropy);
-    write_identity(disk, root, &identity)?;
-    Ok(identity)
-}
-
-fn encode(identity: &PeerIdentity, cluster_id: Option<u128>) -> Vec<u8> {
-    let mut body = Vec::with_capacity(41);
-    body.extend_from_slice(&identity.node_id.get().to_le_bytes());
-    body.extend_from_slice(&identity.store_id.to_le_bytes());
-    body.push(u8::from(identity.cluster_id.is_some()));
-    body.extend_from_slice(&cluster_id.unwrap_or_default().to_le_bytes());
-    body
-}
-
-fn decode(body: &[u8]) -> Result<(PeerIdentity, Option<u128>), &'static str> {
-    let mut decoder = Decoder::new(body);
-    let node_id = NodeId::new(decoder.u64()?);
-    let store_id = decoder.u128()?;
-    let (joined, cluster_id) = (decoder.flag()?, decoder.u128()?);
-    decoder.end()?;
-    if node_id.get() == 0 {
-        return Err("its node id is 0");
-    }
-    let identity = PeerIdentity {
-        node_id,
-        store_id,
-        cluster_id: joined.then_some(cluster_id),
-    };
-    Ok((identity, (!joined && cluster_id != 0).then_some(cluster_id)))
+) -> Result<Stored, StorageError> {
+    let stored = Stored::first(draw(node_id, entropy));
+    stored.write(disk, root)?;
+    Ok(stored)
 }

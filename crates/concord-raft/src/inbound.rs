@@ -4,11 +4,11 @@
 //! | --- | --- | --- | --- |
 //! | control, append, snapshot | yes | no | no |
 //! | forward: describe | yes | yes | yes |
-//! | forward: promise, join, invite, versions | yes | yes | no |
+//! | forward: promise, join, return, invite, versions | yes | yes | no |
 //! | forward: all else | yes | no | no |
 //!
-//! A node is *barred* if it belongs to another cluster, was removed, uses a member's id with another data directory,
-//! or uses this node's own id. It may ask this node for a description, so that it can report the reason to its
+//! A node is *barred* if it belongs to another cluster, was removed, uses a member's id with a data directory that is
+//! not a later one, or uses this node's own id. It may ask this node for a description, so that it can report the reason to its
 //! operator.
 
 use std::sync::Arc;
@@ -22,13 +22,15 @@ use crate::adapter::serve::{self, SnapshotInbox};
 use crate::bootstrap::{self, Formation};
 use crate::engine::Engine;
 use crate::error::{MembershipError, StopReason};
-use crate::membership::{Members, invitation};
-use crate::message::admin::{Join, Joined, MembershipChange, VersionsKnown};
+use crate::identity::generation;
+use crate::membership::{Members, addressed, invitation};
+use crate::message::admin::{Join, Joined, MembershipChange, Return, VersionsKnown};
 use crate::message::{self, Body, Empty, Kind, Refusal};
 use crate::ports::{Duplex, Inbound, Lane, PeerAddress, PeerIdentity};
 use crate::proposer::Proposer;
 use crate::read::Reads;
 use crate::takeover;
+use crate::types::Peer;
 
 /// Answers requests from peers.
 pub(crate) struct Server<M: Machine> {
@@ -69,6 +71,9 @@ impl<M: Machine> Server<M> {
         }
         let seat = self.engine.book.get(peer.node_id.get());
         let same_store = seat.as_ref().map(|seat| seat.store_id == peer.store_id);
+        // The member has returned, and this node has not received that entry yet. It may need the peer to get it.
+        let is_later = |seat: &Peer| generation::of(peer.store_id) > generation::of(seat.store_id);
+        let has_returned = seat.as_ref().is_some_and(is_later);
         // The membership is newer than the list of removed nodes.
         if same_store != Some(true) && self.engine.roster.is_removed(peer.node_id) {
             return Relation::Barred(bootstrap::removed(peer.node_id));
@@ -78,7 +83,7 @@ impl<M: Machine> Server<M> {
                 "node {} belongs to cluster {theirs:032x}, this one to {ours:032x}",
                 peer.node_id
             )),
-            (Some(_), Some(_), Some(false)) => {
+            (Some(_), Some(_), Some(false)) if !has_returned => {
                 Relation::Barred(seat.map_or_else(String::new, |seat| wiped(peer, seat)))
             }
             // A member that this node does not know yet is accepted, because the leader knows it.
@@ -139,6 +144,10 @@ impl<M: Machine> Server<M> {
                 self.check_not_barred(&peer)?;
                 Ok(answer(self.join(read(request)?).await))
             }
+            (Lane::Forward, Kind::Return) => {
+                self.check_not_barred(&peer)?;
+                Ok(answer(self.take_back(&peer, read(request)?).await))
+            }
             (Lane::Forward, Kind::Invite) => {
                 self.check_not_barred(&peer)?;
                 let joined: Joined = read(request)?;
@@ -162,9 +171,10 @@ impl<M: Machine> Server<M> {
                 self.engine.news.follower_reads();
                 Ok(self.reads.answer(request.clone()).await)
             }
-            (Lane::Control, kind) => {
+            (Lane::Control, _) => {
                 self.check_member(&peer).await?;
-                self.control(peer, kind, request).await
+                let request = addressed::take(&self.formation.identity(), request)?;
+                self.control(peer, &request).await
             }
             _ => Err(Refusal::for_good(
                 "this lane does not accept messages of this kind",
@@ -172,10 +182,10 @@ impl<M: Machine> Server<M> {
         }
     }
 
-    async fn control(&self, peer: PeerIdentity, kind: Kind, request: &Bytes) -> Result<Bytes, Refusal> {
+    async fn control(&self, peer: PeerIdentity, request: &Bytes) -> Result<Bytes, Refusal> {
         let raft = &self.engine.raft;
         let node = peer.node_id;
-        match kind {
+        match message::kind_of(request).map_err(malformed)? {
             Kind::Append => {
                 self.engine.contact.heard();
                 let history = &self.engine.history;
@@ -197,6 +207,8 @@ impl<M: Machine> Server<M> {
             | Kind::Invite
             | Kind::Versions
             | Kind::TermOf
+            | Kind::Addressed
+            | Kind::Return
             | Kind::Client(_) => Err(Refusal::for_good(
                 "the control lane does not accept messages of this kind",
             )),
@@ -234,9 +246,32 @@ impl<M: Machine> Server<M> {
             Err(error) => Err(Refusal::for_now(error.to_string())),
         }
     }
+
+    /// Takes back a member that has lost its data, through the leader.
+    async fn take_back(&self, peer: &PeerIdentity, request: Return) -> Result<Joined, Refusal> {
+        let node = request.seat.node_id;
+        if node != peer.node_id {
+            return Err(Refusal::for_good(format!(
+                "node {} asks to return in the name of node {node}",
+                peer.node_id
+            )));
+        }
+        let is_known = self.members.check_all_take_back(node).await;
+        is_known.map_err(Refusal::for_now)?;
+        // The node asks again, so it need not wait long for the reason why there is no answer.
+        let change = self.members.change(MembershipChange::TakeBack(request));
+        match tokio::time::timeout(bootstrap::CALL_TIMEOUT * 4 / 5, change).await {
+            Ok(Ok(())) => Ok(invitation(&self.formation, &self.engine.roster.removed())),
+            Ok(Err(MembershipError::Conflict { reason })) => Err(Refusal::for_good(reason)),
+            Ok(Err(error)) => Err(Refusal::for_now(error.to_string())),
+            Err(_) => Err(Refusal::for_now(
+                "the other voters have no leader: a majority of all voters must run with its data",
+            )),
+        }
+    }
 }
 
-fn wiped(peer: &PeerIdentity, seat: crate::types::Peer) -> String {
+fn wiped(peer: &PeerIdentity, seat: Peer) -> String {
     bootstrap::wiped(&crate::message::admin::Seat {
         node_id: peer.node_id,
         peer: seat,
@@ -285,13 +320,16 @@ impl<M: Machine> Inbound for Server<M> {
             .boxed()
     }
 
-    fn stream(self: Arc<Self>, peer: PeerIdentity, lane: Lane, duplex: Duplex) -> BoxFuture<'static, ()> {
+    fn stream(self: Arc<Self>, peer: PeerIdentity, lane: Lane, mut duplex: Duplex) -> BoxFuture<'static, ()> {
         let tasks = self.engine.tasks.clone();
         tasks
             .scope(async move {
                 let mut admitted = self.check_runs();
                 if admitted.is_ok() {
                     admitted = self.check_member(&peer).await;
+                }
+                if matches!(lane, Lane::Append | Lane::Snapshot) && admitted.is_ok() {
+                    admitted = addressed::check_stream(&self.formation.identity(), &mut duplex).await;
                 }
                 if lane == Lane::Snapshot && admitted.is_ok() {
                     admitted = self.check_origin(&peer).await;

@@ -5,12 +5,15 @@
 //!
 //! Rules:
 //!
-//! - Node ids are never used again.
+//! - The id of a removed member is never used again.
+//! - The data directory of a member changes only while it is a learner.
 //! - A learner must have caught up before it becomes a voter.
 //! - A member is not removed if the remaining members would have no quorum.
 //! - A node asks for a vote only while all voters answer.
 //! - Only one change runs at a time.
 
+pub(crate) mod addressed;
+mod comeback;
 mod leader;
 mod removed;
 mod vote;
@@ -53,6 +56,7 @@ pub(crate) struct Members<M: Machine> {
     timing: Timing,
     /// Held by the leader during a change, so that changes run one after the other.
     one_at_a_time: tokio::sync::Mutex<()>,
+    exchanged: parking_lot::Mutex<comeback::Exchanged>,
 }
 
 /// Returns whether a change ends the membership of a node.
@@ -63,7 +67,8 @@ fn removes(change: &MembershipChange, node: NodeId) -> bool {
         | MembershipChange::Promote(_)
         | MembershipChange::Transfer(_)
         | MembershipChange::Move(_)
-        | MembershipChange::Admit(_) => false,
+        | MembershipChange::Admit(_)
+        | MembershipChange::TakeBack(_) => false,
     }
 }
 
@@ -80,6 +85,7 @@ impl<M: Machine> Members<M> {
             transport,
             timing,
             one_at_a_time: tokio::sync::Mutex::new(()),
+            exchanged: parking_lot::Mutex::default(),
         }
     }
 

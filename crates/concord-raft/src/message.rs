@@ -11,7 +11,7 @@
 //!   Append                                                 append requests ⇄ append answers
 //!   Snapshot                                               begin, chunks, end ⇄ answer
 //!   Forward   describe, promise, join, invite, membership,         proposals (`proposer`)
-//!             versions, term of an entry,
+//!             versions, term of an entry, return,
 //!             and those of `proposer` and `read`
 //! ```
 
@@ -58,6 +58,10 @@ pub(crate) enum Kind {
     Versions,
     /// [`TermOf`](crate::adapter::history::origin::TermOf).
     TermOf,
+    /// [`Addressed`](crate::membership::addressed::Addressed).
+    Addressed,
+    /// [`admin::Return`].
+    Return,
     /// A message of `proposer` or `read`, which define their own encoding.
     Client(u8),
 }
@@ -84,6 +88,8 @@ impl Kind {
             Self::Invite => 20,
             Self::Versions => 21,
             Self::TermOf => 22,
+            Self::Addressed => 24,
+            Self::Return => 25,
             Self::Client(byte) => byte,
         }
     }
@@ -104,6 +110,8 @@ impl Kind {
             20 => Self::Invite,
             21 => Self::Versions,
             22 => Self::TermOf,
+            24 => Self::Addressed,
+            25 => Self::Return,
             Self::CLIENT_FIRST..=Self::CLIENT_LAST => Self::Client(byte),
             _ => return None,
         })

@@ -87,6 +87,19 @@ impl Disk for OsDisk {
         Some(found.f_bavail.saturating_mul(found.f_frsize))
     }
 
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    fn drop_cached(&self, path: &Path) {
+        use rustix::fs::{Advice, fadvise};
+
+        // Opening another kind of file, such as a pipe, could block.
+        if path.is_file()
+            && let Err(error) =
+                File::open(path).and_then(|file| Ok(fadvise(&file, 0, None, Advice::DontNeed)?))
+        {
+            tracing::debug!(file = %path.display(), %error, "cannot drop the cached pages of a file");
+        }
+    }
+
     fn overwrite_in_place(&self, directory: &Path) {
         let set = || {
             let directory = File::open(directory)?;

@@ -65,6 +65,8 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn free_bytes(&self, _path: &Path) -> Option<u64> {
         None
     }
+    /// Asks the system to forget its cached copy of a file, so that the next read reaches the disk. It is a hint.
+    fn drop_cached(&self, _path: &Path) {}
     /// Asks the file system to overwrite data in place in files created in `directory` from now on.
     ///
     /// This matters on copy-on-write file systems. It is a hint: the caller does not learn whether it took effect.

@@ -75,6 +75,17 @@ impl Roster {
         Ok(())
     }
 
+    /// Writes the file again if it is damaged. Returns the damage. Blocks.
+    pub(crate) fn rewrite(&self) -> Result<Option<StorageError>, StorageError> {
+        let removed = self.removed.upgradable_read();
+        match small_file::read(&*self.disk, &self.path, KIND) {
+            Err(damage @ StorageError::Corrupt { .. }) => {
+                small_file::write(&*self.disk, &self.path, KIND, &encode(&removed)).map(|()| Some(damage))
+            }
+            read => read.map(|_| None),
+        }
+    }
+
     /// Whether a member with this id was removed.
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
         self.removed.read().contains(&node.get())

@@ -8,6 +8,9 @@ use std::sync::Arc;
 use concord_core::version::{ClusterVersion, MachineVersion};
 use rustix::io::Errno;
 
+/// A part of the text of every [`StorageError::Corrupt`].
+pub(crate) const DAMAGED_AT: &str = "is damaged at byte";
+
 /// An error of the data directory, the log or a snapshot.
 ///
 /// An error that concerns a file or directory names it. A retry within the process can help only if
@@ -16,8 +19,8 @@ use rustix::io::Errno;
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
-    /// The bytes differ from those that were written. Nothing was changed (I18).
-    #[error("{} is damaged at byte {offset}: {what}", file.display())]
+    /// The bytes differ from those that were written, or the disk cannot read them. Nothing was changed (I18).
+    #[error("{} {DAMAGED_AT} {offset}: {what}", file.display())]
     Corrupt {
         /// The file.
         file: PathBuf,
@@ -156,8 +159,16 @@ pub enum StorageError {
 
 impl StorageError {
     /// Wraps an error of the operating system: [`StorageError::Full`] if the file system is full or a quota is
-    /// exhausted, otherwise [`StorageError::Io`].
+    /// exhausted, [`StorageError::Corrupt`] if the action is `read` and the disk has lost the bytes, otherwise
+    /// [`StorageError::Io`].
     pub fn io(action: &'static str, file: &Path, offset: u64, source: io::Error) -> Self {
+        if action == "read" && is_unreadable(&source) {
+            return Self::corrupt(
+                file,
+                offset,
+                format!("the disk cannot read this or a later block: {source}"),
+            );
+        }
         let full = matches!(
             source.kind(),
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
@@ -218,6 +229,11 @@ impl StorageError {
             | Self::Closed => false,
         }
     }
+}
+
+/// Returns whether a read has failed because of a bad sector, or because a checksum of the file system does not match.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG))
 }
 
 /// Formats a position in a file. Position 0 gives no text, because errors of directories and names have it too.
@@ -286,6 +302,17 @@ mod tests {
             let said = StorageError::HalfRecovered { directory }.to_string();
             assert!(said.contains(&format!("--data-dir {word} --force")), "{said}");
         }
+    }
+
+    #[test]
+    fn a_block_that_cannot_be_read_is_damage() {
+        let of = |action, errno: Errno| StorageError::io(action, Path::new("/d/a"), 512, errno.into());
+        assert!(matches!(
+            of("read", Errno::IO),
+            StorageError::Corrupt { offset: 512, .. }
+        ));
+        assert!(matches!(of("read", Errno::ACCESS), StorageError::Io { .. }));
+        assert!(matches!(of("write", Errno::IO), StorageError::Io { .. }));
     }
 
     #[test]

@@ -81,7 +81,7 @@ async fn stand<M: Machine>(engine: &Engine<M>, lost: NodeId, vote: Vote) {
     };
     let turn = TURN.saturating_mul(u32::try_from(place).unwrap_or(u32::MAX));
     tokio::time::sleep(SETTLE + turn).await;
-    let is_over = engine.stop.reason().is_some() || engine.votes.is_withheld();
+    let is_over = engine.stop.reason().is_some() || !engine.may_stand();
     if is_over || leadership(engine, lost) != Some(vote) {
         return;
     }

@@ -5,7 +5,7 @@
 //! detects that, so that no acknowledged write is lost and no replica silently differs (I5).
 //!
 //! ```text
-//!   this node's directory went back   the leader knows that this node had more         ──▶ the node stops for good
+//!   this node's directory went back   the leader knows that this node had more         ──▶ the directory is given up
 //!   another member's directory did    the leader lacks entries that are committed here ──▶ the node stops, unchanged
 //! ```
 //!
@@ -59,6 +59,7 @@ pub(crate) struct History {
     stop: Stop,
     /// Whether a leader's heartbeat has matched this node's log since the start.
     is_confirmed: AtomicBool,
+    is_outdated: AtomicBool,
 }
 
 impl History {
@@ -69,6 +70,7 @@ impl History {
             log,
             stop,
             is_confirmed: AtomicBool::new(false),
+            is_outdated: AtomicBool::new(false),
         }
     }
 
@@ -132,7 +134,7 @@ impl History {
     }
 
     /// Checks the result of a heartbeat. `acknowledged` is the last entry that `leader` knows this node to have. If
-    /// this node lacks it, the node stops for good.
+    /// this node lacks it, the node stops and never uses the directory again.
     pub(crate) async fn check_heartbeat(
         &self,
         leader: NodeId,
@@ -153,14 +155,26 @@ impl History {
         };
         let reason = format!(
             "this data directory is an older copy: this node had acknowledged entry {} of term {} to the leader, node \
-             {leader}, and {} lacks it. A node that has lost entries or votes must not take part. Replace it like one whose \
-             disk is lost: see \"What is in a data directory\" in docs/backup.md",
+             {leader}, and {} lacks it. A node that has lost entries or votes must not take part with this directory: \
+             see \"When a data directory went back\" in docs/backup.md",
             entry.index,
             entry.leader_id.term,
             self.log.display(),
         );
+        self.stop.set(self.mark_outdated(reason.clone()).await);
+        Err(Refusal::for_good(reason))
+    }
+
+    /// Marks the directory as outdated. Returns the reason for which the node must stop.
+    pub(crate) async fn mark_outdated(&self, reason: String) -> StopReason {
         self.marker.write(&reason).await;
-        Err(self.stop(reason))
+        self.is_outdated.store(true, Memory::Release);
+        StopReason::Diverged { reason }
+    }
+
+    /// Returns whether this node has found that its directory is outdated.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.is_outdated.load(Memory::Acquire)
     }
 
     /// Rejects an answer that reports a conflict until a heartbeat has shown that the conflict is an ordinary one.

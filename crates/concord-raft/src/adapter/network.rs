@@ -80,7 +80,7 @@ impl<M> Network<M> {
             target,
             known: peer.clone(),
             lane,
-            transport: Arc::clone(&self.transport),
+            transport: crate::membership::addressed::towards(&self.transport, peer.store_id),
             book: Arc::clone(&self.book),
             news: Arc::clone(&self.news),
             retention: Arc::clone(&self.retention),

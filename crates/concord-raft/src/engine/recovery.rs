@@ -93,6 +93,7 @@ pub(crate) async fn start<M: Machine>(
     let raft = built.map_err(|fatal| start_error(stop, &fatal))?;
     let engine = Arc::new(Engine {
         node_id,
+        identity,
         metrics: raft.metrics(),
         server: raft.server_metrics(),
         raft,
@@ -134,11 +135,21 @@ async fn read_back<M: Machine>(
         open_log(config, directory, ports),
         machine.recover_snapshot(config.host)
     );
-    let (mut log, log_handle) = log?;
-    let machine = machine.map_err(|error| start_error(stop, &error))?;
-    reconcile(&mut log, machine.recovered_upto(), directory.root()).await?;
-    let machine = recovered(machine, &log, config.host, stop).await?;
-    Ok((log, log_handle, machine))
+    let (mut log, mut log_handle) = log?;
+    let recovering = async {
+        let machine = machine.map_err(|error| start_error(stop, &error))?;
+        reconcile(&mut log, machine.recovered_upto(), directory.root()).await?;
+        recovered(machine, &log, config.host, stop).await
+    };
+    match recovering.await {
+        Ok(machine) => Ok((log, log_handle, machine)),
+        Err(error) => {
+            // A repair may follow, so the log must not create a segment any more.
+            drop(log);
+            log_handle.closed().await;
+            Err(error)
+        }
+    }
 }
 
 /// Recovers the state machine before openraft uses it. openraft would do the same, but more slowly.
@@ -166,7 +177,7 @@ async fn open(
 ) -> Result<Opened, StartError> {
     let (root, snapshots) = (directory.root().to_path_buf(), directory.snapshots());
     let (disk, blocking) = (Arc::clone(&ports.disk), Blocking::new(config.host));
-    let store_id = directory.identity().current().store_id;
+    let store_id = directory.stored().identity.store_id;
     let marker = Marker::new(&root, store_id, Arc::clone(&disk), blocking);
     marker.check().await?;
     let (log, stop) = (directory.log(), stop.clone());
@@ -188,7 +199,7 @@ async fn open_log(
     directory: &DataDirectory,
     ports: &Ports,
 ) -> Result<(LogStore, LogHandle), StartError> {
-    let identity = directory.identity().current();
+    let identity = directory.stored().identity;
     let mut options = LogOptions::new(identity.store_id, config.log.segment_bytes);
     options.expect_existing = identity.cluster_id.is_some();
     options.host = config.host;

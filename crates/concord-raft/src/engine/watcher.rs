@@ -22,6 +22,7 @@ use crate::log::LogHealth;
 use crate::node::report::role_of;
 use crate::observe::Standing;
 use crate::ports::PeerAddress;
+use crate::storage_error::DAMAGED_AT;
 use crate::types::{Peer, TypeConfig};
 
 /// Runs until the node stops.
@@ -60,8 +61,10 @@ impl<M: Machine> Engine<M> {
     /// Returns why openraft has ended.
     fn core_ended(&self) -> StopReason {
         match self.metrics().running_state {
-            Err(Fatal::StorageError(error)) => StopReason::Storage {
-                reason: error.to_string(),
+            // openraft keeps only the text of an error that it met while it read the log.
+            Err(Fatal::StorageError(error)) => match error.to_string() {
+                reason if reason.contains(DAMAGED_AT) => StopReason::Corrupt { reason },
+                reason => StopReason::Storage { reason },
             },
             Err(Fatal::Stopped) => StopReason::Shutdown,
             Err(Fatal::Panicked) => StopReason::Defect {

@@ -3,16 +3,27 @@
 //! Recovery stops at the first damage. This scan continues at the next frame header, and checks each record of a damaged
 //! frame by its own checksum. It changes nothing.
 
+mod doubts;
+mod rewrite;
+mod unreadable;
+
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
-use super::record::{FRAME_HEADER_BYTES, FrameHeader, RawRecord, Record, Seed};
+use self::doubts::Doubts;
+use self::unreadable::Holed;
+use super::record::{self, FRAME_HEADER_BYTES, RawRecord, Record, Seed};
 use super::recover::decode;
 use super::scan::Scanner;
 use super::segment::{self, HEADER_BYTES, Segment};
+use crate::limits;
 use crate::ports::{Disk, OpenMode};
 use crate::storage_error::StorageError;
-use crate::types::{Entry, LogId, Vote};
+use crate::types::{Entry, LogId, Membership, Payload, Vote};
+
+/// The largest frame whose records are read without its header.
+const HEADLESS_BYTES_MAX: usize = 32 * limits::LOG_FRAME_BYTES;
 
 /// The position of an intact entry.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +33,7 @@ struct Place {
     segment: usize,
     offset: u64,
     bytes: usize,
+    is_membership: bool,
 }
 
 /// What a log still has.
@@ -39,6 +51,9 @@ pub(crate) struct Inventory {
     pub(crate) is_end_lost: bool,
     /// Whether the last record that was read says that the log continues in another segment.
     continues: bool,
+    doubts: Doubts,
+    /// Whether the disk could not read a block.
+    has_holes: bool,
 }
 
 /// Returns the store id in the first intact segment header.
@@ -67,6 +82,7 @@ impl Inventory {
             continues: true,
             ..Self::default()
         };
+        let mut is_skipped = false;
         for number in numbers(directory, disk)? {
             // The checksums of the records do not depend on the header of the segment, which may be damaged.
             let path = segment::path(directory, number);
@@ -77,18 +93,55 @@ impl Inventory {
                 segment::open(disk, directory, store_id, number),
                 Err(StorageError::Corrupt { offset, .. }) if offset > 0 || bytes < HEADER_BYTES
             );
+            let (file, at) = (Arc::new(Holed::new(file)), inventory.segments.len());
+            let is_next = inventory
+                .segments
+                .last()
+                .is_none_or(|last| last.number + 1 == number);
             inventory.segments.push(Segment {
                 number,
-                file: file.into(),
+                file: Arc::<Holed>::clone(&file),
                 seed: Seed::new(store_id, number),
                 bytes,
                 path,
             });
-            inventory.scan(inventory.segments.len() - 1)?;
-            inventory.is_end_lost |= is_cut;
+            let tail = inventory.scan(at, is_next && !is_skipped && inventory.continues)?;
+            is_skipped = tail.is_none();
+            // What looks like the end of the log may be a block that the disk cannot read.
+            let is_hidden = tail.is_some_and(|tail| !inventory.continues && file.has_hole(&tail));
+            if is_cut || is_hidden {
+                inventory.lose_end((at, bytes));
+            }
+            inventory.has_holes |= file.has_hole(&(0..bytes));
         }
-        inventory.is_end_lost |= inventory.continues;
+        if inventory.continues {
+            inventory.lose_end((inventory.segments.len(), 0));
+        }
         Ok(inventory)
+    }
+
+    fn lose_end(&mut self, at: doubts::At) {
+        self.is_end_lost = true;
+        self.doubts.note_gap(at);
+    }
+
+    /// Returns whether the log shows no sign of an entry.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.last.is_none() && !self.has_holes
+    }
+
+    /// Returns the last intact membership among the entries after one.
+    pub(crate) fn membership_after(&self, after: Option<LogId>) -> Result<Option<Membership>, StorageError> {
+        let first = after.map_or(0, |after| after.index.saturating_add(1));
+        let last = self
+            .entries
+            .range(first..)
+            .rfind(|(_, place)| place.is_membership);
+        let entry = last.map(|(index, _)| self.entry(*index)).transpose()?.flatten();
+        Ok(entry.and_then(|entry| match entry.payload {
+            Payload::Membership(membership) => Some(membership),
+            Payload::Blank | Payload::Normal(_) => None,
+        }))
     }
 
     /// Returns the log indexes of the intact entries from `first` on.
@@ -119,54 +172,100 @@ impl Inventory {
         Ok(Some(entry))
     }
 
-    fn scan(&mut self, at: usize) -> Result<(), StorageError> {
+    /// Reads a segment. If it has frames, returns the bytes that show where they end: a damaged last frame, and the place of
+    /// the next header. `follows` is whether the previous segment is there, and has its end.
+    fn scan(&mut self, at: usize, follows: bool) -> Result<Option<std::ops::Range<u64>>, StorageError> {
         let Some(segment) = self.segments.get(at).cloned() else {
-            return Ok(());
+            return Ok(None);
         };
         let mut scanner = Scanner::new(segment.clone(), segment.bytes);
-        let mut offset = HEADER_BYTES;
+        let (mut offset, mut tail) = (HEADER_BYTES, None);
         // Whether the last frame was damaged. If no frame follows, it is a torn tail, which was never acknowledged.
         let mut is_damaged = false;
         while let Some(start) = scanner.vouches(offset, 0)? {
             let Ok(header) = scanner.frame_header(start)? else {
                 break;
             };
-            self.is_end_lost |= is_damaged || start != offset;
+            if tail.is_none() && !follows {
+                self.doubts.note_gap((at, 0));
+            }
+            self.is_end_lost |= is_damaged;
+            if start != offset && !self.read_headless(&mut scanner, at, offset..start)? {
+                self.lose_end((at, offset));
+            }
             let payload = start + FRAME_HEADER_BYTES as u64;
             let len = usize::try_from(header.payload_bytes).unwrap_or(usize::MAX);
             let bytes = scanner.bytes(payload, len)?;
-            is_damaged = !self.read_frame(&segment, at, &header, payload, bytes)?;
+            is_damaged = !self.read_frame(&segment, (at, payload), header.records, bytes)?;
             offset = payload + u64::from(header.payload_bytes);
+            tail = Some(if is_damaged { start } else { offset }..offset + FRAME_HEADER_BYTES as u64);
         }
-        Ok(())
+        Ok(tail)
+    }
+
+    /// Notes the records of a frame whose header is damaged, if intact records fill the place up to the next frame.
+    fn read_headless(
+        &mut self,
+        scanner: &mut Scanner,
+        at: usize,
+        place: std::ops::Range<u64>,
+    ) -> Result<bool, StorageError> {
+        let (segment, payload) = (scanner.segment.clone(), place.start + FRAME_HEADER_BYTES as u64);
+        let len = place
+            .end
+            .checked_sub(payload)
+            .and_then(|len| usize::try_from(len).ok());
+        let Some(len) = len.filter(|len| *len <= HEADLESS_BYTES_MAX) else {
+            return Ok(false);
+        };
+        let bytes = scanner.bytes(payload, len)?;
+        let (mut used, mut records) = (0, 0);
+        let rest = |used: usize| bytes.get(used..).unwrap_or_default();
+        while let Ok(found) = RawRecord::check(rest(used), segment.seed, payload + used as u64) {
+            (used, records) = (used + found.bytes, records + 1);
+        }
+        Ok(
+            used + record::padding(used) == len
+                && self.read_frame(&segment, (at, payload), records, bytes)?,
+        )
     }
 
     /// Notes the intact records of a frame. Returns whether its last record is intact.
     fn read_frame(
         &mut self,
         segment: &Segment,
-        at: usize,
-        header: &FrameHeader,
-        mut offset: u64,
+        (at, mut offset): doubts::At,
+        records: u32,
         mut rest: &[u8],
     ) -> Result<bool, StorageError> {
         self.continues = false;
-        let mut is_intact = true;
-        for _ in 0..header.records {
+        let (mut is_intact, mut was_intact) = (true, true);
+        for _ in 0..records {
             // If the length is damaged, the checksums of the following records do not match.
             let Ok(RawRecord { bytes, .. }) = RawRecord::unchecked(rest) else {
+                self.doubts.note_gap((at, offset));
                 return Ok(false);
             };
             self.is_end_lost |= !is_intact;
             let checked = RawRecord::check(rest, segment.seed, offset).ok();
             is_intact = match checked.map(|record| decode(segment, offset, &record)) {
                 Some(Ok(record)) => {
+                    self.doubts.note_intact(&record);
                     self.note(record, at, offset, bytes);
                     true
                 }
-                None | Some(Err(StorageError::Corrupt { .. })) => false,
+                None if was_intact => {
+                    let record = rest.get(..bytes).unwrap_or_default();
+                    self.doubts.note_damaged(record, segment.seed, (at, offset));
+                    false
+                }
+                None | Some(Err(StorageError::Corrupt { .. })) => {
+                    self.doubts.note_gap((at, offset));
+                    false
+                }
                 Some(Err(error)) => return Err(error),
             };
+            was_intact &= is_intact;
             rest = rest.get(bytes..).unwrap_or_default();
             offset += bytes as u64;
         }
@@ -175,13 +274,14 @@ impl Inventory {
 
     fn note(&mut self, record: Record, segment: usize, offset: u64, bytes: usize) {
         match record {
-            Record::Entry(Entry { log_id, .. }) => {
+            Record::Entry(Entry { log_id, payload }) => {
                 self.end_at(Some(log_id));
                 let place = Place {
                     log_id,
                     segment,
                     offset,
                     bytes,
+                    is_membership: matches!(payload, Payload::Membership(_)),
                 };
                 self.entries.insert(log_id.index, place);
             }

@@ -222,7 +222,7 @@ struct Header {
     bytes: u64,
 }
 
-fn encode_header(store_id: u128, number: u64, bytes: u64) -> Vec<u8> {
+pub(super) fn encode_header(store_id: u128, number: u64, bytes: u64) -> Vec<u8> {
     let mut covered = Vec::with_capacity(48);
     covered.extend_from_slice(&MAGIC);
     covered.extend_from_slice(&VERSION.to_le_bytes());

@@ -7,29 +7,30 @@ use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
 use concord_core::version::MachineVersion;
 use futures::FutureExt;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
-use openraft::raft::Precondition;
+use openraft::raft::{ClientWriteResponse, Precondition};
 use openraft::{ChangeMembers, Instant};
 
 use super::Members;
-use super::whereabouts::ANSWER_TIMEOUT;
-use crate::bootstrap::{self, Formation};
+use crate::bootstrap::{self, ANSWER_TIMEOUT, Formation};
 use crate::error::MembershipError;
 use crate::limits;
 use crate::message::admin::{Acquaintance, Joined, MembershipAnswer, MembershipChange, Seat};
 use crate::mutants::mutant;
-use crate::types::{Membership, Peer, TypeConfig};
+use crate::types::{LogId, Membership, Peer, TypeConfig};
 use crate::versions;
 
 type Change = ChangeMembers<u64, Peer>;
+type Written<M> =
+    Result<ClientWriteResponse<TypeConfig<M>>, RaftError<TypeConfig<M>, ClientWriteError<TypeConfig<M>>>>;
 
 /// How long one attempt waits for other changes. A node that forwards a change waits longer, so it learns that nothing
 /// was changed.
 const TURN_TIMEOUT: Duration = Duration::from_secs(4);
 
-fn invalid(reason: impl Into<String>) -> MembershipError {
+pub(super) fn invalid(reason: impl Into<String>) -> MembershipError {
     MembershipError::Invalid {
         reason: reason.into(),
     }
@@ -64,6 +65,7 @@ impl<M: Machine> Members<M> {
             MembershipChange::Replace { old, new } => self.replace(*old, *new).await,
             MembershipChange::Transfer(to) => self.transfer(*to).await,
             MembershipChange::Move(seat) => self.move_to(seat.clone()).await,
+            MembershipChange::TakeBack(request) => self.take_back(request).await,
         }
     }
 
@@ -80,7 +82,7 @@ impl<M: Machine> Members<M> {
     ///
     /// openraft treats a node as leader only while it is a member, and asserts this when it appends a membership. If
     /// the membership changes after this check, the precondition of [`Self::commit_once`] fails.
-    fn check_belongs(&self) -> MembershipAnswer {
+    pub(super) fn check_belongs(&self) -> MembershipAnswer {
         let own = self.engine.node_id.get();
         match self.engine.membership().membership().get_node(&own) {
             Some(_) => Ok(()),
@@ -154,7 +156,7 @@ impl<M: Machine> Members<M> {
     }
 
     /// Adds a node that asks to join, as a learner.
-    async fn admit(&self, seat: Seat) -> MembershipAnswer {
+    pub(super) async fn admit(&self, seat: Seat) -> MembershipAnswer {
         if let Some(known) = self.check_new(&seat).await? {
             return if known.address == seat.peer.address {
                 Ok(())
@@ -271,6 +273,10 @@ impl<M: Machine> Members<M> {
         if membership.voter_ids().any(|id| id == node.get()) {
             return Ok(false);
         }
+        // I13: what this leader knows of the member concerns the lost directory.
+        if self.is_exchanged(node) {
+            return Err(MembershipError::Silent { node });
+        }
         self.check_keeps_up(node).await?;
         Ok(true)
     }
@@ -340,7 +346,11 @@ impl<M: Machine> Members<M> {
     }
 
     /// Rejects a removal after which no quorum would answer, or no voter would remain.
-    async fn check_quorum_without(&self, gone: NodeId, added: Option<NodeId>) -> Result<(), MembershipError> {
+    pub(super) async fn check_quorum_without(
+        &self,
+        gone: NodeId,
+        added: Option<NodeId>,
+    ) -> Result<(), MembershipError> {
         let mut rest: BTreeSet<u64> = self.engine.membership().voter_ids().collect();
         rest.extend(added.map(NodeId::get));
         rest.remove(&gone.get());
@@ -362,7 +372,7 @@ impl<M: Machine> Members<M> {
     }
 
     /// Returns whether a member has recently answered this leader.
-    fn answers(&self, metrics: &RaftMetrics<TypeConfig<M>>, id: u64) -> bool {
+    pub(super) fn answers(&self, metrics: &RaftMetrics<TypeConfig<M>>, id: u64) -> bool {
         if id == self.engine.node_id.get() {
             return true;
         }
@@ -373,7 +383,7 @@ impl<M: Machine> Members<M> {
         heard.is_some_and(|at| at.elapsed() < self.timing.election_max * 2)
     }
 
-    async fn transfer(&self, to: Option<NodeId>) -> MembershipAnswer {
+    pub(super) async fn transfer(&self, to: Option<NodeId>) -> MembershipAnswer {
         let metrics = self.engine.metrics();
         let own = self.engine.node_id;
         let target = match to {
@@ -533,20 +543,23 @@ impl<M: Machine> Members<M> {
             last_membership_log_id: *self.engine.membership().log_id(),
         };
         let raft = self.engine.raft.clone();
-        let changed = self
-            .engine
-            .tasks
-            .scope(async move { raft.change_membership_if(change, retain, [unchanged]).await })
-            .boxed()
-            .await;
-        match changed {
+        let changing = async move { raft.change_membership_if(change, retain, [unchanged]).await };
+        self.committed(changing.boxed()).await.map(drop)
+    }
+
+    /// Runs a change of the membership, and returns the id of its last entry.
+    pub(super) async fn committed(
+        &self,
+        change: BoxFuture<'static, Written<M>>,
+    ) -> Result<LogId, MembershipError> {
+        match self.engine.tasks.scope(change).boxed().await {
             Ok(done) => {
                 // The next change compares with the membership in the metrics, which follow a moment later.
                 let is_seen = |metrics: &RaftServerMetrics<TypeConfig<M>>| {
                     *metrics.membership_config.log_id() >= Some(done.log_id)
                 };
                 self.engine.until_server(is_seen).await;
-                Ok(())
+                Ok(done.log_id)
             }
             Err(RaftError::APIError(error)) => Err(map_error(error)),
             Err(RaftError::Fatal(_)) => Err(match self.engine.stop.reason() {

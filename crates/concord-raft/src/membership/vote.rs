@@ -5,9 +5,9 @@
 //!
 //! If a voter is dead, the new node must replace it instead. Either an operator requests this, or the new node does
 //! so itself if it has the address of the dead voter, as on a machine with a new disk. In the second case the dead
-//! voter must not have appeared elsewhere for [`TAKE_OVER_AFTER`]. A node that has set the damaged data of the voter aside
-//! need not wait, because that voter cannot return. Other voters may then be dead as well: two damaged members of five
-//! return at the same time.
+//! voter must not have appeared elsewhere for [`TAKE_OVER_AFTER`].
+//!
+//! A member that has returned without its data gets its own vote back, so it does not wait for other voters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,6 @@ use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::Members;
-use super::whereabouts::ANSWER_TIMEOUT;
 use crate::bootstrap;
 use crate::error::MembershipError;
 use crate::message::admin::MembershipChange;
@@ -26,7 +25,7 @@ use crate::types::Peer;
 
 /// How long a voter must be silent before a new node at its address replaces it. A voter that returns at another
 /// address reports it to the leader much earlier.
-const TAKE_OVER_AFTER: Duration = Duration::from_secs(60);
+pub(super) const TAKE_OVER_AFTER: Duration = Duration::from_secs(60);
 
 impl<M: Machine> Members<M> {
     /// Makes this node a voter once it has caught up, if it was configured to join. Runs until it is a voter or the
@@ -45,20 +44,21 @@ impl<M: Machine> Members<M> {
                 tokio::time::sleep(self.timing.election_min).await;
                 continue;
             }
-            let silent = self.silent_voters().await;
+            let silent = if self.engine.has_returned() {
+                Vec::new()
+            } else {
+                self.silent_voters().await
+            };
             if silent != said {
                 self.say_who_is_silent(&silent);
                 (said, since) = (silent.clone(), Instant::now());
             }
-            // This adds no voter, so other dead voters are no obstacle. They may be waiting for the same.
-            let is_replaced = |(old, _): &&(NodeId, String)| self.formation.predecessor() == Some(*old);
-            let ask = match (silent.iter().find(is_replaced), silent.as_slice()) {
-                (Some((old, _)), _) => Some(MembershipChange::Replace { old: *old, new: own }),
-                (None, []) => Some(MembershipChange::Promote(own)),
-                (None, [(old, address)]) if self.is_here(address) && since.elapsed() >= TAKE_OVER_AFTER => {
+            let ask = match silent.as_slice() {
+                [] => Some(MembershipChange::Promote(own)),
+                [(old, address)] if self.is_here(address) && since.elapsed() >= TAKE_OVER_AFTER => {
                     Some(MembershipChange::Replace { old: *old, new: own })
                 }
-                (None, _) => None,
+                _ => None,
             };
             if let Some(ask) = ask
                 && self.is_promoted(ask).await
@@ -72,10 +72,9 @@ impl<M: Machine> Members<M> {
     /// Waits until this node is in the membership that it has received. Before that, it does not know which nodes to
     /// ask. Returns `false` if the node stops.
     async fn is_member_known(&self) -> bool {
-        let own = self.engine.node_id.get();
         let is_known = self
             .engine
-            .until_server(|metrics| metrics.membership_config.membership().get_node(&own).is_some());
+            .until_server(|metrics| self.engine.is_in(&metrics.membership_config));
         tokio::select! {
             biased;
             _ = self.engine.stop.stopped() => false,
@@ -114,14 +113,7 @@ impl<M: Machine> Members<M> {
         let asked = voters.into_iter().map(|(id, peer)| {
             let own = own.clone();
             async move {
-                let asked = bootstrap::describe(&*self.transport, &peer.address, own);
-                let answer = tokio::time::timeout(ANSWER_TIMEOUT, asked).await;
-                // Another node, for example this one, may now use the address.
-                let is_there = answer.is_ok_and(|answer| {
-                    answer.is_ok_and(|found| {
-                        (found.node.node_id.get(), found.node.peer.store_id) == (id, peer.store_id)
-                    })
-                });
+                let is_there = bootstrap::is_running(&*self.transport, NodeId::new(id), &peer, own).await;
                 (!is_there).then(|| (NodeId::new(id), peer.address))
             }
         });
@@ -134,8 +126,6 @@ impl<M: Machine> Members<M> {
             if address.is_empty() {
                 // It was alone until now, and answers when the leader has recorded its address.
                 tracing::info!("node {own} waits for the address of voter {voter}");
-            } else if self.formation.predecessor() == Some(*voter) {
-                tracing::info!("node {own} replaces voter {voter}, whose data is damaged");
             } else if silent.len() == 1 && self.is_here(address) {
                 tracing::warn!(
                     "node {own} has the address of voter {voter}, {address}: it replaces that voter unless \

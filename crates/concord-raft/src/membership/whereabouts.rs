@@ -17,7 +17,6 @@
 //! node that meets the other one then stops; this is at least the one that started later.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use bytes::Bytes;
 use concord_core::ids::NodeId;
@@ -27,15 +26,14 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::Members;
-use crate::bootstrap;
+use crate::bootstrap::{self, ANSWER_TIMEOUT};
 use crate::error::{MembershipError, StopReason};
+use crate::identity::generation;
 use crate::message::admin::{Acquaintance, MembershipAnswer, MembershipChange, Seat};
 use crate::message::{self, Kind};
 use crate::ports::PeerAddress;
 use crate::types::Peer;
 
-/// How long one address may take to answer.
-pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of addresses asked in one round.
 const ASKED_MAX: usize = 64;
 /// How long a node may have no leader before it searches for the members. Counted in longest election timeouts.
@@ -48,8 +46,8 @@ struct Found {
     asked: String,
     /// The identity and address that it reports.
     seat: Seat,
-    /// Whether it knows this node as a member.
-    knows_this: bool,
+    /// What it knows about this node.
+    acquaintance: Acquaintance,
 }
 
 /// The locations of the members according to one round over all addresses.
@@ -91,7 +89,10 @@ impl<M: Machine> Members<M> {
     pub(crate) fn old_address(&self) -> Option<String> {
         let own = self.formation.seat();
         let membership = self.engine.membership();
-        let recorded = &membership.membership().get_node(&own.node_id.get())?.address;
+        let recorded = membership.membership().get_node(&own.node_id.get());
+        let recorded = &recorded
+            .filter(|peer| peer.store_id == own.peer.store_id)?
+            .address;
         // The old address may also be empty: a node that was alone, without peers, may have peers now.
         let has_moved = !own.peer.address.is_empty() && *recorded != own.peer.address;
         has_moved.then(|| recorded.clone())
@@ -151,10 +152,13 @@ impl<M: Machine> Members<M> {
     ///
     /// # Errors
     ///
-    /// Returns an error if this node's data directory is a copy.
+    /// Returns an error if this node's data directory is a copy, or if a later one has taken its place.
     pub(crate) async fn look_around(&self) -> Result<(Vec<String>, Option<String>), StopReason> {
         let own = self.formation.seat();
         let (found, silent) = self.ask_around(&own).await;
+        if let Some(reason) = found.iter().find_map(|found| succeeded(&own, found)) {
+            return Err(self.engine.history.mark_outdated(reason).await);
+        }
         let is_own = |seat: &Seat| (seat.node_id, seat.peer.store_id) == (own.node_id, own.peer.store_id);
         // The node may also reach itself under another name of its own address.
         let copy = found
@@ -173,7 +177,7 @@ impl<M: Machine> Members<M> {
         self.engine.book.meet(whereabouts.met);
         let acquainted = found
             .into_iter()
-            .filter(|found| found.knows_this && !is_own(&found.seat));
+            .filter(|found| found.acquaintance == Acquaintance::Member && !is_own(&found.seat));
         Ok((acquainted.map(|found| found.asked).collect(), trouble))
     }
 
@@ -195,9 +199,10 @@ impl<M: Machine> Members<M> {
                     return Ok(Found {
                         asked: address,
                         seat: found.node,
-                        knows_this: found.acquaintance == Acquaintance::Member,
+                        acquaintance: found.acquaintance,
                     });
                 }
+                Ok(Ok(found)) if found.cluster_id.is_none() => "the node there has no data".to_owned(),
                 Ok(Ok(_)) => "the node there belongs to another cluster".to_owned(),
                 Ok(Err(reason)) => reason,
                 Err(_) => "it does not answer".to_owned(),
@@ -322,6 +327,21 @@ impl<M: Machine> Members<M> {
     }
 }
 
+/// Returns why this node's directory is outdated, if a member knows a later generation with its node id (I13).
+fn succeeded(own: &Seat, found: &Found) -> Option<String> {
+    let Acquaintance::Replaced(Seat { node_id, peer }) = &found.acquaintance else {
+        return None;
+    };
+    let is_later = generation::of(peer.store_id) > generation::of(own.peer.store_id);
+    (*node_id == own.node_id && is_later).then(|| {
+        format!(
+            "this data directory is an older copy: node {node_id} has since returned to the cluster with another one, \
+             at {}. See \"When a data directory went back\" in docs/backup.md",
+            peer.address
+        )
+    })
+}
+
 fn copied(node: NodeId, address: &str) -> String {
     format!(
         "node {node} runs at {address}, so the data directory here is a copy: clear it, and start the node with --join \
@@ -348,7 +368,7 @@ mod tests {
                 node_id: NodeId::new(id),
                 peer: peer(address, store_id),
             },
-            knows_this: true,
+            acquaintance: Acquaintance::Member,
         }
     }
 

@@ -73,6 +73,15 @@ pub(crate) struct Join {
     pub(crate) joiner: Seat,
 }
 
+/// Asks to take the place of the member that has the same node id and has lost its data. The answer is [`Joined`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Return {
+    /// The node, with a store id of a later generation.
+    pub(crate) seat: Seat,
+    /// Whether the node has itself set the directory of that member aside.
+    pub(crate) has_predecessor: bool,
+}
+
 /// The answer to [`Join`]: the node is now a member. Also sent as an invitation by a leader that was asked to add the
 /// node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,6 +126,8 @@ pub(crate) enum MembershipChange {
     Move(Seat),
     /// Add a joining node as a learner.
     Admit(Seat),
+    /// Make a member a learner with another data directory.
+    TakeBack(Return),
 }
 
 /// The leader's answer to a [`MembershipChange`].
@@ -249,6 +260,20 @@ impl Body for Join {
     }
 }
 
+impl Body for Return {
+    fn write(&self, out: &mut Writer) {
+        write_seat(out, &self.seat);
+        out.bool(self.has_predecessor);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            seat: read_seat(reader)?,
+            has_predecessor: reader.bool()?,
+        })
+    }
+}
+
 impl Body for Joined {
     fn write(&self, out: &mut Writer) {
         out.u128(self.cluster_id);
@@ -299,6 +324,10 @@ impl Body for MembershipChange {
                 out.u8(6);
                 write_seat(out, seat);
             }
+            Self::TakeBack(request) => {
+                out.u8(7);
+                request.write(out);
+            }
         }
     }
 
@@ -314,6 +343,7 @@ impl Body for MembershipChange {
             4 => Self::Transfer(reader.option(read_node)?),
             5 => Self::Move(read_seat(reader)?),
             6 => Self::Admit(read_seat(reader)?),
+            7 => Self::TakeBack(Return::read(reader)?),
             _ => return Err(reader.error("unknown membership change")),
         })
     }

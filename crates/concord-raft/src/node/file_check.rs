@@ -1,7 +1,8 @@
 //! Reads the files of a running node once a day, and replaces damaged ones.
 //!
 //! The node has the whole state in memory, so it needs no other member for that. A new snapshot replaces a damaged one. It
-//! also covers the entries in a damaged part of the log, which is then deleted.
+//! also covers the entries in a damaged part of the log, which is then deleted. Other damage stops the node, and its next start
+//! repairs it ([`crate::repair`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +11,7 @@ use concord_core::machine::Machine;
 
 use super::{Inner, Node};
 use crate::blocking::Blocking;
+use crate::error::StopReason;
 use crate::storage_error::StorageError;
 
 const EVERY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -32,27 +34,76 @@ impl<M: Machine> Node<M> {
     pub async fn check_files(&self) -> bool {
         self.inner.check_files().await
     }
+
+    /// Returns whether the node has stopped because its data directory is damaged or outdated: see [`crate::repair`].
+    pub fn needs_repair(&self) -> bool {
+        let engine = &self.inner.engine;
+        engine.history.is_outdated() || matches!(engine.stop.reason(), Some(StopReason::Corrupt { .. }))
+    }
+
+    /// Returns whether this node has taken, or is about to take, the place of its lost data directory. It needs
+    /// [`Node::form`] to do so, in any mode.
+    pub fn has_returned(&self) -> bool {
+        self.inner.engine.has_returned()
+    }
 }
 
 impl<M: Machine> Inner<M> {
     async fn check_files(&self) -> bool {
-        let blocking = Blocking::new(self.config.host);
-        let store = self.server.inbox.store().clone();
-        let read = move || match store.newest()? {
-            Some(snapshot) => snapshot.verify(),
-            None => Ok(()),
+        let are_small_files_intact = self.check_small_files().await;
+        let is_snapshot_intact = self.check_snapshot().await;
+        self.check_log().await && is_snapshot_intact && are_small_files_intact
+    }
+
+    /// Empties the system's cache of all files, so that the check reads the disk. Then checks the files that the next start
+    /// needs beside the log and the snapshot.
+    async fn check_small_files(&self) -> bool {
+        let Some(directory) = self.formation.directory() else {
+            return true;
         };
-        let snapshot = blocking.run_standing_back(read).await;
-        // Any other error can mean that a newer snapshot has replaced the file meanwhile.
-        let is_snapshot_intact = !matches!(snapshot, Err(StorageError::Corrupt { .. }));
-        if let (false, Err(error)) = (is_snapshot_intact, snapshot) {
-            tracing::error!(%error, "a snapshot is damaged: this node takes a new one");
-            self.engine.stats.damaged_files.add(1);
-            self.engine.backlog.demand();
+        let roster = Arc::clone(&self.engine.roster);
+        let check = move || {
+            directory.drop_cached();
+            [directory.rewrite_identity(), roster.rewrite()]
+        };
+        let mut is_intact = true;
+        for checked in Blocking::new(self.config.host).run(check).await {
+            is_intact &= matches!(checked, Ok(None));
+            match checked {
+                Ok(None) => {}
+                Ok(Some(error)) => {
+                    tracing::error!(%error, "a file was damaged: this node has written it again");
+                    self.engine.stats.damaged_files.add(1);
+                }
+                Err(error) => tracing::warn!(error = %error.with_cause(), "cannot check or replace a file"),
+            }
         }
-        let log = self.log.clone();
+        is_intact
+    }
+
+    async fn check_snapshot(&self) -> bool {
+        let store = self.server.inbox.store().clone();
+        let read = move || store.newest()?.map_or(Ok(()), |snapshot| snapshot.verify());
+        match Blocking::new(self.config.host).run_standing_back(read).await {
+            Ok(()) => true,
+            Err(error @ StorageError::Corrupt { .. }) => {
+                tracing::error!(%error, "a snapshot is damaged: this node takes a new one");
+                self.engine.stats.damaged_files.add(1);
+                self.engine.backlog.demand();
+                false
+            }
+            // For example, a newer snapshot has replaced the file meanwhile.
+            Err(error) => {
+                tracing::warn!(error = %error.with_cause(), "cannot check the snapshot");
+                true
+            }
+        }
+    }
+
+    async fn check_log(&self) -> bool {
+        let (blocking, log) = (Blocking::new(self.config.host), self.log.clone());
         let Err(damage) = blocking.run_standing_back(move || log.verify()).await else {
-            return is_snapshot_intact;
+            return true;
         };
         let error = &damage.error;
         tracing::error!(%error, "the log is damaged: this node replaces the damaged part by a snapshot");

@@ -30,7 +30,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         }
         pause = timing.election_max;
         let metrics = engine.metrics();
-        if metrics.state == ServerState::Leader || engine.votes.is_withheld() {
+        if metrics.state == ServerState::Leader || !engine.may_stand() {
             continue;
         }
         let voters = metrics.membership_config.membership().voter_ids();

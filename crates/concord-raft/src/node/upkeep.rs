@@ -83,7 +83,7 @@ async fn open_votes<M: Machine>(inner: Arc<Inner<M>>) {
         .await
         .is_ok();
     let voters: Vec<u64> = engine.membership().voter_ids().collect();
-    let alone = membership_known && voters == [own];
+    let alone = membership_known && voters == [own] && engine.is_seated();
     if !alone {
         // I13: a copy of a member's directory must not vote in addition to the member.
         if inner.members.old_address().is_some()
@@ -98,7 +98,7 @@ async fn open_votes<M: Machine>(inner: Arc<Inner<M>>) {
             .await;
     }
     engine.votes.open();
-    engine.raft.runtime_config().elect(true);
+    engine.stand_when_seated().await;
     if alone {
         // An only voter need not wait for other nodes. If the call fails, openraft has stopped, which another task
         // detects.

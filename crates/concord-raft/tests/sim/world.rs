@@ -11,7 +11,7 @@ mod incarnation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::marker::PhantomData;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -53,6 +53,8 @@ struct Slot<M: StoreLike> {
     node: Option<Node<M>>,
     formed: bool,
     failure: Option<String>,
+    /// The node has not set its damaged data aside, because that may be the only copy.
+    keeps_its_copy: bool,
 }
 
 /// A machine of the cluster. It outlives the process of its node.
@@ -68,7 +70,7 @@ struct Seat<M: StoreLike> {
     paused_since: u64,
     /// A fault was injected into its disk, so the node may stop.
     disk_stopped: bool,
-    /// The id that the node reported at the last check.
+    /// The id that the node has reported. It is the configured id of all later processes.
     node_id: Option<NodeId>,
     /// The node and its term when its process ended. The next process of this node must not have an older term.
     last_term: Option<(NodeId, Term)>,
@@ -86,6 +88,10 @@ struct Seat<M: StoreLike> {
     joins_through: Option<String>,
     /// The damage on its disk.
     damage: Option<Damage>,
+    /// Its process has given its data up since the last check.
+    has_lost_data: Arc<AtomicBool>,
+    /// A disk that it has lost, as its last process left it.
+    lost_disk: Option<SimDisk>,
 }
 
 impl<M: StoreLike> Seat<M> {
@@ -130,8 +136,6 @@ pub(crate) struct World<M: StoreLike> {
     clients: Clients,
     later: BTreeMap<(u64, u64), Later>,
     later_number: u64,
-    /// The members whose data was damaged, and which another node has replaced.
-    replaced: BTreeSet<NodeId>,
     voters_seen: Option<VotersSeen>,
     pub(crate) replicas: Replicas,
     /// The namespaces with a quota.
@@ -168,6 +172,8 @@ impl<M: StoreLike> World<M> {
                     has_older_copy: false,
                     joins_through: None,
                     damage: None,
+                    has_lost_data: Arc::default(),
+                    lost_disk: None,
                 }
             })
             .collect();
@@ -192,7 +198,6 @@ impl<M: StoreLike> World<M> {
             clients,
             later: BTreeMap::new(),
             later_number: 0,
-            replaced: BTreeSet::new(),
             voters_seen: None,
             replicas,
             limited: Vec::new(),
@@ -234,7 +239,9 @@ impl<M: StoreLike> World<M> {
 
     fn mode_of(&mut self, number: usize) -> StartMode {
         let founders = self.plan.nodes;
-        if number >= founders {
+        if let Some(mode) = self.mode_after_damage(number) {
+            mode
+        } else if number >= founders {
             // The node joins through a member that is not to be removed. If all members are to be removed, none of
             // these removals can happen before another node has joined.
             let is_member = |other: &usize| {
@@ -264,15 +271,7 @@ impl<M: StoreLike> World<M> {
             };
             StartMode::Join(address_of(through))
         } else if founders == 1 {
-            // The settings of a lone founder name no other member. If its data is damaged, the operator adds one.
-            let mut others = (founders..self.seats.len()).filter(|other| {
-                let seat = &self.seats[*other];
-                !seat.retired && (seat.is_formed() || seat.was_formed) && !self.may_be_removed(*other)
-            });
-            match others.next_back().filter(|_| self.seats[number].damage.is_some()) {
-                Some(other) => StartMode::Join(address_of(other)),
-                None => StartMode::Alone,
-            }
+            StartMode::Alone
         } else {
             StartMode::Seeds((0..founders).map(address_of).collect())
         }
@@ -298,6 +297,7 @@ impl<M: StoreLike> World<M> {
             self.now_ms, seat.incarnation
         ));
         let mut config = NodeConfig::new(incarnation::ROOT);
+        config.node_id = seat.node_id;
         config.peer_address = Some(address_of(number));
         config.timing.election_max =
             config.timing.election_min + Duration::from_millis(self.plan.election_spread_ms);
@@ -319,7 +319,8 @@ impl<M: StoreLike> World<M> {
             mode,
             network: self.network.clone(),
             slot: Arc::clone(&seat.slot),
-            is_damaged: seat.damage.is_some(),
+            is_damaged: seat.damage.is_some() || seat.has_older_copy,
+            has_lost_data: Arc::clone(&seat.has_lost_data),
             trace: self.trace.clone(),
             clients: self.clients.clone(),
             plain_clients: self.plan.clients_per_node,
@@ -384,9 +385,9 @@ impl<M: StoreLike> World<M> {
         }
         panics::check()?;
         if self.now_ms.is_multiple_of(LOOK_EVERY_MS) {
+            self.tend_damaged();
             self.look()?;
             self.look_at_voters();
-            self.tend_damaged();
         }
         if self.now_ms.is_multiple_of(1_000) {
             self.trace.note(format_args!("{}", self.describe()));
@@ -455,9 +456,7 @@ impl<M: StoreLike> World<M> {
             }
             let Some(node) = &slot.node else { continue };
             let status = status_of(seat.runtime.as_ref(), node);
-            let before = seat.node_id.replace(status.node_id);
-            self.replaced
-                .extend(before.filter(|before| *before != status.node_id));
+            seat.node_id = Some(status.node_id);
             if let Some((node_id, last_term)) = seat.last_term
                 && node_id == status.node_id
                 && status.term < last_term
@@ -476,11 +475,11 @@ impl<M: StoreLike> World<M> {
             }
             if seat.removal_requested && status.stopped == Some(StopReason::Removed) {
                 removed.push(number);
-            } else if seat.has_older_copy && matches!(status.stopped, Some(StopReason::Diverged { .. })) {
-                self.trace.mark("older copy recognised");
-                removed.push(number);
-            } else if seat.damage.is_some() && matches!(status.stopped, Some(StopReason::Corrupt { .. })) {
-                self.trace.mark("running node stopped because of its damage");
+            } else if (seat.damage.is_some() || seat.has_older_copy) && node.needs_repair() {
+                self.trace.mark(match status.stopped {
+                    Some(StopReason::Corrupt { .. }) => "running node stopped because of its damage",
+                    _ => "older copy recognised",
+                });
                 damaged.push(number);
             } else if let Some(reason) = &status.stopped
                 && !seat.disk_stopped
@@ -575,7 +574,7 @@ impl<M: StoreLike> World<M> {
         };
         let voters: BTreeSet<_> = leader.voters().map(|member| member.node_id).collect();
         let is_changing = leader.changing_members || leader.learners().next().is_some();
-        if is_changing || !voters.is_disjoint(&self.replaced) {
+        if is_changing {
             return false;
         }
         let out = |seat: &Seat<M>| {
@@ -767,5 +766,6 @@ fn new_slot<M: StoreLike>() -> Arc<Mutex<Slot<M>>> {
         node: None,
         formed: false,
         failure: None,
+        keeps_its_copy: false,
     }))
 }

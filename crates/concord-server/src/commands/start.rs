@@ -3,6 +3,7 @@
 //! The first Ctrl-C or SIGTERM stops the node gracefully: it answers the requests in flight, transfers leadership and
 //! closes the log. The second one stops the process immediately. No acknowledged write is lost in either case.
 
+mod again;
 mod announce;
 #[cfg(target_os = "linux")]
 mod huge_pages;
@@ -53,13 +54,13 @@ pub(super) fn run(args: &StartArgs) -> Result<(), CliError> {
     #[cfg(target_os = "linux")]
     huge_pages::wait_for_much_data(&runtime, &config.data_dir);
     let format = config.logging.format;
-    let served = runtime.block_on(serve(config));
+    let served = runtime.block_on(again::serve(config));
     // All acknowledged writes are on disk. A thread may still wait for a server or a disk that does not respond.
     runtime.shutdown_timeout(END_TIMEOUT);
     served.map_err(|error| announce::failure(error, format))
 }
 
-async fn serve(config: Config) -> Result<(), CliError> {
+async fn serve(config: Config, again: &mut again::Again) -> Result<(), CliError> {
     let mut stop = StopSignals::new()?;
     // Without a listener, SIGHUP ends the process, also while it still reads its log.
     let hangups = signal(SignalKind::hangup()).map_err(|e| CliError::io("cannot listen for signals", e))?;
@@ -89,6 +90,9 @@ async fn serve(config: Config) -> Result<(), CliError> {
         failure = failed(&concord) => Some(failure),
         () = stop.next() => None,
     };
+    if failure.is_some() {
+        again.note_failure(&concord);
+    }
     renewing.abort();
     reporting.abort();
     // Nothing may be announced after the stop.

@@ -26,7 +26,7 @@ fn damage(dir: &Path) {
 
 /// The node keeps the damaged data, and gets everything from the other members, without an operator.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_with_damaged_data_returns_as_a_new_member() {
+async fn a_member_with_damaged_data_returns_under_its_id() {
     let cluster = Cluster::start(3).await;
     let damaged = cluster.node(2).status().unwrap().node_id;
     cluster.node(2).put("damaged", "the damaged value").await.unwrap();
@@ -36,8 +36,8 @@ async fn a_member_with_damaged_data_returns_as_a_new_member() {
     cluster.node(2).shutdown().await.unwrap();
     damage(cluster.dir(2));
 
-    let member = cluster.node(0).peer_address().unwrap();
-    let peers = PeerConfig::new("127.0.0.1:0", secret()).join(member);
+    // The settings name no other member, and the node has another address now.
+    let peers = PeerConfig::new("127.0.0.1:0", secret());
     let config = Config::at(cluster.dir(2)).peers(peers);
     let mut strict = config.clone();
     strict.replace_damaged = false;
@@ -46,12 +46,10 @@ async fn a_member_with_damaged_data_returns_as_a_new_member() {
 
     let node = Concord::open(config.clone()).await.unwrap();
     node.wait_until_ready(PATIENCE).await.unwrap();
-    let new = node.status().unwrap().node_id;
-    assert_ne!(new, damaged);
-    eventually("the new member votes in place of the old one", async || {
+    eventually("the member votes again", async || {
         let status = cluster.node(0).status().unwrap();
         let voters: Vec<_> = status.voters().map(|member| member.node_id).collect();
-        (voters.len() == 3 && voters.contains(&new) && !voters.contains(&damaged)).then_some(())
+        (voters.len() == 3 && voters.contains(&damaged)).then_some(())
     })
     .await;
     let found = node
@@ -65,7 +63,7 @@ async fn a_member_with_damaged_data_returns_as_a_new_member() {
     // The next start is an ordinary one.
     node.shutdown().await.unwrap();
     let node = Concord::open(config).await.unwrap();
-    assert_eq!(node.status().unwrap().node_id, new);
+    assert_eq!(node.status().unwrap().node_id, damaged);
     for node in [cluster.node(0), cluster.node(1), &node] {
         node.shutdown().await.unwrap();
     }

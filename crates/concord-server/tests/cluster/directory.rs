@@ -81,9 +81,7 @@ async fn a_damaged_directory_is_refused_with_file_and_offset() {
     cluster.node(1).kill();
     let node = &cluster.nodes[0];
     let path = node.data_dir().join("identity");
-    let mut bytes = fs::read(&path).unwrap();
-    *bytes.last_mut().unwrap() ^= 1;
-    fs::write(&path, &bytes).unwrap();
+    fs::remove_file(path).unwrap();
     let (exit, text) = refused(node);
     assert_eq!(exit, 10, "{text}");
     assert!(

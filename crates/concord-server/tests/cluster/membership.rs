@@ -27,7 +27,7 @@ async fn members(cluster: &Cluster) -> Vec<(u64, bool)> {
 }
 
 /// Claim: a member that lost its disk cannot vote under its old name (I13), and its seat can
-/// be taken by a fresh member while writes go on. Method: wipe, restart (refused), remove,
+/// be taken by a fresh member while writes go on. Method: wipe, restart without repair (refused), remove,
 /// join under a new id, promote.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_lost_its_disk_is_refused_and_rejoins_as_a_fresh_one() {
@@ -39,6 +39,9 @@ async fn a_member_that_lost_its_disk_is_refused_and_rejoins_as_a_fresh_one() {
     let lost = (1..=3).find(|id| *id != 1).unwrap();
     cluster.node(lost).kill();
     cluster.node(lost).wipe();
+    cluster
+        .node(lost)
+        .settings("[cluster]\nreplace_damaged = false\n");
     cluster.node(lost).start();
     // Either it ends with the reason, or it runs and never becomes ready: it must not be a voter again.
     let reason = eventually("the wiped member is refused", async || {

@@ -34,10 +34,7 @@ impl AddressBook {
             met,
             hinted,
         } = &mut *entries;
-        let is_as_before = |id: &u64| {
-            let address = |peers: &BTreeMap<u64, Peer>| peers.get(id).map(|peer| peer.address.clone());
-            address(recorded).is_some() && address(recorded) == address(&peers)
-        };
+        let is_as_before = |id: &u64| recorded.contains_key(id) && recorded.get(id) == peers.get(id);
         met.retain(|id, _| is_as_before(id));
         hinted.retain(|id, _| is_as_before(id));
         *recorded = peers;

@@ -1,32 +1,33 @@
-//! Bytes rot on the disks of a minority of the voters. The simulated operator does what `docs/operations.md` says under
-//! "Damaged data": start the node again, and delete the old data once the member is back.
+//! Bytes rot on the disks of a minority of the voters, or whole disks are lost. The simulated operator does what
+//! `docs/operations.md` says under "Damaged data": start the node again, with the same id.
 //!
 //! The log cannot show damage to what it wrote last (`docs/reliability.md`), so these sectors stay intact. For them, the
 //! fault "older copy" shows that the leader remembers what a member had.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 
 use concord_core::ids::{LogIndex, NodeId, Term};
-use concord_raft::sim_disk::SECTOR_BYTES;
+use concord_raft::config::StartMode;
+use concord_raft::sim_disk::{SECTOR_BYTES, SimDisk};
 use concord_raft::status::{NodeStatus, Role};
 
 use super::{Later, World};
+use crate::network::address_of;
 use crate::plan::Fault;
 use crate::workload::StoreLike;
 
 /// Where a node keeps the data that it has set aside.
 const SET_ASIDE: &str = "/data/damaged";
-const IDENTITY: &str = "/data/identity";
 
 /// Damage on the disk of a member. It lasts until its data is proved to be intact, or was replaced.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Damage {
-    member: NodeId,
     /// The last process that was started before the damage.
     incarnation: u64,
-    /// The node does not know which member it replaces.
-    is_nameless: bool,
+    /// The node must get all data from the other members.
+    is_lost: bool,
 }
 
 /// The voters of a leader, outside a joint configuration.
@@ -67,9 +68,13 @@ impl<M: StoreLike> World<M> {
     /// Damages a file of a voter, in one of three ways: the node is stopped; it runs, and checks its files later; or it
     /// runs and does not know.
     pub(super) fn rot(&mut self, victim: usize) -> bool {
-        let Some(member) = self.seats[victim].node_id.filter(|_| self.may_rot(victim)) else {
+        if !self.may_rot(victim) {
             return false;
-        };
+        }
+        if self.seats[victim].lost_disk.is_some() || self.random.chance(25) {
+            self.exchange_disk(victim);
+            return true;
+        }
         if self.seats[victim].runtime.is_some() && self.random.chance(50) {
             self.crash(victim, false);
             let delay = self.random.within(50..1_000);
@@ -80,15 +85,52 @@ impl<M: StoreLike> World<M> {
         };
         self.damage_sector(victim, &path, sector);
         self.seats[victim].damage = Some(Damage {
-            member,
             incarnation: self.seats[victim].incarnation,
-            is_nameless: path == Path::new(IDENTITY),
+            is_lost: false,
         });
         if self.random.chance(80) {
             let delay = self.random.within(0..1_000);
             self.at(delay, Later::CheckFiles(victim));
         }
         true
+    }
+
+    /// Gives a node an empty disk. If it has lost one before, it gets that one back, with its earlier generation.
+    fn exchange_disk(&mut self, victim: usize) {
+        self.crash(victim, false);
+        let (empty, seat) = (SimDisk::new(self.random.bits()), &mut self.seats[victim]);
+        let earlier = seat.lost_disk.take();
+        let what = if earlier.is_some() {
+            "disk of an earlier generation is back"
+        } else {
+            "disk lost"
+        };
+        let is_first = earlier.is_none() && seat.damage.is_none();
+        let lost = std::mem::replace(&mut seat.disk, earlier.unwrap_or(empty));
+        seat.lost_disk = is_first.then_some(lost);
+        seat.last_term = None;
+        seat.damage = Some(Damage {
+            incarnation: seat.incarnation,
+            is_lost: true,
+        });
+        self.trace.mark(what);
+        self.trace
+            .note(format_args!("{} ms: node {victim}: {what}", self.now_ms));
+        let delay = self.random.within(50..1_000);
+        self.at(delay, Later::Restart(victim));
+    }
+
+    /// Returns the mode of a damaged node whose own settings may name no intact member. The operator gives it one.
+    pub(super) fn mode_after_damage(&mut self, number: usize) -> Option<StartMode> {
+        let founders = self.plan.nodes;
+        let has_seeds = number < founders && founders > 1 && !self.seats.iter().any(|seat| seat.retired);
+        self.seats[number].damage.filter(|_| !has_seeds)?;
+        let is_intact = |other: &usize| {
+            let seat = &self.seats[*other];
+            (seat.is_formed() || seat.was_formed) && seat.damage.is_none() && !seat.removal_requested
+        };
+        let intact: Vec<_> = (0..self.seats.len()).filter(is_intact).collect();
+        (!intact.is_empty()).then(|| StartMode::Join(address_of(*self.random.pick(&intact))))
     }
 
     /// Returns whether most voters remain intact, and no change of the members is under way.
@@ -186,47 +228,45 @@ impl<M: StoreLike> World<M> {
     /// Does the work of an operator for damaged nodes.
     pub(super) fn tend_damaged(&mut self) {
         for number in 0..self.seats.len() {
-            let seat = &self.seats[number];
-            if let Some(damage) = seat.damage
-                && seat.incarnation > damage.incarnation
-                && let Some(id) = seat.node_id
-                && self.nodes().iter().any(|(running, _)| *running == number)
-                && self.is_over(damage, id)
+            let seat = &mut self.seats[number];
+            if seat.has_lost_data.swap(false, Ordering::Relaxed) {
+                seat.last_term = None;
+                seat.damage = seat.damage.map(|damage| Damage {
+                    is_lost: true,
+                    ..damage
+                });
+            }
+            let Some(damage) = seat.damage else { continue };
+            if seat
+                .slot
+                .lock()
+                .expect("no task panics while it holds its slot")
+                .keeps_its_copy
             {
+                // The damage has taken the newest membership, or the node had not received it.
+                self.trace.mark("damaged data kept as the only copy");
+                self.exchange_disk(number);
+            } else if seat.incarnation > damage.incarnation && self.is_in_order(number) {
                 self.seats[number].damage = None;
-                let disk = &self.seats[number].disk;
-                for path in disk.paths().iter().filter(|path| path.starts_with(SET_ASIDE)) {
-                    disk.lose(path);
-                }
+                // A node reads all of its files when it starts. So no damage is left.
+                self.trace.mark(if damage.is_lost {
+                    "damaged member replaced"
+                } else {
+                    "damage without loss"
+                });
             }
         }
     }
 
-    /// Returns whether a restarted node, which now has this id, is in order again.
-    fn is_over(&self, damage: Damage, id: NodeId) -> bool {
-        if id == damage.member {
-            // A node reads all of its files when it starts. So these bytes had no meaning.
-            self.trace.mark("damage without effect");
-            return true;
-        }
-        let Some(leader) = self.newest_leader() else {
+    /// Returns whether a node has caught up since its start, and is a voter.
+    fn is_in_order(&self, number: usize) -> bool {
+        let statuses = self.statuses();
+        let Some((_, status)) = statuses.iter().find(|(other, _)| *other == number) else {
             return false;
         };
-        let is_voter = |wanted| leader.voters().any(|member| member.node_id == wanted);
-        if is_voter(id) && !is_voter(damage.member) {
-            self.trace.mark("damaged member replaced");
-            return true;
-        }
-        // The operator names the old member if the node cannot know it.
-        if damage.is_nameless && is_voter(damage.member) && self.now_ms.is_multiple_of(1_000) {
-            let leads = |number: usize| self.seats[number].node_id == Some(leader.node_id);
-            if let Some((number, node)) = self.nodes().into_iter().find(|(number, _)| leads(*number)) {
-                self.spawn_at(number, async move {
-                    // The operator tries again until it succeeds.
-                    let _ = node.replace(damage.member, id).await;
-                });
-            }
-        }
-        false
+        let votes_for = |view: &NodeStatus| view.voters().any(|member| member.node_id == status.node_id);
+        status.is_ready()
+            && votes_for(status)
+            && self.newest_leader().is_some_and(|leader| votes_for(&leader))
     }
 }

@@ -189,7 +189,7 @@ impl<M: StoreLike> World<M> {
     }
 
     /// Copies the data directory of a follower, and restarts the follower with this copy later. This happens once in a run,
-    /// because the follower then stops for good, and a missing member prevents an upgrade of the cluster.
+    /// because two older copies can be a majority.
     fn copy_directory(&mut self) -> bool {
         if !self.is_raised() || self.seats.iter().any(|seat| seat.has_older_copy) {
             return false;

@@ -1,0 +1,53 @@
+//! Keeps a node that has returned without its data from becoming a candidate too early.
+//!
+//! While it catches up, its log has memberships from before the loss. They name its node id as a voter, but mean the lost
+//! directory. The node would count its own vote in such an election (I13).
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use concord_core::machine::Machine;
+
+use super::Engine;
+use crate::identity::generation;
+use crate::types::StoredMembership;
+
+impl<M: Machine> Engine<M> {
+    /// Returns whether this node has taken, or is about to take, the place of a lost directory.
+    pub(crate) fn has_returned(&self) -> bool {
+        generation::of(self.identity.current().store_id) > 0
+    }
+
+    /// Returns whether a membership has this node with its present directory.
+    pub(crate) fn is_in(&self, membership: &StoredMembership) -> bool {
+        let own = membership.membership().get_node(&self.node_id.get());
+        own.is_some_and(|own| own.store_id == self.identity.current().store_id)
+    }
+
+    /// Returns whether the newest membership cannot mean a lost directory by this node's id. This stays true, because the
+    /// entry with the new store id was committed before the node received anything.
+    pub(crate) fn is_seated(&self) -> bool {
+        !self.has_returned() || self.is_in(&self.membership())
+    }
+
+    /// Returns whether this node may become a candidate.
+    pub(crate) fn may_stand(&self) -> bool {
+        !self.votes.is_withheld() && self.is_seated()
+    }
+
+    /// Lets openraft start elections as soon as the node is seated.
+    pub(crate) async fn stand_when_seated(&self) {
+        if self.is_seated() || self.until_server(|now| self.is_in(&now.membership_config)).await {
+            self.raft.runtime_config().elect(true);
+        }
+    }
+
+    /// Stops openraft's elections until the node is seated. Call it before the node asks to return.
+    pub(crate) fn wait_for_seat(self: &Arc<Self>) {
+        if !self.votes.waits_for_seat.swap(true, Ordering::AcqRel) {
+            self.raft.runtime_config().elect(false);
+            let engine = Arc::clone(self);
+            tokio::spawn(async move { engine.stand_when_seated().await });
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The generation of a store id: how often its member has returned without its data.
+//!
+//! ```text
+//!   generation 0       the random id of the directory, 128 bits
+//!   later generations  a mark, 48 bits │ the generation, 24 bits │ the last 56 bits of the id of the directory
+//! ```
+//!
+//! The membership has the store id of each member. So every node can tell that a member has returned, and which of two
+//! directories with one node id is the later one.
+
+/// The first bits of the store id of every later generation. A random id begins with them in one of 2^48 cases.
+const MARK: u128 = 0xC04C_04D0_7E70;
+const RANDOM_BITS: u32 = 56;
+const GENERATION_BITS: u32 = 24;
+/// The last generation.
+pub(crate) const GENERATION_MAX: u32 = (1 << GENERATION_BITS) - 1;
+
+/// Returns the store id that a directory has in a generation.
+pub(crate) fn store_id(directory_id: u128, generation: u32) -> u128 {
+    if generation == 0 {
+        return directory_id;
+    }
+    let head = MARK << GENERATION_BITS | u128::from(generation.min(GENERATION_MAX));
+    head << RANDOM_BITS | directory_id & ((1 << RANDOM_BITS) - 1)
+}
+
+/// Returns the generation of a store id.
+pub(crate) fn of(store_id: u128) -> u32 {
+    let head = store_id >> RANDOM_BITS;
+    if head >> GENERATION_BITS != MARK {
+        return 0;
+    }
+    u32::try_from(head & u128::from(GENERATION_MAX)).unwrap_or(GENERATION_MAX)
+}
+
+/// Returns the generation that follows the one of a store id.
+pub(crate) fn after(store_id: u128) -> u32 {
+    (of(store_id) + 1).min(GENERATION_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_store_id_states_its_generation() {
+        for directory_id in [0, 7, u128::MAX, 0x1234 << 100 | 99] {
+            for generation in [0, 1, 2, 70_000, GENERATION_MAX] {
+                assert_eq!(of(store_id(directory_id, generation)), generation);
+            }
+            assert_eq!(store_id(directory_id, 0), directory_id);
+            assert_eq!(after(store_id(directory_id, 4)), 5);
+        }
+        assert_ne!(store_id(1, 3), store_id(2, 3));
+    }
+}

@@ -1,0 +1,59 @@
+//! Starts the node of this process again if it has stopped for a repair.
+//!
+//! A node repairs its data directory when it starts. So one that finds damage or an outdated directory while it runs needs
+//! another start, also if no supervisor watches the process.
+
+use std::time::{Duration, Instant};
+
+use concord_cli::CliError;
+
+use crate::{Concord, Config};
+
+/// The time after which the process starts its node again a further time. Before, it ends: the disk is probably failing.
+const PAUSE: Duration = Duration::from_secs(10 * 60);
+
+/// Runs the node until it stops for another reason than a repair.
+pub(super) async fn serve(config: Config) -> Result<(), CliError> {
+    let mut again = Again::new(&config);
+    loop {
+        let served = super::serve(config.clone(), &mut again).await;
+        if !again.take() {
+            return served;
+        }
+    }
+}
+
+/// The further starts of the node in this process.
+#[derive(Debug)]
+pub(super) struct Again {
+    is_allowed: bool,
+    is_due: bool,
+    last: Option<Instant>,
+}
+
+impl Again {
+    fn new(config: &Config) -> Self {
+        // systemd expects the end of a process that has announced its stop, and then restarts it.
+        let has_systemd = std::env::var_os("NOTIFY_SOCKET").is_some_and(|name| !name.is_empty());
+        Self {
+            is_allowed: config.replace_damaged && config.peers.is_some() && !has_systemd,
+            is_due: false,
+            last: None,
+        }
+    }
+
+    /// Records that the node has stopped by itself.
+    pub(super) fn note_failure(&mut self, concord: &Concord) {
+        let is_early = self.last.is_some_and(|last| last.elapsed() < PAUSE);
+        self.is_due = self.is_allowed && !is_early && concord.service().node().needs_repair();
+    }
+
+    /// Returns whether to start the node again now.
+    fn take(&mut self) -> bool {
+        if self.is_due {
+            tracing::warn!("starting this node again, so that it repairs its data directory");
+            self.last = Some(Instant::now());
+        }
+        std::mem::take(&mut self.is_due)
+    }
+}

@@ -1,0 +1,241 @@
+//! Three nodes with the settings that the README or a file in `deploy/` gives them. Only addresses and directories are
+//! replaced by those of the test.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+use std::process::{Command, Output};
+
+use serde_json::Value;
+
+use crate::process::{Cluster, concord, eventually};
+
+const README: &str = include_str!("../../../../../README.md");
+const UNIT: &str = include_str!("../../../../../deploy/systemd/concord.service");
+const SETTINGS: &str = include_str!("../../../../../deploy/concord.toml");
+const COMPOSE: &str = include_str!("../../../../../deploy/compose/compose.yaml");
+const DOCKERFILE: &str = include_str!("../../../../../deploy/docker/Dockerfile");
+const KUBERNETES: &str = include_str!("../../../../../deploy/kubernetes/concord.yaml");
+const SECRET: &[u8] = b"a secret of the shipped deployments";
+
+/// The source of the settings.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    Readme,
+    Systemd,
+    Compose,
+    Kubernetes,
+}
+
+/// The arguments and the environment of a node.
+type Start = (Vec<String>, Vec<(String, String)>);
+
+pub(super) struct Shipped {
+    pub(super) cluster: Cluster,
+    source: Source,
+    /// Stands for `/etc/concord`.
+    etc: PathBuf,
+}
+
+fn words(line: &str) -> Vec<String> {
+    line.split_whitespace().map(str::to_owned).collect()
+}
+
+/// Returns the text between the first `start` and the next `end`.
+fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+    let (_, rest) = text.split_once(start).unwrap();
+    rest.split_once(end).unwrap().0
+}
+
+/// Returns the variables of Concord among items such as `NAME: value`.
+fn variables<'a>(items: impl Iterator<Item = &'a str>, separator: &str) -> Vec<(String, String)> {
+    let pairs = items.filter_map(|item| item.trim().split_once(separator));
+    let ours = pairs.filter(|(name, _)| name.starts_with("CONCORD_"));
+    ours.map(|(name, value)| (name.to_owned(), value.trim().trim_matches('"').to_owned()))
+        .collect()
+}
+
+fn succeed(command: &mut Command) -> Vec<u8> {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output.stdout
+}
+
+impl Shipped {
+    /// Starts the nodes, and waits until all of them serve.
+    pub(super) async fn start(source: Source) -> Self {
+        let cluster = Cluster::of(3);
+        let etc = cluster.nodes[0].data_dir().with_file_name("etc");
+        let mut shipped = Self { cluster, source, etc };
+        shipped.make_secrets();
+        for id in 1..=3 {
+            shipped.start_node(id);
+        }
+        for id in 1..=3 {
+            shipped.ask(id, &["ready"]).await;
+        }
+        shipped
+    }
+
+    fn has_tls(&self) -> bool {
+        matches!(self.source, Source::Systemd | Source::Kubernetes)
+    }
+
+    fn make_secrets(&mut self) {
+        for name in ["secret", "cluster-secret", "cluster/secret"] {
+            write_private(self.etc.join(name), SECRET);
+        }
+        if !self.has_tls() {
+            return;
+        }
+        let token = succeed(concord().args(["token", "generate"]));
+        write_private(self.etc.join("token/secret"), &token);
+        let tls = self.etc.join("tls");
+        succeed(concord().args(["cert", "ca", "--out"]).arg(&tls));
+        for id in 1..=3 {
+            let make = format!("cert node --node-id {id} --ip 127.0.0.1 --out");
+            succeed(concord().args(words(&make)).arg(&tls));
+            for end in [".pem", "-key.pem"] {
+                let name = |prefix| tls.join(format!("{prefix}-{id}{end}"));
+                fs::copy(name("node"), name("concord")).unwrap();
+            }
+            if self.source == Source::Systemd {
+                write_private(self.cluster.node(id).data_dir().join("root-token"), &token);
+            }
+        }
+    }
+
+    pub(super) fn start_node(&mut self, id: u64) {
+        let (arguments, environment) = match self.source {
+            Source::Readme => Self::readme(id),
+            Source::Systemd => self.systemd(id),
+            Source::Compose => Self::compose(id),
+            Source::Kubernetes => self.kubernetes(id),
+        };
+        let mut command = concord();
+        command.args(arguments.iter().map(|argument| self.here(id, argument)));
+        command.envs(
+            environment
+                .iter()
+                .map(|(name, value)| (name, self.here(id, value))),
+        );
+        self.cluster.node(id).start_as(command);
+    }
+
+    fn readme(id: u64) -> Start {
+        let rest = between(
+            README,
+            "concord start --data-dir /var/lib/concord --node-id 1",
+            "```",
+        );
+        let rest = rest
+            .replace('\\', " ")
+            .replace("--peer 10.0.0.1", &format!("--peer 10.0.0.{id}"));
+        (
+            words(&format!(
+                "start --data-dir /var/lib/concord --node-id {id} {rest}"
+            )),
+            Vec::new(),
+        )
+    }
+
+    fn systemd(&self, id: u64) -> Start {
+        let settings = SETTINGS
+            .replace("node_id = 1", &format!("node_id = {id}"))
+            .replace("node-1", &format!("node-{id}"))
+            .replace("advertise = \"concord-1", &format!("advertise = \"concord-{id}"));
+        let file = format!("concord-{id}.toml");
+        write_private(self.etc.join(&file), self.here(id, &settings).as_bytes());
+        let line = between(UNIT, "\nExecStart=/usr/local/bin/concord", "\n");
+        (words(&line.replace("concord.toml", &file)), Vec::new())
+    }
+
+    fn compose(id: u64) -> Start {
+        let mut environment = variables(between(DOCKERFILE, "\nENV ", "\nVOLUME").split_whitespace(), "=");
+        environment.extend(variables(
+            between(COMPOSE, "x-settings:", "services:").lines(),
+            ": ",
+        ));
+        let service = between(COMPOSE, &format!("\n  concord-{id}:"), "}");
+        environment.extend(variables(service.split(','), ": "));
+        (words("start"), environment)
+    }
+
+    fn kubernetes(&self, id: u64) -> Start {
+        let manifest = KUBERNETES.replace("$(POD_NAME)", &format!("concord-{id}"));
+        let settings = between(&manifest, &format!("\n  concord-{id}.toml: \""), "\"");
+        write_private(
+            self.etc.join(format!("nodes/concord-{id}.toml")),
+            settings.as_bytes(),
+        );
+        let arguments = between(&manifest, "args: [", "]").replace([',', '"'], " ");
+        let items = between(&manifest, " env:", " ports:").replace("\n              value: ", "=");
+        (
+            words(&arguments),
+            variables(items.replace("- name: ", "").lines(), "="),
+        )
+    }
+
+    /// Replaces the addresses and directories in the settings of a node.
+    fn here(&self, id: u64, text: &str) -> String {
+        let node = self.cluster.nodes.iter().find(|node| node.id == id).unwrap();
+        let (data, etc) = (node.data_dir().to_str().unwrap(), self.etc.to_str().unwrap());
+        let text = if text == "/data" { "/var/lib/concord" } else { text };
+        let mut text = text
+            .replace("/etc/concord", etc)
+            .replace("/run/secrets", etc)
+            .replace("/var/lib/concord", data)
+            .replace("0.0.0.0:4000", &node.http.to_string())
+            .replace("0.0.0.0:4100", &node.peer.to_string());
+        for other in &self.cluster.nodes {
+            for host in [
+                "10.0.0.N",
+                "concord-N.example.net",
+                "concord-N.concord-peers",
+                "concord-N",
+            ] {
+                let address = format!("{}:4100", host.replace('N', &other.id.to_string()));
+                text = text.replace(&address, &other.peer.to_string());
+            }
+        }
+        text
+    }
+
+    /// Runs a command as a client of one node.
+    pub(super) fn run(&self, id: u64, words: &[&str]) -> Output {
+        let node = self.cluster.nodes.iter().find(|node| node.id == id).unwrap();
+        let scheme = if self.has_tls() { "https" } else { "http" };
+        let mut command = concord();
+        command
+            .args(words)
+            .env("CONCORD_ENDPOINTS", format!("{scheme}://{}", node.http));
+        command.args(["--timeout", "2s"]);
+        if self.has_tls() {
+            command.arg("--ca-cert").arg(self.etc.join("tls/ca.pem"));
+            command.arg("--token-file").arg(self.etc.join("token/secret"));
+        }
+        command.output().unwrap()
+    }
+
+    /// Repeats a command until it succeeds, and returns its output.
+    pub(super) async fn ask(&self, id: u64, words: &[&str]) -> String {
+        eventually(&format!("node {id} answers {words:?}"), async || {
+            let output = self.run(id, words);
+            output
+                .status
+                .success()
+                .then(|| String::from_utf8(output.stdout).unwrap())
+        })
+        .await
+    }
+
+    pub(super) async fn json(&self, id: u64, command: &str) -> Value {
+        serde_json::from_str(&self.ask(id, &[command, "--output", "json"]).await).unwrap()
+    }
+}
+
+fn write_private(path: PathBuf, content: &[u8]) {
+    fs::create_dir_all(path.parent().unwrap()).unwrap();
+    fs::write(&path, content).unwrap();
+    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
+}
