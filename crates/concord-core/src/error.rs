@@ -175,7 +175,7 @@ impl ErrorKind {
             Self::NotFound => "check the name or path; a key may have been deleted or have expired",
             Self::LeaseNotFound => "grant a new lease and write the keys of the old one again",
             Self::QuotaExceeded => {
-                "delete unused data, distribute keys over more leases, or have the quota raised"
+                "delete unused data, or have the limit raised that the error names"
             }
             Self::RateLimited => "try again after the time that the error states",
             Self::IdempotencyConflict => "use a different idempotency key for each request",

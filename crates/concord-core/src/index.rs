@@ -96,9 +96,10 @@ pub enum IndexProgress {
     },
     /// The index covers all records.
     Ready,
-    /// The index is unique, but two records have the same value. It covers no records and rejects no writes.
+    /// The index is unique and two records have the same value, or its entries do not fit into the store:
+    /// see [`IndexStatus::lacks_room`]. It covers no records and rejects no writes.
     Failed {
-        /// The second of these records.
+        /// The record at which the fill ended: the second one with the value, or the first one without room.
         duplicate: Key,
     },
 }
@@ -113,6 +114,8 @@ pub struct IndexStatus {
     pub progress: IndexProgress,
     /// The number of entries.
     pub entries: usize,
+    /// Whether the index has failed because the store reached its limit.
+    pub lacks_room: bool,
 }
 
 impl IndexName {
@@ -258,6 +261,10 @@ pub(crate) enum Fill {
     Failed {
         duplicate: Key,
     },
+    /// The entries of this key did not fit into the store.
+    NoRoom {
+        at: Key,
+    },
 }
 
 impl Index {
@@ -283,7 +290,7 @@ impl Index {
     pub(crate) fn covers(&self, key: &[u8], written: Revision) -> bool {
         key.starts_with(self.definition.prefix())
             && match &self.fill {
-                Fill::Failed { .. } => false,
+                Fill::Failed { .. } | Fill::NoRoom { .. } => false,
                 Fill::Complete => true,
                 Fill::NotAsked => written > self.since,
                 Fill::Upto { key: upto, .. } => {
@@ -318,11 +325,12 @@ impl Index {
                 Fill::NotAsked => IndexProgress::WritesSince(self.since),
                 Fill::Upto { visited, .. } => IndexProgress::Filling { keys: *visited },
                 Fill::Complete => IndexProgress::Ready,
-                Fill::Failed { duplicate } => IndexProgress::Failed {
+                Fill::Failed { duplicate } | Fill::NoRoom { at: duplicate } => IndexProgress::Failed {
                     duplicate: duplicate.clone(),
                 },
             },
             entries: self.entries.len(),
+            lacks_room: matches!(self.fill, Fill::NoRoom { .. }),
         }
     }
 }

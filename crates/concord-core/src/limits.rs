@@ -12,6 +12,12 @@ pub const VALUE_BYTES_MAX_DEFAULT: u64 = 16 << 20;
 /// The maximum of [`crate::Settings::value_bytes_max`]: what one log entry can contain.
 pub const VALUE_BYTES_MAX: u64 = 64 << 20;
 
+/// The smallest limit of the store's size.
+pub const STORE_BYTES_MIN: u64 = 1 << 20;
+
+/// The maximum number of voters whose capacity the state keeps: more than a cluster can have.
+pub const CAPACITIES_MAX: usize = 64;
+
 /// The maximum length of an encoded request.
 pub const REQUEST_BYTES_MAX: usize = 64 << 20;
 

@@ -425,6 +425,8 @@ pub enum Quota {
     NamespaceBytes,
     /// The namespaces that have a quota.
     Namespaces,
+    /// The counted size of all data: see [`crate::view::StoreSize`].
+    StoreBytes,
 }
 
 /// Writes the name that errors report in their `quota` field. Programs compare it, so it must not change.
@@ -439,6 +441,7 @@ impl fmt::Display for Quota {
             Self::NamespaceKeys => "keys of this namespace",
             Self::NamespaceBytes => "bytes of keys and values of this namespace",
             Self::Namespaces => "namespaces with a quota",
+            Self::StoreBytes => "bytes of the store",
         })
     }
 }

@@ -1,6 +1,10 @@
 //! Settings that affect apply. They are replicated state, not the configuration of a node: replicas with
 //! different limits would diverge.
 
+mod limit;
+
+pub use self::limit::LimitChange;
+pub(crate) use self::limit::StoreLimit;
 use crate::ids::Millis;
 use crate::limits;
 

@@ -34,7 +34,7 @@ use crate::ids::{LeaseId, LogIndex, Revision, Timestamp};
 use crate::index::Index;
 use crate::record::cell::{Place, stored};
 use crate::restore::Staged;
-use crate::settings::Settings;
+use crate::settings::{Settings, StoreLimit};
 use crate::tree::{Cell, INLINE_CELL_BYTES, Tree};
 use crate::version::ClusterVersion;
 use crate::view::{ChangeKind, PackedUsage, SessionUsage, Usage};
@@ -86,6 +86,12 @@ pub(crate) struct State {
     /// The replicated clock (I2).
     pub(crate) now: Timestamp,
     pub(crate) settings: Settings,
+    /// The limit of the store's size.
+    pub(crate) limit: Arc<StoreLimit>,
+    /// Derived from the expiry queue, after the last batch: its counted size.
+    pub(crate) expiry_bytes: u64,
+    /// False only in a view whose data was removed: see [`Machine::without_data`](crate::Machine::without_data).
+    pub(crate) has_data: bool,
     /// The machine version by which the replicas apply entries (I24).
     pub(crate) version: ClusterVersion,
     /// The revisions that were current at certain times, oldest first; for compaction by age.
@@ -148,6 +154,9 @@ impl State {
             compact_revision: Revision::new(0),
             now: Timestamp::new(0),
             settings: Settings::INITIAL,
+            limit: Arc::default(),
+            expiry_bytes: 0,
+            has_data: true,
             version: ClusterVersion::BASE,
             marks: Arc::new(Vec::new()),
             staged: None,

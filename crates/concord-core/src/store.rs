@@ -27,6 +27,7 @@ mod namespaces;
 mod policy;
 mod restore;
 mod sessions;
+mod size;
 mod subscriptions;
 mod turn_back;
 mod txn;
@@ -39,7 +40,7 @@ use core::fmt;
 use bytes::Bytes;
 
 use crate::batch::{Batch, Group};
-use crate::codec::command::raise;
+use crate::codec::command::{limit, raise};
 use crate::codec::{CommandError, DecodeError, SnapshotChunks, StoreRestorer};
 use crate::command::{Command, Put};
 use crate::ids::{Revision, Timestamp};
@@ -95,6 +96,7 @@ impl Store {
         idempotency: IdempotencyTable,
     ) -> Self {
         state.session_usage = sessions.usage();
+        state.expiry_bytes = expiry.counted_bytes();
         Self {
             state,
             expiry,
@@ -184,10 +186,20 @@ impl Store {
         let outcome = match Command::decode_at(request, self.state.version.version) {
             Ok(Command::Idempotent { key, command }) => return self.once(&key, request, *command),
             Ok(command) => self.command(command),
-            Err(CommandError::Unsupported { version, code }) => self.perhaps_raised(request, version, code),
+            Err(CommandError::Unsupported { version, code }) => self.other_request(request, version, code),
             Err(error) => Err(error.into()),
         };
         outcome.unwrap_or_else(Reply::Rejected)
+    }
+
+    /// Performs a request that is not a [`Command`].
+    fn other_request(&mut self, request: &Bytes, version: u8, code: u8) -> Result<Reply, Rejection> {
+        if self.state.version.version >= MachineVersion::FOURTH
+            && let Some(change) = limit::decode(request).map_err(CommandError::from)?
+        {
+            return self.change_limit(change);
+        }
+        self.perhaps_raised(request, version, code)
     }
 
     /// Raises the machine version. The request for it is not a command: only leaders create it. The state
@@ -206,6 +218,13 @@ impl Store {
     }
 
     fn command(&mut self, command: Command) -> Result<Reply, Rejection> {
+        if let Command::LeaseGrant { .. }
+        | Command::CreateIndex { .. }
+        | Command::Reindex { .. }
+        | Command::CreateSubscription { .. } = command
+        {
+            self.check_not_full()?;
+        }
         match command {
             Command::Put {
                 key,
@@ -247,7 +266,7 @@ impl Store {
             Command::LeaseKeepAlive { lease } => self.lease_keep_alive(lease),
             Command::LeaseRevoke { lease } => self.lease_revoke(lease),
             Command::EditPolicy(change) => self.edit_policy(&change),
-            Command::Restore { restore, step } => self.restore(restore, step),
+            Command::Restore { restore, step } => self.restore_within_memory(restore, step),
             // Decoding rejects requests that nest one of these in another.
             Command::Idempotent { .. } | Command::Guarded { .. } => Err(Rejection::InvalidRequest {
                 reason: InvalidRequestReason::Malformed,
@@ -358,6 +377,7 @@ impl Machine for Store {
         self.compact_some();
         self.flush_usage();
         self.state.session_usage = self.sessions.usage();
+        self.state.expiry_bytes = self.expiry.counted_bytes();
         self.scratch.trim();
         replies
     }
@@ -392,6 +412,20 @@ impl Machine for Store {
 
     fn revision_of(view: &ReadView) -> Revision {
         view.revision()
+    }
+
+    fn size_of(view: &ReadView) -> Option<u64> {
+        let size = view.size();
+        Some(size.data_bytes + size.history_bytes + view.state().staged_bytes())
+    }
+
+    fn without_data(view: &ReadView) -> Option<ReadView> {
+        Some(view.without_data())
+    }
+
+    #[inline]
+    fn has_data(view: &ReadView) -> bool {
+        view.state().has_data
     }
 
     fn snapshot(view: &ReadView) -> SnapshotChunks {

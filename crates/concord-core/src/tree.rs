@@ -56,6 +56,8 @@ pub use range::{Range, prefix_end};
 pub struct Tree {
     root: Option<Node>,
     len: usize,
+    /// The sum of the lengths of all keys and cells.
+    bytes: usize,
     seen: Seen,
     /// A clone adds no patches, because the original could add others with the same numbers. It copies the leaves that
     /// it changes.
@@ -79,6 +81,7 @@ impl Tree {
         Self {
             root: None,
             len: 0,
+            bytes: 0,
             seen: Seen::NONE,
             is_clone: false,
         }
@@ -88,6 +91,11 @@ impl Tree {
     #[must_use]
     pub const fn len(&self) -> usize {
         self.len
+    }
+
+    /// Returns the sum of the lengths of all keys and cells.
+    pub(crate) const fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Returns whether the tree has no keys.
@@ -193,6 +201,7 @@ impl Tree {
         if found != key || !leaf.can_take(slot, cell) {
             return self.put(key, cell.into(), take);
         }
+        self.bytes = self.bytes.wrapping_add(cell.len()).wrapping_sub(old.len());
         let taken = take(old);
         if let Some(number) = self.seen.next().filter(|_| is_shared && !self.is_clone)
             && leaf.patch(slot, cell, number)
@@ -206,15 +215,20 @@ impl Tree {
 
     /// Stores a cell. Passes the replaced one to `take` before it is removed.
     fn put<T>(&mut self, key: &[u8], cell: NewCell<'_>, take: impl FnOnce(Cell<'_>) -> T) -> Option<T> {
+        self.bytes = self.bytes.wrapping_add(cell.len());
         let record = edit::Record {
             key,
             print: fingerprint(key),
             cell,
             seen: self.seen,
         };
-        let old = edit::insert(&mut self.root, record, take);
+        let old = edit::insert(&mut self.root, record, |old: Cell<'_>| {
+            self.bytes = self.bytes.wrapping_sub(old.len());
+            take(old)
+        });
         if old.is_none() {
             self.len = self.len.saturating_add(1);
+            self.bytes = self.bytes.wrapping_add(key.len());
         }
         old
     }
@@ -233,6 +247,7 @@ impl Tree {
             seen: self.seen,
         };
         edit::append(&mut self.root, record);
+        self.bytes = self.bytes.wrapping_add(key.len()).wrapping_add(cell.len());
         self.len = self.len.saturating_add(1);
     }
 
@@ -241,6 +256,7 @@ impl Tree {
         // A removal copies all nodes on its path, so check first whether the key exists.
         let old = self.get(key)?.to_owned();
         edit::remove(&mut self.root, key, self.seen);
+        self.bytes = self.bytes.wrapping_sub(key.len()).wrapping_sub(old.len());
         self.len = self.len.saturating_sub(1);
         Some(old)
     }
@@ -250,6 +266,7 @@ impl Tree {
         let (key, cell) = self.first()?;
         let (key, cell) = (key.to_vec(), cell.to_owned());
         edit::remove(&mut self.root, &key, self.seen);
+        self.bytes = self.bytes.wrapping_sub(key.len()).wrapping_sub(cell.len());
         self.len = self.len.saturating_sub(1);
         Some((key, cell))
     }
@@ -304,7 +321,15 @@ impl Tree {
     ///
     /// A description of the first violated invariant.
     pub fn check(&self) -> Result<(), &'static str> {
-        edit::check(self.root.as_ref(), self.len, self.seen)
+        edit::check(self.root.as_ref(), self.len, self.seen)?;
+        let lengths = self
+            .iter()
+            .map(|(key, cell)| key.len().saturating_add(cell.len()));
+        if lengths.sum::<usize>() == self.bytes {
+            Ok(())
+        } else {
+            Err("bytes miscounted")
+        }
     }
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod past;
 mod policy;
 mod restore;
 mod scan;
+mod size;
 mod subscriptions;
 
 use alloc::sync::Arc;
@@ -35,6 +36,7 @@ pub(crate) use index::walk as walk_entries;
 pub use index::{IndexPage, IndexPosition, IndexRequest};
 pub(crate) use past::Step;
 pub use scan::{Direction, Records, ScanOutput, ScanPage, ScanPosition, ScanRequest};
+pub use size::StoreSize;
 
 /// The state after one batch. A clone costs one reference count.
 ///
@@ -84,6 +86,11 @@ pub enum ViewError {
     /// Two records have the same value in an index that is unique. The status of the index names one of them.
     #[error("index has failed: it is unique, but two records have the same value")]
     IndexFailed,
+    /// The store reached its limit while the index was being filled.
+    #[error(
+        "index has failed: its entries exceed the limit of the store; delete data or raise the limit, then rebuild it"
+    )]
+    IndexLacksRoom,
     /// The revision is more than [`crate::limits::INDEX_PAST_CHANGES_MAX`] changes before the latest one.
     #[error(
         "revision {revision} is too old for an index: more than {} changes have followed it",
@@ -113,6 +120,7 @@ impl ViewError {
             Self::IndexNotFound => ErrorKind::NotFound,
             Self::IndexNotReady => ErrorKind::NotReady,
             Self::IndexFailed => ErrorKind::UniqueViolation,
+            Self::IndexLacksRoom => ErrorKind::QuotaExceeded,
             Self::TooManyChanges { .. } => ErrorKind::BatchTooLarge,
         }
     }
@@ -187,6 +195,8 @@ pub struct Statistics {
     pub history_entries: usize,
     /// The bytes of the history: changes, replaced versions and tombstones.
     pub history_bytes: u64,
+    /// The size that counts towards the limit of the store, and this limit.
+    pub size: StoreSize,
 }
 
 impl Statistics {
@@ -288,6 +298,7 @@ impl ReadView {
             packed: self.state.packed,
             history_entries: self.state.changes.len(),
             history_bytes: self.state.history_bytes,
+            size: self.size(),
         }
     }
 

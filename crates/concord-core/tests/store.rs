@@ -46,6 +46,9 @@ mod restore;
 #[path = "store/sessions.rs"]
 mod sessions;
 #[cfg(test)]
+#[path = "store/size.rs"]
+mod size;
+#[cfg(test)]
 #[path = "store/snapshots.rs"]
 mod snapshots;
 #[cfg(test)]

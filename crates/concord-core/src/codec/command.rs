@@ -3,6 +3,7 @@
 mod bulk;
 mod condition;
 mod index;
+pub(crate) mod limit;
 pub(crate) mod policy;
 pub(crate) mod raise;
 mod restore;
@@ -59,6 +60,8 @@ const RESTORE_COMMIT: u8 = 66;
 const RESTORE_ABORT: u8 = 67;
 const TRACED: u8 = 72;
 const RAISE_VERSION: u8 = 73;
+const CONFIGURE_LIMIT: u8 = 74;
+const REPORT_CAPACITY: u8 = 75;
 
 /// Returns the machine version that introduced a kind of request, if this program supports it. This version
 /// is the first byte of such a request. If a kind gets more fields later, the requests with these fields get
@@ -75,6 +78,7 @@ const fn since(code: u8) -> Option<MachineVersion> {
         | RESTORE_BEGIN..=RESTORE_ABORT
         | TRACED => Some(MachineVersion::BASE),
         RAISE_VERSION => Some(MachineVersion::KEEPS_VERSION),
+        CONFIGURE_LIMIT | REPORT_CAPACITY => Some(MachineVersion::FOURTH),
         _ => None,
     }
 }

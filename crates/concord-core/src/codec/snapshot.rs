@@ -401,6 +401,9 @@ fn head(state: &State, out: &mut Vec<u8>) {
         writer::number(mark.at.get(), out);
         writer::number(mark.revision.get(), out);
     }
+    if state.version.version >= MachineVersion::FOURTH {
+        state.limit.encode(out);
+    }
 }
 
 /// Appends the number of items in each section.

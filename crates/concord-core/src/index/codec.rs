@@ -26,6 +26,7 @@ const NOT_BEGUN: u8 = 1;
 const UPTO: u8 = 2;
 const COMPLETE: u8 = 3;
 const FAILED: u8 = 4;
+const NO_ROOM: u8 = 5;
 
 impl IndexName {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -97,6 +98,10 @@ impl Index {
                 out.push(FAILED);
                 writer::bytes(duplicate.as_bytes(), out);
             }
+            Fill::NoRoom { at } => {
+                out.push(NO_ROOM);
+                writer::bytes(at.as_bytes(), out);
+            }
         }
     }
 
@@ -117,6 +122,9 @@ impl Index {
             COMPLETE => Fill::Complete,
             FAILED => Fill::Failed {
                 duplicate: key(&mut reader)?,
+            },
+            NO_ROOM => Fill::NoRoom {
+                at: key(&mut reader)?,
             },
             _ => return Err(reader.error("unknown index progress")),
         };

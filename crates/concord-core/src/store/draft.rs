@@ -15,6 +15,7 @@ use bytes::Bytes;
 use super::Store;
 use super::kv::Ends;
 use super::mutate::Mutation;
+use super::size::Write;
 use crate::command::{Lifetime, PutItem};
 use crate::ids::{LeaseId, Revision};
 use crate::key::{Key, KeyRange};
@@ -68,6 +69,14 @@ impl Draft {
         self.order.iter().map(|key| match self.staged.get(key) {
             Some(Staged::Record { value, .. }) => (key, Some(value.len())),
             Some(Staged::Absent) | None => (key, None),
+        })
+    }
+
+    /// Returns each changed key with its new record.
+    fn writes(&self) -> impl Iterator<Item = Write<'_>> + Clone {
+        self.staged.iter().map(|(key, staged)| match staged {
+            Staged::Record { header, value, .. } => (key.as_bytes(), Some((*header, value.as_ref()))),
+            Staged::Absent => (key.as_bytes(), None),
         })
     }
 
@@ -288,6 +297,7 @@ impl Store {
             return Ok(self.state.revision);
         }
         self.check_quota_draft(&draft)?;
+        self.check_size(draft.writes())?;
         self.check_unique_draft(&draft)?;
         let revision = self.open_revision();
         for key in &draft.order {

@@ -4,6 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Bound;
 
+use super::size::counted;
 use crate::ids::{LeaseId, Millis, Timestamp};
 use crate::limits::EXPIRIES_PER_BATCH;
 use crate::tree::Tree;
@@ -82,6 +83,13 @@ impl ExpiryQueue {
                 self.crowd.remove(&deadline);
             }
         }
+    }
+
+    /// Returns the counted size of the queue.
+    pub(super) fn counted_bytes(&self) -> u64 {
+        // Each key and each lease may have a deadline of its own.
+        let entries = self.by_deadline.len().saturating_add(self.leases.len());
+        counted(self.by_deadline.bytes(), entries.saturating_mul(2))
     }
 
     /// Returns the next deadline.

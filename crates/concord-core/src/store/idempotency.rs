@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::Store;
 use super::mutate::bytes;
+use super::size::margin;
 use crate::command::Command;
 use crate::idempotency::{IdempotencyKey, Remembered, fingerprint};
 use crate::ids::{Millis, Timestamp};
@@ -115,9 +116,10 @@ impl Store {
         .encode();
         self.idempotency.insert(at, &name, &cell);
         self.state.idempotency.insert_owned(&name, cell.into());
-        while self.state.idempotency.len() > IDEMPOTENCY_KEYS_MAX
-            || self.idempotency.bytes > IDEMPOTENCY_BYTES_MAX
-        {
+        // No client can delete these replies. They therefore give way instead of counting towards the store's limit.
+        let share = self.state.limit.affordable().map_or(u64::MAX, margin);
+        let bytes_max = share.min(IDEMPOTENCY_BYTES_MAX);
+        while self.state.idempotency.len() > IDEMPOTENCY_KEYS_MAX || self.idempotency.bytes > bytes_max {
             let Some((_, oldest)) = self.idempotency.oldest() else {
                 break;
             };

@@ -8,6 +8,7 @@ use core::ops::Bound;
 use bytes::Bytes;
 
 use super::Store;
+use super::size::counted;
 use crate::expr::Scope;
 use crate::ids::Revision;
 use crate::index::{Fill, Index, IndexDefinition, IndexName, is_value, scope};
@@ -108,7 +109,7 @@ impl Store {
         Ok(())
     }
 
-    /// Checks one write against the quota of its namespace and against all unique indexes.
+    /// Checks one write against the quota of its namespace, the limit of the store and all unique indexes.
     pub(super) fn check_write(
         &mut self,
         key: &[u8],
@@ -117,6 +118,7 @@ impl Store {
         before: Option<usize>,
     ) -> Result<(), Rejection> {
         self.check_quota(key, before, value.len())?;
+        self.check_size([(key, Some((header, value)))].into_iter())?;
         self.check_unique([(key, header, value)].into_iter(), |_| false)
     }
 
@@ -172,10 +174,12 @@ impl Store {
         if !self.is_filling_indexes() {
             return;
         }
-        let State { live, indexes, .. } = &mut self.state;
-        for index in Arc::make_mut(indexes) {
-            if index.is_filling() {
-                fill(index, live, &mut keys, &mut bytes);
+        for place in 0..self.state.indexes.len() {
+            // An index that fails leaves its room to the next one.
+            let room = self.room_bytes();
+            let State { live, indexes, .. } = &mut self.state;
+            if let Some(index) = Arc::make_mut(indexes).get_mut(place) {
+                fill(index, live, &mut keys, &mut bytes, room);
             }
         }
     }
@@ -185,8 +189,9 @@ impl Store {
     }
 }
 
-/// Continues to fill an index until the budget of `keys` or `bytes` is used up.
-fn fill(index: &mut Index, live: &Tree, keys: &mut usize, bytes: &mut usize) {
+/// Continues to fill an index until the budget of `keys` or `bytes` is used up. The index fails if its new
+/// entries need more than `room`.
+fn fill(index: &mut Index, live: &Tree, keys: &mut usize, bytes: &mut usize, mut room: u64) {
     let Fill::Upto { key: upto, visited } = &index.fill else {
         return;
     };
@@ -226,6 +231,14 @@ fn fill(index: &mut Index, live: &Tree, keys: &mut usize, bytes: &mut usize) {
                 return;
             }
             value.extend_from_slice(key);
+            let Some(left) = room.checked_sub(counted(value.len(), 1)) else {
+                index.entries = Tree::new();
+                index.fill = Fill::NoRoom {
+                    at: Key::trusted(Bytes::copy_from_slice(key)),
+                };
+                return;
+            };
+            room = left;
             index.entries.set(&value, &[]);
         }
     }

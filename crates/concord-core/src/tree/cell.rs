@@ -218,6 +218,13 @@ pub(super) enum NewCell<'a> {
 }
 
 impl NewCell<'_> {
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Self::Inline(bytes) => bytes.len(),
+            Self::Shared(bytes) => bytes.len(),
+        }
+    }
+
     /// Returns the number of bytes that the cell takes in a page.
     pub(super) const fn page_bytes(&self) -> usize {
         match self {

@@ -251,6 +251,7 @@ impl ReadView {
         match index.fill {
             Fill::Upto { .. } => Err(ViewError::IndexNotReady),
             Fill::Failed { .. } => Err(ViewError::IndexFailed),
+            Fill::NoRoom { .. } => Err(ViewError::IndexLacksRoom),
             Fill::NotAsked | Fill::Complete => Ok(index),
         }
     }

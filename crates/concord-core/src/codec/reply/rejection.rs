@@ -334,6 +334,7 @@ impl Quota {
             Self::NamespaceKeys => 58,
             Self::NamespaceBytes => 59,
             Self::Namespaces => 60,
+            Self::StoreBytes => 74,
         }
     }
 
@@ -347,6 +348,7 @@ impl Quota {
             58 => Some(Self::NamespaceKeys),
             59 => Some(Self::NamespaceBytes),
             60 => Some(Self::Namespaces),
+            74 => Some(Self::StoreBytes),
             _ => None,
         }
     }

@@ -12,7 +12,7 @@ use crate::codec::DecodeError;
 use crate::codec::reader::Reader;
 use crate::idempotency::{Remembered, check_name};
 use crate::ids::{LeaseId, LogIndex, Revision, Timestamp};
-use crate::index::Index;
+use crate::index::{Fill, Index};
 use crate::key::{check_key, namespace_of};
 use crate::lease::{LeaseCell, attached, decode_lease_key};
 use crate::limits::{
@@ -25,7 +25,7 @@ use crate::namespace::{NamespaceCell, is_namespace};
 use crate::record::cell::{self, StoredCell};
 use crate::reply::Reply;
 use crate::restore::Staged;
-use crate::settings::Settings;
+use crate::settings::{Settings, StoreLimit};
 use crate::state::{Mark, State, change};
 use crate::store::{
     ExpiryQueue, IdempotencyTable, SessionHeader, SessionTable, Staging, Store, add_usage, decode_replies,
@@ -429,6 +429,9 @@ impl StoreRestorer {
         if index.definition.name().as_str().as_bytes() != name {
             return Err(malformed("index is stored under the wrong name"));
         }
+        if matches!(index.fill, Fill::NoRoom { .. }) && self.state.version.version < MachineVersion::FOURTH {
+            return Err(malformed("unknown index progress"));
+        }
         if index.since > self.state.revision {
             return Err(malformed("index is newer than the snapshot"));
         }
@@ -636,6 +639,9 @@ fn head(
         marks.push(mark);
     }
     state.marks = Arc::new(marks);
+    if state.version.version >= MachineVersion::FOURTH {
+        state.limit = Arc::new(StoreLimit::decode(reader)?);
+    }
     Ok(())
 }
 

@@ -1,0 +1,245 @@
+//! Counts the size of the store, and keeps it within its limit.
+//!
+//! ```text
+//!   0                                                limit      limit + margin
+//!   | data: records, indexes, leases, policy ... | history ............ |
+//! ```
+//!
+//! The size is an estimate of memory that depends only on the content of the state, so all replicas decide alike.
+//! Once the data has reached the limit, requests that would add to it are rejected. The request that reaches the limit
+//! may end within the margin. History uses what the data leaves, and is compacted beyond that. A delete therefore makes
+//! room at once, and the margin keeps the newest changes for watchers of a full store.
+
+use alloc::sync::Arc;
+
+use super::Store;
+use super::mutate::bytes;
+use crate::index::scope;
+use crate::limits::{INDEX_ENTRIES_PER_RECORD_MAX, INDEX_VALUE_BYTES_MAX};
+use crate::record::RecordRef;
+use crate::record::cell::Header;
+use crate::reply::{InvalidRequestReason, Quota, Rejection, Reply};
+use crate::restore::{RestoreId, RestoreStep};
+use crate::settings::{LimitChange, StoreLimit};
+use crate::state::State;
+
+/// What an entry needs beside its bytes: its share of a leaf and of the nodes above it.
+const ENTRY_BYTES: u64 = 32;
+/// An allocator rounds a block up by at most this part of its size.
+const ROUNDING_PART: u64 = 4;
+/// The part of the limit that is the margin.
+const MARGIN_PART: u64 = 8;
+
+/// A key, with the header and the value that a request gives it. `None`: the request deletes the key.
+pub(super) type Write<'a> = (&'a [u8], Option<(Header, &'a [u8])>);
+
+/// Returns the counted size of entries that have this length together.
+#[inline]
+pub(super) fn counted(len: usize, entries: usize) -> u64 {
+    let beside = bytes(entries).saturating_mul(ENTRY_BYTES);
+    bytes(len)
+        .saturating_add(bytes(len) / ROUNDING_PART)
+        .saturating_add(beside)
+}
+
+/// Returns the margin above a limit.
+pub(super) const fn margin(limit: u64) -> u64 {
+    limit / MARGIN_PART
+}
+
+/// Returns the counted size of a record, with the entry that its TTL or its lease needs.
+#[inline]
+fn record_bytes(key: &[u8], header: &Header, value: &[u8]) -> u64 {
+    let len = key.len().saturating_add(value.len());
+    if header.expires_at.is_some() || header.lease.is_some() {
+        counted(len.saturating_add(key.len()), 3)
+    } else {
+        counted(len, 1)
+    }
+}
+
+const fn full(limit: u64) -> Rejection {
+    Rejection::QuotaExceeded {
+        quota: Quota::StoreBytes,
+        limit,
+    }
+}
+
+impl State {
+    /// Returns the counted size of the data, without index entries and deadlines.
+    #[inline]
+    fn tree_bytes(&self) -> u64 {
+        let trees = [
+            &self.live,
+            &self.usage,
+            &self.leases,
+            &self.lease_keys,
+            &self.subscriptions,
+            &self.policy,
+            &self.namespaces,
+        ];
+        let len = trees.iter().map(|tree| tree.bytes()).sum();
+        counted(len, trees.iter().map(|tree| tree.len()).sum())
+    }
+
+    /// Returns the counted size of all index entries.
+    #[inline]
+    pub(crate) fn index_bytes(&self) -> u64 {
+        let entries = self.indexes.iter().map(|index| &index.entries);
+        entries.map(|tree| counted(tree.bytes(), tree.len())).sum()
+    }
+
+    /// Returns the counted size of the data after the last batch.
+    pub(crate) fn data_bytes(&self) -> u64 {
+        self.tree_bytes() + self.index_bytes() + self.expiry_bytes
+    }
+
+    /// Returns the counted size of the history.
+    pub(crate) fn counted_history_bytes(&self) -> u64 {
+        let entries = self.changes.len() + self.tombstones.len() + self.replaced.len();
+        counted(usize::try_from(self.history_bytes).unwrap_or(usize::MAX), entries)
+    }
+
+    /// Returns the counted size of the data that a restore has received. Its index entries and deadlines are left
+    /// out, because a replica that has loaded a snapshot derives them earlier than the others.
+    pub(crate) fn staged_bytes(&self) -> u64 {
+        let staged = self.staged.as_ref().map(|staged| &staged.state);
+        staged.map_or(0, |state| state.tree_bytes() + state.counted_history_bytes())
+    }
+}
+
+impl Store {
+    /// Returns the counted size of the data, also within a batch.
+    #[inline]
+    fn data_bytes(&self) -> u64 {
+        self.state.tree_bytes() + self.state.index_bytes() + self.expiry.counted_bytes()
+    }
+
+    pub(super) fn change_limit(&mut self, change: LimitChange) -> Result<Reply, Rejection> {
+        let reason = InvalidRequestReason::SettingOutOfRange;
+        let changed = StoreLimit::clone(&self.state.limit).changed(change);
+        self.state.limit = Arc::new(changed.ok_or(Rejection::InvalidRequest { reason })?);
+        Ok(Reply::Configured {
+            revision: self.state.revision,
+        })
+    }
+
+    /// Returns how much the data may grow until it reaches the limit.
+    pub(super) fn room_bytes(&self) -> u64 {
+        let limit = self.state.limit.bytes;
+        limit.map_or(u64::MAX, |limit| limit.saturating_sub(self.data_bytes()))
+    }
+
+    /// Checks that the store can take one more small object, such as a lease.
+    pub(super) fn check_not_full(&self) -> Result<(), Rejection> {
+        match self.state.limit.bytes {
+            Some(limit) if self.data_bytes() >= limit => Err(full(limit)),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Checks that the store has room for the writes of a request. A request that adds nothing is always accepted.
+    #[inline]
+    pub(super) fn check_size<'a>(
+        &self,
+        writes: impl Iterator<Item = Write<'a>> + Clone,
+    ) -> Result<(), Rejection> {
+        let Some(limit) = self.state.limit.bytes else {
+            return Ok(());
+        };
+        let data = self.data_bytes();
+        let at_most = |(key, after): Write<'_>| {
+            after.map_or(0, |(header, value)| {
+                record_bytes(key, &header, value).saturating_add(self.index_bytes_max(key))
+            })
+        };
+        let added = writes.clone().map(at_most).fold(0, u64::saturating_add);
+        if added == 0 || data.saturating_add(added) < limit {
+            return Ok(());
+        }
+        self.check_growth(writes, data, limit)
+    }
+
+    /// Returns an upper bound of the counted size of one record's index entries.
+    #[inline]
+    fn index_bytes_max(&self, key: &[u8]) -> u64 {
+        if self.state.indexes.is_empty() {
+            return 0;
+        }
+        // The encoding of a value at most doubles its length. The doubled number covers all markers.
+        let entries = 2 * INDEX_ENTRIES_PER_RECORD_MAX * self.state.indexes.len();
+        counted(entries * (2 * INDEX_VALUE_BYTES_MAX + key.len()), entries)
+    }
+
+    /// Compares the records before and after a request that may reach the limit.
+    #[cold]
+    fn check_growth<'a>(
+        &self,
+        writes: impl Iterator<Item = Write<'a>>,
+        data: u64,
+        limit: u64,
+    ) -> Result<(), Rejection> {
+        let (mut removed, mut added) = (0_u64, 0_u64);
+        for (key, after) in writes {
+            if let Some(current) = self.current(key) {
+                removed = removed.saturating_add(self.indexed_record_bytes(key, &current.record));
+            }
+            if let Some((header, value)) = after {
+                let record = RecordRef::staged(key, header, value);
+                added = added.saturating_add(self.indexed_record_bytes(key, &record));
+            }
+        }
+        let growth = added.saturating_sub(removed);
+        let fits = data < limit && data.saturating_add(growth) <= limit.saturating_add(margin(limit));
+        if growth == 0 || fits {
+            Ok(())
+        } else {
+            Err(full(limit))
+        }
+    }
+
+    /// Returns the counted size of a record and of its index entries.
+    fn indexed_record_bytes(&self, key: &[u8], record: &RecordRef<'_>) -> u64 {
+        let scope = scope(record);
+        let indexes = self.state.indexes.iter();
+        let values = indexes
+            .filter(|index| index.covers(key, record.mod_revision()))
+            .flat_map(|index| index.values(&scope));
+        let entries: u64 = values.map(|value| counted(value.len() + key.len(), 1)).sum();
+        record_bytes(key, &record.header(), record.stored().bytes()) + entries
+    }
+
+    /// Returns whether the oldest change must be compacted because of the size of the history.
+    #[inline]
+    pub(super) fn is_history_too_large(&self) -> bool {
+        let keep_bytes = self.state.settings.compaction.keep_bytes;
+        if keep_bytes.is_some_and(|keep| self.state.history_bytes > keep) {
+            return true;
+        }
+        self.state.limit.bytes.is_some_and(|limit| {
+            let beyond_margin = self.state.counted_history_bytes().saturating_sub(margin(limit));
+            beyond_margin > 0 && beyond_margin > self.room_bytes()
+        })
+    }
+
+    /// Performs a step of a restore, if the voters can hold its data beside the current data.
+    ///
+    /// A capacity leaves room for a second store. The restored data may exceed the limit: the store is then full. The
+    /// limit itself belongs to the running nodes, so that of the backup does not replace it.
+    pub(super) fn restore_within_memory(
+        &mut self,
+        restore: RestoreId,
+        step: RestoreStep,
+    ) -> Result<Reply, Rejection> {
+        let limit = Arc::clone(&self.state.limit);
+        if let (RestoreStep::Piece { .. }, Some(affordable)) = (&step, limit.affordable()) {
+            let held = self.data_bytes() + self.state.counted_history_bytes() + self.state.staged_bytes();
+            if held / 2 > affordable.saturating_add(margin(affordable)) {
+                return Err(full(affordable));
+            }
+        }
+        let outcome = self.restore(restore, step);
+        self.state.limit = limit;
+        outcome
+    }
+}

@@ -1,0 +1,89 @@
+//! Reads of the store's size and of its limit.
+
+use alloc::sync::Arc;
+
+use super::ReadView;
+use crate::ids::NodeId;
+use crate::state::State;
+
+/// The counted size of the store, and its limit.
+///
+/// The counted size estimates memory: each key, value, index entry, lease and change counts with its length, a quarter
+/// more, and 32 bytes. It is the same on all replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoreSize {
+    /// The size of keys, values, indexes, leases, subscriptions and the policy. At the limit, new data is rejected.
+    pub data_bytes: u64,
+    /// The part of `data_bytes` that indexes take.
+    pub index_bytes: u64,
+    /// The size of the history. It is compacted when it and the data exceed the limit by an eighth.
+    pub history_bytes: u64,
+    /// The limit in force. `None`: none is configured, and no voter has reported its capacity.
+    pub limit_bytes: Option<u64>,
+    /// The voter whose memory decides the limit. `None` if an operator has configured the limit, or there is none.
+    pub limited_by: Option<NodeId>,
+}
+
+impl StoreSize {
+    /// Returns whether the store rejects new data.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.limit_bytes.is_some_and(|limit| self.data_bytes >= limit)
+    }
+
+    /// Returns whether the data has reached four fifths of the limit.
+    #[must_use]
+    pub fn is_nearly_full(&self) -> bool {
+        self.limit_bytes
+            .is_some_and(|limit| self.data_bytes >= limit - limit / 5)
+    }
+}
+
+impl ReadView {
+    /// Returns the counted size of the store, and its limit.
+    #[must_use]
+    pub fn size(&self) -> StoreSize {
+        let (state, limit) = (&self.state, &self.state.limit);
+        let smallest = limit.smallest().filter(|_| limit.configured.is_none());
+        StoreSize {
+            data_bytes: state.data_bytes(),
+            index_bytes: state.index_bytes(),
+            history_bytes: state.counted_history_bytes(),
+            limit_bytes: limit.bytes,
+            limited_by: smallest.map(|(node, _)| node),
+        }
+    }
+
+    /// Returns the capacities that voters have reported: see [`crate::settings::LimitChange::Capacity`].
+    pub fn capacities(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        self.state
+            .limit
+            .capacities
+            .iter()
+            .map(|(node, bytes)| (*node, *bytes))
+    }
+
+    /// Returns a view with the position, the settings and the policy of this one, and nothing else.
+    pub(crate) fn without_data(&self) -> Self {
+        let state = &self.state;
+        Self::new(Arc::new(State {
+            has_data: false,
+            applied: state.applied,
+            revision: state.revision,
+            // A watcher that has not read all changes gets an error.
+            compact_revision: state.revision,
+            now: state.now,
+            version: state.version,
+            settings: state.settings,
+            limit: Arc::clone(&state.limit),
+            policy: state.policy.clone(),
+            policy_revision: state.policy_revision,
+            policy_bytes: state.policy_bytes,
+            namespaces: state.namespaces.clone(),
+            total: state.total,
+            packed: state.packed,
+            ..State::empty()
+        }))
+    }
+}

@@ -1,0 +1,279 @@
+//! The limit of the store's size.
+
+use bytes::Bytes;
+use concord_core::index::{Extractor, IndexDefinition, IndexName, IndexProgress, PathStep};
+use concord_core::reply::Quota;
+use concord_core::settings::LimitChange;
+use concord_core::*;
+
+use crate::support::{Log, key, put_command, restored, snapshot};
+
+const LIMIT: u64 = 1 << 20;
+const FULL: Reply = Reply::Rejected(Rejection::QuotaExceeded {
+    quota: Quota::StoreBytes,
+    limit: LIMIT,
+});
+
+fn change(log: &mut Log, change: LimitChange) -> Reply {
+    log.bytes(vec![change.to_bytes()]).remove(0)
+}
+
+fn capacity(node: u64, bytes: Option<u64>) -> LimitChange {
+    let node = NodeId::new(node);
+    LimitChange::Capacity { node, bytes }
+}
+
+fn unlimited() -> Log {
+    let mut log = Log::new();
+    log.bytes(vec![Store::raise(MachineVersion::FOURTH).unwrap()]);
+    log
+}
+
+fn limited() -> Log {
+    let mut log = unlimited();
+    change(&mut log, capacity(1, Some(LIMIT)));
+    log
+}
+
+fn value() -> String {
+    "v".repeat(4_000)
+}
+
+/// Writes keys until the store rejects one, and returns their number.
+fn fill(log: &mut Log, prefix: &str) -> usize {
+    let mut keys = 0..1_000;
+    keys.find(|n| log.put(&format!("{prefix}{n}"), &value()) == FULL)
+        .unwrap()
+}
+
+fn grant() -> Command {
+    Command::LeaseGrant {
+        lease: LeaseId::new(7),
+        ttl: Millis::new(60_000),
+    }
+}
+
+fn numbers(name: &str, count: i64) -> Command {
+    let numbers = (0..count).map(|n| Document::Integer(n.into())).collect();
+    Command::Put {
+        key: key(name),
+        value: Value::document(&Document::Array(numbers)).unwrap().into(),
+        lifetime: Lifetime::Forever,
+        condition: None,
+        return_previous: false,
+    }
+}
+
+fn create_index() -> Command {
+    let (name, path) = (
+        IndexName::new("i").unwrap(),
+        Extractor::Path(vec![PathStep::Each]),
+    );
+    Command::CreateIndex {
+        definition: IndexDefinition::new(name, "", path, false).unwrap().into(),
+        fill: true,
+    }
+}
+
+/// I4: a replica that loads a snapshot counts the same size.
+fn assert_replicas_agree(log: &Log) {
+    assert_eq!(invariants::check(&log.store), Ok(()));
+    let again = restored(&log.view()).view();
+    assert_eq!(again.size(), log.view().size());
+    assert_eq!(snapshot(&again), snapshot(&log.view()));
+}
+
+#[test]
+fn the_limit_is_the_smallest_capacity_unless_one_is_configured() {
+    let mut log = unlimited();
+    let steps = [
+        (capacity(1, Some(5 * LIMIT)), Some(5), Some(1)),
+        (capacity(2, Some(3 * LIMIT)), Some(3), Some(2)),
+        (LimitChange::Configure(Some(9 * LIMIT)), Some(9), None),
+        (LimitChange::Configure(Some(LIMIT - 1)), Some(9), None),
+        (LimitChange::Configure(None), Some(3), Some(2)),
+        (capacity(2, None), Some(5), Some(1)),
+        (capacity(1, None), None, None),
+    ];
+    for (step, limit, node) in steps {
+        change(&mut log, step);
+        let size = log.view().size();
+        assert_eq!(size.limit_bytes, limit.map(|limit| limit * LIMIT), "{step:?}");
+        assert_eq!(size.limited_by, node.map(NodeId::new), "{step:?}");
+        assert_replicas_agree(&log);
+    }
+}
+
+/// I24: members of an earlier release would not reject what this one rejects.
+#[test]
+fn there_is_no_limit_before_machine_version_4() {
+    let mut log = Log::new();
+    log.bytes(vec![Store::raise(MachineVersion::new(3)).unwrap()]);
+    let refused = Rejection::Unsupported { version: 4, code: 0 };
+    assert_eq!(
+        change(&mut log, capacity(1, Some(LIMIT))),
+        Reply::Rejected(refused)
+    );
+    assert_eq!(log.view().size().limit_bytes, None);
+}
+
+#[test]
+fn the_requests_keep_their_bytes() {
+    assert_eq!(LimitChange::Configure(None).to_bytes(), &[4, 74, 0][..]);
+    assert_eq!(capacity(3, None).to_bytes(), &[4, 75, 3, 0][..]);
+    let reply = unlimited().bytes(vec![Bytes::from_static(&[4, 75, 3])]).remove(0);
+    assert_eq!(reply.into_result().unwrap_err().name(), "invalid_request");
+}
+
+#[test]
+fn a_full_store_rejects_what_adds_data_and_nothing_else() {
+    let mut log = limited();
+    log.run(grant());
+    log.put_ttl("lock", "mine", 60_000);
+    fill(&mut log, "k");
+    assert!(log.view().size().is_full());
+    let item = PutItem {
+        key: key("new"),
+        value: Value::text("v").into(),
+        lifetime: Lifetime::Forever,
+    };
+    let adding = [
+        put_command("new", "v"),
+        put_command("lock", "a longer value"),
+        Command::PutMany { items: vec![item] },
+        Command::Increment {
+            key: key("counter"),
+            delta: 1,
+            ttl: None,
+        },
+        grant(),
+        create_index(),
+    ];
+    for command in adding {
+        assert_eq!(log.run(command.clone()), FULL, "{command:?}");
+    }
+    let lease = LeaseId::new(7);
+    let others = [
+        put_command("k0", &value()),
+        Command::Touch {
+            key: key("lock"),
+            lifetime: Lifetime::Ttl(Millis::new(90_000)),
+        },
+        Command::LeaseKeepAlive { lease },
+        Command::Compact {
+            revision: Revision::new(5),
+        },
+        Command::LeaseRevoke { lease },
+    ];
+    for command in others {
+        assert!(log.run(command.clone()).into_result().is_ok(), "{command:?}");
+    }
+    assert_replicas_agree(&log);
+}
+
+#[test]
+fn one_request_cannot_go_far_beyond_the_limit() {
+    let mut log = limited();
+    assert_eq!(log.put("large", &"v".repeat(1 << 20)), FULL);
+    assert!(log.view().is_empty());
+}
+
+#[test]
+fn deletes_make_room_because_history_gives_way() {
+    let mut log = limited();
+    let mut keys = fill(&mut log, "0-");
+    for round in 0..3 {
+        let before = log.view().revision();
+        let doomed = (0..keys).map(|n| key(&format!("{round}-{n}"))).collect();
+        log.run(Command::DeleteMany { keys: doomed });
+        assert!(
+            log.view().compact_revision() <= before,
+            "watchers can read the deletes"
+        );
+        let again = fill(&mut log, &format!("{}-", round + 1));
+        assert!(again.abs_diff(keys) <= 1, "{again} keys after {keys}");
+        keys = again;
+        let size = log.view().size();
+        assert!(size.history_bytes <= LIMIT / 8, "{size:?}");
+        assert!(log.view().compact_revision() < log.view().revision());
+        assert_replicas_agree(&log);
+    }
+}
+
+#[test]
+fn a_fill_beyond_the_limit_fails_and_leaves_no_entries() {
+    let mut log = limited();
+    for n in 0..40 {
+        log.run(numbers(&format!("d{n}"), 1_000));
+    }
+    let before = log.view().size().data_bytes;
+    log.run(create_index());
+    let status = log.view().indexes().next().unwrap();
+    assert!(status.lacks_room && matches!(status.progress, IndexProgress::Failed { .. }));
+    assert_eq!(log.view().size().data_bytes, before);
+    assert_replicas_agree(&log);
+    let keys = (10..40).map(|n| key(&format!("d{n}"))).collect();
+    log.run(Command::DeleteMany { keys });
+    let name = status.definition.name().clone();
+    log.run(Command::Reindex { name });
+    assert_eq!(
+        log.view().indexes().next().unwrap().progress,
+        IndexProgress::Ready
+    );
+    assert_replicas_agree(&log);
+}
+
+#[test]
+fn index_entries_count_for_a_write_that_shortens_its_value() {
+    let mut log = limited();
+    log.run(create_index());
+    fill(&mut log, "k");
+    assert_eq!(log.run(numbers("k0", 1_000)), FULL);
+}
+
+/// Restores a store of this many keys, and returns the last reply.
+fn restore(log: &mut Log, keys: usize) -> Reply {
+    let mut source = unlimited();
+    change(&mut source, LimitChange::Configure(Some(100 * LIMIT)));
+    for n in 0..keys {
+        source.put(&format!("b{n}"), &value());
+    }
+    let pieces = (0..)
+        .zip(snapshot(&source.view()))
+        .map(|(number, bytes)| RestoreStep::Piece {
+            number,
+            ends_chunk: true,
+            bytes,
+        });
+    let begin = RestoreStep::Begin { keep_policy: false };
+    let restore = RestoreId::new(1);
+    for step in [begin].into_iter().chain(pieces) {
+        if log.run(Command::Restore { restore, step }) == FULL {
+            return FULL;
+        }
+    }
+    let step = RestoreStep::Commit;
+    log.run(Command::Restore { restore, step })
+}
+
+#[test]
+fn a_restore_may_exceed_the_limit_but_not_the_memory_of_the_voters() {
+    let mut log = limited();
+    log.put("k", "v");
+    assert_eq!(restore(&mut log, 1_000), FULL);
+    assert_eq!(log.view().len(), 1);
+    assert!(matches!(restore(&mut log, 300), Reply::Restored { .. }));
+    assert_eq!(log.view().len(), 300);
+    assert_eq!(log.put("new", "v"), FULL);
+    assert_replicas_agree(&log);
+}
+
+#[test]
+fn a_view_without_data_keeps_its_position() {
+    let mut log = limited();
+    log.put("k", "v");
+    let bare = Store::without_data(&log.view()).unwrap();
+    assert!(Store::has_data(&log.view()) && !Store::has_data(&bare));
+    assert_eq!(bare.revision(), log.view().revision());
+    assert_eq!(Store::size_of(&bare), Some(0));
+}
