@@ -92,6 +92,19 @@ pub trait Machine: Send + 'static {
         None
     }
 
+    /// Returns a view at the same position that keeps none of the data in memory, or `None` if the machine has no such
+    /// views. A node publishes it while it loads a snapshot that does not fit beside the old state. No read gets it.
+    fn without_data(view: &Self::View) -> Option<Self::View> {
+        let _ = view;
+        None
+    }
+
+    /// Returns `false` for the views of [`Machine::without_data`].
+    fn has_data(view: &Self::View) -> bool {
+        let _ = view;
+        true
+    }
+
     /// Returns the snapshot chunks of `view`, each at most [`crate::limits::SNAPSHOT_CHUNK_BYTES`] plus one
     /// record.
     fn snapshot(view: &Self::View) -> Self::SnapshotChunks;

@@ -170,7 +170,7 @@ impl Store {
         let Compaction {
             keep_ms,
             keep_revisions,
-            keep_bytes,
+            ..
         } = self.state.settings.compaction;
         if let Some(keep) = keep_revisions {
             let revision = Revision::new(self.state.revision.get().saturating_sub(keep));
@@ -192,11 +192,10 @@ impl Store {
                 break;
             };
             let revision = place.revision;
-            let is_over_bytes = keep_bytes.is_some_and(|keep| self.state.history_bytes > keep);
             let drops_next = mutant!("compaction-drops-the-next-delete")
                 && (revision == self.state.compact_revision || self.is_next_a_delete());
             if self.is_kept(place) && !drops_next {
-                if !is_over_bytes {
+                if !self.is_history_too_large() {
                     break;
                 }
                 self.state.compact_revision = revision;
@@ -242,10 +241,8 @@ impl Store {
 
     /// Returns whether there is history left to remove.
     pub(super) fn is_compaction_behind(&self) -> bool {
-        let keep_bytes = self.state.settings.compaction.keep_bytes;
-        let is_over_bytes = keep_bytes.is_some_and(|keep| self.state.history_bytes > keep);
         let oldest = self.state.changes.first();
-        oldest.is_some_and(|(place, _)| is_over_bytes || !self.is_kept(place))
+        oldest.is_some_and(|(place, _)| !self.is_kept(place) || self.is_history_too_large())
     }
 
     /// Returns whether the oldest change is a delete directly after the compaction revision.
