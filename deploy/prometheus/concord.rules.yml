@@ -103,6 +103,36 @@ groups:
           summary: "writes through {{ $labels.instance }} fail"
           description: "concord_errors_total counts the errors by code."
           runbook: "docs/runbook.md#concordwritesfail"
+      - alert: ConcordStoreFull
+        expr: |-
+          max by (job) (concord_store_data_bytes / concord_store_limit_bytes) >= 1
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the store of {{ $labels.job }} is full"
+          description: "The cluster rejects new data. Reads, deletes, renewals and logins still work."
+          runbook: "docs/runbook.md#concordstorefull"
+      - alert: ConcordStoreFillsUp
+        expr: |-
+          max by (job) (concord_store_data_bytes / concord_store_limit_bytes) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the store of {{ $labels.job }} is at {{ $value | humanizePercentage }} of its limit"
+          description: "At the limit, the cluster rejects new data. Delete data, or give the voters more memory."
+          runbook: "docs/runbook.md#concordstorefillsup"
+      - alert: ConcordMemoryRunsOut
+        expr: |-
+          concord_memory_resident_bytes / concord_memory_limit_bytes > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
+          description: "The system may kill the process. Check `concord cluster limit`, and give the node more memory."
+          runbook: "docs/runbook.md#concordmemoryrunsout"
       - alert: ConcordDiskFull
         expr: |-
           concord_disk_full == 1

@@ -12,6 +12,7 @@ use crate::run::Session;
 use concord_client::http::Request;
 
 const SETTINGS: &str = "/api/v1/cluster/settings";
+const LIMIT: &str = "/api/v1/cluster/limit";
 
 /// `concord cluster ...`
 pub(super) async fn run(session: &mut Session, command: &ClusterCommand) -> Result<(), CliError> {
@@ -33,6 +34,7 @@ pub(super) async fn run(session: &mut Session, command: &ClusterCommand) -> Resu
     }
     let done = match command {
         ClusterCommand::Settings { .. } => return session.out.facts(settings(&answer)),
+        ClusterCommand::Limit { .. } => return session.out.facts(size(&answer)),
         ClusterCommand::Add { .. } => format!("node {} is a learner", plain(answer.get("node_id"))),
         ClusterCommand::Promote(member) => format!("node {} is a voter", member.node_id),
         ClusterCommand::Remove(member) => format!("node {} was removed from the cluster", member.node_id),
@@ -102,6 +104,23 @@ fn settings(answer: &Value) -> [(&'static str, String); 4] {
     ]
 }
 
+fn size(answer: &Value) -> [(&'static str, String); 6] {
+    let field = |name: &str| plain(answer.get(name));
+    let (limit, source) = match (field("limit_bytes"), field("limited_by")) {
+        (limit, _) if limit.is_empty() => ("none".to_owned(), "nobody".to_owned()),
+        (limit, node) if node.is_empty() => (limit, "an operator".to_owned()),
+        (limit, node) => (limit, format!("the memory of node {node}")),
+    };
+    [
+        ("limit bytes", limit),
+        ("set by", source),
+        ("data bytes", field("data_bytes")),
+        ("of them indexes", field("index_bytes")),
+        ("history bytes", field("history_bytes")),
+        ("full", field("full")),
+    ]
+}
+
 fn request(command: &ClusterCommand) -> Request {
     const MEMBERS: &str = "/api/v1/cluster/members";
     match command {
@@ -116,6 +135,10 @@ fn request(command: &ClusterCommand) -> Request {
         }
         ClusterCommand::Snapshot(_) => Request::post("/api/v1/cluster/snapshot"),
         ClusterCommand::Settings { .. } => Request::get(SETTINGS),
+        ClusterCommand::Limit { limit, .. } => match limit {
+            Some(Bound(bytes)) => Request::put(LIMIT).json(&json!({ "limit_bytes": bytes })),
+            None => Request::get(LIMIT),
+        },
         ClusterCommand::Compact { revision, .. } => {
             Request::post("/api/v1/cluster/compact").json(&json!({ "revision": revision }))
         }
@@ -130,6 +153,7 @@ impl ClusterCommand {
             | Self::Transfer { client, .. }
             | Self::Snapshot(client)
             | Self::Compact { client, .. }
+            | Self::Limit { client, .. }
             | Self::Settings {
                 change: None, client, ..
             } => client,

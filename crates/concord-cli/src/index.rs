@@ -147,6 +147,7 @@ fn state_of(index: &Value) -> String {
     match state.as_str() {
         "filling" => format!("filling, {} keys", plain(index.get("keys_visited"))),
         "partial" => format!("since revision {}", plain(index.get("since_revision"))),
+        "failed" if plain(index.get("failure")) == "store_full" => "failed: the store is full".to_owned(),
         "failed" => cell(&format!("failed at {}", plain(index.get("duplicate")))),
         _ => state,
     }

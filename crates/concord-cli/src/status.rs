@@ -57,6 +57,8 @@ pub(super) async fn status(session: &mut Session) -> Result<(), CliError> {
         ("bytes uncompressed", "/storage/raw_bytes"),
         ("values compressed", "/storage/compressed_values"),
         ("bytes of history", "/storage/history_bytes"),
+        ("size of data", "/storage/size/data_bytes"),
+        ("size limit", "/storage/size/limit_bytes"),
         ("log committed", "/log/commit"),
         ("log applied", "/log/applied"),
         ("snapshot upto", "/log/snapshot"),

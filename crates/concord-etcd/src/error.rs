@@ -124,9 +124,12 @@ pub(crate) fn status(error: &Error) -> Status {
         // Clients of etcd treat this error as an unknown outcome, which covers both kinds.
         ErrorKind::Timeout | ErrorKind::OutcomeUnknown => return EtcdError::Timeout.into(),
         ErrorKind::NoQuorum | ErrorKind::NotReady => return EtcdError::NoLeader.into(),
-        ErrorKind::Overloaded if is_disk_full(error) => return EtcdError::NoSpace.into(),
+        ErrorKind::Overloaded if has_reason(error, "disk_full") => return EtcdError::NoSpace.into(),
+        // Clients change their node only for this code.
+        ErrorKind::Overloaded if has_reason(error, "disk_reserve") => Code::Unavailable,
         ErrorKind::Overloaded | ErrorKind::RateLimited => return EtcdError::TooManyRequests.into(),
-        ErrorKind::QuotaExceeded => return EtcdError::NoSpace.into(),
+        ErrorKind::QuotaExceeded if error.is_store_full() => return EtcdError::NoSpace.into(),
+        ErrorKind::QuotaExceeded => Code::ResourceExhausted,
         ErrorKind::ValueTooLarge => return EtcdError::RequestTooLarge.into(),
         ErrorKind::ShuttingDown => return EtcdError::Stopped.into(),
         ErrorKind::InvalidKey
@@ -146,8 +149,8 @@ pub(crate) fn status(error: &Error) -> Status {
     Status::new(code, format!("etcdserver: {}", error.message()))
 }
 
-fn is_disk_full(error: &Error) -> bool {
-    let is_reason = |detail: &Detail| matches!(detail, Detail::Text(reason) if reason == "disk_full");
+fn has_reason(error: &Error, wanted: &str) -> bool {
+    let is_reason = |detail: &Detail| matches!(detail, Detail::Text(reason) if reason == wanted);
     error
         .details()
         .any(|(name, detail)| name == "reason" && is_reason(detail))
@@ -155,6 +158,8 @@ fn is_disk_full(error: &Error) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use concord_core::reply::{Quota, Rejection};
+
     use super::*;
 
     /// Clients compare codes and texts, so a change of any of them breaks clients.
@@ -185,5 +190,19 @@ mod tests {
         assert_eq!(status(&full).message(), EtcdError::NoSpace.message());
         let busy = Error::new(ErrorKind::Overloaded, "too many requests");
         assert_eq!(status(&busy).message(), EtcdError::TooManyRequests.message());
+        let renewal = Error::new(ErrorKind::Overloaded, "used up").with("reason", "disk_reserve".to_owned());
+        assert_eq!(status(&renewal).code(), Code::Unavailable);
+    }
+
+    #[test]
+    fn only_the_limit_of_the_store_is_reported_as_exceeded_space() {
+        let exceeded = |quota| status(&Rejection::QuotaExceeded { quota, limit: 7 }.into());
+        assert_eq!(
+            exceeded(Quota::StoreBytes).message(),
+            EtcdError::NoSpace.message()
+        );
+        let lease = exceeded(Quota::LeaseKeys);
+        assert_eq!(lease.code(), Code::ResourceExhausted);
+        assert_eq!(lease.message(), "etcdserver: keys on one lease are limited to 7");
     }
 }

@@ -33,9 +33,12 @@ pub(crate) fn add(routes: Routes, node: &Node) -> Routes {
     routes.add_service(service.accept_compressed(CompressionEncoding::Gzip))
 }
 
-/// Returns the bytes of all keys, values and history. There is no unused space in between that a client could free.
+/// Returns the counted size of all data and history. There is no unused space in between that a client could free.
 pub(crate) const fn stored_bytes(statistics: &Statistics) -> u64 {
-    statistics.usage.bytes.saturating_add(statistics.history_bytes)
+    statistics
+        .size
+        .data_bytes
+        .saturating_add(statistics.size.history_bytes)
 }
 
 #[derive(Debug)]
@@ -50,21 +53,24 @@ impl Upkeep {
 }
 
 /// Returns the alarms of this node. They end by themselves.
-fn alarms(known: &NodeStatus) -> Vec<pb::AlarmMember> {
+fn alarms(known: &NodeStatus, is_store_full: bool) -> Vec<pb::AlarmMember> {
     let full = pb::AlarmMember {
         member_id: known.node_id.get(),
         alarm: pb::AlarmType::Nospace.into(),
     };
-    known.disk_full.then_some(full).into_iter().collect()
+    (known.disk_full || is_store_full)
+        .then_some(full)
+        .into_iter()
+        .collect()
 }
 
 /// Returns the problems of this node in the words of etcd.
-fn problems(known: &NodeStatus) -> Vec<String> {
+fn problems(known: &NodeStatus, is_store_full: bool) -> Vec<String> {
     let leaderless = known
         .leader
         .is_none()
         .then(|| EtcdError::NoLeader.message().to_owned());
-    let alarms = alarms(known).into_iter().map(|alarm| {
+    let alarms = alarms(known, is_store_full).into_iter().map(|alarm| {
         // etcd prints the message, with a space at the end.
         format!(
             "memberID:{} alarm:{} ",
@@ -89,7 +95,7 @@ impl Maintenance for Upkeep {
                     .authenticate(concord.caller(), concord.request_timeout())
                     .await;
                 known.map_err(|error| status(&error))?;
-                let mut alarms = alarms(&service.node().status());
+                let mut alarms = alarms(&service.node().status(), service.is_store_full());
                 let is_asked = |alarm: &pb::AlarmMember| {
                     request.alarm() == pb::AlarmType::None || alarm.alarm == request.alarm
                 };
@@ -125,11 +131,12 @@ impl Maintenance for Upkeep {
             version: VERSION.to_owned(),
             db_size: bytes,
             db_size_in_use: bytes,
+            db_size_quota: statistics.size.limit_bytes.map_or(0, signed),
             leader: known.leader.map_or(0, |leader| leader.get()),
             raft_index: known.commit_index.get(),
             raft_term: known.term.get(),
             raft_applied_index: known.applied_index.get(),
-            errors: problems(&known),
+            errors: problems(&known, statistics.size.is_full()),
             is_learner,
             ..pb::StatusResponse::default()
         }))

@@ -129,11 +129,18 @@ impl Reading {
         let bytes = stored_bytes(&statistics);
         text.gauge(
             "etcd_mvcc_db_total_size_in_bytes",
-            "Bytes of keys, values and history",
+            "The counted size of data and history",
             bytes,
         );
         let about = "The same, because no space in between is unused";
         text.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", about, bytes);
+        if let Some(limit) = statistics.size.limit_bytes {
+            text.gauge(
+                "etcd_server_quota_backend_bytes",
+                "The limit of the store's size",
+                limit,
+            );
+        }
         text.gauge("etcd_debugging_mvcc_keys_total", "Keys", statistics.usage.keys);
         let revision = self.view.revision();
         text.gauge(

@@ -13,6 +13,7 @@ use super::docs::{ReadRefusals, WriteRefusals};
 use super::error::ApiResult;
 use super::idempotency::Bare;
 use super::query::NoQuery;
+use super::settings::SizeBody;
 
 /// A node and its view of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
@@ -101,6 +102,8 @@ struct StorageBody {
     history_entries: usize,
     /// The size of these versions in bytes.
     history_bytes: u64,
+    /// The size that counts towards the limit of the store, and this limit.
+    size: SizeBody,
 }
 
 /// A member of the cluster.
@@ -191,6 +194,7 @@ fn status_answer(app: &App) -> ApiResult<StatusAnswer> {
             compressed_raw_bytes: statistics.packed.raw_bytes,
             history_entries: statistics.history_entries,
             history_bytes: statistics.history_bytes,
+            size: statistics.size.into(),
         },
         machine: MachineBody {
             version: status.machine.version.get(),

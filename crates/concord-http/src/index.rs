@@ -161,15 +161,19 @@ pub(crate) struct IndexBody {
     /// Whether two records cannot have the same value.
     unique: bool,
     /// `ready`: complete. `filling`: existing records are being added. `partial`: contains only records written after
-    /// `since_revision`. `failed`: two records have the same value in a unique index.
+    /// `since_revision`. `failed`: see `failure`.
     state: &'static str,
+    /// For `failed`: `duplicate` if two records have the same value in a unique index, or `store_full` if the entries
+    /// exceed the limit of the store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<&'static str>,
     /// For `filling`: the number of keys that were processed.
     #[serde(skip_serializing_if = "Option::is_none")]
     keys_visited: Option<u64>,
     /// For `partial`: the revision after which records are indexed.
     #[serde(skip_serializing_if = "Option::is_none")]
     since_revision: Option<u64>,
-    /// For `failed`: the key of the second record with the same value.
+    /// For the failure `duplicate`: the key of the second record with the same value.
     #[serde(skip_serializing_if = "Option::is_none")]
     duplicate: Option<String>,
     /// The number of index entries.
@@ -180,6 +184,7 @@ impl IndexBody {
     fn new(status: &IndexStatus) -> Self {
         let definition = &status.definition;
         let (mut keys_visited, mut since_revision, mut duplicate) = (None, None, None);
+        let mut failure = None;
         let state = match &status.progress {
             IndexProgress::Ready => "ready",
             IndexProgress::Filling { keys } => {
@@ -190,7 +195,12 @@ impl IndexBody {
                 since_revision = Some(since.get());
                 "partial"
             }
+            IndexProgress::Failed { .. } if status.lacks_room => {
+                failure = Some("store_full");
+                "failed"
+            }
             IndexProgress::Failed { duplicate: key } => {
+                failure = Some("duplicate");
                 duplicate = Some(key.to_string());
                 "failed"
             }
@@ -201,6 +211,7 @@ impl IndexBody {
             prefix: String::from_utf8_lossy(definition.prefix()).into_owned(),
             unique: definition.is_unique(),
             state,
+            failure,
             keys_visited,
             since_revision,
             duplicate,

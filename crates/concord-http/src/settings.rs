@@ -1,19 +1,20 @@
 //! The settings that apply to the whole cluster.
 
 use concord_api::ReadParams;
-use concord_core::ids::Millis;
+use concord_core::ids::{Millis, NodeId};
 use concord_core::settings::{Compaction, Settings};
+use concord_core::view::StoreSize;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::answer::ok;
+use super::answer::{ok, unversioned};
 use super::app::{App, WriteParams};
 use super::body::Json;
 use super::condition::NoConditions;
 use super::docs::{ReadRefusals, WriteRefusals};
 use super::error::ApiResult;
-use super::idempotency::{IdempotencyHeader, IdempotencyParams};
-use super::query::{Nothing, Query};
+use super::idempotency::{Bare, IdempotencyHeader, IdempotencyParams};
+use super::query::{NoQuery, Nothing, Query};
 
 /// The settings that apply to the whole cluster.
 #[derive(Debug, Serialize, ToSchema)]
@@ -132,4 +133,67 @@ pub(crate) async fn configure(
         .shape(&app, idempotency, app.concord.configure(settings))?
         .await?;
     ok(SettingsBody::from(settings), revision)
+}
+
+/// The counted size of the store, which estimates its memory, and the limit of this size.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = StoreSize)]
+pub(crate) struct SizeBody {
+    /// The size of keys, values, indexes, leases, subscriptions and the policy, in bytes.
+    data_bytes: u64,
+    /// The part of `data_bytes` that indexes take.
+    index_bytes: u64,
+    /// The size of the history in bytes. It is compacted to make room for data.
+    history_bytes: u64,
+    /// The limit in bytes. Null: there is none.
+    limit_bytes: Option<u64>,
+    /// The voter whose memory decides the limit. Null: an operator has set the limit, or there is none.
+    limited_by: Option<u64>,
+    /// Whether the data has reached the limit, so that new data is rejected.
+    full: bool,
+}
+
+impl From<StoreSize> for SizeBody {
+    fn from(size: StoreSize) -> Self {
+        Self {
+            data_bytes: size.data_bytes,
+            index_bytes: size.index_bytes,
+            history_bytes: size.history_bytes,
+            limit_bytes: size.limit_bytes,
+            limited_by: size.limited_by.map(NodeId::get),
+            full: size.is_full(),
+        }
+    }
+}
+
+/// The size of the store and its limit, as far as this node has applied the log.
+#[utoipa::path(
+    get, path = "/api/v1/cluster/limit", tag = "cluster",
+    responses(
+        (status = 200, description = "The size and its limit", body = super::answer::Ok<SizeBody>),
+        ReadRefusals))]
+pub(crate) async fn limit(app: App, _: NoQuery) -> ApiResult {
+    unversioned(SizeBody::from(app.concord.statistics()?.size))
+}
+
+/// A new limit of the store's size.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LimitBody {
+    /// The limit in bytes, at least 1,048,576. Null: the limit follows the memory of the voters.
+    #[serde(deserialize_with = "required")]
+    limit_bytes: Option<u64>,
+}
+
+/// Sets the limit of the store's size for the whole cluster.
+#[utoipa::path(
+    put, path = "/api/v1/cluster/limit", tag = "cluster",
+    request_body = LimitBody,
+    responses(
+        (status = 200, description = "The new limit is in effect", body = super::answer::Ok<SizeBody>),
+        WriteRefusals))]
+pub(crate) async fn set_limit(app: App, _: NoQuery, _: Bare, Json(body): Json<LimitBody>) -> ApiResult {
+    unversioned(SizeBody::from(
+        app.concord.set_store_limit(body.limit_bytes).await?,
+    ))
 }

@@ -10,7 +10,7 @@ pub use concord_core::error::{Detail, ErrorKind};
 
 use concord_core::ids::Revision;
 use concord_core::record::Record;
-use concord_core::reply::RequestPart;
+use concord_core::reply::{Quota, RequestPart};
 
 pub use crate::compose::{OpenError, OpenErrorKind};
 
@@ -112,6 +112,12 @@ impl Error {
             Detail::Number(number) if found == name => Some(*number),
             Detail::Number(_) | Detail::Text(_) | _ => None,
         })
+    }
+
+    /// Returns whether the request was rejected because the store has reached the limit of its size.
+    pub fn is_store_full(&self) -> bool {
+        let quota = Detail::Text(Quota::StoreBytes.to_string());
+        self.details().any(|detail| detail == ("quota", &quota))
     }
 
     /// Returns the oldest revision that can be read, if the error contains it.

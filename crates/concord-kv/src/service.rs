@@ -10,6 +10,7 @@ mod quota;
 mod refusals;
 mod report;
 mod restore;
+mod size;
 mod tenants;
 pub(crate) mod uses;
 mod write;
@@ -25,7 +26,7 @@ use concord_core::ids::{NodeId, Revision, Timestamp};
 use concord_core::record::PinnedRecord;
 use concord_core::reply::{BatchUnit, Rejection, Reply};
 use concord_core::view::{KeyFilter, ReadView};
-use concord_core::{PolicyChange, Store, limits as core_limits};
+use concord_core::{Machine as _, PolicyChange, Store, limits as core_limits};
 use concord_query::Seal;
 use concord_raft::node::Node;
 use concord_raft::{NodeStatus, Published, ReadConsistency, ReadRequest, Views};
@@ -41,6 +42,7 @@ use crate::concord::BackupPlace;
 use crate::config::{CompressionConfig, Config};
 use crate::dead_members::Removals;
 use crate::error::{Error, ErrorKind};
+use crate::full_disk::Reserve;
 use crate::metrics::{Requests, TenantRequests};
 use crate::rates::ReadRates;
 use crate::slow::SlowLog;
@@ -160,6 +162,7 @@ pub struct Service {
     /// Locked while this node drives a restore.
     restore_turn: tokio::sync::Mutex<()>,
     removals: Removals,
+    reserve: Reserve,
     slow: SlowLog,
     authorizer: Arc<Authorizer>,
     passwords: Passwords,
@@ -185,6 +188,7 @@ impl Service {
         (traces, telemetry): (Traces, Telemetry),
         backups: BackupPlace,
     ) -> Self {
+        tokio::spawn(size::report(node.clone()));
         let views = node.views();
         let watches = Hub::new(
             views.clone(),
@@ -206,6 +210,7 @@ impl Service {
             backup_turn: Arc::default(),
             restore_turn: tokio::sync::Mutex::new(()),
             removals: Removals::default(),
+            reserve: Reserve::new(),
             slow: SlowLog::new(config.slow_request),
             rates: ReadRates::new(),
             tenants: TenantRequests::default(),
@@ -245,9 +250,23 @@ impl Service {
         self.views.load().view.revision()
     }
 
+    /// Returns whether the store rejects new data, as far as this node knows.
+    pub fn is_store_full(&self) -> bool {
+        self.views.peek(|latest| latest.view.size().is_full())
+    }
+
+    /// Returns whether this node has released its data to load a snapshot.
+    pub(crate) fn is_loading_snapshot(&self) -> bool {
+        self.views.peek(|latest| !Store::has_data(&latest.view))
+    }
+
     /// Returns the record that this node has applied for a key, so that a recipe can find the key that it has written.
     pub(crate) fn own_key(&self, key: &[u8]) -> (Option<PinnedRecord>, Revision) {
         let latest = self.views.load();
+        if !Store::has_data(&latest.view) {
+            // While a snapshot is loaded, the node knows no more than an empty one.
+            return (None, Revision::EMPTY);
+        }
         (latest.view.get_pinned(key), latest.view.revision())
     }
 
@@ -577,6 +596,7 @@ impl Service {
     pub fn status(&self, caller: &Caller) -> Result<(NodeStatus, AuthorizedView), Error> {
         let seen = self.view_now(caller, &Read::Status)?;
         let mut status = self.node.status();
+        status.warnings.extend(size::warnings(seen.view()));
         status.warnings.extend(self.audit.warning());
         status.warnings.extend(self.openness(seen.view()));
         Ok((status, seen))

@@ -172,7 +172,7 @@ impl<M: Machine> Reads<M> {
         let is_enough = request
             .min_revision
             .is_none_or(|least| M::revision_of(&published.view) >= least);
-        (is_fresh && is_enough).then_some(published)
+        (is_fresh && is_enough && M::has_data(&published.view)).then_some(published)
     }
 
     /// Returns a view that is as fresh as the request requires.

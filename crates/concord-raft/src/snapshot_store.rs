@@ -31,12 +31,17 @@ pub use read::SnapshotReader;
 pub use write::{SnapshotReceiver, SnapshotWriter};
 
 use crate::container::{Draft, Head};
+use crate::os::usable_memory_bytes;
 use crate::ports::{Disk, OpenMode};
 use crate::small_file::{TEMPORARY, sync_directory, sync_parent};
 use crate::storage_error::StorageError;
 use crate::types::LogId;
 
 const EXTENSION: &str = ".snap";
+/// A state that needs less than this part of the process's memory stays in use while a snapshot is loaded.
+const STATE_KEPT_PART: u64 = 6;
+/// A smaller state always stays. Simulations therefore do not depend on the memory of their machine.
+const STATE_SMALL_BYTES: u64 = 16 << 20;
 
 /// The snapshot files of one node.
 #[derive(Clone, Debug)]
@@ -46,6 +51,8 @@ pub struct SnapshotStore {
     /// Numbers the temporary files, so that a snapshot being built and one being received use different names.
     started: Arc<AtomicU64>,
     damaged: Arc<AtomicBool>,
+    /// The memory that the node's current state needs.
+    state_bytes: Arc<AtomicU64>,
 }
 
 /// A complete snapshot on this node's disk. Cheap to clone.
@@ -88,7 +95,20 @@ impl SnapshotStore {
             disk,
             started: Arc::default(),
             damaged: Arc::default(),
+            state_bytes: Arc::default(),
         }
+    }
+
+    /// Records the memory that the node's current state needs.
+    pub(crate) fn note_state_bytes(&self, bytes: Option<u64>) {
+        self.state_bytes.store(bytes.unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// Returns whether a snapshot can be loaded while the current state is still in memory.
+    pub(crate) fn has_memory_for_two(&self) -> bool {
+        let bytes = self.state_bytes.load(Ordering::Relaxed);
+        bytes < STATE_SMALL_BYTES
+            || usable_memory_bytes().is_none_or(|usable| bytes < usable / STATE_KEPT_PART)
     }
 
     /// Returns the snapshots, oldest first. Reads only their headers.

@@ -42,6 +42,14 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
+    /// Show the size of the store and its limit, or set the limit.
+    Limit {
+        /// The new limit, for example 512MiB or 2GiB. With `auto`, the limit follows the memory of the voters.
+        #[arg(value_name = "SIZE", value_parser = bound_of_size)]
+        limit: Option<Bound>,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     /// Show or change the replicated settings of the cluster.
     #[command(args_conflicts_with_subcommands = true)]
     Settings {
@@ -94,6 +102,26 @@ fn bound(text: &str) -> Result<Bound, String> {
             .map(|number| Bound(Some(number)))
             .map_err(|_| "must be a whole number or `none`".to_owned()),
     }
+}
+
+fn bound_of_size(text: &str) -> Result<Bound, String> {
+    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
+    if text == "auto" {
+        return Ok(Bound(None));
+    }
+    let unit = text.trim_start_matches(|letter: char| letter.is_ascii_digit());
+    let number = text
+        .strip_suffix(unit)
+        .and_then(|number| number.parse::<u64>().ok());
+    let power = UNITS
+        .iter()
+        .position(|known| unit.is_empty() || unit.trim() == *known);
+    let bytes = number
+        .zip(power)
+        .and_then(|(number, power)| number.checked_mul(1 << (10 * power)));
+    let bytes =
+        bytes.ok_or("must be `auto`, or a whole number of bytes, KiB, MiB, GiB or TiB, such as 512MiB")?;
+    Ok(Bound(Some(bytes)))
 }
 
 fn bound_of_time(text: &str) -> Result<Bound, String> {

@@ -51,7 +51,9 @@ async fn problems_have_the_words_of_etcd() {
         "etcdserver: no leader".to_owned(),
         format!("memberID:{id} alarm:NOSPACE "),
     ];
-    assert_eq!(problems(&known), expected);
+    assert_eq!(problems(&known, false), expected);
+    known.disk_full = false;
+    assert_eq!(problems(&known, true), expected);
     db.shutdown().await.unwrap();
 }
 

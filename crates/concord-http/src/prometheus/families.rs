@@ -456,6 +456,27 @@ static FAMILIES: &[Family] = &[
         read: |from, out| only(out, from.statistics.history_bytes),
     },
     Family {
+        name: "store_data_bytes",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "Counted size of keys, values, indexes and leases, which the limit of the store applies to",
+        read: |from, out| only(out, from.statistics.size.data_bytes),
+    },
+    Family {
+        name: "store_history_bytes",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "Counted size of the history, which is compacted to make room for data",
+        read: |from, out| only(out, from.statistics.size.history_bytes),
+    },
+    Family {
+        name: "store_limit_bytes",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "Limit of the store, at which it rejects new data",
+        read: |from, out| known(out, from.statistics.size.limit_bytes.map(number)),
+    },
+    Family {
         name: "leases",
         kind: Kind::Gauge,
         labels: &[],
@@ -725,6 +746,13 @@ static FAMILIES: &[Family] = &[
         labels: &[],
         about: "Memory that the process uses",
         read: |from, out| known(out, from.process.resident_bytes.map(number)),
+    },
+    Family {
+        name: "memory_limit_bytes",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "Memory that the process may use",
+        read: |from, out| known(out, from.process.memory_limit_bytes.map(number)),
     },
     Family {
         name: "cpu_seconds",

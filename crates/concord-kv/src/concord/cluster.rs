@@ -5,6 +5,7 @@ use std::time::Duration;
 use concord_auth::AdminAction;
 use concord_core::Store;
 use concord_core::ids::{LogIndex, NodeId};
+use concord_core::view::StoreSize;
 use concord_raft::NodeStatus;
 use concord_raft::node::Node;
 use tokio::time::Instant;
@@ -57,7 +58,12 @@ impl Concord {
         // The reason why a node cannot join a cluster is more useful than the fact that it is not a member.
         let trouble = running.trouble().filter(|_| status.stopped.is_none());
         let starting = || running.unfinished_start().map(str::to_owned);
-        match trouble.or_else(|| status.unready.clone()).or_else(starting) {
+        let loading = || {
+            let is_loading = self.service().is_loading_snapshot();
+            is_loading.then(|| "this node is loading a snapshot from the leader".to_owned())
+        };
+        let unready = trouble.or_else(|| status.unready.clone());
+        match unready.or_else(loading).or_else(starting) {
             Some(reason) => Readiness::NotReady { reason },
             None => Readiness::Ready,
         }
@@ -186,6 +192,23 @@ impl Concord {
             Ok(node.status().snapshot_index)
         };
         self.administer(AdminAction::Snapshot, Facts::new(), snapshot)
+            .await
+    }
+
+    /// Sets the limit of the store's size for the whole cluster, in bytes, and returns the size with the new limit.
+    /// With `None`, the limit follows the memory of the voters, as it does by default. [`Concord::statistics`]
+    /// shows both.
+    ///
+    /// At the limit, requests that add data fail with `quota_exceeded`. A limit below the current size deletes no keys.
+    ///
+    /// # Errors
+    ///
+    /// `invalid_request` for less than 1 MiB; `unsupported` while a member runs a release before 0.3.0; otherwise
+    /// those of a write.
+    pub async fn set_store_limit(&self, bytes: Option<u64>) -> Result<StoreSize, Error> {
+        let timeout = self.request_timeout();
+        self.service()
+            .set_store_limit(self.caller(), bytes, timeout)
             .await
     }
 

@@ -113,7 +113,8 @@ impl Concord {
     /// # Errors
     ///
     /// `not_found` if the index does not exist; `not_ready` while it is being built; `unique_violation` if building
-    /// it failed because of duplicate values; `invalid_request` if the limit is out of range, the cursor belongs to
+    /// it failed because of duplicate values; `quota_exceeded` if it failed at the limit of the store;
+    /// `invalid_request` if the limit is out of range, the cursor belongs to
     /// another lookup, or a float is not finite; `batch_too_large` if too many changes have happened since the
     /// requested revision; otherwise those of [`Concord::get`].
     ///

@@ -3,7 +3,7 @@
 use concord_auth::{Denied, PolicyError};
 use concord_core::key::InvalidKey;
 use concord_core::limits as core_limits;
-use concord_core::reply::Rejection;
+use concord_core::reply::{Quota, Rejection};
 use concord_core::view::ViewError;
 use concord_query::InvalidCursor;
 use concord_raft::node::SnapshotError;
@@ -130,6 +130,14 @@ impl From<Rejection> for Error {
                 error.with("lease", lease.get())
             }
             Rejection::QuotaExceeded { quota, limit } => {
+                let error = if quota == Quota::StoreBytes {
+                    error.with_message(format!(
+                        "the store has no room for this data: its limit is {limit} bytes; delete data, give the \
+                         voters more memory, or see `concord cluster limit`"
+                    ))
+                } else {
+                    error
+                };
                 error.with("quota", quota.to_string()).with("limit", limit)
             }
             Rejection::RateLimited { retry_after_ms } => error.with(RETRY_AFTER_MS, retry_after_ms),
@@ -208,8 +216,6 @@ impl From<ProposeError> for Error {
 
 #[cfg(test)]
 mod tests {
-    use concord_core::reply::Quota;
-
     use super::*;
 
     /// `docs/http-api.md` lists the names.

@@ -19,7 +19,6 @@ use super::{FRESH, Service, is_refusal, number};
 use crate::authorizer::{Caller, unauthorized};
 use crate::compression::{self, CompressionMode};
 use crate::error::{Error, ErrorKind};
-use crate::full_disk::gives_space_back;
 use crate::not_found::{Named, refusal};
 
 /// A command that was authorized by one revision of the policy.
@@ -191,23 +190,15 @@ impl Service {
         let command = command.into_request();
         // Rejects what apply would reject, before it takes space in the log.
         command.check(number(self.value_bytes_max))?;
-        self.check_disk(&command)?;
+        if self.node.is_disk_full() {
+            self.reserve.admit(&command)?;
+        }
         compression::encode(self.compression, packing, command).await
     }
 
     async fn send(&self, request: Bytes, deadline: Instant) -> Result<Result<Reply, Rejection>, Error> {
         let proposed = self.propose_traced(request, deadline).await;
         Ok(compression::unpacked(proposed?).await?.into_result())
-    }
-
-    /// Checks that a full disk can take the command. The remaining space of the log is reserved for votes and for
-    /// commands that free space.
-    fn check_disk(&self, command: &Command) -> Result<(), Error> {
-        if !self.node.is_disk_full() || gives_space_back(command) {
-            return Ok(());
-        }
-        let message = "the disk of this node is full: it accepts no new data, only deletes and compaction";
-        Err(Error::new(ErrorKind::Overloaded, message).with("reason", "disk_full".to_owned()))
     }
 }
 

@@ -261,8 +261,9 @@ impl SnapshotInbox {
         mut duplex: Duplex,
     ) {
         let answer = self.receive(&raft, peer, cluster_id, known, &mut duplex).await;
-        if let Err(refusal) = &answer {
-            tracing::warn!(%peer, %refusal, "cannot install a snapshot from a peer");
+        match &answer {
+            Ok(_) => tracing::info!(%peer, "received a snapshot from the leader"),
+            Err(refusal) => tracing::warn!(%peer, %refusal, "cannot install a snapshot from a peer"),
         }
         // The send fails if the sender has already closed the stream.
         drop(duplex.sender.send(message::encode_answer(&answer)).await);
@@ -286,11 +287,14 @@ impl SnapshotInbox {
         check_sender(peer, &begin.vote)?;
         self.history.check_snapshot(raft, &begin)?;
         let _busy = Busy::enter(self, begin.total_bytes)?;
+        tracing::info!(%peer, size_bytes = begin.total_bytes, "receiving a snapshot from the leader");
         let file = self.receive_file(&begin, cluster_id, duplex).await?;
         if with_meta(file.clone()).meta != begin.meta {
             return Err(Refusal::for_good("the snapshot does not match its description"));
         }
-        self.read::<M>(&file, known).await;
+        if self.store.has_memory_for_two() {
+            self.read::<M>(&file, known).await;
+        }
         let installed = raft.install_full_snapshot(begin.vote, with_meta(file)).await;
         Ok(SnapshotAnswer {
             vote: installed.map_err(stopped)?.vote,
@@ -298,7 +302,7 @@ impl SnapshotInbox {
     }
 
     /// Restores the state machine from a snapshot before it is installed. openraft accepts no votes and no entries
-    /// during an installation, so that step must be short. If a file cannot be read, the installation reports the
+    /// during an installation, so that step should be short. If a file cannot be read, the installation reports the
     /// error.
     async fn read<M: Machine>(&self, file: &SnapshotFile, known: MachineVersion) {
         let (source, blocking) = (file.clone(), self.blocking);

@@ -361,6 +361,22 @@ impl<M: Machine> StateMachine<M> {
         Ok(())
     }
 
+    /// Frees the memory of the state, before a snapshot replaces it. Reads wait until then. If the snapshot cannot be
+    /// loaded, the node stops, so no entry is applied to the empty machine.
+    async fn release_state(&mut self) {
+        let published = self.publisher.views().load();
+        let Some(bare) = M::without_data(&published.view) else {
+            return;
+        };
+        tracing::info!(
+            "releasing the current state to make room for a snapshot: reads wait until it is loaded"
+        );
+        let clock = M::clock_of(&bare);
+        self.publisher.publish(bare, published.applied, clock);
+        let machine = std::mem::replace(self.machine.get_mut(), M::empty());
+        self.files.blocking.run(move || drop((machine, published))).await;
+    }
+
     /// Publishes a state for which no caller can wait: a snapshot, or the state recovered at the start.
     fn publish_recovered(&mut self) {
         self.publish(&mut Burst::new());
@@ -373,6 +389,7 @@ impl<M: Machine> StateMachine<M> {
         let view = self.machine.get_mut().view();
         let clock = M::clock_of(&view);
         let size_bytes = M::size_of(&view);
+        self.files.store.note_state_bytes(size_bytes);
         self.publisher.publish(view, applied, clock);
         self.sole_voter.published(self.applied, &self.membership);
         for (responder, replies) in burst.waiting.drain(..) {
@@ -476,6 +493,9 @@ impl<M: Machine> RaftStateMachine<TypeConfig<M>> for StateMachine<M> {
         let restored = match snapshot.take_machine() {
             Some(machine) => machine,
             None => {
+                if !self.files.store.has_memory_for_two() {
+                    self.release_state().await;
+                }
                 let restore = move || recover::restore::<M>(&snapshot, blocking.host(), known);
                 self.files.persist(restore).await?
             }

@@ -305,6 +305,10 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     /// Answers all waiters that the latest view satisfies.
     fn published(&mut self) {
         let latest = self.views.load();
+        if !M::has_data(&latest.view) {
+            // The node is loading a snapshot. All reads wait for its view.
+            return;
+        }
         for (index, waiters) in mem::take(&mut self.settling) {
             if latest.applied >= index || mutant!("read-does-not-wait-for-apply") {
                 self.early.extend(waiters);

@@ -68,6 +68,7 @@ const ELSEWHERE: [&str; 4] = [
 async fn every_metric_is_served_as_the_table_says() {
     let cluster = Cluster::start(3).await;
     let db = cluster.node(0);
+    db.set_store_limit(Some(1 << 30)).await.unwrap();
     db.put("k", "v").await.unwrap();
     db.get("k").strong().await.unwrap();
     db.delete("k").if_version(7).await.unwrap_err();
@@ -127,6 +128,7 @@ async fn every_metric_is_served_as_the_table_says() {
     if !cfg!(target_os = "linux") {
         expected.extend([
             "memory_resident_bytes",
+            "memory_limit_bytes",
             "cpu_seconds",
             "open_files",
             "open_files_max",

@@ -266,6 +266,12 @@ fn exchanges_of_administrators() -> Vec<Exchange> {
         ),
         ("get", "/api/v1/status", "/status", Json::Null),
         ("get", "/api/v1/cluster/settings", "/cluster/settings", Json::Null),
+        (
+            "put",
+            "/api/v1/cluster/limit",
+            "/cluster/limit",
+            json!({"limit_bytes": null}),
+        ),
     ]
 }
 
