@@ -81,6 +81,7 @@ pub(super) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(cluster::snapshot))
         .routes(routes!(cluster::compact))
         .routes(routes!(settings::settings, settings::configure))
+        .routes(routes!(settings::limit, settings::set_limit))
         .merge(administration())
         .split_for_parts();
     docs::complete(&mut document);
