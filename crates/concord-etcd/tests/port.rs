@@ -99,6 +99,40 @@ fn http_client() -> reqwest::Client {
 }
 
 #[tokio::test]
+async fn a_full_store_has_the_error_the_alarm_and_the_metric_of_etcd() {
+    let node = Node::start().await;
+    node.0
+        .put("k", vec![0_u8; 1 << 20])
+        .compress(false)
+        .await
+        .unwrap();
+    node.0.set_store_limit(Some(1 << 20)).await.unwrap();
+    let post = async |path: &str, body: &'static str| {
+        let response = http_client().post(node.url(path)).body(body).send().await;
+        response.unwrap().text().await.unwrap()
+    };
+    let put = r#"{"key":"YQ==","value":"YQ=="}"#;
+    assert!(post("/v3/kv/put", put).await.contains("database space exceeded"));
+    assert!(
+        post("/v3/lease/grant", r#"{"TTL":9}"#)
+            .await
+            .contains("database space exceeded")
+    );
+    assert!(post("/v3/maintenance/alarm", "{}").await.contains("NOSPACE"));
+    assert!(
+        node.get("/metrics")
+            .await
+            .1
+            .contains("etcd_server_quota_backend_bytes 1048576")
+    );
+
+    post("/v3/kv/deleterange", r#"{"key":"aw=="}"#).await;
+    assert!(!post("/v3/maintenance/alarm", "{}").await.contains("NOSPACE"));
+    assert!(post("/v3/kv/put", put).await.contains("revision"));
+    node.0.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn pages_answer_as_those_of_etcd() {
     let node = Node::start().await;
     let version = r#"{"etcdserver":"3.5.13","etcdcluster":"3.5.0"}"#;

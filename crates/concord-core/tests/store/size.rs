@@ -139,7 +139,7 @@ fn a_full_store_rejects_what_adds_data_and_nothing_else() {
     };
     let adding = [
         put_command("new", "v"),
-        put_command("lock", "a longer value"),
+        put_command("k1", &(value() + "longer")),
         Command::PutMany { items: vec![item] },
         Command::Increment {
             key: key("counter"),

@@ -1,1 +1,144 @@
-//! A cluster at the limit of its store.
+//! A cluster at the limit of its store, whose processes have little memory.
+
+#![cfg(target_os = "linux")]
+
+use std::process::Command;
+use std::time::Duration;
+
+use bytes::Bytes;
+use concord_server::client::{Client, ClientError, Request};
+use serde_json::{Value, json};
+
+use crate::process::{Cluster, Node, PATIENCE, eventually, run, status};
+
+const MIB: u64 = 1 << 20;
+const MEMORY: u64 = 320 * MIB;
+/// The default limit for this memory.
+const LIMIT: u64 = 64 * MIB;
+const VALUE_BYTES: usize = 250_000;
+
+fn start(node: &mut Node) {
+    // A follower that was away needs a snapshot.
+    node.settings("[snapshot]\nlog_entries_kept = 0\n");
+    let whole = node.command();
+    let mut limited = Command::new("sh");
+    let script = format!("ulimit -d {}; exec \"$@\"", MEMORY >> 10);
+    limited.args(["-c", &script, "sh"]);
+    limited.arg(whole.get_program()).args(whole.get_args());
+    node.start_as(limited);
+}
+
+async fn three_nodes() -> (Cluster, Client) {
+    let mut cluster = Cluster::of(3);
+    cluster.nodes.iter_mut().for_each(start);
+    cluster.ready().await;
+    let client = patient(&cluster.nodes[0]);
+    eventually("the limit follows the memory", async || {
+        (size(&client).await?["limit_bytes"] == LIMIT).then_some(())
+    })
+    .await;
+    (cluster, client)
+}
+
+fn patient(node: &Node) -> Client {
+    Client::new([node.http.to_string()], PATIENCE - Duration::from_secs(1)).unwrap()
+}
+
+async fn size(client: &Client) -> Option<Value> {
+    Some(status(client).await.ok()?["storage"]["size"].take())
+}
+
+async fn send(client: &Client, request: Request) -> Value {
+    client.send(&request).await.unwrap().data().unwrap()
+}
+
+async fn put(client: &Client, key: &str) -> Result<(), ClientError> {
+    let request = Request::put(format!("/api/v1/kv/{key}")).query("compress", Some(false));
+    let value = Bytes::from(vec![7; VALUE_BYTES]);
+    let request = request.body("application/octet-stream", value).timed().harmless();
+    client.send(&request).await.map(drop)
+}
+
+/// Writes values until the store is full, and returns their keys.
+async fn fill(client: &Client, prefix: &str) -> Vec<String> {
+    let mut keys = Vec::new();
+    loop {
+        let key = format!("{prefix}{}", keys.len());
+        if let Err(error) = put(client, &key).await {
+            assert_eq!(error.details()["quota"], "bytes of the store", "{error}");
+            return keys;
+        }
+        keys.push(key);
+    }
+}
+
+async fn delete(client: &Client, keys: &[String]) {
+    let request = Request::post("/api/v1/kv/bulk/delete").json(&json!({ "keys": keys }));
+    send(client, request).await;
+}
+
+fn printed(node: &Node, words: &[&str]) -> String {
+    let output = run(node, words);
+    assert!(output.status.success(), "{words:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[tokio::test]
+async fn a_full_cluster_restarts_makes_a_backup_and_accepts_data_after_deletes() {
+    let (mut cluster, client) = three_nodes().await;
+    let numbers: Vec<u32> = (0..1_000).collect();
+    for n in 0..20 {
+        let request = Request::put(format!("/api/v1/kv/numbers:{n}"));
+        send(&client, request.json(&json!({ "value": numbers }))).await;
+    }
+    let keys = fill(&client, "a").await;
+    assert!(keys.len() > 200, "{}", keys.len());
+
+    for node in &mut cluster.nodes {
+        node.kill();
+        start(node);
+    }
+    cluster.ready().await;
+    let node = &cluster.nodes[0];
+    assert_eq!(put(&client, "more").await.unwrap_err().code(), "quota_exceeded");
+    assert!(printed(node, &["status"]).contains("warning: the store is full"));
+    send(&client, Request::post("/api/v1/backups").timed()).await;
+
+    delete(&client, &keys[..2]).await;
+    let index = ["index", "create", "i", "$[*]", "--prefix", "numbers:", "--wait"];
+    assert!(printed(node, &index).contains("failed: the store is full"));
+
+    delete(&client, &keys[2..102]).await;
+    assert!(fill(&client, "b").await.len().abs_diff(102) <= 1);
+    assert!(cluster.nodes.iter_mut().all(|node| node.ended().is_none()));
+}
+
+/// The operator has raised the limit so far that no node can hold the store twice.
+#[tokio::test]
+async fn a_follower_installs_a_snapshot_that_does_not_fit_beside_its_state() {
+    let (mut cluster, client) = three_nodes().await;
+    let raised = printed(&cluster.nodes[0], &["cluster", "limit", "170MiB"]);
+    assert!(raised.contains("an operator"), "{raised}");
+    let keys = fill(&client, "a").await;
+    let has = async |client: &Client, count: usize| {
+        eventually("the follower has caught up", async || {
+            (status(client).await.ok()?["storage"]["keys"] == count).then_some(())
+        })
+        .await;
+    };
+    let follower = patient(&cluster.nodes[2]);
+    has(&follower, keys.len()).await;
+
+    cluster.nodes[2].kill();
+    cluster.leader().await;
+    for key in keys.chunks(1).take(3) {
+        delete(&client, key).await;
+    }
+    for node in &cluster.nodes[..2] {
+        send(&patient(node), Request::post("/api/v1/cluster/snapshot").timed()).await;
+    }
+    start(&mut cluster.nodes[2]);
+    has(&follower, keys.len() - 3).await;
+    assert!(cluster.nodes[2].log().contains("releasing the current state"));
+    assert_eq!(size(&follower).await, size(&client).await);
+}
