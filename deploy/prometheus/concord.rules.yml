@@ -234,6 +234,16 @@ groups:
           summary: "tenant {{ $labels.tenant }} has used {{ $value | humanizePercentage }} of a quota"
           description: "Concord rejects writes over the quota. See `concord tenant show {{ $labels.tenant }}`, then raise the quota with `concord tenant update`."
           runbook: "docs/runbook.md#concordtenantnearquota"
+      - alert: ConcordWrongPasswords
+        expr: |-
+          rate(concord_logins_total{result="wrong_password"}[5m]) > 0.5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} receives many wrong passwords"
+          description: "A client has an old password, or someone guesses. The log names the user and the address."
+          runbook: "docs/runbook.md#concordwrongpasswords"
       - alert: ConcordAuditLinesLost
         expr: |-
           increase(concord_audit_lost_total[15m]) > 0 or concord_audit_failing == 1

@@ -221,6 +221,13 @@ fn check_leases(store: &Store) -> Result<(), Violation> {
             counted.entry(lease).or_default().push(key);
         }
     }
+    let mut of_tenants = crate::tree::Tree::new();
+    for (_, cell) in state.leases.iter() {
+        crate::lease::counted::add(&mut of_tenants, &LeaseCell::stored(&cell));
+    }
+    hold("I19", of_tenants.iter().eq(state.tenant_leases.iter()), || {
+        "the leases of tenants are miscounted".into()
+    })?;
     let mut deadlines = BTreeSet::new();
     let mut entries = 0;
     for (key, cell) in state.leases.iter() {

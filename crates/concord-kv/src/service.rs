@@ -553,7 +553,7 @@ impl Service {
         Watcher::open(
             &self.watches,
             plan,
-            WatchAccess::new(&self.authorizer, caller, seen),
+            WatchAccess::new(&self.authorizer, caller, seen).counted(&self.watches, seen.view())?,
         )
     }
 

@@ -401,7 +401,8 @@ impl<M: Machine> StateMachine<M> {
                 watching.observer.entry(&event);
             }
         }
-        self.backlog.applied(applied.get(), burst.bytes as u64, size_bytes);
+        self.backlog
+            .applied(applied.get(), burst.bytes as u64, size_bytes);
         if let Some(began) = burst.began.take() {
             let stats = &self.files.stats;
             stats.apply_micros.record_time(began.elapsed());

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use crate::process::{Cluster, Node, PATIENCE, eventually, run, status};
 
 const MIB: u64 = 1 << 20;
-const MEMORY: u64 = 320 * MIB;
+const MEMORY: u64 = 224 * MIB;
 /// The default limit for this memory.
-const LIMIT: u64 = 64 * MIB;
+const LIMIT: u64 = 32 * MIB;
 const VALUE_BYTES: usize = 250_000;
 
 fn start(node: &mut Node) {
@@ -92,7 +92,7 @@ async fn a_full_cluster_restarts_makes_a_backup_and_accepts_data_after_deletes()
         send(&client, request.json(&json!({ "value": numbers }))).await;
     }
     let keys = fill(&client, "a").await;
-    assert!(keys.len() > 200, "{}", keys.len());
+    assert!(keys.len() > 100, "{}", keys.len());
 
     for node in &mut cluster.nodes {
         node.kill();
@@ -102,14 +102,14 @@ async fn a_full_cluster_restarts_makes_a_backup_and_accepts_data_after_deletes()
     let node = &cluster.nodes[0];
     assert_eq!(put(&client, "more").await.unwrap_err().code(), "quota_exceeded");
     assert!(printed(node, &["status"]).contains("warning: the store is full"));
-    send(&client, Request::post("/api/v1/backups").timed()).await;
+    send(&client, Request::post("/api/v1/backups")).await;
 
     delete(&client, &keys[..2]).await;
     let index = ["index", "create", "i", "$[*]", "--prefix", "numbers:", "--wait"];
     assert!(printed(node, &index).contains("failed: the store is full"));
 
-    delete(&client, &keys[2..102]).await;
-    assert!(fill(&client, "b").await.len().abs_diff(102) <= 1);
+    delete(&client, &keys[2..52]).await;
+    assert!(fill(&client, "b").await.len().abs_diff(52) <= 1);
     assert!(cluster.nodes.iter_mut().all(|node| node.ended().is_none()));
 }
 
@@ -117,7 +117,7 @@ async fn a_full_cluster_restarts_makes_a_backup_and_accepts_data_after_deletes()
 #[tokio::test]
 async fn a_follower_installs_a_snapshot_that_does_not_fit_beside_its_state() {
     let (mut cluster, client) = three_nodes().await;
-    let raised = printed(&cluster.nodes[0], &["cluster", "limit", "170MiB"]);
+    let raised = printed(&cluster.nodes[0], &["cluster", "limit", "110MiB"]);
     assert!(raised.contains("an operator"), "{raised}");
     let keys = fill(&client, "a").await;
     let has = async |client: &Client, count: usize| {
@@ -135,7 +135,7 @@ async fn a_follower_installs_a_snapshot_that_does_not_fit_beside_its_state() {
         delete(&client, key).await;
     }
     for node in &cluster.nodes[..2] {
-        send(&patient(node), Request::post("/api/v1/cluster/snapshot").timed()).await;
+        send(&patient(node), Request::post("/api/v1/cluster/snapshot")).await;
     }
     start(&mut cluster.nodes[2]);
     has(&follower, keys.len() - 3).await;

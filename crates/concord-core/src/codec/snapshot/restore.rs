@@ -14,7 +14,7 @@ use crate::idempotency::{Remembered, check_name};
 use crate::ids::{LeaseId, LogIndex, Revision, Timestamp};
 use crate::index::{Fill, Index};
 use crate::key::{check_key, namespace_of};
-use crate::lease::{LeaseCell, attached, decode_lease_key};
+use crate::lease::{LeaseCell, attached, counted, decode_lease_key};
 use crate::limits::{
     COMPACTION_MARKS_MAX, INDEXES_MAX, NAMESPACES_MAX, POLICY_BYTES_MAX, POLICY_KEY_BYTES_MAX,
     POLICY_RECORD_BYTES_MAX, POLICY_RECORDS_MAX, SUBSCRIPTIONS_MAX,
@@ -420,6 +420,7 @@ impl StoreRestorer {
         let keys = attached::count(&self.state.lease_keys, id);
         self.leases_missing = self.leases_missing.saturating_sub(usize::from(keys > 0));
         self.expiry.insert_lease(lease.expires_at, id, keys);
+        counted::add(&mut self.state.tenant_leases, &lease);
         self.state.leases.set(key, cell);
         Ok(())
     }
