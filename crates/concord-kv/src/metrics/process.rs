@@ -3,7 +3,7 @@
 use std::fs::{read_dir, read_to_string};
 use std::path::Path;
 
-use concord_raft::os::{OsDisk, usable_memory_bytes};
+use concord_raft::os::OsDisk;
 use concord_raft::ports::Disk as _;
 
 /// The number of clock ticks per second in which Linux reports processor time, on every architecture that Rust
@@ -15,8 +15,6 @@ const TICKS_PER_SECOND: f64 = 100.0;
 pub struct Process {
     /// The resident memory in bytes.
     pub resident_bytes: Option<u64>,
-    /// The memory that the process may use, in bytes.
-    pub memory_limit_bytes: Option<u64>,
     /// The processor time since the start, in seconds.
     pub cpu_seconds: Option<f64>,
     /// The number of open files and connections.
@@ -36,7 +34,6 @@ impl Process {
         Self {
             resident_bytes: value_of(&text("/proc/self/status"), "VmRSS:")
                 .and_then(|kib| kib.checked_mul(1_024)),
-            memory_limit_bytes: usable_memory_bytes(),
             cpu_seconds: ticks(USER_TIME)
                 .zip(ticks(SYSTEM_TIME))
                 .map(|(user, system)| user + system),

@@ -17,9 +17,8 @@ const MEMORY: u64 = 224 * MIB;
 const LIMIT: u64 = 32 * MIB;
 const VALUE_BYTES: usize = 250_000;
 
+/// Starts a node with little memory.
 fn start(node: &mut Node) {
-    // A follower that was away needs a snapshot.
-    node.settings("[snapshot]\nlog_entries_kept = 0\n");
     let whole = node.command();
     let mut limited = Command::new("sh");
     let script = format!("ulimit -d {}; exec \"$@\"", MEMORY >> 10);
@@ -28,9 +27,15 @@ fn start(node: &mut Node) {
     node.start_as(limited);
 }
 
-async fn three_nodes() -> (Cluster, Client) {
+/// Starts three nodes. The first `roomy` ones have all memory of the machine.
+async fn three_nodes(roomy: usize) -> (Cluster, Client) {
     let mut cluster = Cluster::of(3);
-    cluster.nodes.iter_mut().for_each(start);
+    for node in &cluster.nodes {
+        // A follower that was away needs a snapshot.
+        node.settings("[snapshot]\nlog_entries_kept = 0\n");
+    }
+    cluster.nodes[roomy..].iter_mut().for_each(start);
+    cluster.start_all();
     cluster.ready().await;
     let client = patient(&cluster.nodes[0]);
     eventually("the limit follows the memory", async || {
@@ -85,7 +90,7 @@ fn printed(node: &Node, words: &[&str]) -> String {
 
 #[tokio::test]
 async fn a_full_cluster_restarts_makes_a_backup_and_accepts_data_after_deletes() {
-    let (mut cluster, client) = three_nodes().await;
+    let (mut cluster, client) = three_nodes(0).await;
     let numbers: Vec<u32> = (0..1_000).collect();
     for n in 0..20 {
         let request = Request::put(format!("/api/v1/kv/numbers:{n}"));
@@ -113,11 +118,11 @@ async fn a_full_cluster_restarts_makes_a_backup_and_accepts_data_after_deletes()
     assert!(cluster.nodes.iter_mut().all(|node| node.ended().is_none()));
 }
 
-/// The operator has raised the limit so far that no node can hold the store twice.
+/// The operator has raised the limit so far that the follower cannot hold the store twice.
 #[tokio::test]
 async fn a_follower_installs_a_snapshot_that_does_not_fit_beside_its_state() {
-    let (mut cluster, client) = three_nodes().await;
-    let raised = printed(&cluster.nodes[0], &["cluster", "limit", "110MiB"]);
+    let (mut cluster, client) = three_nodes(2).await;
+    let raised = printed(&cluster.nodes[0], &["cluster", "limit", "96MiB"]);
     assert!(raised.contains("an operator"), "{raised}");
     let keys = fill(&client, "a").await;
     let has = async |client: &Client, count: usize| {

@@ -2,9 +2,11 @@
 
 use std::sync::atomic::Ordering;
 
+use concord_raft::os::usable_memory_bytes;
+
 use super::samples::{
-    count, counts, each_certificate, each_direction, each_dropped_packet, each_refusal, each_span, known,
-    number, one, only, put,
+    each_certificate, each_direction, each_dropped_packet, each_refusal, each_span, known, number, one, only,
+    put,
 };
 use super::{Family, Kind};
 
@@ -181,7 +183,7 @@ pub(super) static FAMILIES: &[Family] = &[
         kind: Kind::Gauge,
         labels: &[],
         about: "Memory that the process may use",
-        read: |from, out| known(out, from.process.memory_limit_bytes.map(number)),
+        read: |_, out| known(out, usable_memory_bytes().map(number)),
     },
     Family {
         name: "cpu_seconds",
