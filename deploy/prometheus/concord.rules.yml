@@ -156,6 +156,7 @@ groups:
       - alert: ConcordFilesRunOut
         expr: |-
           concord_open_files > 0.9 * concord_open_files_max or concord_http_connections > 0.9 * concord_http_connections_max
+          or concord_etcd_connections > 0.9 * concord_etcd_connections_max
         for: 5m
         labels:
           severity: warning
@@ -163,6 +164,16 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value }} files or connections open, close to its limit"
           description: "Raise the limit (LimitNOFILE, ulimit -n), or lower http.connections_max."
           runbook: "docs/runbook.md#concordfilesrunout"
+      - alert: ConcordRequestsLackMemory
+        expr: |-
+          rate(concord_in_flight_refused_total[5m]) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} rejects requests for lack of memory for {{ $labels.part }}"
+          description: "Too many large requests or answers are in flight. Compare concord_in_flight_bytes with concord_in_flight_limit_bytes."
+          runbook: "docs/runbook.md#concordrequestslackmemory"
       - alert: ConcordNoSnapshots
         expr: |-
           concord_snapshot_backlog_bytes > 2e9 and concord_snapshot_backlog_bytes > 4 * concord_snapshot_bytes

@@ -56,7 +56,9 @@ impl Cluster {
 }
 
 /// Only nodes with TLS or with gossip have these: see the tests of those.
-const ELSEWHERE: [&str; 4] = [
+const ELSEWHERE: [&str; 6] = [
+    "etcd_connections",
+    "etcd_connections_max",
     "gossip_contacts",
     "gossip_packets",
     "gossip_dropped",

@@ -1,8 +1,14 @@
 //! The metric families of requests and their connections.
 
+use concord_kv::interface::room;
+
 use super::super::http::HttpStats;
-use super::samples::{each_end, each_error, each_level, each_route, each_wait, each_write, of_http, only};
-use super::{Family, Kind};
+use super::super::reading::Reading;
+use super::samples::{
+    count, each_end, each_error, each_level, each_route, each_wait, each_write, known, number, of_http, one,
+    only,
+};
+use super::{Family, Kind, Sample};
 
 pub(super) static FAMILIES: &[Family] = &[
     Family {
@@ -97,4 +103,50 @@ pub(super) static FAMILIES: &[Family] = &[
         about: "Bytes sent over HTTP connections: heads and bodies, without TLS",
         read: |from, out| of_http(from, out, HttpStats::sent_bytes),
     },
+    Family {
+        name: "etcd_connections",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "Open connections on the etcd port",
+        read: |from, out| known(out, etcd(from).map(|(open, _)| number(count(open)))),
+    },
+    Family {
+        name: "etcd_connections_max",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "Most connections that the etcd port serves at a time",
+        read: |from, out| known(out, etcd(from).map(|(_, most)| number(count(most)))),
+    },
+    Family {
+        name: "in_flight_bytes",
+        kind: Kind::Gauge,
+        labels: &["part"],
+        about: "Memory that requests and answers in flight use",
+        read: |_, out| each_part(out, |part| count(part.bytes)),
+    },
+    Family {
+        name: "in_flight_limit_bytes",
+        kind: Kind::Gauge,
+        labels: &["part"],
+        about: "Memory that requests and answers in flight may use",
+        read: |_, out| each_part(out, |part| count(part.bytes_max)),
+    },
+    Family {
+        name: "in_flight_refused",
+        kind: Kind::Counter,
+        labels: &["part"],
+        about: "Requests that were rejected, or connections that were closed, for lack of that memory",
+        read: |_, out| each_part(out, |part| part.refused),
+    },
 ];
+
+/// Returns the open connections of the etcd port and their limit, if the node has this port.
+fn etcd(from: &Reading) -> Option<(usize, usize)> {
+    from.concord.running().connections("etcd")
+}
+
+fn each_part(out: &mut Vec<Sample>, of: impl Fn(&room::Usage) -> u64) {
+    for part in room::usage() {
+        one(out, &[part.part], of(&part));
+    }
+}
