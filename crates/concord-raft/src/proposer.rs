@@ -259,6 +259,11 @@ impl<M: Machine> Proposer<M> {
         self.reach.failure(least)
     }
 
+    /// Returns for how long requests that this node has sent to the leader have waited without any answer.
+    pub(crate) fn unanswered_for(&self) -> Duration {
+        self.reach.unanswered_for()
+    }
+
     /// Serves proposals from another node until either side ends the stream.
     pub(crate) async fn serve(&self, duplex: Duplex) {
         forward::serve(self.forwarded.clone(), duplex).await;

@@ -11,9 +11,14 @@ use tokio::time::Instant;
 
 use crate::ports::TransportError;
 
-/// The attempts to reach the leader since there was last a stream to it. `None`: there is one, or none is needed.
+/// The state of the way to the leader.
 #[derive(Debug, Default)]
-pub(super) struct Reach(Mutex<Option<Attempts>>);
+pub(super) struct Reach {
+    /// The attempts to reach the leader since there was last a stream to it. `None`: there is one, or none is needed.
+    attempts: Mutex<Option<Attempts>>,
+    /// Since when groups on the stream have waited without any answer.
+    unanswered: Mutex<Option<Instant>>,
+}
 
 #[derive(Debug)]
 struct Attempts {
@@ -24,7 +29,7 @@ struct Attempts {
 impl Reach {
     /// Records that the proposer opens a stream to the leader.
     pub(super) fn begin(&self) {
-        self.0.lock().get_or_insert_with(|| Attempts {
+        self.attempts.lock().get_or_insert_with(|| Attempts {
             since: Instant::now(),
             error: None,
         });
@@ -32,19 +37,36 @@ impl Reach {
 
     /// Records that the proposer could not open a stream.
     pub(super) fn fail(&self, error: TransportError) {
-        if let Some(attempts) = &mut *self.0.lock() {
+        if let Some(attempts) = &mut *self.attempts.lock() {
             attempts.error = Some(error);
         }
     }
 
     /// Records that there is a stream, or that the leader has changed.
     pub(super) fn end(&self) {
-        *self.0.lock() = None;
+        *self.attempts.lock() = None;
+    }
+
+    /// Records that a group was sent.
+    pub(super) fn sent(&self, now: Instant) {
+        self.unanswered.lock().get_or_insert(now);
+    }
+
+    /// Records an answer or the end of the stream, and whether groups still wait.
+    pub(super) fn answered(&self, groups_wait: bool) {
+        *self.unanswered.lock() = groups_wait.then(Instant::now);
+    }
+
+    /// Returns for how long groups have waited without any answer.
+    pub(super) fn unanswered_for(&self) -> Duration {
+        self.unanswered
+            .lock()
+            .map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     /// Returns the last error if all attempts have failed for at least this long.
     pub(super) fn failure(&self, least: Duration) -> Option<TransportError> {
-        let attempts = self.0.lock();
+        let attempts = self.attempts.lock();
         let failing = attempts
             .as_ref()
             .filter(|attempts| attempts.since.elapsed() >= least);

@@ -396,6 +396,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     fn leave_route(&mut self) {
         self.entries.abandon();
         self.session.reset(Instant::now());
+        self.reach.answered(false);
         self.route = Route::Nowhere { retry_at: None };
     }
 
@@ -542,6 +543,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 return;
             };
             link.outbox = Some(frame::encode_group(&group));
+            self.reach.sent(now);
             self.send_outbox();
         }
     }
@@ -569,6 +571,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 if complete && taken.is_ok() {
                     taken = self.session.end_group();
                 }
+                self.reach.answered(self.session.groups_in_flight() > 0);
                 self.retry_pause = RETRY_PAUSE_FIRST;
                 if taken.is_err() {
                     tracing::warn!("the leader's replies do not match the requests");
