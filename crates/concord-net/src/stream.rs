@@ -225,3 +225,35 @@ async fn write_until_ended(
         sink.flush().await?;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use concord_raft::ports::Lane;
+    use tokio_util::sync::CancellationToken;
+
+    use super::*;
+    use crate::config::NetConfig;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_abandoned_stream_of_a_dialer_soon_frees_the_link() {
+        let (stream, _peer) = tokio::io::duplex(1_024);
+        let began = Instant::now();
+        let wire = Wire {
+            stream,
+            lane: Lane::Append,
+            config: NetConfig {
+                dead_after: Duration::from_secs(3_600),
+                ..NetConfig::default()
+            },
+            counters: Arc::default(),
+            cancel: CancellationToken::new(),
+            origin: began,
+        };
+        let (duplex, ends) = stream_ends();
+        duplex.sender.send(Bytes::from(vec![0; 4_096])).await.unwrap();
+        drop(duplex);
+        let end = run(ends, wire, Side::Dialer).await;
+        assert!(matches!(end, PipeEnd::Closed(_)), "{end}");
+        assert!((STREAM_LINGER..STREAM_LINGER * 2).contains(&began.elapsed()));
+    }
+}

@@ -17,7 +17,7 @@ use crate::mutants::mutant;
 use crate::status::{MemberStatus, NodeStatus, Role};
 use crate::types::{LogId, Peer, TypeConfig};
 
-/// How long entries may wait for a majority, or for their own bytes, before the node is not ready. Later writes wait
+/// How long writes may wait for a link or for a majority before the node is not ready. Later writes wait
 /// behind them, and time out.
 const ENTRIES_WAIT_MAX: Duration = Duration::from_secs(5);
 
@@ -135,12 +135,19 @@ impl<M: Machine> Inner<M> {
         let (contact, limit) = (&self.engine.contact, ENTRIES_WAIT_MAX.max(self.patience()));
         let uncommitted = contact.uncommitted_for(status.commit_index, status.last_index);
         let arriving = contact.arriving_for(self.config.timing.election_max);
+        let unanswered = self.server.proposer.unanswered_for();
         if uncommitted >= limit && !mutant!("leader-that-cannot-commit-is-ready") {
             Some(uncommitted_entry(status, uncommitted))
         } else if arriving >= limit {
             Some(format!(
                 "this node has been receiving the same entries for {} s: the link from the leader is slow",
                 arriving.as_secs()
+            ))
+        } else if unanswered >= limit {
+            Some(format!(
+                "the leader has answered no write of this node for {} s: the link to the leader is slow, or the \
+                 leader cannot commit",
+                unanswered.as_secs()
             ))
         } else {
             None

@@ -125,6 +125,8 @@ pub(crate) enum Slowness {
     LongSnapshot,
     /// A disk completes no write for several seconds.
     StalledDisk,
+    /// Like [`Slowness::LargeEntry`], and heartbeats wait behind the entry for longer than an election timeout.
+    LongQueue,
 }
 
 impl Slowness {
@@ -133,6 +135,7 @@ impl Slowness {
             Self::LargeEntry => "slow: large entry",
             Self::LongSnapshot => "slow: long snapshot",
             Self::StalledDisk => "slow: stalled disk",
+            Self::LongQueue => "slow: long queue",
         }
     }
 }
@@ -242,10 +245,11 @@ impl Plan {
 
     /// Restricts the plan to one kind of slowness. The writes of the clients need a small part of a slow link.
     fn slow_down(&mut self) {
-        let (slowness, think_ms) = match self.seed / SPECIAL_EVERY % 3 {
+        let (slowness, think_ms) = match self.seed / SPECIAL_EVERY % 4 {
             0 => (Slowness::LargeEntry, 1_500),
             1 => (Slowness::LongSnapshot, 200),
-            _ => (Slowness::StalledDisk, 400),
+            2 => (Slowness::StalledDisk, 400),
+            _ => (Slowness::LongQueue, 1_500),
         };
         self.slowness = Some(slowness);
         (self.nodes, self.spares, self.clients_per_node) = (3, 0, 1);

@@ -29,18 +29,23 @@ pub(crate) fn run<M: StoreLike>(world: &mut World<M>, slowness: Slowness) -> Res
     world.trace().mark(slowness.name());
     let mut random = Random::new(world.plan().seed ^ 0x510);
     match slowness {
-        Slowness::LargeEntry => send_large_entry(world, &mut random),
+        Slowness::LargeEntry => send_large_entry(world, 0, &mut random),
+        Slowness::LongQueue => send_large_entry(world, 3_000, &mut random),
         Slowness::LongSnapshot => send_long_snapshot(world, &mut random),
         Slowness::StalledDisk => stall_disk(world, &mut random),
     }
 }
 
 /// One write needs more than ten seconds on each link. It must be committed in that time, without an election.
-fn send_large_entry<M: StoreLike>(world: &mut World<M>, random: &mut Random) -> Result<(), String> {
+fn send_large_entry<M: StoreLike>(
+    world: &mut World<M>,
+    queue_ms: u64,
+    random: &mut Random,
+) -> Result<(), String> {
     let (bytes_per_ms, travel_ms) = (random.within(8..16), random.within(11_000..14_000));
     world.network().set_bandwidth(Bandwidth {
         bytes_per_ms,
-        queue_ms: *random.pick(&[0, 3_000, 3_000]),
+        queue_ms,
     });
     let (leader, before) = leader_of(world)?;
     let through = if random.chance(70) {
@@ -52,6 +57,7 @@ fn send_large_entry<M: StoreLike>(world: &mut World<M>, random: &mut Random) -> 
     let hops = if through == leader { 1 } else { 2 };
     let end_ms = world.now_ms() + hops * travel_ms * 5 / 4 + 3_000;
     let (mut committed, mut committed_ms) = (before.commit_index, world.now_ms());
+    let (began_ms, mut was_ready) = (world.now_ms(), false);
     while !all_have_large(world) {
         if world.now_ms() > end_ms {
             let state = world.describe();
@@ -69,11 +75,18 @@ fn send_large_entry<M: StoreLike>(world: &mut World<M>, random: &mut Random) -> 
         }
         if status.commit_index != committed || status.last_index == committed {
             (committed, committed_ms) = (status.commit_index, world.now_ms());
-        } else if world.now_ms() - committed_ms > UNCOMMITTED_MS
-            && let Some((number, _)) = world.statuses().iter().find(|(_, status)| status.is_ready())
+        }
+        let is_stuck = world.now_ms() - committed_ms > UNCOMMITTED_MS;
+        let is_forwarding = (UNCOMMITTED_MS..travel_ms).contains(&(world.now_ms() - began_ms));
+        let cannot_write = |number| is_stuck || (is_forwarding && number == through);
+        let mut statuses = world.statuses().into_iter();
+        let ready = statuses.find(|(number, status)| cannot_write(*number) && status.is_ready());
+        // Once is allowed: the node may have the entry, and its answer may be on its way.
+        if std::mem::replace(&mut was_ready, ready.is_some())
+            && let Some((number, _)) = ready
         {
             return Err(format!(
-                "readiness: node {number} is ready, but no write can be committed"
+                "readiness: node {number} is ready, but none of its writes can be committed"
             ));
         }
     }
