@@ -6,8 +6,8 @@ use std::task::{Context, Poll, ready};
 
 use axum::body::{Bytes, HttpBody};
 use concord_kv::Error;
-use concord_kv::interface::room::Upload;
-use concord_kv::limits::{BODY_FREE_BYTES, BODY_SMALL_BYTES, HTTP_BODY_TIMEOUT};
+use concord_kv::interface::room::{self, Upload};
+use concord_kv::limits::{BODY_FREE_BYTES, BODY_SMALL_BYTES, HTTP_BODY_TIMEOUT, STREAM_BYTES};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use hyper::body::{Frame, SizeHint};
@@ -36,6 +36,8 @@ pub(crate) struct Intake<B> {
     /// Completes when requests without an end have to end. `None`: the request has one message.
     stopping: Option<BoxFuture<'static, ()>>,
     lacks_token: bool,
+    /// Whether the request counts against the budget because its body has not begun.
+    is_idle: bool,
     /// The number of bytes that have arrived.
     received: usize,
     /// `None` for most requests: they are small and arrive at once.
@@ -60,15 +62,17 @@ impl<B> Intake<B> {
             frame: Position::default(),
             stopping,
             lacks_token,
+            is_idle: !lacks_token && room::is_one_of_many(),
             received: 0,
             arriving: None,
         }
     }
 
-    /// Returns the bytes that wait in memory for more bytes: an incomplete message of a stream, or the only message of
-    /// a request until its body ends.
+    /// Returns the bytes that wait in memory for more bytes: an idle request, an incomplete message of a stream, or the
+    /// only message of a request until its body ends.
     const fn unfinished(&self) -> usize {
         match self.stopping {
+            _ if self.is_idle => STREAM_BYTES,
             Some(_) if self.frame.rest == 0 => 0,
             Some(_) | None => self.frame.size,
         }
@@ -83,6 +87,9 @@ impl<B> Intake<B> {
 
     /// Checks the next bytes.
     fn take(&mut self, data: &[u8]) -> Result<(), Status> {
+        if self.is_idle && !data.is_empty() {
+            (self.is_idle, self.arriving) = (false, None);
+        }
         self.received = self.received.saturating_add(data.len());
         let bytes_max = if self.lacks_token {
             WITHOUT_TOKEN_BYTES_MAX
@@ -128,6 +135,9 @@ impl<B> Intake<B> {
         let Arriving { upload, deadline, .. } = &mut **self.arriving.get_or_insert_default();
         if let Poll::Ready(stalled) = upload.poll_stalled(context, self.received) {
             return Poll::Ready(Status::deadline_exceeded(stalled.message()));
+        }
+        if self.is_idle {
+            return Poll::Pending;
         }
         let deadline = deadline.get_or_insert_with(|| Box::pin(tokio::time::sleep(HTTP_BODY_TIMEOUT)));
         ready!(deadline.as_mut().poll(context));

@@ -11,7 +11,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use concord_core::reply::RequestPart;
-use futures::TryStreamExt as _;
+use futures::{FutureExt as _, TryStreamExt as _};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -20,7 +20,7 @@ use serde_path_to_error::Segment;
 use self::objects::Objects;
 use super::app::Shared;
 use super::error::{ApiError, ApiResult};
-use concord_kv::interface::room::Upload;
+use concord_kv::interface::room::{self, Upload};
 use concord_kv::{Error, ErrorKind, limits};
 use concord_query::duration;
 
@@ -170,7 +170,11 @@ fn broken(_: axum::Error) -> ApiError {
 async fn collect(mut stream: BodyDataStream, declared: usize, limit_bytes: usize) -> ApiResult<Bytes> {
     let mut first = Bytes::new();
     if declared <= limits::BODY_SMALL_BYTES {
-        let Some(piece) = stream.try_next().await.map_err(broken)? else {
+        let piece = match room::is_one_of_many() {
+            false => stream.try_next().await.map_err(broken)?,
+            true => Box::pin(first_of_many(&mut stream)).await?,
+        };
+        let Some(piece) = piece else {
             return Ok(first);
         };
         if stream.is_end_stream() && piece.len() <= limit_bytes.min(limits::BODY_SMALL_BYTES) {
@@ -180,6 +184,20 @@ async fn collect(mut stream: BodyDataStream, declared: usize, limit_bytes: usize
     }
     // Boxed, because the future of every write contains this one.
     Box::pin(gather(first, stream, declared, limit_bytes)).await
+}
+
+/// Returns the first piece of a body. Reserves the memory of the open request if it has to wait.
+async fn first_of_many(stream: &mut BodyDataStream) -> ApiResult<Option<Bytes>> {
+    if let Some(piece) = stream.try_next().now_or_never() {
+        return piece.map_err(broken);
+    }
+    let mut upload = Upload::default();
+    upload.hold(limits::STREAM_BYTES)?;
+    upload
+        .next(0, stream.try_next())
+        .await
+        .map_err(late)?
+        .map_err(broken)
 }
 
 /// Reserves memory before it reads: for the declared size, or in doubling steps if there is none.
@@ -196,12 +214,12 @@ async fn gather(
             return Err(too_large(limit_bytes));
         }
         if needed.max(declared) > whole.capacity() {
-            let room = match needed <= declared {
+            let size = match needed <= declared {
                 true => declared,
                 false => needed.next_power_of_two().min(limit_bytes),
             };
-            upload.reserve(room).await?;
-            whole.reserve_exact(room - whole.len());
+            upload.reserve(size).await?;
+            whole.reserve_exact(size - whole.len());
         }
         whole.extend_from_slice(&piece);
         drop(piece);

@@ -56,8 +56,11 @@ pub const BODY_COPIES: usize = 3;
 /// The time in which a client must send [`BODY_SMALL_BYTES`] of its body while other requests need the memory.
 pub const BODY_STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The memory that is counted for each open request on a connection on which nobody has authenticated.
+/// The memory that is counted for an open request that has no token, or whose body has not begun.
 pub const STREAM_BYTES: usize = 32 << 10;
+
+/// The number of open requests of an authenticated connection that may wait for their bodies without being counted.
+pub const STREAMS_FREE: usize = 64;
 
 /// The memory reserved for a page whose size is not yet known.
 pub const PAGE_ROOM_BYTES: usize = 8 << 20;
@@ -192,7 +195,7 @@ pub const SECRET_BYTES_MIN: usize = 16;
 pub const SEEDS_MAX: usize = 16;
 
 /// The largest configuration file.
-pub const CONFIG_BYTES_MAX: u64 = 1 << 20;
+pub const CONFIG_BYTES_MAX: u64 = concord_input::limits::FILE_BYTES_MAX;
 
 /// The largest number of spans that wait to be exported. Further spans are dropped and counted.
 pub const TRACE_QUEUE_SPANS: usize = 8_192;

@@ -29,7 +29,7 @@ pub use self::part::{Seat, Usage, set_budget};
 pub use self::strangers::Stranger;
 pub use self::upload::Upload;
 use crate::error::{Error, ErrorKind};
-use crate::limits::{ANSWER_SMALL_BYTES, EXPORTS_MAX};
+use crate::limits::{ANSWER_SMALL_BYTES, EXPORTS_MAX, STREAMS_FREE};
 
 /// The limit for answers that are created while they are sent.
 static EXPORTS: Semaphore = Semaphore::const_new(EXPORTS_MAX);
@@ -46,8 +46,8 @@ struct Request {
     body: Option<Box<[Seat; 2]>>,
     /// The factor for the memory of its answer.
     answer_copies: u8,
-    /// Whether other requests share its connection.
-    is_multiplexed: bool,
+    /// The number of other open requests on its connection. `None`: the connection takes one request at a time.
+    others: Option<usize>,
 }
 
 /// Returns the use of each part of the budget.
@@ -90,16 +90,24 @@ pub fn is_scope() -> bool {
     REQUEST.try_with(|_| ()).is_ok()
 }
 
+/// Whether the connection of the current request has so many open requests that this one must reserve
+/// [`STREAM_BYTES`](crate::limits::STREAM_BYTES) while it waits for the start of its body.
+pub fn is_one_of_many() -> bool {
+    REQUEST
+        .try_with(|request| request.borrow().others >= Some(STREAMS_FREE))
+        .unwrap_or(false)
+}
+
 /// Runs the work of a request that has its connection to itself. Also returns the memory that was reserved for its
 /// answer.
 pub fn scope<T>(work: impl Future<Output = T>) -> impl Future<Output = (T, Option<Seat>)> {
-    scope_on(false, work)
+    scope_on(None, work)
 }
 
-/// Like [`scope`]. `is_multiplexed`: other requests share the connection, as in HTTP/2.
+/// Like [`scope`]. `others` is the number of other open requests if the connection is multiplexed, as in HTTP/2.
 // Not `async`: that would make the future several times as large as `work`.
 pub fn scope_on<T>(
-    is_multiplexed: bool,
+    others: Option<usize>,
     work: impl Future<Output = T>,
 ) -> impl Future<Output = (T, Option<Seat>)> {
     let work = work.map(|done| (done, REQUEST.with(|request| request.borrow_mut().answer.take())));
@@ -107,7 +115,7 @@ pub fn scope_on<T>(
         answer: None,
         body: None,
         answer_copies: 1,
-        is_multiplexed,
+        others,
     };
     REQUEST.scope(RefCell::new(request), work)
 }

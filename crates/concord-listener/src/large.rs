@@ -21,6 +21,8 @@ use tokio::time::Instant;
 use concord_kv::interface::room::{self, Seat};
 use concord_kv::limits::{ANSWER_SMALL_BYTES, HTTP_READ_TIMEOUT, HTTP_READ_TIMEOUT_SCARCE};
 
+use crate::progress::Progress;
+
 /// The interval between two checks of a client with a large response.
 const LOOK: Duration = Duration::from_millis(250);
 
@@ -112,6 +114,7 @@ impl Drop for Turn {
 pub(super) fn in_pieces<S>(
     service: S,
     pace: Arc<Pace>,
+    progress: Progress,
     reserves_streams: bool,
 ) -> impl Service<Request<Incoming>, Response = Response, Error = Infallible, Future: Send> + Clone + Send + 'static
 where
@@ -122,8 +125,8 @@ where
 {
     service_fn(move |request: Request<Incoming>| {
         let pace = Arc::clone(&pace);
-        let is_multiplexed = request.version() == Version::HTTP_2;
-        let answer = room::scope_on(is_multiplexed, service.call(request)).map(move |(answer, seat)| {
+        let others = (request.version() == Version::HTTP_2).then(|| progress.open());
+        let answer = room::scope_on(others, service.call(request)).map(move |(answer, seat)| {
             let Ok(answer) = answer;
             Ok::<_, Infallible>(sent(answer, seat, pace, reserves_streams))
         });

@@ -388,7 +388,7 @@ impl<A: Application> Connection<A> {
             certificate,
             source: self.source,
         });
-        let service = large::in_pieces(service, Arc::clone(&pace), A::RESERVES_STREAMS);
+        let service = large::in_pieces(service, Arc::clone(&pace), progress.clone(), A::RESERVES_STREAMS);
         let connection = builder(&self.limits, requests.clone(), self.between)
             .serve_connection(TokioIo::new(stream.clone()), service)
             .into_owned();

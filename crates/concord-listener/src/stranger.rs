@@ -51,7 +51,7 @@ impl Scale {
         } else {
             self.bytes.saturating_add(bytes)
         };
-        // `Stranger` counts the messages that the requests have read. Only unread bytes come on top.
+        // The share of a request includes the message that it has read. Unread bytes come on top.
         stranger.weigh(requests, self.bytes.min(WINDOW_BYTES as usize));
     }
 }

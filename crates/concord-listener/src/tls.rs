@@ -62,7 +62,7 @@ pub(super) struct Secured {
 /// Performs the TLS handshake within the time limit. `None`: the connection is closed and the reason was logged.
 /// `refusal` is the JSON body of the response to a plaintext request.
 pub(super) async fn secure(
-    tls: &Tls,
+    tls: &Arc<Tls>,
     stream: TcpStream,
     source: Option<IpAddr>,
     limit: Duration,
@@ -85,7 +85,24 @@ pub(super) async fn secure(
             if let Some(client) = &client {
                 tracing::debug!(name = client.common_name(), "accepted a client certificate");
             }
-            let refused = std::future::pending().boxed();
+            let refused = tls.until_refused(&stream);
+            let tls = Arc::clone(tls);
+            let refused = async move {
+                let Some(refused) = refused else {
+                    return std::future::pending().await;
+                };
+                let why = refused.await;
+                if let Some(withheld) = tls.admit_line() {
+                    let remote = source.map(tracing::field::display);
+                    tracing::warn!(
+                        remote,
+                        why,
+                        withheld,
+                        "closed the connection of a client whose certificate is no longer accepted"
+                    );
+                }
+            }
+            .boxed();
             Some(Secured {
                 stream,
                 client,

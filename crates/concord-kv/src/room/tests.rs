@@ -101,7 +101,7 @@ async fn a_body_does_not_wait_if_it_could_stop_others() {
     assert_eq!(grown.unwrap_err().kind(), ErrorKind::Overloaded);
     let mut new = Upload::default();
     assert!(
-        scope_on(true, new.reserve(MIB))
+        scope_on(Some(0), new.reserve(MIB))
             .now_or_never()
             .unwrap()
             .0

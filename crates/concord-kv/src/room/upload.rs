@@ -65,7 +65,7 @@ impl Upload {
     ///
     /// `overloaded` if the memory is in use.
     pub async fn reserve(&mut self, bytes: usize) -> Result<(), Error> {
-        let is_alone = || REQUEST.try_with(|request| !request.borrow().is_multiplexed);
+        let is_alone = || REQUEST.try_with(|request| request.borrow().others.is_none());
         if bytes <= BODY_SMALL_BYTES || self.is_large() || !is_alone().unwrap_or(false) {
             return self.hold(bytes);
         }

@@ -208,6 +208,28 @@ async fn clients_without_a_token_get_little_memory() {
 }
 
 #[tokio::test]
+async fn streams_without_a_message_count_also_with_a_token() {
+    let _alone = alone().await;
+    let server = Server::start("").await;
+    let (before, mut floods) = (server.peak_bytes(), Vec::new());
+    for _ in 0..8 {
+        let mut flood = Connection::open(server.etcd).await;
+        flood.token = ROOT;
+        for _ in 0..1_024 {
+            flood.request("POST", "/etcdserverpb.Watch/Watch");
+        }
+        let last = flood.request("GET", "/etcdserverpb.KV/Range");
+        while timeout(PATIENCE, flood.answer()).await.unwrap().unwrap().0 != last {}
+        floods.push(flood);
+    }
+    assert_eq!(
+        call(server.etcd, "/etcdserverpb.KV/Put", 1, 100).await,
+        [Code::Ok]
+    );
+    server.assert_within_budget(before);
+}
+
+#[tokio::test]
 async fn idle_clients_without_a_token_give_way_at_the_limit_of_connections() {
     let _alone = alone().await;
     let server = Server::start("[http]\nconnections_max = 4\nheader_timeout = \"1s\"\n").await;

@@ -211,3 +211,23 @@ async fn ghsa_3wh4_the_listener_for_metrics_is_no_laxer() {
     }
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn an_open_connection_is_closed_when_the_authority_of_its_client_is_removed() {
+    let (own, kept, removed) = (Authority::new(), Authority::new(), Authority::new());
+    let trusted = own.path("clients.pem");
+    std::fs::write(&trusted, format!("{}{}", kept.certificate, removed.certificate)).unwrap();
+    let node = Node::start(server(&own).ca(&trusted)).await;
+    let watch = async |authority: &Authority| {
+        let client = client(&own, Some(&authority.write("ada", &named("ada"))));
+        node.get(&client, "/api/v1/watch?key=k").await.unwrap()
+    };
+    let (mut staying, leaving) = (watch(&kept).await, watch(&removed).await);
+    std::fs::write(own.path("next.pem"), &kept.certificate).unwrap();
+    std::fs::rename(own.path("next.pem"), &trusted).unwrap();
+    let ended = tokio::time::timeout(PATIENCE, leaving.text()).await;
+    assert!(ended.expect("the connection is closed").is_err());
+    node.concord.put("k", "later").await.unwrap();
+    while !String::from_utf8_lossy(&staying.chunk().await.unwrap().unwrap()).contains("later") {}
+    node.concord.shutdown().await.unwrap();
+}

@@ -20,6 +20,8 @@ pub(super) struct Connection {
     /// The frames that are not sent yet.
     output: Vec<u8>,
     streams: u32,
+    /// The token of the requests.
+    pub(super) token: &'static str,
 }
 
 impl Connection {
@@ -28,6 +30,7 @@ impl Connection {
             socket: TcpStream::connect(address).await.unwrap(),
             output: b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
             streams: 0,
+            token: "",
         };
         connection.frame(SETTINGS, 0, 0, &[]);
         connection.send().await.unwrap();
@@ -49,6 +52,7 @@ impl Connection {
             (":authority", "localhost"),
             (":path", path),
             ("content-type", "application/grpc"),
+            ("token", self.token),
         ] {
             block.push(0);
             for text in [name, value] {
