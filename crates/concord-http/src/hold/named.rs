@@ -26,7 +26,7 @@ pub(super) async fn take(
     name: &HeaderValue,
     wait: Duration,
 ) -> Result<Option<(LeaseId, Revision)>, Error> {
-    application.check_sight().await?;
+    application.check_hold().await?;
     let lease = lease_of(concord, &application, name).await?;
     application.lease = Some(lease);
     concord

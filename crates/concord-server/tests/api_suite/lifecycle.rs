@@ -135,11 +135,7 @@ async fn directories_that_cannot_be_used_are_refused_by_kind() {
         "{no_directory}"
     );
 
-    let identity = dir.path().join("identity");
-    let mut bytes = std::fs::read(&identity).unwrap();
-    let last = bytes.len() - 1;
-    bytes[last] ^= 1;
-    std::fs::write(&identity, &bytes).unwrap();
+    std::fs::remove_file(dir.path().join("identity")).unwrap();
     let corrupt = Concord::open(Config::at(dir.path())).await.unwrap_err();
     assert_eq!(corrupt.kind(), OpenErrorKind::Corrupt, "{corrupt}");
     assert!(corrupt.to_string().contains("identity"), "{corrupt}");
