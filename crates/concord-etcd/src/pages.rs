@@ -71,6 +71,8 @@ async fn health(State(pages): State<Pages>, RawQuery(query): RawQuery) -> Respon
     let reason = concord.readiness_of(&status).reason();
     let reason =
         reason.and_then(|reason| problem(&status, has("exclude=NOSPACE"), has("serializable=true"), reason));
+    let is_full = concord.service().is_store_full() && !has("exclude=NOSPACE");
+    let reason = is_full.then(|| "ALARM NOSPACE".to_owned()).or(reason);
     let (code, is_healthy) = match reason {
         None => (StatusCode::OK, true),
         Some(_) => (StatusCode::SERVICE_UNAVAILABLE, false),

@@ -62,6 +62,19 @@ fn is_named(allowed: &str, host: &str) -> bool {
     above.any(|above| above.eq_ignore_ascii_case(domain))
 }
 
+/// Returns a warning if no host can match this entry of `http.allowed_hosts`. It is no error, because the entry allows
+/// nothing, and earlier releases start with it.
+pub(crate) fn unmatched(allowed: &str) -> Option<String> {
+    let name = allowed.strip_prefix("*.").unwrap_or(allowed);
+    let is_odd = name.starts_with('.') || name.contains(|c: char| !c.is_ascii() || "*?\"'[];".contains(c));
+    is_odd.then(|| {
+        format!(
+            "`http.allowed_hosts` has {allowed:?}, which matches no host: write names in ASCII, such as db.example \
+             or *.example"
+        )
+    })
+}
+
 impl Browsers {
     pub(crate) fn new(hosts: Hosts, origins: &[String]) -> Self {
         Self {

@@ -344,18 +344,12 @@ impl fmt::Display for Line {
             Self::Learner { member } => write!(f, "node {member} is now a learner"),
             Self::Removed { member } => write!(f, "node {member} was removed from the cluster"),
             Self::DiskStalled { stalled_ms } => {
-                write!(
-                    f,
-                    "this node is not ready: {}",
-                    stalled_disk::describe(*stalled_ms)
-                )
+                let reason = stalled_disk::describe(*stalled_ms);
+                write!(f, "this node is not ready: {reason}")
             }
             Self::DiskBack { stalled } => {
-                write!(
-                    f,
-                    "the disk completes writes again, after {} s",
-                    stalled.as_secs()
-                )
+                let seconds = stalled.as_secs();
+                write!(f, "the disk completes writes again, after {seconds} s")
             }
             Self::Ready => write!(f, "this node is ready"),
             Self::NotReady { reason } => write!(f, "this node is not ready: {reason}"),

@@ -9,7 +9,7 @@ mod words;
 use std::sync::LazyLock;
 
 pub(super) use self::draft::Draft;
-use self::words::{choose, hosts, length, list, node_id, path, set, text};
+use self::words::{choose, length, list, node_id, path, set, text};
 use super::raw::Raw;
 use super::{AuthMode, Config, HttpConfig, Profile, RootToken, Secret, Start, tls};
 
@@ -169,7 +169,7 @@ static SETTINGS: &[Setting] = &[
     Setting {
         key: "http.allowed_hosts",
         about: "host names by which clients may address this node, besides IP addresses and localhost; `*.example` stands for all names below example",
-        read: |draft, raw| set(&mut draft.http_allowed_hosts, raw.list().and_then(hosts)),
+        read: |draft, raw| set(&mut draft.http_allowed_hosts, raw.list()),
         show: |config| {
             config
                 .http

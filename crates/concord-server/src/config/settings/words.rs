@@ -47,17 +47,3 @@ pub(super) fn node_id(id: u64) -> Result<NodeId, String> {
         id => Ok(NodeId::new(id)),
     }
 }
-
-/// Rejects a pattern of host names that no host would match.
-pub(super) fn hosts(names: Vec<String>) -> Result<Vec<String>, String> {
-    let is_odd = |name: &&String| {
-        let name = name.strip_prefix("*.").unwrap_or(name);
-        name.starts_with('.') || name.contains(|c: char| !c.is_ascii() || "*?\"'[];".contains(c))
-    };
-    match names.iter().find(is_odd) {
-        Some(name) => Err(format!(
-            "has {name:?}, which matches no host: write names in ASCII, such as db.example or *.example"
-        )),
-        None => Ok(names),
-    }
-}

@@ -41,15 +41,16 @@ fn an_unclear_path_is_refused_with_its_source() {
 }
 
 #[test]
-fn allowed_hosts_are_names_or_patterns_that_can_match() {
+fn an_allowed_host_that_cannot_match_gets_a_warning() {
     let loaded = with(&[("CONCORD_HTTP_ALLOWED_HOSTS", "\"a.example\", '*.example'")]).unwrap();
     assert_eq!(
         loaded.config.http.unwrap().allowed_hosts.unwrap(),
         ["a.example", "*.example"]
     );
     for host in ["*", "db-*.example", ".example", "\"a.example"] {
-        let error = with(&[("CONCORD_HTTP_ALLOWED_HOSTS", host)]).unwrap_err();
-        assert!(error.contains("matches no host"), "{error}");
+        let loaded = with(&[("CONCORD_HTTP_ALLOWED_HOSTS", host)]).unwrap();
+        let warnings = loaded.config.warnings().join("\n");
+        assert!(warnings.contains("matches no host"), "{warnings}");
     }
 }
 
