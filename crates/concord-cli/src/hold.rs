@@ -27,6 +27,7 @@ pub(super) struct Held {
     pub(super) name: String,
     pub(super) key: String,
     pub(super) token: u64,
+    client: Client,
     /// Reports when the key is deleted or expires.
     ended: Follow,
 }
@@ -121,30 +122,59 @@ fn held(session: &Session, answer: &Value) -> Held {
             .to_owned()
     };
     let (name, key, token) = (text("name"), text("key"), number(answer, "token"));
-    let watch = Request::get("/api/v1/watch")
-        .query("key", Some(&key))
-        .query("events", Some("delete,expire"))
-        .query("from_revision", Some(token.saturating_add(1)))
-        .accept("text/event-stream");
     Held {
-        ended: session.client.follow_closely(watch),
+        ended: watch_end(&session.client, &key, token.saturating_add(1)),
+        client: session.client.clone(),
         name,
         key,
         token,
     }
 }
 
+/// Watches for the removal of a key, from this revision on.
+fn watch_end(client: &Client, key: &str, from: u64) -> Follow {
+    let watch = Request::get("/api/v1/watch")
+        .query("key", Some(key))
+        .query("events", Some("delete,expire"))
+        .query("from_revision", Some(from))
+        .accept("text/event-stream");
+    client.follow_closely(watch)
+}
+
 impl Held {
-    /// Waits until a watch reports that the key is gone. If the watch fails, only the lease can report the
-    /// loss.
+    /// Waits until the key is gone. If the watch fails for good, only the lease can report the loss.
     async fn ended(&mut self) {
         loop {
-            match self.ended.next().await {
+            let error = match self.ended.next().await {
                 Ok(event) if event.name == "changes" => return,
-                Ok(_) => {}
-                // The watch cannot continue, for example because history was compacted.
-                Err(_) => std::future::pending().await,
+                Ok(_) => continue,
+                Err(error) => error,
+            };
+            // A restore compacts the history. The key has usually stayed, but it may also have got another token.
+            let from = match error.code() {
+                "compacted" => number(error.details(), "restart_revision"),
+                _ if is_passing(&error) => self.token.saturating_add(1),
+                _ => return std::future::pending().await,
+            };
+            match self.is_in_store().await {
+                Ok(false) => return,
+                Ok(true) => self.ended = watch_end(&self.client, &self.key, from),
+                Err(error) if is_passing(&error) => {
+                    self.ended = watch_end(&self.client, &self.key, self.token.saturating_add(1));
+                }
+                Err(_) => return std::future::pending().await,
             }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns whether the key exists with this token.
+    async fn is_in_store(&self) -> Result<bool, ClientError> {
+        let request = Request::get(format!("/api/v1/kv/{}", encode(&self.key)));
+        match self.client.send(&request).await {
+            Ok(answer) => Ok(number(&answer.data()?, "create_revision") == self.token),
+            Err(error) if error.code() == "not_found" => Ok(false),
+            Err(error) => Err(error),
         }
     }
 }

@@ -150,6 +150,34 @@ async fn a_command_is_ended_when_its_lock_is_lost() {
     }
 }
 
+/// I26: the restore ends the watch by which the command follows its key.
+#[tokio::test]
+async fn a_command_keeps_its_lock_through_a_restore_and_notices_a_later_loss() {
+    let cluster = Cluster::start(1).await;
+    let (node, desk) = (&cluster.nodes[0], tempfile::tempdir().unwrap());
+    let file = desk.path().join("b.backup");
+    let file = file.to_str().unwrap();
+    ok(node, &["backup", "create", "--to", file]);
+    let words = [
+        "lock",
+        "job",
+        "--ttl",
+        "1h",
+        "--",
+        "sh",
+        "-c",
+        "echo in; exec cat",
+    ];
+    let mut held = Running::start(node, &words);
+    assert_eq!(held.line(), "in");
+    let holder = shown(node, "locks/job").await["holder"].clone();
+    ok(node, &["backup", "restore", file]);
+    assert_eq!(shown(node, "locks/job").await["holder"]["token"], holder["token"]);
+    assert!(held.child.try_wait().unwrap().is_none());
+    ok(node, &["delete", holder["key"].as_str().unwrap()]);
+    assert_eq!(held.exit_code().await, Some(3));
+}
+
 #[tokio::test]
 async fn signals_are_handed_on_and_end_the_wait() {
     let cluster = Cluster::start(1).await;
