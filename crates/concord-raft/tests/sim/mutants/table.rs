@@ -319,4 +319,9 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "a node is ready although its disk completes no write",
         "Concord 0.2",
     ),
+    mutant(
+        "leader-remembers-entries-of-a-lost-directory",
+        "a leader keeps the progress of a member that has returned without its data, so the member never catches up",
+        "Raft dissertation §4.4",
+    ),
 ];
