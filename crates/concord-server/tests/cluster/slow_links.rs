@@ -132,3 +132,27 @@ async fn a_follower_catches_up_although_the_leader_takes_newer_snapshots() {
     let sent = format!("sent node {} a snapshot", cluster.nodes[follower].id);
     assert_eq!(count_lines(&cluster, &sent), 1);
 }
+
+#[tokio::test]
+async fn an_emptied_store_takes_a_snapshot() {
+    let _alone = alone().await;
+    let cluster = Cluster::start(1).await;
+    for key in ["a", "b"] {
+        write(&cluster, &put(key, 9 << 20)).await;
+    }
+    for key in ["a", "b"] {
+        write(&cluster, &Request::delete(format!("/api/v1/kv/{key}"))).await;
+    }
+    let compact = Request::post("/api/v1/cluster/compact").json(&serde_json::json!({}));
+    write(&cluster, &compact).await;
+
+    let snapshots = cluster.nodes[0].data_dir().join("snapshots");
+    eventually("a snapshot without the deleted values", async || {
+        let mut files = std::fs::read_dir(&snapshots).ok()?.flatten();
+        files.find(|file| {
+            let is_complete = file.path().extension().is_some_and(|end| end == "snap");
+            is_complete && file.metadata().is_ok_and(|file| file.len() < 1 << 20)
+        })
+    })
+    .await;
+}
