@@ -26,10 +26,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::compression::blocking;
 use crate::error::{Error, ErrorKind};
+use crate::limits::PASSWORDS_WAITING_MAX;
 use crate::rates::shares::{Share, Shares, is_fair};
-
-/// The number of requests that can wait for a hash. One address gets at most half of the places.
-const PLACES: usize = 2_048;
 
 /// The number of wrong passwords from which further attempts are delayed.
 const FAILURES_FREE: u32 = 3;
@@ -118,7 +116,7 @@ impl Passwords {
     pub(super) fn place(&self, source: Source) -> Result<Share<Source>, Error> {
         let place = self
             .places
-            .take(source, |held, total| is_fair(held, PLACES - total));
+            .take(source, |held, total| is_fair(held, PASSWORDS_WAITING_MAX - total));
         place.ok_or_else(|| busy(ErrorKind::Overloaded))
     }
 
@@ -210,7 +208,7 @@ impl<K: Eq + Hash> Lines<K> {
             return line;
         }
         // Each request in a line has a place, so this removes about half at least.
-        if lines.len() >= 2 * PLACES {
+        if lines.len() >= 2 * PASSWORDS_WAITING_MAX {
             lines.retain(|_, line| line.strong_count() > 0);
         }
         let line = Arc::new(Semaphore::new(self.width));
@@ -336,9 +334,10 @@ mod tests {
     #[tokio::test]
     async fn one_network_takes_half_of_the_places() {
         let passwords = Passwords::with_turns(1);
-        let places = (0..PLACES).map(|host| passwords.place(from(&format!("2001:db8::{host:x}"))));
+        let places =
+            (0..PASSWORDS_WAITING_MAX).map(|host| passwords.place(from(&format!("2001:db8::{host:x}"))));
         let places: Vec<_> = places.flatten().collect();
-        assert_eq!(places.len(), PLACES / 2);
+        assert_eq!(places.len(), PASSWORDS_WAITING_MAX / 2);
         assert!(passwords.place(from("2001:db8:0:1::1")).is_ok());
         assert_eq!(from("::ffff:192.0.2.1"), from("192.0.2.1"));
     }
