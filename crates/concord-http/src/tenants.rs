@@ -202,8 +202,12 @@ pub(crate) struct DeleteTenantParams {
 }
 
 impl QuotaBody {
-    fn new(quota: Quota, usage: &TenantUsage) -> Self {
-        Self::of(quota, Some(usage.max_leases), Some(usage.max_watches_per_node))
+    fn new(tenant: &Tenant) -> Self {
+        Self::of(
+            tenant.quota,
+            Some(tenant.max_leases),
+            Some(tenant.max_watches_per_node),
+        )
     }
 
     fn of(quota: Quota, max_leases: Option<Limit>, max_watches_per_node: Option<Limit>) -> Self {
@@ -237,7 +241,7 @@ impl TenantBody {
             name: tenant.name.to_string(),
             namespace: tenant.namespace(),
             role: tenant.role().to_string(),
-            quota: QuotaBody::new(tenant.quota, &tenant.usage),
+            quota: QuotaBody::new(tenant),
             usage: UsageBody::new(tenant.usage),
             created_at: tenant.created_at.get(),
             updated_at: tenant.updated_at.get(),
@@ -399,11 +403,11 @@ pub(crate) async fn remove(
         (status = 200, description = "The usage and the quotas", body = super::answer::Ok<UsageAnswer>),
         ReadRefusals))]
 pub(crate) async fn usage(app: App, PathName(id): PathName, _: NoQuery) -> ApiResult {
-    let (quota, usage) = app.concord.tenants().quota_and_usage(&id).await?;
+    let tenant = app.concord.tenants().report(&id).await?;
     let answer = UsageAnswer {
         id,
-        quota: QuotaBody::new(quota, &usage),
-        usage: UsageBody::new(usage),
+        quota: QuotaBody::new(&tenant),
+        usage: UsageBody::new(tenant.usage),
     };
     unversioned(answer)
 }

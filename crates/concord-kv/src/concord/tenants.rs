@@ -39,6 +39,10 @@ pub struct Tenant {
     pub name: Name,
     /// The limits on storage and request rate.
     pub quota: Quota,
+    /// The maximum number of leases: the quota, or its default.
+    pub max_leases: Limit,
+    /// The maximum number of open watches on each node: the quota, or its default.
+    pub max_watches_per_node: Limit,
     /// The current usage.
     pub usage: TenantUsage,
     /// When the tenant was created, by the cluster's clock.
@@ -59,12 +63,25 @@ impl Tenant {
     }
 
     fn of(info: TenantInfo, concord: &Concord, view: &ReadView) -> Self {
-        let (quota, usage) = of_namespace(concord, view, info.id.namespace());
+        let namespace = info.id.namespace();
+        let status = view.namespace(namespace);
+        let Usage { keys, bytes, .. } = view.usage(namespace);
+        let (watches, max_watches) = concord.service().tenant_watches(namespace, view);
+        let limit = |number| Limit::from(Some(number).filter(|number| *number < u64::MAX));
         Self {
+            quota: status.quota.into(),
+            max_leases: limit(view.tenant_leases_allowed(namespace)),
+            max_watches_per_node: limit(max_watches),
+            usage: TenantUsage {
+                keys,
+                storage_bytes: bytes,
+                operations_left: operations_left(view, namespace),
+                is_emptying: status.is_emptying,
+                leases: view.tenant_leases(namespace),
+                watches,
+            },
             id: info.id,
             name: info.name,
-            quota,
-            usage,
             created_at: info.created_at,
             updated_at: info.updated_at,
         }
@@ -86,30 +103,8 @@ pub struct TenantUsage {
     pub is_emptying: bool,
     /// The number of leases.
     pub leases: u64,
-    /// The maximum number of leases: the quota, or its default.
-    pub max_leases: Limit,
     /// The number of open watches on the node that answers.
     pub watches: u64,
-    /// The maximum number of open watches on each node: the quota, or its default.
-    pub max_watches_per_node: Limit,
-}
-
-fn of_namespace(concord: &Concord, view: &ReadView, namespace: &[u8]) -> (Quota, TenantUsage) {
-    let status = view.namespace(namespace);
-    let Usage { keys, bytes, .. } = view.usage(namespace);
-    let (watches, max_watches) = concord.service().tenant_watches(namespace, view);
-    let limit = |number| Limit::from(Some(number).filter(|number| *number < u64::MAX));
-    let usage = TenantUsage {
-        keys,
-        storage_bytes: bytes,
-        operations_left: operations_left(view, namespace),
-        is_emptying: status.is_emptying,
-        leases: view.tenant_leases(namespace),
-        max_leases: limit(view.tenant_leases_allowed(namespace)),
-        watches,
-        max_watches_per_node: limit(max_watches),
-    };
-    (status.quota.into(), usage)
 }
 
 /// The tenants of a cluster: see [`Concord::tenants`].
@@ -240,18 +235,26 @@ impl<'a> Tenants<'a> {
     ///
     /// Those of [`Tenants::usage`].
     pub async fn quota_and_usage(&self, id: &str) -> Result<(Quota, TenantUsage), Error> {
+        let tenant = self.report(id).await?;
+        Ok((tenant.quota, tenant.usage))
+    }
+
+    /// Returns a tenant as [`Tenants::get`] does, to every caller that may read its usage.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Tenants::usage`].
+    pub async fn report(&self, id: &str) -> Result<Tenant, Error> {
         let id = tenant_id(id)?;
         // An administrator of tenants may lack permission to read their keys.
-        if self.concord.service().is_administrator(self.concord.caller()) {
-            let seen = self.look().await?;
-            policy(&seen).tenant(&id)?;
-            return Ok(of_namespace(self.concord, seen.view(), id.namespace()));
-        }
-        let keys = KeyRange::prefix([id.namespace(), b":"].concat());
-        let plan = self.concord.read_plan();
-        let seen = self.concord.view(keys, |keys| Read::Usage(keys), &plan).await?;
-        policy(&seen).tenant(&id)?;
-        Ok(of_namespace(self.concord, seen.view(), id.namespace()))
+        let seen = if self.concord.service().is_administrator(self.concord.caller()) {
+            self.look().await?
+        } else {
+            let keys = KeyRange::prefix([id.namespace(), b":"].concat());
+            let plan = self.concord.read_plan();
+            self.concord.view(keys, |keys| Read::Usage(keys), &plan).await?
+        };
+        Ok(Tenant::of(policy(&seen).tenant(&id)?, self.concord, seen.view()))
     }
 
     /// Returns the usage of all tenants at one revision, for billing. The result has no size limit, because it reads

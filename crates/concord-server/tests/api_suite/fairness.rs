@@ -36,8 +36,8 @@ async fn the_leases_of_a_tenant_are_limited_for_all_its_tokens_and_after_a_resta
         );
     }
     member(&db, "other").await.lease_grant(HOUR).await.unwrap();
-    let other = db.tenants().usage("other").await.unwrap();
-    assert_eq!((other.leases, other.max_leases), (1, Limit::AtMost(1_000)));
+    let other = db.tenants().get("other").await.unwrap();
+    assert_eq!((other.usage.leases, other.max_leases), (1, Limit::AtMost(1_000)));
     let first = granted[0].as_ref().unwrap().id;
     db.lease_keep_alive(first).await.unwrap();
     db.snapshot().await.unwrap();
@@ -59,13 +59,13 @@ async fn the_leases_of_a_tenant_are_limited_for_all_its_tokens_and_after_a_resta
         .unwrap();
     acme.lease_grant(HOUR).await.unwrap();
     assert_eq!(
-        db.tenants().usage("acme").await.unwrap().max_leases,
+        db.tenants().get("acme").await.unwrap().max_leases,
         Limit::Unlimited
     );
     db.tenants().delete("acme").await.unwrap();
     db.tenants().create("acme").await.unwrap();
     assert_eq!(
-        db.tenants().usage("acme").await.unwrap().max_leases,
+        db.tenants().get("acme").await.unwrap().max_leases,
         Limit::AtMost(10_000)
     );
     db.shutdown().await.unwrap();

@@ -429,7 +429,7 @@ async fn ids_that_make_no_sense_are_refused() {
         let refused = db.tenants().create(id).await.unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::InvalidRequest, "{id}");
     }
-    let refused = db.tenants().create("a").name("no name").await.unwrap_err();
+    let refused = db.tenants().create("a").name("two\nlines").await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::InvalidRequest);
     assert!(db.tenants().list(None).await.unwrap().is_empty());
     cluster.stop().await;

@@ -11,7 +11,7 @@ async fn tokens_roles_and_acls_work_under_cluster() {
     let node = &cluster.nodes[0];
     let under = |line: &str| ok(node, &format!("cluster {line}").split(' ').collect::<Vec<_>>());
     assert!(under("status").contains("leader"));
-    assert!(under("members").contains("voter"));
+    assert_eq!(under("members").lines().count(), 2, "the header and one member");
     let secret = under("token create");
     let secret = secret.trim();
     let may = |key: &str| {
