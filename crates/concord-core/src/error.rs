@@ -174,9 +174,7 @@ impl ErrorKind {
             | Self::InvalidRequest => "correct the request; without a change it will fail again",
             Self::NotFound => "check the name or path; a key may have been deleted or have expired",
             Self::LeaseNotFound => "grant a new lease and write the keys of the old one again",
-            Self::QuotaExceeded => {
-                "delete unused data, or have the limit raised that the error names"
-            }
+            Self::QuotaExceeded => "delete unused data, or have the limit raised that the error names",
             Self::RateLimited => "try again after the time that the error states",
             Self::IdempotencyConflict => "use a different idempotency key for each request",
             Self::ConditionFailed => "read the current state and decide again",

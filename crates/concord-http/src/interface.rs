@@ -73,7 +73,9 @@ impl Interface for Http {
     fn warnings(&self, config: &Config) -> Vec<String> {
         let http = self.http.as_ref();
         let exposed = http.and_then(|http| exposure(http).warning("HTTP", config));
-        let hosts = http.into_iter().flat_map(|http| http.allowed_hosts.iter().flatten());
+        let hosts = http
+            .into_iter()
+            .flat_map(|http| http.allowed_hosts.iter().flatten());
         let unmatched = hosts.filter_map(|name| crate::browsers::unmatched(name));
         exposed.into_iter().chain(unmatched).collect()
     }

@@ -265,7 +265,10 @@ impl<M: Machine> Consensus<M> for Engine<M> {
     fn inherited(&self, term: Term) -> BoxFuture<'_, Duration> {
         async move {
             let is_of_term = |applied: crate::types::LogId| applied.leader_id.term >= term.get();
-            if !self.until(|metrics| metrics.last_applied.is_some_and(is_of_term)).await {
+            if !self
+                .until(|metrics| metrics.last_applied.is_some_and(is_of_term))
+                .await
+            {
                 std::future::pending::<()>().await;
             }
             self.contact.silence()

@@ -33,6 +33,11 @@ pub(crate) fn of(store_id: u128) -> u32 {
     u32::try_from(head & u128::from(GENERATION_MAX)).unwrap_or(GENERATION_MAX)
 }
 
+/// Returns whether a store id belongs to this directory, in any generation.
+pub(crate) fn is_of_directory(id: u128, directory_id: u128) -> bool {
+    store_id(directory_id, of(id)) == id
+}
+
 /// Returns the generation that follows the one of a store id.
 pub(crate) fn after(store_id: u128) -> u32 {
     (of(store_id) + 1).min(GENERATION_MAX)
@@ -47,6 +52,11 @@ mod tests {
         for directory_id in [0, 7, u128::MAX, 0x1234 << 100 | 99] {
             for generation in [0, 1, 2, 70_000, GENERATION_MAX] {
                 assert_eq!(of(store_id(directory_id, generation)), generation);
+                assert!(is_of_directory(store_id(directory_id, generation), directory_id));
+                assert!(!is_of_directory(
+                    store_id(directory_id ^ 1, generation),
+                    directory_id
+                ));
             }
             assert_eq!(store_id(directory_id, 0), directory_id);
             assert_eq!(after(store_id(directory_id, 4)), 5);

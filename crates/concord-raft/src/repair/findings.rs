@@ -71,7 +71,7 @@ impl<'a> Findings<'a> {
     /// Returns the node id and the store id with which the membership has this directory.
     pub(super) fn member(&self) -> Option<(NodeId, u128)> {
         let directory_id = self.directory_id?;
-        let is_own = |store_id| generation::store_id(directory_id, generation::of(store_id)) == store_id;
+        let is_own = |store_id| generation::is_of_directory(store_id, directory_id);
         let mut nodes = self.membership.as_ref()?.nodes();
         let (id, peer) = nodes.find(|(_, peer)| is_own(peer.store_id))?;
         Some((NodeId::new(*id), peer.store_id))

@@ -50,7 +50,11 @@ async fn the_backup_of_each_release_is_restored() {
             ("alone", None),
         ] {
             let found = node.get(key).await.unwrap();
-            assert_eq!(found.as_ref().and_then(|entry| entry.text()), text, "{set}: {key}");
+            assert_eq!(
+                found.as_ref().and_then(|entry| entry.text()),
+                text,
+                "{set}: {key}"
+            );
         }
         node.shutdown().await.unwrap();
     }
