@@ -306,7 +306,7 @@ impl Cluster {
     ///
     /// Those of a write, because the clock of a cluster advances with its log.
     pub async fn advance(&self, time: Duration) -> Result<(), Error> {
-        self.clock.advance(time);
+        let _skip = self.clock.advance(time);
         let number = self.leader().await?;
         let leader = self.node(number);
         // Every entry of the log advances the clock. This lease does not exist, so nothing else changes.

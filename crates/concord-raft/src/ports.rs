@@ -139,6 +139,10 @@ pub trait Clock: Debug + Send + Sync + 'static {
     fn uptime(&self) -> Option<Duration> {
         None
     }
+    /// Returns whether a test skips time at this moment. Such a gap between entries is no outage, so it extends no lease.
+    fn is_skipping(&self) -> bool {
+        false
+    }
 }
 
 /// A source of randomness that is strong enough for ids.

@@ -11,12 +11,26 @@ use concord_raft::ports::Clock;
 #[derive(Debug, Default)]
 pub(crate) struct TestClock {
     added_ms: AtomicU64,
+    /// The number of values of [`Skip`].
+    skips: AtomicU64,
+}
+
+/// Lasts until the cluster's clock has followed an advance.
+#[derive(Debug)]
+pub(super) struct Skip<'a>(&'a TestClock);
+
+impl Drop for Skip<'_> {
+    fn drop(&mut self) {
+        self.0.skips.fetch_sub(1, Ordering::SeqCst);
+    }
 }
 
 impl TestClock {
-    pub(super) fn advance(&self, time: Duration) {
+    pub(super) fn advance(&self, time: Duration) -> Skip<'_> {
+        self.skips.fetch_add(1, Ordering::SeqCst);
         let millis = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         self.added_ms.fetch_add(millis, Ordering::SeqCst);
+        Skip(self)
     }
 
     fn added(&self) -> u64 {
@@ -27,6 +41,10 @@ impl TestClock {
 impl Clock for TestClock {
     fn now(&self) -> Timestamp {
         OsClock.now().plus(Millis::new(self.added()))
+    }
+
+    fn is_skipping(&self) -> bool {
+        self.skips.load(Ordering::SeqCst) > 0
     }
 
     fn uptime(&self) -> Option<Duration> {

@@ -388,7 +388,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 uptime: uptime.saturating_sub(age),
             },
             keeps_leases,
-            has_deadline: self.consensus.next_deadline().is_some(),
+            expects_entries: self.consensus.next_deadline().is_some() && !self.clock.is_skipping(),
         }
     }
 

@@ -74,8 +74,8 @@ pub(super) struct Moment {
     pub(super) shown: Mark,
     /// Whether the state machine extends leases when the clock is set forward.
     pub(super) keeps_leases: bool,
-    /// Whether something can expire. A working cluster then has an entry several times a second.
-    pub(super) has_deadline: bool,
+    /// Whether a working cluster has an entry several times a second, as it does while something can expire.
+    pub(super) expects_entries: bool,
 }
 
 /// The replicated clock as this node advances it. Entries use it while the node leads.
@@ -159,7 +159,7 @@ impl LeaderTime {
             wall,
             shown,
             keeps_leases,
-            has_deadline,
+            expects_entries,
         } = moment;
         if mutant!("leader-uses-its-wall-clock") {
             self.latest = self.latest.max(wall);
@@ -185,7 +185,7 @@ impl LeaderTime {
         }
         self.correct(uptime, wall);
         let at = self.latest.max(self.from.carried(uptime));
-        self.resumes |= keeps_leases && has_deadline && at.since(self.latest) > OUTAGE;
+        self.resumes |= keeps_leases && expects_entries && at.since(self.latest) > OUTAGE;
         self.latest = at;
         self.report(wall);
         Stamp {

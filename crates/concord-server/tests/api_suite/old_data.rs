@@ -243,23 +243,28 @@ async fn an_old_backup_is_restored_into_a_newer_cluster() {
     node.shutdown().await.unwrap();
 }
 
-/// I18: the file and the place, and nothing is changed.
+/// I18: the file and the place, and nothing is changed. Only a record that later ones replace, such as a vote, may be lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn i18_a_flipped_byte_in_an_old_segment_or_snapshot_is_refused_with_its_place() {
-    let dir = directory(FIRST);
-    let snapshot = the_file_in(&dir.path().join("snapshots"));
-    let segment = |number: u8| dir.path().join(format!("log/{number:016x}.wal"));
-    for (file, at) in [
-        (segment(1), 700),
-        (segment(3), 4_000),
-        (segment(5), 30),
-        (snapshot, 1_000),
-    ] {
-        let whole = fs::read(&file).unwrap();
-        let mut damaged = whole.clone();
+async fn i18_a_flipped_byte_in_an_old_segment_is_refused_with_its_place_or_loses_nothing() {
+    let mut refused = 0;
+    for (segment, at) in [(1, 700), (1, 2_000), (2, 3_000), (3, 4_000), (4, 1_500), (5, 30)] {
+        let dir = directory(FIRST);
+        // Without the snapshot, the log is the only copy of its entries.
+        fs::remove_file(the_file_in(&dir.path().join("snapshots"))).unwrap();
+        let file = dir.path().join(format!("log/{segment:016x}.wal"));
+        let mut damaged = fs::read(&file).unwrap();
         damaged[at] ^= 0x10;
         fs::write(&file, &damaged).unwrap();
-        let error = Concord::open(config(dir.path())).await.unwrap_err();
+        let error = match Concord::open(config(dir.path())).await {
+            Ok(node) => {
+                node.wait_until_ready(PATIENCE).await.unwrap();
+                answers_as_before(FIRST, &node).await;
+                node.shutdown().await.unwrap();
+                continue;
+            }
+            Err(error) => error,
+        };
+        refused += 1;
         let text = format!("{error}: {:?}", std::error::Error::source(&error));
         let name = file.file_name().unwrap().to_str().unwrap();
         let place = text
@@ -278,9 +283,26 @@ async fn i18_a_flipped_byte_in_an_old_segment_or_snapshot_is_refused_with_its_pl
         );
         assert!(worst(dir.path()).await == Some(Severity::Damage), "{name}");
         assert!(fs::read(&file).unwrap() == damaged, "{name}");
-        fs::write(&file, &whole).unwrap();
     }
-    assert!(worst(dir.path()).await <= Some(Severity::Note));
+    assert!(refused >= 3, "{refused}");
+}
+
+/// The snapshot and the first segment have the same entries, so the damage of one of them loses nothing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_directory_with_damage_that_loses_nothing_is_rewritten() {
+    for (part, at) in [("log", 700), ("snapshots", 1_000)] {
+        let dir = directory(FIRST);
+        let files = fs::read_dir(dir.path().join(part)).unwrap();
+        let file = files.map(|file| file.unwrap().path()).min().unwrap();
+        let mut bytes = fs::read(&file).unwrap();
+        bytes[at] ^= 0x10;
+        fs::write(&file, &bytes).unwrap();
+        assert!(worst(dir.path()).await == Some(Severity::Damage), "{part}");
+        let node = open(dir.path()).await;
+        answers_as_before(FIRST, &node).await;
+        node.shutdown().await.unwrap();
+        assert!(worst(dir.path()).await <= Some(Severity::Note), "{part}");
+    }
 }
 
 /// All entries of the log, which begins with the first.
@@ -300,8 +322,9 @@ fn note_kinds(request: &Bytes, kinds: &mut BTreeSet<u8>) {
     if TraceContext::of(request).is_some() {
         return note_kinds(&request.slice(TRACE_BYTES..), kinds);
     }
-    if let Command::Idempotent { command, .. } | Command::Guarded { command, .. } =
-        Command::decode(request).unwrap()
+    // The request that raises the machine version is no command.
+    if let Ok(Command::Idempotent { command, .. } | Command::Guarded { command, .. }) =
+        Command::decode(request)
     {
         note_kinds(&command.to_bytes(), kinds);
     }

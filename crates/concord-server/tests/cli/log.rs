@@ -133,7 +133,7 @@ async fn a_node_that_replaces_damaged_data_logs_each_warning_once() {
         Some(node.log()).filter(|log| log.contains("http listening on"))
     })
     .await;
-    assert!(log.contains("returns to its cluster as a new member"), "{log}");
+    assert!(log.contains("gets all data from its cluster again"), "{log}");
     for warning in ["no cluster secret", "no effect without backup.interval"] {
         assert_eq!(log.matches(warning).count(), 1, "{log}");
     }

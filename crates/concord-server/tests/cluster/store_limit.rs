@@ -142,6 +142,13 @@ async fn a_follower_installs_a_snapshot_that_does_not_fit_beside_its_state() {
     for node in &cluster.nodes[..2] {
         send(&patient(node), Request::post("/api/v1/cluster/snapshot")).await;
     }
+    for node in &cluster.nodes[..2] {
+        eventually("the log is purged", async || {
+            let log = status(&node.client()).await.ok()?["log"].take();
+            (log["purged"] == log["snapshot"]).then_some(())
+        })
+        .await;
+    }
     start(&mut cluster.nodes[2]);
     has(&follower, keys.len() - 3).await;
     assert!(cluster.nodes[2].log().contains("releasing the current state"));

@@ -13,7 +13,7 @@ struct Node {
     shown: Mark,
     /// The flag of the last timestamp.
     resumes: bool,
-    has_deadline: bool,
+    expects_entries: bool,
     time: LeaderTime,
 }
 
@@ -25,7 +25,7 @@ impl Node {
             wall,
             shown,
             resumes: false,
-            has_deadline: false,
+            expects_entries: false,
             time: LeaderTime::default(),
         }
     }
@@ -56,7 +56,7 @@ impl Node {
             wall: Timestamp::new(self.wall),
             shown: self.shown,
             keeps_leases: true,
-            has_deadline: self.has_deadline,
+            expects_entries: self.expects_entries,
         };
         let stamp = self.time.stamp(moment);
         assert_eq!(!stamp.batch().groups.is_empty(), stamp.resumes);
@@ -228,7 +228,7 @@ fn a_leader_that_is_elected_again_counts_from_its_own_last_entry() {
 fn a_time_without_a_majority_extends_leases_and_an_election_does_not() {
     for (silence, resumes) in [(2 * SECOND, false), (8 * SECOND, true)] {
         let mut elected = Node::new(NOON);
-        elected.has_deadline = true;
+        elected.expects_entries = true;
         elected.sees(NOON, true);
         elected.pass(silence);
         elected.leads(silence);
@@ -236,7 +236,7 @@ fn a_time_without_a_majority_extends_leases_and_an_election_does_not() {
 
         // The leader stays, and its last entry is committed when the majority is back.
         let mut staying = successor(NOON);
-        staying.has_deadline = true;
+        staying.expects_entries = true;
         let last = staying.stamp();
         staying.pass(silence);
         staying.sees(last, true);
