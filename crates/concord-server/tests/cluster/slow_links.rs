@@ -106,13 +106,20 @@ async fn a_write_that_travels_for_eleven_seconds_is_committed() {
 async fn a_follower_catches_up_although_the_leader_takes_newer_snapshots() {
     let _alone = alone().await;
     let (mut cluster, links) = start("[snapshot]\nafter_entries = 10\nlog_entries_kept = 2\n").await;
-    let follower = (leader(&cluster).await + 1) % 3;
+    let leader = leader(&cluster).await;
+    let (follower, client) = ((leader + 1) % 3, cluster.nodes[leader].client());
+    let log = async |field: &str| process::status(&client).await.ok()?["log"][field].as_u64();
     cluster.nodes[follower].kill();
     write(&cluster, &put("large", 1_000_000)).await;
+    let large = eventually("the last entry", async || log("last").await).await;
     let small = put("small", 8);
     for _ in 0..30 {
         write(&cluster, &small).await;
     }
+    eventually("only a snapshot has the large value", async || {
+        log("purged").await.filter(|purged| *purged >= large)
+    })
+    .await;
 
     links[follower].limit(400_000);
     cluster.nodes[follower].start();
