@@ -27,7 +27,7 @@ enum Use {
     Adds,
 }
 
-/// The renewals and logins that may still use the reserve. They are counted apart, so that renewals lock nobody out.
+/// The renewals and logins that may still use the reserve. They are counted apart, so that renewals block no login.
 #[derive(Debug)]
 pub(crate) struct Reserve {
     renewals: Mutex<Allowance>,

@@ -22,7 +22,7 @@ pub(super) static BODIES: Part = Part::new("bodies", 4);
 pub(super) static WORK: Part = Part::new("work", 4);
 /// Small bodies that are not complete.
 pub(super) static SMALL_BODIES: Part = Part::new("small_bodies", 1);
-/// The requests of connections on which nobody has authenticated.
+/// The requests of connections without an authenticated request.
 pub(super) static WITHOUT_TOKEN: Part = Part::new("without_token", 1);
 
 /// Sets the budget of this process, in place of the default that follows its memory.

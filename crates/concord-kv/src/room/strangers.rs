@@ -1,4 +1,4 @@
-//! The memory of connections on which nobody has authenticated.
+//! The memory of connections without an authenticated request.
 //!
 //! Logins and probes come on such connections, so a full part must not refuse new requests. Instead, the connection that
 //! uses most is closed, and among equals the one that has used it longest.
@@ -28,7 +28,7 @@ struct Ledger {
     connections: BTreeMap<Rank, (Seat, Arc<Notify>)>,
 }
 
-/// A connection on which nobody has authenticated. Dropping this value releases its memory.
+/// A connection without an authenticated request. Dropping this value releases its memory.
 #[derive(Debug, Default)]
 pub struct Stranger {
     rank: Rank,

@@ -76,7 +76,7 @@ impl Retention {
         needs.values().copied().collect()
     }
 
-    /// Records that the entries up to `upto` must be purged, whoever needs them.
+    /// Records that the entries up to `upto` must be purged, even if a follower needs them.
     pub(crate) fn give_up(&self, upto: u64) {
         self.kept_from
             .fetch_max(upto.saturating_add(1), Ordering::Relaxed);
