@@ -44,7 +44,9 @@ fn trees() -> Result<Vec<String>, Failure> {
         let what = format!("{embedded} without default features");
         findings.extend(rules::forbidden(&what, &tree, &rules::NOT_EMBEDDED));
     }
-    let tree = graph::tree(&["--package", "concord-client"])?;
-    findings.extend(rules::forbidden("concord-client", &tree, &rules::NOT_IN_CLIENT));
+    for remote in ["concord-handle", "concord-client"] {
+        let tree = graph::tree(&["--package", remote])?;
+        findings.extend(rules::forbidden(remote, &tree, &rules::NOT_IN_CLIENT));
+    }
     Ok(findings)
 }

@@ -15,6 +15,7 @@
 mod body;
 mod chain;
 mod config;
+mod conversions;
 mod disk;
 mod event;
 mod files;

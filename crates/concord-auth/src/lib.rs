@@ -19,6 +19,7 @@
 
 mod action;
 mod authorize;
+mod conversions;
 mod hidden;
 mod login;
 mod name;
@@ -31,6 +32,7 @@ mod rights;
 mod seal;
 mod shared;
 pub mod token;
+mod wire;
 
 pub use action::{Action, AdminAction, Read, ReadAction, Request};
 pub use authorize::{Authorized, Denied, Missing, Spot, authorize, authorize_or_return};

@@ -25,7 +25,6 @@ mod answer;
 mod body;
 mod concord;
 mod error;
-pub mod http;
 mod lease;
 mod lock;
 mod read;
@@ -38,6 +37,7 @@ pub use concord_core::ids::{LeaseId, Revision, Timestamp};
 pub use concord_core::key::Key;
 pub use concord_core::record::Record;
 pub use concord_core::value::Value;
+pub use concord_remote::http;
 pub use concord_value::{Doc, IntoValue, ToDoc};
 
 pub use self::answer::{Answer, Deleted, Incremented, Touched, Written};

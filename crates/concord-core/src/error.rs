@@ -3,8 +3,13 @@
 //! Each interface maps a name to its own form, such as an HTTP status or an exit code. That is not part of
 //! this module.
 
+mod conversions;
+mod operation;
+
 use alloc::string::String;
 use core::fmt;
+
+pub use self::operation::{COMPACT_REVISION, CURRENT_REVISION, Error, RETRY_AFTER_MS};
 
 /// The name of an error. It is stable, unlike the message text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -96,6 +96,7 @@ mod mutants;
 #[cfg(concord_mutants)]
 pub mod mutants;
 pub mod namespace;
+pub mod options;
 mod packing;
 pub mod pattern;
 pub mod policy;
@@ -113,6 +114,7 @@ pub mod txn;
 pub mod value;
 pub mod version;
 pub mod view;
+pub mod wire;
 
 pub use batch::{Batch, Group};
 pub use command::{Command, Condition, Lifetime, PutItem, TouchItem};

@@ -259,3 +259,9 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// The maximum number of unanswered requests in one session. The sequence numbers in use span at most this
 /// window above `acked_below`.
 pub const SESSION_WINDOW: u64 = 16_384;
+
+/// The maximum number of different names of facts in the errors that a process receives from nodes.
+pub const DETAIL_NAMES_MAX: usize = 256;
+
+/// The maximum length of such a name.
+pub const DETAIL_NAME_BYTES_MAX: usize = 64;

@@ -99,10 +99,11 @@ struct Reserved {
 impl Bound for Reserved {
     fn serve(
         self: Box<Self>,
-        node: &Concord,
+        node: &concord_kv::interface::LocalNode,
         config: &Config,
         tls: Option<Arc<Tls>>,
     ) -> Result<Vec<Box<dyn Server>>, OpenError> {
+        let node = &Concord::from(node.clone());
         let Self { address, config: own } = *self;
         Limits::set_budget(&own.http);
         let mut limits = Limits::new(&own.http).within_open_files(config, "etcd");

@@ -119,10 +119,11 @@ struct Addresses {
 impl Bound for Addresses {
     fn serve(
         self: Box<Self>,
-        node: &Concord,
+        node: &concord_kv::interface::LocalNode,
         config: &Config,
         tls: Option<Arc<Tls>>,
     ) -> Result<Vec<Box<dyn Server>>, OpenError> {
+        let node = &Concord::from(node.clone());
         let mut servers: Vec<Box<dyn Server>> = Vec::new();
         let mut stats = None;
         let proofs = Proofs::new(config.auth, self.interface.auth_by_certificate);

@@ -20,6 +20,7 @@ mod backup;
 mod body;
 mod browsers;
 mod bulk;
+mod calls;
 mod cluster;
 mod condition;
 mod console;

@@ -128,6 +128,7 @@ pub(super) fn build(common: Shared, config: &HttpConfig) -> Result<(Router, Tabl
     // For the methods that the bulk routes do not use, `bulk` is a normal key.
     let mut router = router
         .route("/api/v1/kv/bulk", put(kv::put).get(kv::get).delete(kv::delete))
+        .route("/api/v1/calls", axum::routing::post(crate::calls::answer))
         .with_state(common)
         .merge(docs::routes(config.docs))
         .merge(welcome::routes(config)?);

@@ -20,60 +20,12 @@
 //!
 //! | feature | adds | on by default |
 //! | --- | --- | --- |
+//! | `remote` | `Concord::connect`: the same handle for remote servers | no |
 //! | `otlp` | export of spans to an OpenTelemetry collector | no |
 //! | `s3` | backups to an S3 bucket | no |
 //! | `testing` | a cluster for the tests of a program | no |
 //!
-//! For more, see `docs/embedding.md` in the repository. The crate `concord-http` serves a node over HTTP, and
-//! `concord-client` is a client for a running server.
+//! For more, see `docs/embedding.md` in the repository. The crate `concord-http` serves a node over HTTP. A
+//! program that uses only remote servers gets the same types from `concord-handle`, which compiles no node.
 
-mod answer;
-pub mod audit;
-mod authorizer;
-pub mod backup;
-mod bootstrap;
-mod certificates;
-pub mod cluster;
-mod compose;
-mod compression;
-mod concord;
-pub mod config;
-mod dead_members;
-pub mod document;
-pub mod error;
-mod full_disk;
-pub mod index;
-pub mod interface;
-pub mod lease;
-pub mod limits;
-mod metrics;
-mod not_found;
-pub mod query;
-mod rates;
-pub mod read;
-pub mod recipes;
-mod room;
-#[cfg(feature = "s3")]
-mod s3;
-mod service;
-mod slow;
-pub mod subscription;
-pub mod telemetry;
-#[cfg(feature = "testing")]
-pub mod testing;
-pub mod trace;
-pub mod watch;
-pub mod write;
-
-pub use answer::Answer;
-pub use compose::OpenError;
-pub use concord::{Concord, access, tenants, txn};
-pub use concord_core::document::Document;
-pub use concord_core::ids::Revision;
-pub use concord_core::key::Key;
-pub use concord_core::record::Record;
-pub use concord_core::value::Value;
-pub use concord_value::{Doc, ToDoc};
-pub use config::{Config, PeerConfig, Secret};
-pub use error::{Error, ErrorKind};
-pub use watch::Watcher;
+pub use concord_handle::*;

@@ -217,7 +217,7 @@ struct Waiting(Option<oneshot::Receiver<()>>);
 impl Bound for Waiting {
     fn serve(
         self: Box<Self>,
-        _: &Concord,
+        _: &concord_kv::interface::LocalNode,
         _: &Config,
         _: Option<Arc<Tls>>,
     ) -> Result<Vec<Box<dyn Server>>, OpenError> {

@@ -11,6 +11,7 @@
 //! The crate is pure: it does no I/O and changes no state. The meaning of expressions is defined in
 //! `concord-core`, because the state machine evaluates them when it applies log entries.
 
+mod conversions;
 pub mod duration;
 pub mod expression;
 pub mod extractor;
@@ -18,6 +19,7 @@ pub mod limits;
 pub mod pattern;
 pub mod query;
 pub mod watch;
+mod wire;
 
 mod cursor;
 #[cfg(test)]

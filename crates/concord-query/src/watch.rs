@@ -13,6 +13,7 @@ mod filter;
 mod page;
 mod position;
 mod router;
+mod status;
 #[cfg(test)]
 mod tests;
 
@@ -21,3 +22,4 @@ pub use filter::{Filter, KeyPattern, Kinds, ReadsTime, Selector};
 pub use page::{Page, PageLimits, WatchBatch, WatchEvent, check, read, read_shown};
 pub use position::{InvalidPosition, Position};
 pub use router::Router;
+pub use status::WatcherStatus;

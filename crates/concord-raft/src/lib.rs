@@ -13,6 +13,7 @@ mod bootstrap;
 pub mod config;
 mod consensus;
 mod contact;
+mod conversions;
 mod engine;
 pub mod error;
 #[cfg(test)]

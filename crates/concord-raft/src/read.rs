@@ -18,6 +18,8 @@ mod task;
 #[cfg(test)]
 mod tests;
 
+pub use concord_core::options::ReadConsistency;
+use concord_core::options::ReadPlan;
 use std::fmt;
 use std::sync::Arc;
 
@@ -35,18 +37,6 @@ use crate::ports::Ports;
 use crate::sole_voter::SoleVoter;
 use task::{Goal, Waiter};
 
-/// The freshness guarantee of a read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ReadConsistency {
-    /// Linearizable. A quorum confirms the leader; concurrent reads share one confirmation.
-    Strong,
-    /// Linearizable. Currently the same as `Strong`.
-    Leader,
-    /// The state that this node has applied. It may be stale, but never goes back on one node. Works without a
-    /// quorum.
-    Eventual,
-}
-
 /// The requirements of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadRequest {
@@ -54,6 +44,15 @@ pub struct ReadRequest {
     pub consistency: ReadConsistency,
     /// The oldest revision that the view may have. Use it to read your own writes on any node.
     pub min_revision: Option<Revision>,
+}
+
+impl From<&ReadPlan> for ReadRequest {
+    fn from(plan: &ReadPlan) -> Self {
+        Self {
+            consistency: plan.consistency,
+            min_revision: plan.min_revision,
+        }
+    }
 }
 
 impl From<ReadConsistency> for ReadRequest {

@@ -24,7 +24,7 @@ mod environment;
 mod file;
 mod gossip;
 mod load;
-mod log_filter;
+pub(crate) mod log_filter;
 mod named_files;
 mod raw;
 mod reference;

@@ -3,6 +3,7 @@
 //! The embedded store (`concord-kv`) and the client of a running server (`concord-client`) accept and return the same
 //! values.
 
+mod conversions;
 mod convert;
 mod json;
 mod typed;

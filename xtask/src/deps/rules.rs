@@ -3,7 +3,7 @@
 use super::graph::{Dependency, Graph, Package};
 
 /// The workspace crates, and on which of them each may depend. All other dependencies are rejected.
-const OURS: [(&str, &[&str]); 21] = [
+const OURS: [(&str, &[&str]); 26] = [
     ("concord-input", &[]),
     ("concord-tls", &["concord-core", "concord-input"]),
     ("concord-value", &["concord-core"]),
@@ -14,11 +14,26 @@ const OURS: [(&str, &[&str]); 21] = [
     ("concord-raft", &["concord-core"]),
     ("concord-net", &["concord-tls", "concord-core", "concord-raft"]),
     ("concord-audit", &["concord-core", "concord-auth"]),
+    ("concord-remote", &["concord-api", "concord-core", "concord-tls"]),
     (
-        "concord-kv",
+        "concord-handle",
         &[
             "concord-input",
             "concord-value",
+            "concord-core",
+            "concord-auth",
+            "concord-query",
+            "concord-raft",
+            "concord-audit",
+            "concord-node",
+            "concord-remote",
+        ],
+    ),
+    ("concord-kv", &["concord-handle", "concord-node"]),
+    (
+        "concord-node",
+        &[
+            "concord-input",
             "concord-core",
             "concord-auth",
             "concord-query",
@@ -29,7 +44,13 @@ const OURS: [(&str, &[&str]); 21] = [
     ),
     (
         "concord-client",
-        &["concord-api", "concord-core", "concord-tls", "concord-value"],
+        &[
+            "concord-api",
+            "concord-core",
+            "concord-value",
+            "concord-handle",
+            "concord-remote",
+        ],
     ),
     (
         "concord-listener",
@@ -65,6 +86,9 @@ const OURS: [(&str, &[&str]); 21] = [
     (
         "concord-cli",
         &[
+            "concord-api",
+            "concord-value",
+            "concord-remote",
             "concord-input",
             "concord-core",
             "concord-auth",
@@ -97,6 +121,7 @@ const OURS: [(&str, &[&str]); 21] = [
     (
         "concord-benches",
         &[
+            "concord-launch",
             "concord-core",
             "concord-auth",
             "concord-query",
@@ -111,17 +136,46 @@ const OURS: [(&str, &[&str]); 21] = [
         ],
     ),
     ("concord-checks", &["concord-core"]),
-    ("xtask", &[]),
+    ("concord-launch", &[]),
+    (
+        "concord-sim",
+        &[
+            "concord-api",
+            "concord-checks",
+            "concord-core",
+            "concord-auth",
+            "concord-query",
+            "concord-raft",
+            "concord-net",
+            "concord-audit",
+            "concord-node",
+            "concord-remote",
+            "concord-handle",
+            "concord-kv",
+        ],
+    ),
+    ("xtask", &["concord-launch"]),
     ("base2histogram", &[]),
 ];
 
 /// Further workspace crates that only the tests of a crate may use.
-const FOR_TESTS: [(&str, &[&str]); 5] = [
+const FOR_TESTS: [(&str, &[&str]); 8] = [
+    ("concord-node", &["concord-kv"]),
+    ("concord-handle", &["concord-kv"]),
+    ("concord-kv", &["concord-core", "concord-net", "concord-raft"]),
     ("concord-core", &["concord-checks"]),
     ("concord-query", &["concord-checks"]),
     ("concord-raft", &["concord-checks"]),
     ("concord-net", &["concord-checks"]),
-    ("concord-server", &["concord-api", "concord-checks"]),
+    (
+        "concord-server",
+        &[
+            "concord-api",
+            "concord-checks",
+            "concord-launch",
+            "concord-remote",
+        ],
+    ),
 ];
 
 /// Crates without I/O, clocks and randomness.
@@ -176,7 +230,7 @@ pub(super) const NOT_EMBEDDED: [&str; 12] = [
 ];
 
 /// Crates that a program with the client for a running server must not have to build.
-pub(super) const NOT_IN_CLIENT: [&str; 4] = ["axum", "openraft", "tonic", "utoipa"];
+pub(super) const NOT_IN_CLIENT: [&str; 5] = ["axum", "concord-node", "openraft", "tonic", "utoipa"];
 
 /// External crates that only the listed workspace crates may use.
 const RESTRICTED: [(&str, &[&str]); 28] = [
@@ -193,7 +247,10 @@ const RESTRICTED: [(&str, &[&str]); 28] = [
             "concord-raft",
             "concord-net",
             "concord-audit",
-            "concord-kv",
+            "concord-node",
+            "concord-handle",
+            "concord-remote",
+            "concord-sim",
             "concord-client",
             "concord-listener",
             "concord-http",
@@ -208,7 +265,7 @@ const RESTRICTED: [(&str, &[&str]); 28] = [
     ("hmac", &["concord-auth", "concord-net", "concord-audit"]),
     ("rcgen", &["concord-cli"]),
     ("rustls", &["concord-tls", "concord-net"]),
-    ("rustls-native-certs", &["concord-client", "concord-kv"]),
+    ("rustls-native-certs", &["concord-remote", "concord-node"]),
     ("rustls-webpki", &["concord-tls"]),
     ("tokio-rustls", &["concord-tls", "concord-net"]),
     ("axum", &["concord-listener", "concord-http", "concord-etcd"]),
@@ -227,7 +284,7 @@ const RESTRICTED: [(&str, &[&str]); 28] = [
     ("hdrhistogram", &["concord-cli", "concord-benches"]),
     ("tracing-subscriber", &["concord-server", "concord-benches"]),
     ("mimalloc", &["concord-server", "concord-benches"]),
-    ("object_store", &["concord-kv"]),
+    ("object_store", &["concord-node"]),
     ("prometheus-client", &["concord-http"]),
     ("prost", &["concord-etcd", "concord-benches"]),
     ("tonic", &["concord-etcd", "concord-benches"]),

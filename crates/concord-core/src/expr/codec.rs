@@ -245,3 +245,15 @@ fn meaning_of<T: Copy>(table: &[(u8, T)], code: u8) -> Option<T> {
     let entry = table.iter().find(|(found, _)| *found == code);
     entry.map(|(_, meaning)| *meaning)
 }
+
+impl Literal {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+        literal(self, out);
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let offset = reader.offset();
+        let code = reader.u8()?;
+        decode_literal(reader, code, offset)
+    }
+}

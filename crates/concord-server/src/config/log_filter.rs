@@ -11,7 +11,7 @@ const LEVELS: [(&str, &[&str]); 6] = [
 ];
 
 /// The crates of the program, as far as a filter may name them.
-const CRATES: [&str; 30] = [
+const CRATES: [&str; 33] = [
     "concord_api",
     "concord_audit",
     "concord_auth",
@@ -19,13 +19,16 @@ const CRATES: [&str; 30] = [
     "concord_client",
     "concord_core",
     "concord_etcd",
+    "concord_handle",
     "concord_http",
     "concord_input",
     "concord_kv",
     "concord_listener",
     "concord_net",
+    "concord_node",
     "concord_query",
     "concord_raft",
+    "concord_remote",
     "concord_server",
     "concord_tls",
     "concord_value",
@@ -60,6 +63,16 @@ pub(super) fn parse(text: &str) -> Result<String, String> {
         ));
     }
     Ok(parts.join(","))
+}
+
+/// Returns the filter for `tracing`: a directive for `concord_kv` also applies to the crates that it consists of.
+#[cfg(any(feature = "cli", test))]
+pub(crate) fn expanded(filter: &str) -> String {
+    let of_parts = filter
+        .split(',')
+        .filter_map(|part| part.strip_prefix("concord_kv"));
+    let more = of_parts.map(|rest| format!(",concord_handle{rest},concord_node{rest}"));
+    std::iter::once(filter.to_owned()).chain(more).collect()
 }
 
 /// Returns a warning about the first part of a valid filter that has no effect.
@@ -101,4 +114,15 @@ fn is_unknown(part: &str) -> bool {
         None => name.starts_with(target),
     };
     level(part).is_none() && !CRATES.iter().any(is_in)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_directive_for_the_embedded_store_reaches_its_crates() {
+        assert_eq!(
+            super::expanded("warn,concord_kv::slow=info"),
+            "warn,concord_kv::slow=info,concord_handle::slow=info,concord_node::slow=info"
+        );
+    }
 }

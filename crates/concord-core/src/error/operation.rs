@@ -1,0 +1,169 @@
+//! The error of an operation, which all layers and interfaces share.
+
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+use core::fmt;
+
+use super::{Detail, ErrorKind};
+use crate::ids::Revision;
+use crate::record::Record;
+use crate::reply::{Quota, RequestPart};
+
+/// The reason why an operation was rejected or failed.
+///
+/// ```
+/// # use concord_core::error::{Error, ErrorKind};
+/// fn is_worth_a_retry(error: &Error) -> bool {
+///     error.kind() != ErrorKind::OutcomeUnknown && error.kind().is_retryable()
+/// }
+/// ```
+#[derive(Clone)]
+pub struct Error(Box<Parts>);
+
+#[derive(Clone)]
+struct Parts {
+    kind: ErrorKind,
+    message: String,
+    details: Vec<(&'static str, Detail)>,
+    current: Option<Record>,
+    revision: Option<Revision>,
+}
+
+impl Error {
+    /// Creates an error of this kind with a message for people.
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self(Box::new(Parts {
+            kind,
+            message: message.into(),
+            details: Vec::new(),
+            current: None,
+            revision: None,
+        }))
+    }
+
+    /// Adds a fact that programs can read.
+    #[must_use]
+    pub fn with(mut self, name: &'static str, detail: impl Into<Detail>) -> Self {
+        self.0.details.push((name, detail.into()));
+        self
+    }
+
+    /// Replaces the description for people.
+    #[must_use]
+    pub fn with_message(mut self, message: impl Into<String>) -> Self {
+        self.0.message = message.into();
+        self
+    }
+
+    /// Sets the record that a condition was checked against.
+    #[must_use]
+    pub fn with_current(mut self, current: Option<Record>) -> Self {
+        self.0.current = current;
+        self
+    }
+
+    /// Sets the revision at which the request was rejected.
+    pub fn at_revision(mut self, revision: Revision) -> Self {
+        self.0.revision = Some(revision);
+        self
+    }
+
+    /// Adds which part of a request caused the error.
+    pub fn in_part(self, part: RequestPart, place: usize) -> Self {
+        let message = format!("{part} {place}: {}", self.message());
+        let place = u64::try_from(place).unwrap_or(u64::MAX);
+        self.with_message(message).with(part.name(), place)
+    }
+
+    /// Creates the error of an invalid request.
+    pub fn invalid_request(message: impl Into<String>) -> Self {
+        Self::new(ErrorKind::InvalidRequest, message)
+    }
+
+    /// Returns the kind of the error.
+    pub fn kind(&self) -> ErrorKind {
+        self.0.kind
+    }
+
+    /// Returns the stable name of the error, such as `not_found`.
+    pub fn code(&self) -> &'static str {
+        self.0.kind.code()
+    }
+
+    /// Returns whether the operation may have changed something. `false` is a guarantee.
+    pub fn may_have_written(&self) -> bool {
+        self.0.kind.may_have_written()
+    }
+
+    /// Returns the description for people.
+    pub fn message(&self) -> &str {
+        &self.0.message
+    }
+
+    /// Returns the facts for programs, with their names.
+    pub fn details(&self) -> impl Iterator<Item = (&'static str, &Detail)> {
+        self.0.details.iter().map(|(name, detail)| (*name, detail))
+    }
+
+    /// Returns the fact with this name, if it is a number.
+    pub fn number(&self, name: &str) -> Option<u64> {
+        self.details().find_map(|(found, detail)| match detail {
+            Detail::Number(number) if found == name => Some(*number),
+            Detail::Number(_) | Detail::Text(_) => None,
+        })
+    }
+
+    /// Returns whether the request was rejected because the store has reached the limit of its size.
+    pub fn is_store_full(&self) -> bool {
+        let quota = Detail::Text(Quota::StoreBytes.to_string());
+        self.details().any(|detail| detail == ("quota", &quota))
+    }
+
+    /// Returns the oldest revision that can be read, if the error contains it.
+    pub fn compact_revision(&self) -> Option<Revision> {
+        self.number(COMPACT_REVISION).map(Revision::new)
+    }
+
+    /// Returns the record that the condition was checked against, or `None` if there was no record or no condition.
+    pub fn current_record(&self) -> Option<&Record> {
+        self.0.current.as_ref()
+    }
+
+    /// Returns the revision at which the request was rejected: at that revision, a missing key or name did not exist.
+    /// `None` if nothing was read.
+    pub fn revision(&self) -> Option<Revision> {
+        self.0.revision
+    }
+
+    /// Returns the current revision, if the error contains it.
+    pub fn current_revision(&self) -> Option<Revision> {
+        self.number(CURRENT_REVISION).map(Revision::new)
+    }
+}
+
+/// The name of the fact that contains the oldest revision that can be read.
+pub const COMPACT_REVISION: &str = "compact_revision";
+/// The name of the fact that contains the current revision.
+pub const CURRENT_REVISION: &str = "current_revision";
+/// The name of the fact that contains the milliseconds to wait before a retry.
+pub const RETRY_AFTER_MS: &str = "retry_after_ms";
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.message)
+    }
+}
+
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Error({}: {}", self.code(), self.0.message)?;
+        for (name, detail) in &self.0.details {
+            write!(f, ", {name}={detail:?}")?;
+        }
+        f.write_str(")")
+    }
+}
+
+impl core::error::Error for Error {}

@@ -1,0 +1,130 @@
+//! The encoding of keys, records and the other types of the store.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::{DecodeError, Input, Wire};
+use crate::expr::Literal;
+use crate::ids::{LeaseId, LogIndex, Millis, NodeId, Revision, Timestamp};
+use crate::index::{IndexDefinition, IndexName, IndexProgress, IndexStatus};
+use crate::key::{Key, KeyRange};
+use crate::namespace::SharedQuota;
+use crate::options::{CompressionMode, ReadConsistency};
+use crate::policy::PrincipalId;
+use crate::record::Record;
+use crate::reply::Reply;
+use crate::settings::{Compaction, Settings};
+use crate::subscription::SubscriptionName;
+use crate::value::{Value, ValueFormat};
+use crate::view::{
+    ChangeKind, Direction, HistoryRequest, IndexRequest, ScanOutput, ScanRequest, StoreSize, Version,
+};
+use crate::{wire_as, wire_enums, wire_structs};
+
+wire_as! {
+    Revision as u64: |id| id.get(), |raw| Some(Revision::new(raw));
+    LogIndex as u64: |id| id.get(), |raw| Some(LogIndex::new(raw));
+    NodeId as u64: |id| id.get(), |raw| Some(NodeId::new(raw));
+    LeaseId as u64: |id| id.get(), |raw| Some(LeaseId::new(raw));
+    Timestamp as u64: |time| time.get(), |raw| Some(Timestamp::new(raw));
+    Millis as u64: |length| length.get(), |raw| Some(Millis::new(raw));
+    Key as Bytes: |key| key.clone().into_bytes(), |bytes| Key::new(bytes).ok();
+    KeyRange as (Bytes, Option<Bytes>):
+        |range| (Bytes::copy_from_slice(range.start()), range.end().map(Bytes::copy_from_slice)),
+        |(start, end)| Some(match end {
+            Some(end) => KeyRange::between(start, end),
+            None => KeyRange::from(start),
+        });
+    Value as (ValueFormat, Bytes): |value| (value.format(), value.bytes().clone()),
+        |(format, bytes)| Value::new(format, bytes).ok();
+    IndexName as String: |name| name.as_str().into(), |name| IndexName::new(&name).ok();
+    SubscriptionName as String: |name| name.as_str().into(), |name| SubscriptionName::new(&name).ok();
+    PrincipalId as Bytes: |id| Bytes::copy_from_slice(id.as_bytes()), |bytes| PrincipalId::new(&bytes).ok();
+}
+
+wire_structs! {
+    Record { key, value, create_revision, mod_revision, version, expires_at, lease }
+    HistoryRequest { key, direction, limit, after }
+    Settings { value_bytes_max, compaction }
+    Compaction { keep_ms, keep_revisions, keep_bytes }
+    IndexStatus { definition, progress, entries, lacks_room }
+    StoreSize { data_bytes, index_bytes, history_bytes, limit_bytes, limited_by }
+    SharedQuota { max_leases, max_watches_per_node }
+}
+
+wire_enums! {
+    ValueFormat { 0 Binary, 1 Text, 2 Document }
+    ReadConsistency { 0 Leader, 1 Strong, 2 Eventual }
+    CompressionMode { 0 Configured, 1 Forced, 2 Skipped }
+    Direction { 0 Ascending, 1 Descending }
+    ScanOutput { 0 Records, 1 Keys, 2 Count }
+    ChangeKind { 0 Put, 1 Delete, 2 Expire }
+    Version { 0 Record(record), 1 Removed { revision, kind } }
+    IndexProgress { 0 WritesSince(revision), 1 Filling { keys }, 2 Ready, 3 Failed { duplicate } }
+}
+
+/// A position never travels in a request: it is in a cursor, which a node may have sealed.
+impl Wire for ScanRequest {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.range.write(out);
+        ((self.direction, self.limit), (self.revision, self.output)).write(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        let mut request = Self::new(Wire::read(input)?);
+        (
+            (request.direction, request.limit),
+            (request.revision, request.output),
+        ) = Wire::read(input)?;
+        Ok(request)
+    }
+}
+
+/// Without its position, like a [`ScanRequest`].
+impl Wire for IndexRequest {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.name.write(out);
+        self.from.write(out);
+        self.to.write(out);
+        ((self.direction, self.limit), self.revision).write(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        let mut request = Self::range(Wire::read(input)?, Wire::read(input)?, Wire::read(input)?);
+        ((request.direction, request.limit), request.revision) = Wire::read(input)?;
+        Ok(request)
+    }
+}
+
+impl Wire for IndexDefinition {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.encode(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        Self::decode(&mut input.reader)
+    }
+}
+
+impl Wire for Literal {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.encode(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        Self::decode(&mut input.reader)
+    }
+}
+
+/// A reply takes the rest of the input.
+impl Wire for Reply {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.encode(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        Self::decode(&input.whole.slice_ref(input.reader.rest()))
+    }
+}

@@ -1,0 +1,226 @@
+//! The handle: one type for a node in this process and for remote servers.
+//!
+//! Methods return builders, which run when awaited:
+//!
+//! ```no_run
+//! use std::time::Duration;
+//! use concord_kv::{Concord, Config};
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let db = Concord::open(Config::at("./data")).await?;
+//! db.put("session:7", "alice").ttl(Duration::from_secs(30)).await?;
+//! let found = db.get("session:7").strong().await?;
+//! assert_eq!(found.as_ref().and_then(|entry| entry.text()), Some("alice"));
+//! db.shutdown().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! ```text
+//!   builder ─▶ call ─┬─▶ local ─▶ concord-node
+//!                    └─▶ remote ─▶ concord-remote ─ HTTP ─▶ local::serve ─▶ local ─▶ concord-node
+//! ```
+//!
+//! A server answers a call with the code that an embedded handle runs, so both give the same answers and errors.
+
+pub mod access;
+mod bulk;
+mod call;
+mod cluster;
+mod condition;
+mod convert;
+mod index;
+mod lease;
+#[cfg(feature = "embedded")]
+mod local;
+#[cfg(feature = "embedded")]
+mod node;
+mod operation;
+mod query;
+mod read;
+#[cfg(feature = "remote")]
+mod remote;
+mod scan;
+mod subscription;
+pub mod tenants;
+pub mod txn;
+mod watch;
+mod watcher;
+mod write;
+
+use std::fmt;
+use std::time::Duration;
+
+use concord_core::ids::Revision;
+
+pub use self::bulk::{DeleteMany, GetMany, Item, PutMany, TouchMany};
+#[cfg(feature = "embedded")]
+pub use self::condition::predicate;
+pub use self::condition::{Conditional, Only};
+pub use self::convert::IntoValue;
+#[cfg(feature = "embedded")]
+pub use self::convert::ttl_millis;
+pub use self::index::{
+    CreateIndex, DropIndex, GetIndex, IndexValue, ListIndexes, Lookup, LookupPage, Reindex,
+};
+pub use self::lease::{
+    GetLease, HeldLease, LeaseGrant, LeaseInfo, LeaseKeepAlive, LeaseRevoke, Leased, ListLeases, Revoked,
+};
+#[cfg(feature = "embedded")]
+pub use self::local::serve::{Answered, answer_call};
+pub use self::operation::Operation;
+pub use self::query::{CountQuery, DeleteWhere, DeletedWhere, ExplainQuery, Query, QueryPage, RunQuery};
+pub use self::read::{Exists, Get, GetDoc, GetSettings, GetTtl, History, HistoryEntries};
+pub use self::scan::{Page, Scan};
+pub use self::subscription::{
+    AckSubscription, Acked, Consume, CreateSubscription, DeleteSubscription, GetSubscription,
+    ListSubscriptions, ResetSubscription, SubscriptionInfo,
+};
+pub use self::watch::Watch;
+pub use self::watcher::Watcher;
+pub use self::write::{Compact, Configure, Delete, Increment, Put, Stores, Touch, Write, WriteKind};
+
+use crate::error::Error;
+
+/// A durable, strongly consistent key-value store: a node in this process (`Concord::open`), or remote servers
+/// (`Concord::connect`). Both have the same operations, answers and errors.
+///
+/// The handle of an embedded node has all permissions. For one with the permissions of a token, see
+/// [`Concord::as_principal`]. Clones share the node or the connections. A node runs until [`Concord::shutdown`], or
+/// until the last clone is dropped and no interface serves it.
+///
+/// A node needs a tokio runtime that keeps running between calls. A process can contain several nodes.
+#[derive(Clone)]
+pub struct Concord(Backend);
+
+/// What answers the calls of a handle. An enum, so that a local read needs no allocation.
+#[derive(Clone)]
+enum Backend {
+    #[cfg(feature = "embedded")]
+    Local(local::Local),
+    #[cfg(feature = "remote")]
+    Remote(remote::Remote),
+}
+
+/// Chooses an expression by the backend of a handle.
+macro_rules! by_backend {
+    ($concord:expr, $local:pat => $here:expr, $remote:pat => $there:expr $(,)?) => {
+        match &$concord.0 {
+            #[cfg(feature = "embedded")]
+            $crate::concord::Backend::Local($local) => $here,
+            #[cfg(feature = "remote")]
+            $crate::concord::Backend::Remote($remote) => $there,
+        }
+    };
+}
+use by_backend;
+
+impl Concord {
+    /// Returns a handle to the same node that has the permissions of this token.
+    ///
+    /// Concord checks the token for each operation, with the permissions that it has at that moment. An operation
+    /// fails with `unauthorized` if the token is unknown or has expired, and with `forbidden` if its permissions are
+    /// not sufficient. Reads of many keys omit the keys that the token may not read.
+    ///
+    /// The handle that `Concord::open` returns has all permissions, because a program that embeds a node has access
+    /// to its data anyway.
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let directory = tempfile::tempdir()?;
+    /// # let db = concord_kv::Concord::open(concord_kv::Config::at(directory.path()).with_auth()).await?;
+    /// let token = db.create_token().role("viewer").await?;
+    /// let reader = db.as_principal(token.secret.expose());
+    /// reader.get("greeting").await?;
+    /// assert!(reader.put("greeting", "no").await.is_err());
+    /// # db.shutdown().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn as_principal(&self, token: &str) -> Self {
+        by_backend! { self,
+            local => local.on_behalf_of(concord_node::authorizer::Caller::showing(token)).into(),
+            remote => remote.calls.with_token(token).into(),
+        }
+    }
+
+    /// Returns the revision that this node has applied. A remote handle returns the newest one that a server has
+    /// reported to it. Does not wait or use the network.
+    pub fn revision(&self) -> Revision {
+        by_backend!(self, local => local.service().revision(), remote => remote.calls.revision())
+    }
+
+    /// Stops the node. A remote handle only ends its watches and connections: the servers continue.
+    ///
+    /// The node reports that it is not ready, and continues to serve requests for the drain time of its interfaces.
+    /// Then it ends watches, completes requests in flight, transfers leadership, closes the log, and delivers the
+    /// last events to the program's callbacks. From then on the handle and its clones answer `shutting_down`. A
+    /// second call waits for the first one.
+    ///
+    /// # Errors
+    ///
+    /// `storage_failed` if the log could not be closed correctly. Acknowledged writes are safe.
+    pub async fn shutdown(&self) -> Result<(), Error> {
+        by_backend!(self, local => local.shutdown().await, remote => remote.close())
+    }
+
+    /// Returns the default timeout of an operation.
+    pub fn request_timeout(&self) -> Duration {
+        by_backend!(self, local => local.request_timeout(), remote => remote.calls.timeout())
+    }
+
+    /// Returns whether [`Concord::shutdown`] has completed.
+    pub(crate) fn is_stopped(&self) -> bool {
+        by_backend!(self, local => local.running().is_stopped(), remote => remote.calls.is_closed())
+    }
+
+    /// Returns random bytes for an id.
+    pub(crate) fn random<const SIZE: usize>(&self) -> Result<[u8; SIZE], Error> {
+        by_backend!(self, _ => concord_node::service::random().map(|bytes| *bytes), remote => remote.calls.random())
+    }
+
+    /// Returns the create revision of a key, and the revision that shows it, as far as this process knows it without
+    /// a request. A remote handle knows no more than an empty store.
+    #[cfg_attr(
+        not(feature = "embedded"),
+        expect(unused_variables, reason = "only a node knows keys")
+    )]
+    pub(crate) fn own_key(&self, key: &[u8]) -> (Option<Revision>, Revision) {
+        by_backend! { self,
+            local => {
+                let (record, revision) = local.service().own_key(key);
+                (record.map(|record| record.create_revision()), revision)
+            },
+            _ => (None, Revision::EMPTY),
+        }
+    }
+
+    /// Returns a handle with all permissions, if this process has them.
+    pub(crate) fn unrestricted(&self) -> Option<Self> {
+        by_backend! { self,
+            local => Some(local.on_behalf_of(concord_node::authorizer::Caller::Embedder).into()),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Debug for Concord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut shown = f.debug_struct("Concord");
+        by_backend! { self,
+            local => shown.field("node_id", &local.running().node_id()),
+            remote => shown.field("endpoints", &remote.calls.endpoints()),
+        };
+        shown.field("revision", &self.revision()).finish_non_exhaustive()
+    }
+}
+
+/// Keeps the origin of the current request for the audit lines of work that continues in another task.
+pub(crate) fn carried<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    #[cfg(feature = "embedded")]
+    return concord_audit::carried(work);
+    #[cfg(not(feature = "embedded"))]
+    return work;
+}

@@ -1,0 +1,172 @@
+//! The seam between the builders and what answers them: every operation besides writes and watches.
+//!
+//! Each row of the table has the number of the call on the wire, its [`Kind`], its arguments, its answer, and what a
+//! node does for it. A number is never used again, and a row never changes after a release: other arguments need a
+//! new row. Numbers 0 and 1 are [`WRITE`] and [`WATCH`]. A new write command needs no row.
+
+mod table;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use concord_auth::policy::RoleInfo;
+use concord_auth::{Permission, Permissions, TokenId};
+use concord_core::ids::{LeaseId, LogIndex, NodeId, Revision};
+use concord_core::index::{IndexName, IndexStatus};
+use concord_core::key::Key;
+use concord_core::namespace::SharedQuota;
+use concord_core::options::ReadPlan;
+use concord_core::settings::Settings;
+use concord_core::subscription::SubscriptionName;
+use concord_core::view::{HistoryRequest, IndexRequest, ScanRequest, StoreSize};
+use concord_core::wire::Wire;
+use concord_query::query::{Explanation, Found, Output, QueryCursor};
+use concord_query::{Cursor, IndexCursor};
+
+use self::table::calls;
+use super::access::{self, Insists, IssuedToken, Narrowed, TokenDetails, TokenRequest, Whoami};
+use super::query::Step;
+use super::tenants::{Quota, QuotaChange, Tenant};
+use super::{
+    Concord, HistoryEntries, LeaseInfo, Leased, LookupPage, Operation, Page, SubscriptionInfo, by_backend,
+};
+use crate::answer::{Answer, Entry, Remaining};
+use crate::error::Error;
+
+/// The number of a write: its compression, then the command as the log has it.
+pub(super) const WRITE: u64 = 0;
+/// The number of a watch: its plan, then its request. The answers are its start, then its batches.
+pub(super) const WATCH: u64 = 1;
+
+/// What a call does, which decides whether a remote handle may send it again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// It changes nothing.
+    Reads,
+    /// It changes the policy, once for the idempotency key in front of its arguments.
+    Keyed,
+    /// It changes the cluster. It may take long, and is not sent again if its outcome is unknown.
+    Change,
+}
+
+/// Runs an operation if its argument is valid.
+pub(super) fn checked<'a, A, T>(
+    argument: Result<A, Error>,
+    run: impl FnOnce(A) -> Operation<'a, Result<T, Error>>,
+) -> Operation<'a, Result<T, Error>> {
+    argument.map_or_else(|invalid| Operation::ready(Err(invalid)), run)
+}
+
+/// Turns an async call into an operation that owns its arguments.
+#[cfg(feature = "embedded")]
+macro_rules! later {
+    ($call:expr) => {
+        Operation::waiting(async move { $call.await })
+    };
+}
+
+calls! { local:
+    #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a local read borrows its key"))]
+    2 Reads get[plan](key: Key, revision: Option<Revision>) -> Answer<Option<Entry>>
+        = local.get(plan, key, revision);
+    #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a local read borrows its key"))]
+    3 Reads exists[plan](key: Key, revision: Option<Revision>) -> Answer<bool>
+        = local.exists(plan, key, revision);
+    #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a local read borrows its key"))]
+    4 Reads ttl[plan](key: Key, revision: Option<Revision>) -> Answer<Option<Remaining>>
+        = local.ttl(plan, key, revision);
+    5 Reads get_many[plan](keys: Vec<Key>, revision: Option<Revision>) -> Answer<Vec<Option<Entry>>>
+        = local.get_many(plan, keys, revision);
+    6 Reads history[plan](request: HistoryRequest) -> Answer<HistoryEntries>
+        = local.history(plan, request);
+    7 Reads settings[plan]() -> Answer<Settings>
+        = local.settings(plan);
+    8 Reads scan[plan](request: ScanRequest, cursor: Option<Cursor>) -> Page
+        = later!(local.scan(plan, request, cursor));
+    9 Reads query[plan](steps: Vec<Step>, output: Output, at: Option<Revision>, cursor: Option<QueryCursor>) -> Found
+        = later!(local.query(plan, &steps, output, at, cursor));
+    10 Reads explain[plan](steps: Vec<Step>) -> Answer<Explanation>
+        = later!(local.explain(plan, &steps));
+    11 Reads indexes[plan]() -> Answer<Vec<IndexStatus>>
+        = local.indexes(plan);
+    12 Reads index[plan](name: IndexName) -> Answer<IndexStatus>
+        = local.index(plan, name);
+    13 Reads lookup[plan](request: IndexRequest, cursor: Option<IndexCursor>, keys_only: bool) -> LookupPage
+        = local.lookup(plan, request, cursor, keys_only);
+    14 Reads lease[plan](id: LeaseId, after: Option<Key>, limit: usize) -> Answer<LeaseInfo>
+        = local.lease(plan, id, after, limit);
+    15 Reads leases[plan](after: Option<LeaseId>, limit: usize) -> Answer<Vec<(Leased, u64)>>
+        = local.leases(plan, after, limit);
+    16 Reads subscription[plan](name: SubscriptionName) -> Answer<SubscriptionInfo>
+        = local.subscription(plan, name);
+    17 Reads subscriptions[plan]() -> Answer<Vec<SubscriptionInfo>>
+        = local.subscriptions(plan);
+
+    20 Reads tokens(after: Option<TokenId>) -> Vec<TokenDetails>
+        = later!(local.tokens(after));
+    21 Reads token(token: String) -> TokenDetails
+        = later!(local.token(&token));
+    22 Keyed revoke_token(token: String, insists: Insists) -> Revision
+        = later!(local.revoke_token(&token, insists));
+    23 Keyed rotate_token(token: String, grace: Duration) -> IssuedToken
+        = later!(local.rotate_token(&token, grace));
+    24 Keyed grant_role(token: String, role: String) -> Revision
+        = later!(local.grant_role(&token, &role));
+    25 Keyed take_role(token: String, role: String, insists: Insists) -> Revision
+        = later!(local.take_role(&token, &role, insists));
+    26 Keyed create_role(role: String, permissions: Permissions, patterns: Vec<Bytes>) -> Revision
+        = later!(local.create_role(&role, permissions, &patterns));
+    27 Keyed update_role(role: String, permissions: Permissions) -> Revision
+        = later!(local.update_role(&role, permissions));
+    28 Keyed delete_role(role: String) -> Revision
+        = later!(local.delete_role(&role));
+    29 Reads role(role: String) -> RoleInfo
+        = later!(local.role(&role));
+    30 Reads roles(after: Option<String>) -> Vec<RoleInfo>
+        = later!(local.roles(after.as_deref()));
+    31 Keyed set_acl(role: String, pattern: Bytes, permissions: Permissions) -> Narrowed
+        = later!(local.set_acl(&role, pattern, permissions));
+    32 Keyed delete_acl(role: String, pattern: Bytes) -> Revision
+        = later!(local.delete_acl(&role, pattern));
+    33 Reads whoami() -> Whoami
+        = later!(local.whoami());
+    34 Reads can_i(permission: Permission, key: Bytes) -> bool
+        = later!(local.can_i(permission, key));
+    35 Reads check_hold(key: Key, needs: Permissions) -> ()
+        = later!(local.check_hold(&key, needs));
+    36 Reads explain_access(token: String, key: Bytes) -> access::Explanation
+        = later!(local.explain_access(&token, key));
+    37 Keyed create_token(request: TokenRequest) -> IssuedToken
+        = later!(local.create_token(request));
+
+    50 Reads tenant(id: String) -> Tenant
+        = later!(local.tenant(&id));
+    51 Reads tenants(after: Option<String>) -> Vec<Tenant>
+        = later!(local.tenants(after.as_deref()));
+    52 Reads tenant_report(id: String) -> Tenant
+        = later!(local.tenant_report(&id));
+    53 Keyed create_tenant(id: String, name: Option<String>, quota: Quota, shared: SharedQuota) -> Revision
+        = later!(local.create_tenant(id, name, quota, shared));
+    54 Keyed update_tenant(id: String, change: QuotaChange, shared: SharedQuota) -> Revision
+        = later!(local.update_tenant(id, change, shared));
+    55 Keyed delete_tenant(id: String, delete_keys: bool) -> Revision
+        = later!(local.delete_tenant(id, delete_keys));
+
+    #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a node knows its readiness"))]
+    60 Reads ready() -> ()
+        = later!(local.wait_until_ready(Duration::ZERO));
+    61 Change add_learner(address: String) -> NodeId
+        = later!(local.add_learner(address));
+    62 Change promote(member: u64) -> ()
+        = later!(local.promote(member));
+    63 Change remove_member(member: u64) -> ()
+        = later!(local.remove_member(member));
+    64 Change replace_member(leaving: u64, joining: u64) -> ()
+        = later!(local.replace_member(leaving, joining));
+    65 Change transfer_leadership(to: Option<u64>) -> ()
+        = later!(local.transfer_leadership(to));
+    66 Change snapshot() -> LogIndex
+        = later!(local.snapshot());
+    67 Change set_store_limit(bytes: Option<u64>) -> StoreSize
+        = later!(local.set_store_limit(bytes));
+}

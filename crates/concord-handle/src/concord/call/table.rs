@@ -1,0 +1,58 @@
+//! Turns the table of calls into functions: one for each call, and one that answers all of them on a server.
+
+macro_rules! calls {
+    ($local:ident: $(
+        $(#[$attribute:meta])*
+        $number:literal $kind:ident $name:ident $([$plan:ident])? ($($argument:ident: $type:ty),*) -> $answer:ty
+            = $run:expr;
+    )+) => {
+        $(
+            $(#[$attribute])*
+            pub(super) fn $name(
+                concord: &Concord,
+                $($plan: ReadPlan,)?
+                $($argument: $type),*
+            ) -> Operation<'_, Result<$answer, Error>> {
+                by_backend! { concord,
+                    $local => $run,
+                    remote => {
+                        let call = remote.encode($number, Kind::$kind, &|_out| {
+                            $(($plan.consistency, $plan.min_revision).write(_out);)?
+                            $($argument.write(_out);)*
+                        });
+                        Operation::waiting(remote.send(call, Kind::$kind, None $(.or(Some($plan.timeout)))?))
+                    },
+                }
+            }
+        )+
+
+        /// Returns the kind of the call with this number.
+        #[cfg(feature = "embedded")]
+        pub(super) const fn kind_of(number: u64) -> Option<Kind> {
+            match number {
+                $($number => Some(Kind::$kind),)+
+                _ => None,
+            }
+        }
+
+        /// Reads the arguments of a call, and returns the operation that encodes its answer.
+        #[cfg(feature = "embedded")]
+        pub(super) fn read<'a>(
+            $local: &'a super::local::Local,
+            number: u64,
+            input: &mut concord_core::wire::Input<'_>,
+        ) -> Result<Operation<'a, Result<Bytes, Error>>, concord_core::wire::DecodeError> {
+            match number {
+                $($number => {
+                    $(let $plan = $local.read_plan_from(input)?;)?
+                    $(let $argument: $type = Wire::read(input)?;)*
+                    input.end()?;
+                    let answer: Operation<'a, Result<$answer, Error>> = $run;
+                    Ok(answer.and_then(|answer| Operation::ready(answer.map(|answer| answer.to_wire()))))
+                })+
+                _ => Err(input.error("unknown call")),
+            }
+        }
+    };
+}
+pub(super) use calls;

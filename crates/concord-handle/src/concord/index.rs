@@ -1,0 +1,525 @@
+//! Secondary indexes: create, inspect and read them.
+
+use std::future::IntoFuture;
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use concord_core::command::Command;
+use concord_core::document::Finite;
+use concord_core::expr::Literal;
+use concord_core::ids::Revision;
+use concord_core::index::{Extractor, IndexDefinition, IndexName, IndexStatus};
+use concord_core::options::ReadConsistency;
+use concord_core::record::Record;
+use concord_core::reply::Reply;
+use concord_core::view::{Direction, IndexRequest};
+use concord_query::{IndexCursor, extractor};
+use futures::Stream;
+use futures::stream::{self, TryStreamExt as _};
+
+use super::operation::Operation;
+use super::read::{read_options, takes_plan};
+use super::write::{Write, WriteKind};
+use super::{Concord, call};
+use crate::answer::Answer;
+use crate::error::Error;
+use crate::limits;
+use concord_core::options::ReadPlan;
+
+impl Concord {
+    /// Creates an index over a path into documents (`$.email`, `$.tags[*]`) or an expression (`value.first +
+    /// value.last`).
+    ///
+    /// From then on every write updates the index. Concord adds the existing records in the background:
+    /// [`Concord::index`] returns the progress.
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let directory = tempfile::tempdir()?;
+    /// # let db = concord_kv::Concord::open(concord_kv::Config::at(directory.path())).await?;
+    /// db.create_index("user-by-mail", "$.email").prefix("user:").unique().await?;
+    /// let found = db.lookup("user-by-mail").equal("ada@example.org").await?;
+    /// assert!(found.records.len() <= 1);
+    /// # db.shutdown().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// `already_exists`; `invalid_request` if the name, extractor or prefix is invalid, with the position of the
+    /// error in `offset`, or if the maximum number of indexes is reached; `forbidden`; otherwise those of
+    /// [`Concord::put`].
+    pub fn create_index(&self, name: impl AsRef<str>, extractor: &str) -> Write<'_, CreateIndex> {
+        self.draft(CreateIndex {
+            name: name_of(name),
+            extractor: extractor_of(extractor),
+            prefix: Bytes::new(),
+            unique: false,
+            fill: true,
+        })
+    }
+
+    /// Deletes an index.
+    ///
+    /// # Errors
+    ///
+    /// `not_found` if no index has this name; `forbidden`; otherwise those of [`Concord::put`].
+    pub fn drop_index(&self, name: impl AsRef<str>) -> Write<'_, DropIndex> {
+        self.draft(DropIndex { name: name_of(name) })
+    }
+
+    /// Clears an index and builds it again, on all nodes. Lookups fail until the index is complete.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::drop_index`].
+    pub fn reindex(&self, name: impl AsRef<str>) -> Write<'_, Reindex> {
+        self.draft(Reindex { name: name_of(name) })
+    }
+
+    /// Returns all indexes with their progress, in the order of their names. Errors and consistency are those of
+    /// [`Concord::get`], with `forbidden` if the caller has no permission.
+    pub fn indexes(&self) -> ListIndexes<'_> {
+        ListIndexes {
+            concord: self,
+            plan: self.read_plan(),
+        }
+    }
+
+    /// Returns an index with its progress. Consistency is that of [`Concord::get`].
+    ///
+    /// # Errors
+    ///
+    /// `not_found` if no index has this name; `forbidden`; otherwise those of [`Concord::get`].
+    pub fn index(&self, name: impl AsRef<str>) -> GetIndex<'_> {
+        GetIndex {
+            concord: self,
+            name: name_of(name),
+            plan: self.read_plan(),
+        }
+    }
+
+    /// Reads one page of records through an index, in the order of their indexed values: all records, unless options
+    /// limit the range. A record with several values in the range appears once for each value.
+    ///
+    /// # Errors
+    ///
+    /// `not_found` if the index does not exist; `not_ready` while it is being built; `unique_violation` if building
+    /// it failed because of duplicate values; `quota_exceeded` if it failed at the limit of the store;
+    /// `invalid_request` if the limit is out of range, the cursor belongs to
+    /// another lookup, or a float is not finite; `batch_too_large` if too many changes have happened since the
+    /// requested revision; otherwise those of [`Concord::get`].
+    ///
+    /// # Consistency
+    ///
+    /// That of [`Concord::scan`]: every page shows the revision of the first one.
+    pub fn lookup(&self, name: impl AsRef<str>) -> Lookup<'_> {
+        let request = name_of(name).map(|name| IndexRequest {
+            limit: limits::SCAN_PAGE_DEFAULT,
+            ..IndexRequest::range(name, Bound::Unbounded, Bound::Unbounded)
+        });
+        Lookup {
+            concord: self,
+            request,
+            keys_only: false,
+            cursor: None,
+            plan: self.read_plan(),
+        }
+    }
+}
+
+fn name_of(name: impl AsRef<str>) -> Result<IndexName, Error> {
+    IndexName::new(name.as_ref()).map_err(Error::from)
+}
+
+fn extractor_of(text: &str) -> Result<Extractor, Error> {
+    extractor::parse(text).map_err(|error| {
+        let message = format!("invalid extractor:\n{}", error.explain(text));
+        let offset = u64::try_from(error.offset()).unwrap_or(u64::MAX);
+        Error::invalid_request(message).with("offset", offset)
+    })
+}
+
+/// The options of [`Concord::create_index`].
+#[derive(Debug)]
+pub struct CreateIndex {
+    name: Result<IndexName, Error>,
+    extractor: Result<Extractor, Error>,
+    prefix: Bytes,
+    unique: bool,
+    fill: bool,
+}
+
+impl Write<'_, CreateIndex> {
+    /// Indexes only keys with this prefix.
+    pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
+        self.kind.prefix = Bytes::copy_from_slice(prefix.as_ref());
+        self
+    }
+
+    /// Rejects writes that would give two records the same indexed value, with `unique_violation`.
+    pub fn unique(mut self) -> Self {
+        self.kind.unique = true;
+        self
+    }
+
+    /// Indexes only records that are written from now on, not the existing ones.
+    pub fn without_existing(mut self) -> Self {
+        self.kind.fill = false;
+        self
+    }
+}
+
+impl WriteKind for CreateIndex {
+    type Answer = Revision;
+
+    fn command(self) -> Result<Command, Error> {
+        let definition = IndexDefinition::new(self.name?, self.prefix, self.extractor?, self.unique)?;
+        Ok(Command::CreateIndex {
+            definition: Arc::new(definition),
+            fill: self.fill,
+        })
+    }
+
+    fn answer(reply: Reply) -> Option<Revision> {
+        index_changed(&reply)
+    }
+}
+
+/// The options of [`Concord::drop_index`].
+#[derive(Debug)]
+pub struct DropIndex {
+    name: Result<IndexName, Error>,
+}
+
+impl WriteKind for DropIndex {
+    type Answer = Revision;
+
+    fn command(self) -> Result<Command, Error> {
+        Ok(Command::DropIndex { name: self.name? })
+    }
+
+    fn answer(reply: Reply) -> Option<Revision> {
+        index_changed(&reply)
+    }
+}
+
+/// The options of [`Concord::reindex`].
+#[derive(Debug)]
+pub struct Reindex {
+    name: Result<IndexName, Error>,
+}
+
+impl WriteKind for Reindex {
+    type Answer = Revision;
+
+    fn command(self) -> Result<Command, Error> {
+        Ok(Command::Reindex { name: self.name? })
+    }
+
+    fn answer(reply: Reply) -> Option<Revision> {
+        index_changed(&reply)
+    }
+}
+
+fn index_changed(reply: &Reply) -> Option<Revision> {
+    let Reply::IndexChanged { revision } = reply else {
+        return None;
+    };
+    Some(*revision)
+}
+
+/// A list of all indexes, which runs when awaited: see [`Concord::indexes`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct ListIndexes<'a> {
+    concord: &'a Concord,
+    plan: ReadPlan,
+}
+
+impl ListIndexes<'_> {
+    read_options!(plan);
+    takes_plan!();
+}
+
+impl<'a> IntoFuture for ListIndexes<'a> {
+    type Output = Result<Answer<Vec<IndexStatus>>, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        call::indexes(self.concord, self.plan)
+    }
+}
+
+/// A read of an index's status, which runs when awaited: see [`Concord::index`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct GetIndex<'a> {
+    concord: &'a Concord,
+    name: Result<IndexName, Error>,
+    plan: ReadPlan,
+}
+
+impl GetIndex<'_> {
+    read_options!(plan);
+    takes_plan!();
+}
+
+impl<'a> IntoFuture for GetIndex<'a> {
+    type Output = Result<Answer<IndexStatus>, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        call::checked(self.name, |name| call::index(self.concord, self.plan, name))
+    }
+}
+
+/// A value to look up: a boolean, number, text or bytes. Numbers are compared by their exact value. There is no
+/// conversion between types: `"1"` is not `1`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct IndexValue(Option<Literal>);
+
+impl IndexValue {
+    fn literal(self) -> Result<Literal, Error> {
+        self.0
+            .ok_or_else(|| Error::invalid_request("a float in a lookup must be finite"))
+    }
+}
+
+impl From<Literal> for IndexValue {
+    fn from(literal: Literal) -> Self {
+        Self(Some(literal))
+    }
+}
+
+impl From<bool> for IndexValue {
+    fn from(value: bool) -> Self {
+        Literal::Bool(value).into()
+    }
+}
+
+impl From<i64> for IndexValue {
+    fn from(value: i64) -> Self {
+        Literal::Integer(value.into()).into()
+    }
+}
+
+impl From<u64> for IndexValue {
+    fn from(value: u64) -> Self {
+        Literal::Integer(value.into()).into()
+    }
+}
+
+impl From<i32> for IndexValue {
+    fn from(value: i32) -> Self {
+        i64::from(value).into()
+    }
+}
+
+impl From<u32> for IndexValue {
+    fn from(value: u32) -> Self {
+        u64::from(value).into()
+    }
+}
+
+impl From<f64> for IndexValue {
+    /// Converts a float. If it is not finite, the lookup fails.
+    fn from(value: f64) -> Self {
+        Self(Finite::new(value).map(Literal::Float))
+    }
+}
+
+impl From<&str> for IndexValue {
+    fn from(value: &str) -> Self {
+        Literal::String(value.to_owned()).into()
+    }
+}
+
+impl From<String> for IndexValue {
+    fn from(value: String) -> Self {
+        Literal::String(value).into()
+    }
+}
+
+impl From<&[u8]> for IndexValue {
+    fn from(value: &[u8]) -> Self {
+        Literal::Bytes(value.to_vec()).into()
+    }
+}
+
+/// A lookup, which returns its first page when awaited, or becomes a stream: see [`Concord::lookup`].
+#[derive(Clone, Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct Lookup<'a> {
+    concord: &'a Concord,
+    request: Result<IndexRequest, Error>,
+    keys_only: bool,
+    cursor: Option<IndexCursor>,
+    plan: ReadPlan,
+}
+
+/// One page of a lookup.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LookupPage {
+    /// The records, in the order of their indexed values. With [`Lookup::keys_only`] the values of the records are
+    /// empty.
+    pub records: Vec<Record>,
+    /// The position after this page, or `None` after the last page. A page can be short without being the last one.
+    pub cursor: Option<IndexCursor>,
+    /// The revision of the lookup, which is the same on all pages.
+    pub revision: Revision,
+    /// The time of the cluster's clock when the page was read.
+    pub now: concord_core::Timestamp,
+}
+
+impl<'a> Lookup<'a> {
+    read_options!(plan);
+    takes_plan!();
+
+    /// Returns only records with this value, in the order of their keys.
+    pub fn equal(self, value: impl Into<IndexValue>) -> Self {
+        let value = value.into();
+        self.from(value.clone()).upto(value)
+    }
+
+    /// Returns only values from this one (inclusive) on.
+    pub fn from(self, value: impl Into<IndexValue>) -> Self {
+        self.bounded(value, |request, value| request.from = Bound::Included(value))
+    }
+
+    /// Returns only values after this one.
+    pub fn after(self, value: impl Into<IndexValue>) -> Self {
+        self.bounded(value, |request, value| request.from = Bound::Excluded(value))
+    }
+
+    /// Returns only values up to this one (inclusive).
+    pub fn upto(self, value: impl Into<IndexValue>) -> Self {
+        self.bounded(value, |request, value| request.to = Bound::Included(value))
+    }
+
+    /// Returns only values before this one.
+    pub fn before(self, value: impl Into<IndexValue>) -> Self {
+        self.bounded(value, |request, value| request.to = Bound::Excluded(value))
+    }
+
+    fn bounded(mut self, value: impl Into<IndexValue>, set: impl FnOnce(&mut IndexRequest, Literal)) -> Self {
+        self.request = self.request.and_then(|mut request| {
+            set(&mut request, value.into().literal()?);
+            Ok(request)
+        });
+        self
+    }
+
+    fn with(mut self, set: impl FnOnce(&mut IndexRequest)) -> Self {
+        if let Ok(request) = &mut self.request {
+            set(request);
+        }
+        self
+    }
+
+    /// Returns the greatest value first, and for equal values the greatest key.
+    pub fn descending(self) -> Self {
+        self.with(|request| request.direction = Direction::Descending)
+    }
+
+    /// Sets the maximum number of records on a page: 1,000 by default, 10,000 at most.
+    pub fn limit(self, limit: usize) -> Self {
+        self.with(|request| request.limit = limit)
+    }
+
+    /// Returns records without their values.
+    pub fn keys_only(mut self) -> Self {
+        self.keys_only = true;
+        self
+    }
+
+    /// Reads the state at this revision.
+    pub fn revision(self, revision: Revision) -> Self {
+        self.with(|request| request.revision = Some(revision))
+    }
+
+    /// Continues after an earlier page of the same lookup, at its revision.
+    pub fn cursor(mut self, cursor: IndexCursor) -> Self {
+        self.cursor = Some(cursor);
+        self
+    }
+
+    /// Returns a stream of all pages. It reads each page on demand.
+    pub fn pages(self) -> impl Stream<Item = Result<LookupPage, Error>> + Send + 'a {
+        stream::try_unfold(Some(self), |lookup| async move {
+            let Some(lookup) = lookup else { return Ok(None) };
+            let page = lookup.clone().await?;
+            // A requested revision applies to the first page. The cursor contains it for the others.
+            let next = page
+                .cursor
+                .clone()
+                .map(|cursor| lookup.with(|request| request.revision = None).cursor(cursor));
+            Ok(Some((page, next)))
+        })
+    }
+
+    /// Returns a stream of all records. It reads each page when its first record is needed.
+    pub fn records(self) -> impl Stream<Item = Result<Record, Error>> + Send + 'a {
+        self.pages()
+            .map_ok(|page| stream::iter(page.records.into_iter().map(Ok)))
+            .try_flatten()
+    }
+}
+
+impl<'a> IntoFuture for Lookup<'a> {
+    type Output = Result<LookupPage, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        call::checked(self.request, |request| {
+            call::lookup(self.concord, self.plan, request, self.cursor, self.keys_only)
+        })
+    }
+}
+
+concord_core::wire_structs! {
+    LookupPage { records, cursor, revision, now }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, Instant};
+
+    use concord_core::limits::INDEX_FILL_KEYS_PER_BATCH;
+
+    use crate::index::IndexProgress;
+    use crate::{Concord, Config};
+
+    /// The leader waits 100 ms between two entries that only advance the clock. Filling an index does not wait. A busy
+    /// machine can delay one attempt, but with these pauses no attempt could succeed.
+    #[tokio::test]
+    async fn an_index_is_filled_without_pauses() {
+        let batches = 6;
+        let db = Concord::open(Config::temporary()).await.unwrap();
+        let keys: Vec<_> = (0..batches * INDEX_FILL_KEYS_PER_BATCH)
+            .map(|n| (format!("{n:05}"), "x"))
+            .collect();
+        for keys in keys.chunks(500) {
+            db.put_many(keys.iter().cloned()).await.unwrap();
+        }
+        db.create_index("i", "value").await.unwrap();
+        let pauses = Duration::from_millis(100 * (batches as u64 - 1));
+        for attempt in 1.. {
+            let start = Instant::now();
+            while db.index("i").await.unwrap().progress != IndexProgress::Ready {
+                tokio::task::yield_now().await;
+            }
+            if start.elapsed() < pauses / 2 {
+                break;
+            }
+            assert!(attempt < 20, "each attempt took {pauses:?} or longer");
+            db.reindex("i").await.unwrap();
+        }
+        db.shutdown().await.unwrap();
+    }
+}

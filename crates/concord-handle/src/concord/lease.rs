@@ -1,0 +1,525 @@
+//! Leases: groups of keys that are deleted when the lease expires.
+
+use std::future::IntoFuture;
+use std::time::Duration;
+
+use concord_core::command::Command;
+use concord_core::ids::{LeaseId, Millis, Revision, Timestamp};
+use concord_core::key::Key;
+use concord_core::reply::Reply;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::convert::ttl_millis;
+use super::operation::Operation;
+use super::read::{read_options, takes_plan};
+use super::write::{Write, WriteKind};
+use super::{Concord, call};
+use crate::answer::Answer;
+use crate::error::{Error, ErrorKind};
+use crate::limits;
+use concord_core::options::ReadConsistency;
+use concord_core::options::ReadPlan;
+
+impl Concord {
+    /// Grants a lease and renews it in the background until the returned value is dropped.
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let directory = tempfile::tempdir()?;
+    /// # let db = concord_kv::Concord::open(concord_kv::Config::at(directory.path())).await?;
+    /// use std::time::Duration;
+    ///
+    /// let lease = db.lease(Duration::from_secs(10)).await?;
+    /// db.put("service:web:1", "10.0.0.7:80").lease(lease.id()).await?;
+    /// // Found by others until this process ends or says so:
+    /// lease.revoke().await?;
+    /// # db.shutdown().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::lease_grant`]. Cancelling is safe: a lease that no client renews expires.
+    pub async fn lease(&self, ttl: Duration) -> Result<HeldLease, Error> {
+        let asked = Instant::now();
+        let granted = self.lease_grant(ttl).await?;
+        Ok(HeldLease::hold(self.clone(), granted.id, ttl, asked))
+    }
+
+    /// Grants a lease, which expires if no client renews it within `ttl`. Concord then deletes all of its keys.
+    ///
+    /// # Errors
+    ///
+    /// `invalid_ttl`; `already_exists` with [`Write::id`]; `quota_exceeded`; otherwise those of [`Concord::put`].
+    pub fn lease_grant(&self, ttl: Duration) -> Write<'_, LeaseGrant> {
+        self.draft(LeaseGrant {
+            id: LeaseId::new(0),
+            ttl: ttl_millis(ttl),
+        })
+    }
+
+    /// Renews a lease for its full time to live. An idempotency key has no effect here: each request renews the
+    /// lease.
+    ///
+    /// # Errors
+    ///
+    /// `lease_not_found` if the lease has expired; otherwise those of [`Concord::put`].
+    pub fn lease_keep_alive(&self, id: LeaseId) -> Write<'_, LeaseKeepAlive> {
+        self.draft(LeaseKeepAlive { id })
+    }
+
+    /// Revokes a lease and deletes its keys, at one revision.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::lease_keep_alive`].
+    pub fn lease_revoke(&self, id: LeaseId) -> Write<'_, LeaseRevoke> {
+        self.draft(LeaseRevoke { id })
+    }
+
+    /// Returns a lease and up to 10,000 of its keys. Consistency is that of [`Concord::get`].
+    ///
+    /// # Errors
+    ///
+    /// `lease_not_found`; otherwise those of [`Concord::get`].
+    pub fn lease_info(&self, id: LeaseId) -> GetLease<'_> {
+        GetLease {
+            concord: self,
+            id,
+            after: None,
+            limit: limits::SCAN_PAGE_DEFAULT,
+            plan: self.read_plan(),
+        }
+    }
+
+    /// Returns up to 10,000 leases in the order of their ids. Errors and consistency are those of [`Concord::get`].
+    pub fn leases(&self) -> ListLeases<'_> {
+        ListLeases {
+            concord: self,
+            after: None,
+            limit: limits::SCAN_PAGE_DEFAULT,
+            plan: self.read_plan(),
+        }
+    }
+}
+
+/// A lease that has not expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Leased {
+    /// The id, which attaches keys to the lease.
+    pub id: LeaseId,
+    /// The time to live, counted from each renewal.
+    pub ttl: Duration,
+    /// When the lease expires unless it is renewed, by the cluster's clock.
+    pub expires_at: Timestamp,
+}
+
+impl Leased {
+    pub(super) fn new(id: LeaseId, ttl: Millis, expires_at: Timestamp) -> Self {
+        Self {
+            id,
+            ttl: Duration::from_millis(ttl.get()),
+            expires_at,
+        }
+    }
+}
+
+/// The answer to revoking a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Revoked {
+    /// The revision at which its keys were deleted, or the current revision if it had none.
+    pub revision: Revision,
+    /// The number of its keys.
+    pub keys: u64,
+}
+
+/// A lease and its keys.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LeaseInfo {
+    /// The lease.
+    pub lease: Leased,
+    /// One page of its keys, in order.
+    pub keys: Vec<Key>,
+    /// The last key of this page, for [`GetLease::after`], or `None` if there are no more keys.
+    pub next: Option<Key>,
+    /// Whether any key is attached to the lease, even if this page does not show it.
+    pub is_used: bool,
+}
+
+/// The options of [`Concord::lease_grant`].
+#[derive(Debug)]
+pub struct LeaseGrant {
+    id: LeaseId,
+    ttl: Result<Millis, Error>,
+}
+
+impl Write<'_, LeaseGrant> {
+    /// Requests this id. Without this option, the id is random, or counted if the grant has an idempotency key.
+    pub fn id(mut self, id: LeaseId) -> Self {
+        self.kind.id = id;
+        self
+    }
+}
+
+/// The largest id that Concord chooses. JSON programs can represent it exactly.
+const ID_MAX: u64 = (1 << 53) - 1;
+
+/// Chooses the id of a new lease at random, unless the caller has chosen it.
+///
+/// The state machine would count up from its last id. A store that was restored from an older backup would then give out
+/// ids that clients still hold, and two clients would renew and use one lease. With 100,000 leases, the probability that a
+/// random id is taken is about 10⁻¹¹.
+///
+/// A grant with an idempotency key keeps the count, because each repetition has to be the same request. Concord's own
+/// client chooses the id itself.
+pub(super) fn choose_lease(command: &mut Command, concord: &Concord) -> Result<(), Error> {
+    if let Command::LeaseGrant { lease, .. } = command
+        && lease.get() == 0
+    {
+        *lease = LeaseId::new(u64::from_le_bytes(concord.random()?) % ID_MAX + 1);
+    }
+    Ok(())
+}
+
+impl WriteKind for LeaseGrant {
+    type Answer = Leased;
+
+    fn command(self) -> Result<Command, Error> {
+        Ok(Command::LeaseGrant {
+            lease: self.id,
+            ttl: self.ttl?,
+        })
+    }
+
+    fn answer(reply: Reply) -> Option<Leased> {
+        let Reply::LeaseGranted {
+            lease,
+            ttl,
+            expires_at,
+            ..
+        } = reply
+        else {
+            return None;
+        };
+        Some(Leased::new(lease, ttl, expires_at))
+    }
+}
+
+/// The options of [`Concord::lease_keep_alive`].
+#[derive(Debug)]
+pub struct LeaseKeepAlive {
+    id: LeaseId,
+}
+
+impl WriteKind for LeaseKeepAlive {
+    type Answer = Leased;
+
+    fn command(self) -> Result<Command, Error> {
+        Ok(Command::LeaseKeepAlive { lease: self.id })
+    }
+
+    fn answer(reply: Reply) -> Option<Leased> {
+        let Reply::LeaseKept {
+            lease,
+            ttl,
+            expires_at,
+            ..
+        } = reply
+        else {
+            return None;
+        };
+        Some(Leased::new(lease, ttl, expires_at))
+    }
+}
+
+/// The options of [`Concord::lease_revoke`].
+#[derive(Debug)]
+pub struct LeaseRevoke {
+    id: LeaseId,
+}
+
+impl WriteKind for LeaseRevoke {
+    type Answer = Revoked;
+
+    fn command(self) -> Result<Command, Error> {
+        Ok(Command::LeaseRevoke { lease: self.id })
+    }
+
+    fn answer(reply: Reply) -> Option<Revoked> {
+        let Reply::LeaseRevoked { revision, keys } = reply else {
+            return None;
+        };
+        Some(Revoked { revision, keys })
+    }
+}
+
+/// A read of one lease, which runs when awaited: see [`Concord::lease_info`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct GetLease<'a> {
+    concord: &'a Concord,
+    id: LeaseId,
+    after: Option<Key>,
+    limit: usize,
+    plan: ReadPlan,
+}
+
+impl GetLease<'_> {
+    read_options!(plan);
+    takes_plan!();
+
+    /// Continues after this key, which is [`LeaseInfo::next`] of the previous page.
+    pub fn after(mut self, key: Key) -> Self {
+        self.after = Some(key);
+        self
+    }
+
+    /// Sets the maximum number of keys: 1,000 by default, 10,000 at most.
+    pub fn limit(mut self, limit: usize) -> Self {
+        self.limit = limit;
+        self
+    }
+}
+
+impl<'a> IntoFuture for GetLease<'a> {
+    type Output = Result<Answer<LeaseInfo>, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        call::lease(self.concord, self.plan, self.id, self.after, self.limit)
+    }
+}
+
+/// A list of leases, which runs when awaited: see [`Concord::leases`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct ListLeases<'a> {
+    concord: &'a Concord,
+    after: Option<LeaseId>,
+    limit: usize,
+    plan: ReadPlan,
+}
+
+impl ListLeases<'_> {
+    read_options!(plan);
+    takes_plan!();
+
+    /// Continues after this lease.
+    pub fn after(mut self, id: LeaseId) -> Self {
+        self.after = Some(id);
+        self
+    }
+
+    /// Sets the maximum number of leases: 1,000 by default, 10,000 at most.
+    pub fn limit(mut self, limit: usize) -> Self {
+        self.limit = limit;
+        self
+    }
+}
+
+impl<'a> IntoFuture for ListLeases<'a> {
+    /// The leases, each with the number of its keys.
+    type Output = Result<Answer<Vec<(Leased, u64)>>, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        call::leases(self.concord, self.plan, self.after, self.limit)
+    }
+}
+
+/// A lease that a task of this process renews: see [`Concord::lease`].
+///
+/// If you drop this value, the renewals stop and the lease expires after its time to live. [`HeldLease::revoke`] ends
+/// it immediately. While this value exists, the node keeps running, as with any other handle.
+#[derive(Debug)]
+pub struct HeldLease {
+    concord: Concord,
+    id: LeaseId,
+    keeper: JoinHandle<()>,
+    /// The time until which the lease is certainly alive, by this process's clock, or `None` if it has expired.
+    held: watch::Receiver<Option<Instant>>,
+}
+
+impl HeldLease {
+    /// Holds a lease that was requested at `asked`. The grant can take most of the time to live, for example while the
+    /// cluster elects a leader. The first renewal is then due at once.
+    fn hold(concord: Concord, id: LeaseId, ttl: Duration, asked: Instant) -> Self {
+        let (sender, held) = watch::channel(Some(asked + certain(ttl)));
+        let keeper = tokio::spawn(keep(concord.clone(), id, ttl, asked, sender));
+        Self {
+            concord,
+            id,
+            keeper,
+            held,
+        }
+    }
+
+    /// Returns the id, which attaches keys to the lease.
+    pub fn id(&self) -> LeaseId {
+        self.id
+    }
+
+    /// Returns whether the lease is certainly alive.
+    ///
+    /// This uses the clock of this process: the lease counts as alive for nine tenths of its time to live after the
+    /// last successful renewal was sent. A process that has lost its connection therefore notices this by itself,
+    /// before the cluster ends the lease.
+    pub fn is_alive(&self) -> bool {
+        self.held.borrow().is_some_and(|until| Instant::now() < until)
+    }
+
+    /// Waits until the lease is no longer certainly alive.
+    pub async fn lost(&self) {
+        let mut held = self.held.clone();
+        loop {
+            let until = *held.borrow_and_update();
+            match until {
+                Some(until) if Instant::now() < until => {
+                    tokio::select! {
+                        biased;
+                        // A renewal is handled before the deadline that it may extend.
+                        changed = held.changed() => if changed.is_err() {
+                            return;
+                        },
+                        () = tokio::time::sleep_until(until) => {}
+                    }
+                }
+                Some(_) | None => return,
+            }
+        }
+    }
+
+    /// Revokes the lease and deletes its keys.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::lease_revoke`]. The renewals stop in any case.
+    pub async fn revoke(self) -> Result<Revoked, Error> {
+        self.keeper.abort();
+        self.concord.lease_revoke(self.id).await
+    }
+}
+
+impl Drop for HeldLease {
+    fn drop(&mut self) {
+        self.keeper.abort();
+    }
+}
+
+/// Returns how long after a renewal the holder relies on the lease. The margin allows for differences between clocks.
+fn certain(ttl: Duration) -> Duration {
+    ttl - ttl / limits::LEASE_MARGIN
+}
+
+/// Renews the lease three times within its time to live, until the lease has expired.
+async fn keep(
+    concord: Concord,
+    id: LeaseId,
+    ttl: Duration,
+    asked: Instant,
+    held: watch::Sender<Option<Instant>>,
+) {
+    let pause = ttl / 3;
+    let mut next = asked + pause;
+    loop {
+        tokio::time::sleep_until(next).await;
+        let asked = Instant::now();
+        // After this time, a new attempt is better than waiting for the answer.
+        let patience = pause.max(limits::LEASE_PATIENCE_MIN);
+        match concord.lease_keep_alive(id).timeout(patience).await {
+            Ok(_) => {
+                held.send_replace(Some(asked + certain(ttl)));
+                next = asked + pause;
+            }
+            Err(error) if error.kind() == ErrorKind::LeaseNotFound => {
+                held.send_replace(None);
+                return;
+            }
+            // The cluster does not answer. The lease may still be alive for the rest of its time, and a cluster
+            // without a leader lets no lease expire.
+            Err(error) => {
+                tracing::debug!(%error, lease = id.get(), "cannot renew the lease now, trying again");
+                next = Instant::now() + pause / 4;
+            }
+        }
+        if concord.is_stopped() {
+            held.send_replace(None);
+            return;
+        }
+    }
+}
+
+concord_core::wire_structs! {
+    Leased { id, ttl, expires_at }
+    LeaseInfo { lease, keys, next, is_used }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn chosen(db: &Concord, wanted: u64) -> u64 {
+        let mut command = Command::LeaseGrant {
+            lease: LeaseId::new(wanted),
+            ttl: Millis::new(1_000),
+        };
+        choose_lease(&mut command, db).unwrap();
+        let Command::LeaseGrant { lease, .. } = command else {
+            panic!("the command has changed its kind");
+        };
+        lease.get()
+    }
+
+    #[tokio::test]
+    async fn no_id_is_chosen_twice() {
+        let db = Concord::connect(["localhost"]).unwrap();
+        let ids: BTreeSet<u64> = (0..1_000).map(|_| chosen(&db, 0)).collect();
+        assert_eq!(ids.len(), 1_000);
+        assert!(ids.iter().all(|id| (1..=ID_MAX).contains(id)));
+        assert_eq!(chosen(&db, 7), 7);
+    }
+
+    #[tokio::test]
+    async fn a_lease_that_was_granted_late_is_renewed_in_time() {
+        let db = Concord::open(crate::Config::temporary()).await.unwrap();
+        let ttl = Duration::from_secs(60);
+        let granted = db.lease_grant(ttl).await.unwrap();
+        // Four seconds before the holder stops to rely on it.
+        let asked = Instant::now().checked_sub(ttl * 5 / 6).unwrap();
+        let held = HeldLease::hold(db.clone(), granted.id, ttl, asked);
+        let mut renewals = held.held.clone();
+        tokio::select! {
+            biased;
+            () = held.lost() => panic!("the lease was not renewed"),
+            renewed = renewals.changed() => renewed.unwrap(),
+        }
+        assert!(held.is_alive());
+        held.revoke().await.unwrap();
+        db.shutdown().await.unwrap();
+    }
+
+    /// Two callers can use the same idempotency key, and each gets a lease of its own.
+    #[tokio::test]
+    async fn an_idempotency_key_does_not_decide_the_id() {
+        let db = Concord::open(crate::Config::temporary()).await.unwrap();
+        let grant = async |db: &Concord| {
+            let granted = db.lease_grant(Duration::from_secs(60)).idempotency_key("a");
+            granted.await.unwrap().id
+        };
+        let token = db.create_token().role("admin").await.unwrap();
+        let other = db.as_principal(token.secret.expose());
+        let (one, two) = (grant(&db).await, grant(&other).await);
+        assert_ne!(one, two);
+        assert_eq!(grant(&db).await, one);
+        db.shutdown().await.unwrap();
+    }
+}

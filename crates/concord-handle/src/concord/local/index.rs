@@ -1,0 +1,130 @@
+//! Reads indexes from a view of the node.
+
+use bytes::Bytes;
+use concord_auth::Read;
+use concord_core::index::{IndexName, IndexStatus};
+use concord_core::options::ReadPlan;
+use concord_core::view::{IndexRequest, ViewError};
+use concord_node::compression::blocking;
+use concord_node::not_found::Named;
+use concord_node::room;
+use concord_node::service::AuthorizedView;
+use concord_query::IndexCursor;
+
+use super::{Local, Reading};
+use crate::concord::{LookupPage, Operation};
+use crate::error::Error;
+use crate::limits;
+
+impl Local {
+    pub(in crate::concord) fn indexes(&self, plan: ReadPlan) -> Reading<'_, Vec<IndexStatus>> {
+        self.read(
+            (),
+            |()| Read::ListIndexes,
+            plan,
+            |(), seen| Ok(seen.view().indexes().collect()),
+        )
+    }
+
+    pub(in crate::concord) fn index(&self, plan: ReadPlan, name: IndexName) -> Reading<'_, IndexStatus> {
+        self.read(
+            name,
+            |_| Read::ListIndexes,
+            plan,
+            |name, seen| {
+                let found = seen.view().index(&name);
+                found.ok_or_else(|| Named::index(name.as_str()).not_found())
+            },
+        )
+    }
+
+    pub(in crate::concord) fn lookup(
+        &self,
+        mut plan: ReadPlan,
+        request: IndexRequest,
+        cursor: Option<IndexCursor>,
+        keys_only: bool,
+    ) -> Operation<'_, Result<LookupPage, Error>> {
+        if let Some(position) = cursor.as_ref().and_then(|cursor| cursor.position_in(&request)) {
+            plan.continue_at(position.revision());
+        }
+        // Reads of the past and of many records may take long enough to delay other tasks of the runtime.
+        let is_long =
+            request.limit > limits::SCAN_PAGE_DEFAULT || request.revision.is_some() || cursor.is_some();
+        if !is_long
+            && !room::is_scope()
+            && let Some(seen) = self
+                .service()
+                .view_if_ready(self.caller(), &of_index(&request.name), &plan)
+        {
+            return Operation::ready(seen.and_then(|seen| page(&seen, &request, keys_only)));
+        }
+        Operation::waiting(async move {
+            let seen = self.view(&request.name, |name| of_index(name), &plan).await?;
+            if !keys_only {
+                room::enter(limits::PAGE_ROOM_BYTES).await?;
+            }
+            if !is_long && seen.filter().is_none() {
+                return page(&seen, &request, keys_only);
+            }
+            let request = continued(request, cursor, &seen)?;
+            blocking(move || page(&seen, &request, keys_only)).await?
+        })
+    }
+}
+
+/// Returns the request that continues behind a cursor.
+fn continued(
+    mut request: IndexRequest,
+    cursor: Option<IndexCursor>,
+    seen: &AuthorizedView,
+) -> Result<IndexRequest, Error> {
+    let Some(cursor) = cursor else { return Ok(request) };
+    if request.revision.is_some() {
+        return Err(Error::invalid_request(
+            "a cursor cannot be combined with a revision: it already contains one",
+        ));
+    }
+    let cursor = match seen.seal() {
+        Some(seal) => cursor.opened(&seal)?,
+        None => cursor,
+    };
+    let position = cursor
+        .position_in(&request)
+        .ok_or_else(|| Error::invalid_request("cursor belongs to another lookup"))?;
+    request.after = Some(position.clone());
+    Ok(request)
+}
+
+fn of_index(name: &IndexName) -> Read<'_> {
+    Read::Lookup(name.as_str())
+}
+
+fn page(seen: &AuthorizedView, request: &IndexRequest, keys_only: bool) -> Result<LookupPage, Error> {
+    let page = seen
+        .view()
+        .lookup_shown(request, seen.filter())
+        .map_err(|error| {
+            if error == ViewError::IndexNotFound {
+                Named::index(request.name.as_str()).not_found()
+            } else {
+                error.into()
+            }
+        })?;
+    let mut records = page.records;
+    if keys_only {
+        for record in &mut records {
+            record.value = concord_core::Value::binary(Bytes::new());
+        }
+    }
+    let next = page.next.map(|position| IndexCursor::new(request, position));
+    Ok(LookupPage {
+        records,
+        cursor: next.map(|cursor| match seen.seal() {
+            Some(seal) => cursor.sealed(&seal),
+            None => cursor,
+        }),
+        revision: page.revision,
+        now: seen.view().now(),
+    })
+}

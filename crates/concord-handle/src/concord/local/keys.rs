@@ -1,0 +1,276 @@
+//! Reads of single keys from a view of the node.
+
+use concord_auth::Read;
+use concord_core::ids::Revision;
+use concord_core::key::{Key, check_key};
+use concord_core::options::ReadPlan;
+use concord_core::settings::Settings;
+use concord_core::view::{HistoryRequest, ReadView};
+use concord_node::compression::blocking;
+use concord_node::room;
+use concord_node::service::AuthorizedView;
+
+use super::{Local, Reading};
+use crate::answer::{Answer, Entry, Remaining};
+use crate::concord::{HistoryEntries, Operation};
+use crate::error::{Error, ErrorKind};
+use crate::limits::{ANSWER_SMALL_BYTES, PACK_INLINE_BYTES, PAGE_ROOM_BYTES, UNPACKED_BYTES_MAX};
+
+impl Local {
+    pub(in crate::concord) fn get<'a, K: AsRef<[u8]> + Send + 'a>(
+        &'a self,
+        plan: ReadPlan,
+        key: K,
+        revision: Option<Revision>,
+    ) -> Reading<'a, Option<Entry>> {
+        self.look(plan, key, revision, |entry, _| entry).and_then(unpack)
+    }
+
+    pub(in crate::concord) fn exists<'a, K: AsRef<[u8]> + Send + 'a>(
+        &'a self,
+        plan: ReadPlan,
+        key: K,
+        revision: Option<Revision>,
+    ) -> Reading<'a, bool> {
+        self.look(plan, key, revision, |entry, _| entry.is_some())
+    }
+
+    pub(in crate::concord) fn ttl<'a, K: AsRef<[u8]> + Send + 'a>(
+        &'a self,
+        plan: ReadPlan,
+        key: K,
+        revision: Option<Revision>,
+    ) -> Reading<'a, Option<Remaining>> {
+        self.look(plan, key, revision, |entry, view| {
+            entry.map(|entry| Remaining::until(entry.expires_at(), view.now()))
+        })
+    }
+
+    /// Answers with the result of `found` for the entry, whose value may still be compressed.
+    fn look<'a, K: AsRef<[u8]> + Send + 'a, T: Send + 'a>(
+        &'a self,
+        plan: ReadPlan,
+        key: K,
+        revision: Option<Revision>,
+        found: impl FnOnce(Option<Entry>, &ReadView) -> T + Send + 'a,
+    ) -> Reading<'a, T> {
+        if let Err(error) = check_key(key.as_ref()) {
+            return Operation::ready(Err(error.into()));
+        }
+        let reading = self.read(key, of_key, plan, move |key, seen| {
+            let (key, view) = (key.as_ref(), seen.view());
+            let entry = match revision {
+                None => view.get_pinned(key).map(Entry::pinned),
+                Some(revision) => view
+                    .get_at(key, revision)?
+                    .map(|record| Entry::owned(record.to_stored_record())),
+            };
+            Ok(found(entry, view))
+        });
+        of_past(reading, revision)
+    }
+
+    pub(in crate::concord) fn get_many(
+        &self,
+        plan: ReadPlan,
+        keys: Vec<Key>,
+        revision: Option<Revision>,
+    ) -> Reading<'_, Vec<Option<Entry>>> {
+        if keys.len() > concord_core::limits::BATCH_ITEMS_MAX {
+            return Operation::ready(Err(Error::batch_too_large(keys.len())));
+        }
+        // A view serves this read: it never enters the log (D-RAFT-9).
+        let found = self.read(keys, of_keys, plan, move |keys, seen| {
+            let view = seen.view();
+            let entry = |key: &Key| match revision {
+                None => Ok(view.get_pinned(key.as_bytes()).map(Entry::pinned)),
+                Some(revision) => {
+                    let found = view.get_at(key.as_bytes(), revision)?;
+                    Ok(found.map(|record| Entry::owned(record.to_stored_record())))
+                }
+            };
+            keys.iter().map(entry).collect::<Result<Vec<_>, _>>()
+        });
+        of_past(found, revision).and_then(|found| match found {
+            Ok(answer) => unpack_all(answer, |answer, visit| {
+                answer.data.iter_mut().flatten().for_each(visit)
+            }),
+            refused => Operation::ready(refused),
+        })
+    }
+
+    pub(in crate::concord) fn history(
+        &self,
+        plan: ReadPlan,
+        request: HistoryRequest,
+    ) -> Reading<'_, HistoryEntries> {
+        // Any of the versions may be compressed.
+        self.read_on_thread(request, history_of, plan, |request, seen| {
+            let view = seen.view();
+            let page = view.history(&request)?;
+            Ok(HistoryEntries {
+                versions: page.versions,
+                next: page.next,
+                compact_revision: view.compact_revision(),
+            })
+        })
+    }
+
+    pub(in crate::concord) fn settings(&self, plan: ReadPlan) -> Reading<'_, Settings> {
+        self.read(
+            (),
+            |()| Read::Settings,
+            plan,
+            |(), seen| Ok(seen.view().settings()),
+        )
+    }
+
+    /// Authorizes `request` and runs `answer` on a view that fits `plan`: immediately if no wait is necessary.
+    pub(super) fn read<'a, S: Send + 'a, T: Send + 'a>(
+        &'a self,
+        subject: S,
+        request: fn(&S) -> Read<'_>,
+        plan: ReadPlan,
+        answer: impl FnOnce(S, &AuthorizedView) -> Result<T, Error> + Send + 'a,
+    ) -> Operation<'a, Result<Answer<T>, Error>> {
+        if let Some(seen) = self
+            .service()
+            .view_if_ready(self.caller(), &request(&subject), &plan)
+        {
+            return Operation::ready(seen.and_then(|seen| finish(subject, &seen, answer)));
+        }
+        Operation::waiting(async move {
+            let (subject, seen) = self
+                .service()
+                .view(self.caller(), subject, request, &plan)
+                .await?;
+            finish(subject, &seen, answer)
+        })
+    }
+
+    /// Does the same as [`Local::read`], on a thread for long computations.
+    fn read_on_thread<'a, S: Send + 'static, T: Send + 'static>(
+        &'a self,
+        subject: S,
+        request: fn(&S) -> Read<'_>,
+        plan: ReadPlan,
+        answer: impl FnOnce(S, &AuthorizedView) -> Result<T, Error> + Send + 'static,
+    ) -> Operation<'a, Result<Answer<T>, Error>> {
+        Operation::waiting(async move {
+            let now = self
+                .service()
+                .view_if_ready(self.caller(), &request(&subject), &plan);
+            let (subject, seen) = match now {
+                Some(seen) => (subject, seen?),
+                None => {
+                    self.service()
+                        .view(self.caller(), subject, request, &plan)
+                        .await?
+                }
+            };
+            room::enter(PAGE_ROOM_BYTES).await?;
+            blocking(move || finish(subject, &seen, answer)).await?
+        })
+    }
+}
+
+#[expect(clippy::ptr_arg, reason = "it is asked about what it is given")]
+fn of_keys(keys: &Vec<Key>) -> Read<'_> {
+    Read::GetMany(keys)
+}
+
+fn of_key<K: AsRef<[u8]>>(key: &K) -> Read<'_> {
+    Read::Get(key.as_ref())
+}
+
+fn history_of(request: &HistoryRequest) -> Read<'_> {
+    Read::History(request.key.as_bytes())
+}
+
+fn finish<S, T>(
+    subject: S,
+    seen: &AuthorizedView,
+    answer: impl FnOnce(S, &AuthorizedView) -> Result<T, Error>,
+) -> Result<Answer<T>, Error> {
+    let view = seen.view();
+    match answer(subject, seen) {
+        Ok(data) => Ok(Answer::new(data, view.revision(), view.now())),
+        Err(refused) => Err(refused.at_revision(view.revision())),
+    }
+}
+
+/// Sets the revision of the answer to the requested one: an answer about the past does not show the current revision.
+fn of_past<'a, T: Send + 'a>(
+    reading: Operation<'a, Result<Answer<T>, Error>>,
+    past: Option<Revision>,
+) -> Operation<'a, Result<Answer<T>, Error>> {
+    let Some(past) = past else { return reading };
+    reading.and_then(move |found| {
+        Operation::ready(found.map(|mut answer| {
+            answer.revision = past;
+            answer
+        }))
+    })
+}
+
+/// Decompresses the value that was found: immediately, unless it is large.
+fn unpack<'a>(
+    found: Result<Answer<Option<Entry>>, Error>,
+) -> Operation<'a, Result<Answer<Option<Entry>>, Error>> {
+    match found {
+        Ok(answer) => unpack_all(answer, |answer, visit| answer.data.iter_mut().for_each(visit)),
+        refused => Operation::ready(refused),
+    }
+}
+
+/// A function that calls another one for each entry of an answer.
+type EachEntry<T> = fn(&mut T, &mut dyn FnMut(&mut Entry));
+
+/// Decompresses the entries that `each` visits: immediately, unless they are large.
+fn unpack_all<'a, T: Send + 'static>(mut answer: T, each: EachEntry<T>) -> Operation<'a, Result<T, Error>> {
+    let (mut bytes, mut answer_bytes) = (0_usize, 0_usize);
+    each(&mut answer, &mut |entry| {
+        let raw_bytes = entry.packed_raw_len();
+        bytes = bytes.saturating_add(raw_bytes);
+        answer_bytes = answer_bytes.saturating_add(raw_bytes.max(entry.bytes().len()));
+    });
+    if answer_bytes > ANSWER_SMALL_BYTES && room::is_scope() {
+        return Operation::waiting(async move {
+            room::enter(answer_bytes).await?;
+            unpacked(answer, each, bytes).await
+        });
+    }
+    unpacked(answer, each, bytes)
+}
+
+/// Decompresses entries that have `bytes` bytes afterwards.
+fn unpacked<'a, T: Send + 'static>(
+    mut answer: T,
+    each: EachEntry<T>,
+    bytes: usize,
+) -> Operation<'a, Result<T, Error>> {
+    if bytes == 0 {
+        return Operation::ready(Ok(answer));
+    }
+    if bytes > UNPACKED_BYTES_MAX {
+        let message = format!(
+            "the values are {bytes} bytes after decompression, limit is {UNPACKED_BYTES_MAX}: request fewer"
+        );
+        let refusal = Error::new(ErrorKind::BatchTooLarge, message);
+        return Operation::ready(Err(refusal));
+    }
+    let work = move || {
+        let mut outcome = Ok(());
+        each(&mut answer, &mut |entry| {
+            if let Err(damage) = entry.unpack() {
+                outcome = Err(damage);
+            }
+        });
+        outcome.map(|()| answer).map_err(Error::from)
+    };
+    if bytes <= PACK_INLINE_BYTES {
+        Operation::ready(work())
+    } else {
+        Operation::waiting(async move { blocking(work).await? })
+    }
+}

@@ -1,0 +1,130 @@
+//! Answers queries from a view of the node.
+
+use concord_auth::Read;
+use concord_core::ids::Revision;
+use concord_core::options::ReadPlan;
+use concord_node::compression::blocking;
+use concord_node::room;
+use concord_node::service::AuthorizedView;
+use concord_query::query::{Explanation, Found, Output, QueryCursor, QueryError, Start, Stop};
+use tokio::time::Instant;
+
+use super::Local;
+use crate::answer::Answer;
+use crate::concord::query::{Step, compile};
+use crate::error::{Error, ErrorKind};
+use crate::limits;
+
+impl Local {
+    pub(in crate::concord) async fn query(
+        &self,
+        mut plan: ReadPlan,
+        steps: &[Step],
+        output: Output,
+        revision: Option<Revision>,
+        cursor: Option<QueryCursor>,
+    ) -> Result<Found, Error> {
+        let start = match (cursor, revision) {
+            (Some(_), Some(_)) => {
+                return Err(Error::invalid_request(
+                    "a cursor cannot be combined with a revision: it already contains one",
+                ));
+            }
+            (Some(cursor), None) => Start::Behind(cursor),
+            (None, Some(revision)) => Start::At(revision),
+            (None, None) => Start::Now,
+        };
+        let asked = compile(steps)?;
+        if let Start::Behind(cursor) = &start
+            && let Some(position) = cursor.position_in(&asked)
+        {
+            plan.continue_at(position.revision);
+        }
+        let deadline = Instant::now() + plan.timeout;
+        let seen = self
+            .view(asked.key_range(), |range| Read::Query(range), &plan)
+            .await?;
+        let start = match (start, seen.seal()) {
+            (Start::Behind(cursor), Some(seal)) => Start::Behind(cursor.opened(&seal)?),
+            (start, _) => start,
+        };
+        if output == Output::Pairs {
+            room::enter(limits::PAGE_ROOM_BYTES).await?;
+        }
+        // The query may take long enough to delay other tasks of the runtime.
+        let found = blocking(move || {
+            let is_over = || Instant::now() >= deadline;
+            let found = asked.run_shown(seen.view(), seen.filter(), output, &start, is_over);
+            sealed(found, &seen)
+        });
+        found.await?.map_err(refusal)
+    }
+
+    pub(in crate::concord) async fn explain(
+        &self,
+        plan: ReadPlan,
+        steps: &[Step],
+    ) -> Result<Answer<Explanation>, Error> {
+        let asked = compile(steps)?;
+        let deadline = Instant::now() + plan.timeout;
+        // A plan contains the number of records, so only callers that may read all records receive it.
+        let seen = self
+            .view(asked.key_range(), |range| Read::Explain(range), &plan)
+            .await?;
+        let (revision, now) = (seen.view().revision(), seen.view().now());
+        // The query may have to read records to find its plan.
+        let found = blocking(move || asked.explain_until(seen.view(), || Instant::now() >= deadline)).await?;
+        Ok(Answer::new(found.map_err(refusal)?, revision, now))
+    }
+}
+
+fn refusal(error: QueryError) -> Error {
+    let message = error.to_string();
+    match error {
+        QueryError::Invalid(invalid) => invalid.into(),
+        QueryError::View(error) => error.into(),
+        QueryError::ForeignCursor => Error::invalid_request(message),
+        QueryError::Stopped {
+            stopped,
+            scanned,
+            cursor,
+        } => {
+            let advice = match &cursor {
+                Some(_) => "continue with the cursor, narrow the query, or create an index",
+                None => "it must sort all results: narrow the query, create an index, or raise the limit",
+            };
+            let (kind, message) = match stopped {
+                Stop::MaxScanned => (ErrorKind::BatchTooLarge, format!("{message}; {advice}")),
+                Stop::Deadline => (ErrorKind::Timeout, format!("{message}; {advice}")),
+            };
+            let error = Error::new(kind, message)
+                .with("stopped", stopped.name().to_owned())
+                .with("scanned", scanned);
+            match cursor {
+                Some(cursor) => error.with("cursor", cursor.to_string()),
+                None => error,
+            }
+        }
+    }
+}
+
+/// Encrypts the cursor for a caller that may not read all keys, so that it reveals none of them.
+fn sealed(found: Result<Found, QueryError>, seen: &AuthorizedView) -> Result<Found, QueryError> {
+    let Some(seal) = seen.seal() else { return found };
+    match found {
+        Ok(mut found) => {
+            found.cursor = found.cursor.map(|cursor| cursor.sealed(&seal));
+            Ok(found)
+        }
+        Err(QueryError::Stopped {
+            stopped,
+            scanned,
+            cursor,
+        }) => Err(QueryError::Stopped {
+            stopped,
+            scanned,
+            cursor: cursor.map(|cursor| cursor.sealed(&seal)),
+        }),
+        Err(error) => Err(error),
+    }
+}

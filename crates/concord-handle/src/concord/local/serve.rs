@@ -1,0 +1,151 @@
+//! Answers the calls of remote handles. A call is untrusted: it may contain only what a builder can produce.
+
+use std::fmt;
+
+use bytes::Bytes;
+use concord_core::IdempotencyKey;
+use concord_core::command::Command;
+use concord_core::options::{CompressionMode, ReadPlan};
+use concord_core::reply::Rejection;
+use concord_core::wire::{DecodeError, Input, Wire};
+use concord_node::LocalNode;
+use concord_query::watch::{Filter, WatchBatch};
+use futures::stream::{BoxStream, StreamExt as _};
+
+use super::Local;
+use crate::concord::call::{self, Kind, WATCH, WRITE};
+use crate::concord::watch::check_progress;
+use crate::concord::watcher::{Source, WatchRequest};
+use crate::error::{Error, ErrorKind};
+use crate::limits::{CALL_ITEMS_MAX, REMOTE_WATCH_HEARTBEAT};
+
+/// The answer to a call.
+pub struct Answered {
+    /// The encoded answer.
+    pub first: Bytes,
+    /// Further answers, if the call has opened a watch. The caller ends the watch at the first error.
+    pub more: Option<BoxStream<'static, Result<Bytes, Error>>>,
+}
+
+/// Answers an encoded call of a remote handle, with the caller and the timeout of `node`.
+///
+/// # Errors
+///
+/// Those of the operation; `invalid_request` for a malformed call, and `unsupported` for one of a later release.
+pub async fn answer_call(node: LocalNode, call: Bytes) -> Result<Answered, Error> {
+    let mut input = Input::new(&call, CALL_ITEMS_MAX);
+    let number = u64::read(&mut input).map_err(malformed)?;
+    let local = match (number, call::kind_of(number)) {
+        (WRITE, _) => return Local(node).serve_write(input).await.map(Answered::once),
+        (WATCH, _) => return Local(node).serve_watch(input).await,
+        (_, Some(Kind::Reads | Kind::Change)) => Local(node),
+        (_, Some(Kind::Keyed)) => {
+            let key = IdempotencyKey::new(Bytes::read(&mut input).map_err(malformed)?);
+            Local(node.once(
+                key.map_err(|invalid| Error::invalid_request(invalid.to_string()))?,
+                &call,
+            ))
+        }
+        (_, None) => {
+            let message =
+                format!("this server does not know call {number}: upgrade it to the release of the client");
+            return Err(Error::new(ErrorKind::Unsupported, message));
+        }
+    };
+    let answer = call::read(&local, number, &mut input).map_err(malformed)?;
+    answer.await.map(Answered::once)
+}
+
+impl Local {
+    pub(in crate::concord) fn read_plan_from(&self, input: &mut Input<'_>) -> Result<ReadPlan, DecodeError> {
+        let mut plan = self.read_plan();
+        (plan.consistency, plan.min_revision) = Wire::read(input)?;
+        Ok(plan)
+    }
+
+    async fn serve_write(&self, mut input: Input<'_>) -> Result<Bytes, Error> {
+        let (packing, command) = <(CompressionMode, Bytes)>::read(&mut input).map_err(malformed)?;
+        input.end().map_err(malformed)?;
+        let mut command = Command::decode(&command).map_err(Rejection::from)?;
+        check_command(&mut command)?;
+        let reply = self.perform(command, packing, self.request_timeout()).await?;
+        Ok(reply.to_wire())
+    }
+
+    async fn serve_watch(self, mut input: Input<'_>) -> Result<Answered, Error> {
+        let plan = self.read_plan_from(&mut input).map_err(malformed)?;
+        let mut request = WatchRequest::read(&mut input).map_err(malformed)?;
+        input.end().map_err(malformed)?;
+        check_progress(request.progress)?;
+        if let Source::Keys { filter, .. } = &request.source {
+            check_filter(filter)?;
+        }
+        let progress = request.progress.unwrap_or(REMOTE_WATCH_HEARTBEAT);
+        request.progress = Some(progress.min(REMOTE_WATCH_HEARTBEAT));
+        let watcher = self.watch(plan, request).await?;
+        Ok(Answered {
+            first: watcher.start().to_wire(),
+            more: Some(watcher.map(move |batch| self.encode(&batch?)).boxed()),
+        })
+    }
+
+    /// A node that is cut off from its cluster must not confirm an idle watch: the handle then continues elsewhere.
+    fn encode(&self, batch: &WatchBatch) -> Result<Bytes, Error> {
+        if batch.events.is_empty()
+            && let Some(reason) = self.readiness().reason()
+        {
+            return Err(Error::new(ErrorKind::NotReady, reason));
+        }
+        Ok(batch.to_wire())
+    }
+}
+
+/// Rejects what only a node may propose, and values that a node has not compressed itself.
+fn check_command(command: &mut Command) -> Result<(), Error> {
+    let mut is_packed = false;
+    command.each_value(&mut |value| is_packed |= value.is_packed());
+    let inner = if let Command::Idempotent { command, .. } = &*command {
+        command
+    } else {
+        &*command
+    };
+    if let Command::CreateSubscription { filter, .. } = inner {
+        let filter = Filter::from_bytes(filter).map_err(|error| Error::invalid_request(error.to_string()))?;
+        check_filter(&filter)?;
+    }
+    let is_internal = matches!(
+        inner,
+        Command::Guarded { .. }
+            | Command::Idempotent { .. }
+            | Command::EditPolicy(_)
+            | Command::Restore { .. }
+    );
+    if is_internal || is_packed {
+        return Err(Error::invalid_request(
+            "the call contains a command that only a node can make",
+        ));
+    }
+    Ok(())
+}
+
+fn check_filter(filter: &Filter) -> Result<(), Error> {
+    filter
+        .check()
+        .map_err(|error| Error::invalid_request(error.to_string()))
+}
+
+fn malformed(error: DecodeError) -> Error {
+    Error::invalid_request(format!("the call is malformed: {error}"))
+}
+
+impl Answered {
+    const fn once(first: Bytes) -> Self {
+        Self { first, more: None }
+    }
+}
+
+impl fmt::Debug for Answered {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Answered").finish_non_exhaustive()
+    }
+}

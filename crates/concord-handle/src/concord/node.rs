@@ -1,0 +1,266 @@
+//! What concerns the node in this process: its start, addresses, status, backups and audit log.
+//!
+//! On a remote handle these methods fail with `unsupported`, or return nothing. The hidden ones serve interfaces, which
+//! get their handle from a node.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use concord_auth::{AdminAction, Read};
+use concord_core::command::Command;
+use concord_core::ids::{NodeId, Revision};
+use concord_core::options::{CompressionMode, ReadPlan};
+use concord_core::reply::Reply;
+use concord_core::view::Statistics;
+use concord_node::authorizer::Caller;
+use concord_node::backup::Backups;
+use concord_node::certificates::CertificateStatus;
+use concord_node::config::Config;
+use concord_node::interface::Running;
+use concord_node::service::{AuthorizedView, Service};
+use concord_node::{LocalNode, OpenError, Readiness, WeakNode};
+use concord_query::watch::WatcherStatus;
+use concord_raft::NodeStatus;
+
+use super::local::Local;
+use super::{Backend, Concord, access};
+use crate::audit::AuditLog;
+use crate::error::Error;
+
+impl From<LocalNode> for Concord {
+    fn from(node: LocalNode) -> Self {
+        Self(Backend::Local(Local(node)))
+    }
+}
+
+impl Concord {
+    /// Returns the node in this process, for crates that serve it to clients.
+    ///
+    /// # Errors
+    ///
+    /// `unsupported` on a remote handle.
+    pub fn node(&self) -> Result<&LocalNode, Error> {
+        self.local().map(|local| &local.0)
+    }
+
+    pub(super) fn local(&self) -> Result<&Local, Error> {
+        match &self.0 {
+            Backend::Local(local) => Ok(local),
+            #[cfg(feature = "remote")]
+            Backend::Remote(_) => Err(Error::needs_node()),
+        }
+    }
+
+    fn served(&self) -> &LocalNode {
+        self.node().expect("an interface gets its handle from a node")
+    }
+
+    /// Returns the interface to the backups of this node, in the directory or bucket of its configuration.
+    pub fn backups(&self) -> Backups<'_> {
+        Backups::of(self.node().ok())
+    }
+
+    /// Opens the data directory of `config`, recovers its data, and starts the node.
+    ///
+    /// Returns when the node runs. A node that starts alone is the leader by then. A node that has seeds or joins a
+    /// cluster may still wait for other nodes: see [`Concord::wait_until_ready`].
+    ///
+    /// # Errors
+    ///
+    /// [`OpenError`] if the configuration, the data directory or an address is not usable. No node runs in that case.
+    ///
+    /// # Panics
+    ///
+    /// Panics in a runtime without timers. `tokio::runtime::Builder` enables them with `enable_all()`.
+    pub async fn open(config: impl Into<Config>) -> Result<Self, OpenError> {
+        concord_node::open(config.into()).await.map(Self::from)
+    }
+
+    /// Returns a handle to the same node that acts for `caller`.
+    #[doc(hidden)]
+    pub fn on_behalf_of(&self, caller: Caller) -> Self {
+        self.served().on_behalf_of(caller).into()
+    }
+
+    /// Returns a reference that does not keep the node running.
+    #[doc(hidden)]
+    pub fn downgrade(&self) -> WeakNode {
+        self.served().downgrade()
+    }
+
+    /// Returns the secret of the first token, which has all permissions.
+    ///
+    /// Waits until a first token exists. The secret is returned once, and only if this node has just created the
+    /// token with a random secret ([`Config::root_token`]). Otherwise the result is `None`: the token existed before,
+    /// or another node created it.
+    pub async fn root_token(&self) -> Option<access::Secret> {
+        let made = self.node().ok()?.running().take_root()?;
+        made.await.ok().flatten()
+    }
+
+    /// Returns the id of this node. On a remote handle it is 0, which no node has.
+    pub fn node_id(&self) -> NodeId {
+        self.node()
+            .map_or(NodeId::new(0), |node| node.running().node_id())
+    }
+
+    /// Returns the address of the HTTP listener, if there is one.
+    pub fn http_address(&self) -> Option<SocketAddr> {
+        self.node().ok()?.running().interface_address("http")
+    }
+
+    /// Returns the address of the listener for clients of etcd, if there is one.
+    pub fn etcd_address(&self) -> Option<SocketAddr> {
+        self.node().ok()?.running().interface_address("etcd")
+    }
+
+    /// Returns the address of the listener that serves only metrics, if there is one.
+    pub fn metrics_address(&self) -> Option<SocketAddr> {
+        self.node().ok()?.running().interface_address("metrics")
+    }
+
+    /// Returns the address at which other nodes reach this one, if it has one.
+    pub fn peer_address(&self) -> Option<String> {
+        self.node().ok()?.running().peer_address().map(str::to_owned)
+    }
+
+    /// Returns the UDP address of gossip, if it is enabled.
+    pub fn gossip_address(&self) -> Option<std::net::SocketAddr> {
+        self.node().ok()?.running().gossip_address()
+    }
+
+    /// Returns the state of this node and its view of the cluster.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden` if the caller has no permission.
+    pub fn status(&self) -> Result<NodeStatus, Error> {
+        self.node()?.status()
+    }
+
+    /// Returns the certificates that this node's listeners use now, and when they expire.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden` if the caller has no permission.
+    pub fn certificates(&self) -> Result<Vec<CertificateStatus>, Error> {
+        let node = self.node()?;
+        node.service().view_now(node.caller(), &Read::Status)?;
+        Ok(node.running().certificates().status())
+    }
+
+    /// Returns how much data this node stores. Does not wait or use the network.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden` if the caller has no permission.
+    pub fn statistics(&self) -> Result<Statistics, Error> {
+        let node = self.node()?;
+        let seen = node.service().view_now(node.caller(), &Read::Status)?;
+        Ok(seen.view().statistics())
+    }
+
+    /// Returns the audit log of this node: each request with its caller and its outcome.
+    pub fn audit(&self) -> AuditLog<'_> {
+        AuditLog::new(self)
+    }
+
+    /// Returns the service through which interfaces send their requests.
+    #[doc(hidden)]
+    pub fn service(&self) -> &Service {
+        self.served().service()
+    }
+
+    /// Returns the caller that this handle acts for: for interfaces.
+    #[doc(hidden)]
+    pub fn caller(&self) -> &Caller {
+        self.served().caller()
+    }
+
+    /// Returns the tasks and listeners that run beside the node: for interfaces.
+    #[doc(hidden)]
+    pub fn running(&self) -> &Running {
+        self.served().running()
+    }
+
+    /// Returns a view for a request about `subject`: for interfaces. The caller may read only what `request` names.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::get`]; `forbidden`, `unauthorized`.
+    #[doc(hidden)]
+    pub async fn view<S: Send>(
+        &self,
+        subject: S,
+        request: fn(&S) -> Read<'_>,
+        plan: &ReadPlan,
+    ) -> Result<AuthorizedView, Error> {
+        self.node()?.view(subject, request, plan).await
+    }
+
+    /// Performs a command that an interface has built. Compresses its values as configured.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::put`], and the rejections of the command.
+    #[doc(hidden)]
+    pub async fn perform(&self, command: Command, timeout: Duration) -> Result<Reply, Error> {
+        self.node()?
+            .perform(command, CompressionMode::Configured, timeout)
+            .await
+    }
+
+    /// Returns the oldest revision of which this node knows all changes: for interfaces.
+    #[doc(hidden)]
+    pub fn oldest_whole_revision(&self) -> Revision {
+        let latest = self.service().node().published();
+        let compact_revision = latest.view.compact_revision();
+        match latest.view.changes_at_compaction().is_some() {
+            true => compact_revision,
+            false => compact_revision.next(),
+        }
+    }
+
+    /// Returns the open watches of this node, oldest first.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden` if the caller has no permission.
+    pub fn watchers(&self) -> Result<Vec<WatcherStatus>, Error> {
+        let node = self.node()?;
+        node.service().watchers(node.caller())
+    }
+
+    /// Returns whether this node can serve requests, without waiting. `/ready`, `concord ready`, the status and the
+    /// metrics report the same.
+    pub fn readiness(&self) -> Readiness {
+        match self.node() {
+            Ok(node) => node.readiness(),
+            Err(_) => Readiness::NotReady {
+                reason: "a remote handle has no node: call `wait_until_ready`".to_owned(),
+            },
+        }
+    }
+
+    /// Returns the readiness for a status that the caller already has.
+    pub fn readiness_of(&self, status: &NodeStatus) -> Readiness {
+        self.node()
+            .map_or_else(|_| self.readiness(), |node| node.readiness_of(status))
+    }
+
+    /// Returns `true` as soon as this node has handled a message, and `false` if it has stopped. Does not return while
+    /// the node hangs. A supervisor can then restart the process.
+    ///
+    /// A node without a leader works, and so does one that waits for its disk: a restart would not help them.
+    #[doc(hidden)]
+    pub async fn is_working(&self) -> bool {
+        self.served().is_working().await
+    }
+
+    /// Checks that the caller may perform `action`, and records it. For interfaces with requests that have no effect
+    /// here, but may come from administrators only.
+    #[doc(hidden)]
+    pub async fn check_admin(&self, action: AdminAction) -> Result<(), Error> {
+        self.node()?.check_admin(action).await
+    }
+}

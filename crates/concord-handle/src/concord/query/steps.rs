@@ -1,0 +1,70 @@
+//! A query as the caller has written it. The node that answers it parses the texts.
+
+use bytes::Bytes;
+use concord_core::key::KeyRange;
+use concord_query::query::Query;
+
+use crate::error::Error;
+use crate::limits;
+
+/// One call of a method of the builder.
+#[derive(Clone, Debug)]
+pub(in crate::concord) enum Step {
+    Prefix(Bytes),
+    Suffix(Bytes),
+    Contains(Bytes),
+    Glob(String),
+    Pattern(String),
+    Range(Bytes, Bytes),
+    Within(KeyRange),
+    Filter(String),
+    OrderBy(String),
+    Descending,
+    Offset(u64),
+    Limit(usize),
+    Select(String, String),
+    MaxScanned(u64),
+}
+
+concord_core::wire_enums! {
+    Step {
+        0 Prefix(prefix),
+        1 Suffix(suffix),
+        2 Contains(part),
+        3 Glob(glob),
+        4 Pattern(pattern),
+        5 Range(first, last),
+        6 Within(range),
+        7 Filter(expression),
+        8 OrderBy(extractor),
+        9 Descending,
+        10 Offset(offset),
+        11 Limit(limit),
+        12 Select(name, expression),
+        13 MaxScanned(limit),
+    }
+}
+
+/// Returns the query, or the error of the first invalid step.
+pub(in crate::concord) fn compile(steps: &[Step]) -> Result<Query, Error> {
+    let mut query = Query::all(limits::SCAN_PAGE_DEFAULT);
+    for step in steps {
+        match step {
+            Step::Prefix(prefix) => query.prefix(prefix),
+            Step::Suffix(suffix) => query.suffix(suffix),
+            Step::Contains(part) => query.contains(part),
+            Step::Glob(glob) => query.glob(glob)?,
+            Step::Pattern(pattern) => query.pattern(pattern)?,
+            Step::Range(first, last) => query.range(first, last),
+            Step::Within(range) => query.within(range),
+            Step::Filter(expression) => query.filter(expression)?,
+            Step::OrderBy(extractor) => query.order_by(extractor)?,
+            Step::Descending => query.descending(),
+            Step::Offset(offset) => query.offset(*offset),
+            Step::Limit(limit) => query.limit(*limit),
+            Step::Select(name, expression) => query.select(name, expression)?,
+            Step::MaxScanned(limit) => query.max_scanned(*limit),
+        }
+    }
+    Ok(query)
+}

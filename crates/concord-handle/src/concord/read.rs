@@ -1,0 +1,376 @@
+//! Reads of one key, its history, and the settings of the cluster.
+
+use std::future::IntoFuture;
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use bytes::Bytes;
+use concord_core::ids::Revision;
+use concord_core::key::Key;
+use concord_core::limits;
+use concord_core::options::ReadConsistency;
+use concord_core::settings::Settings;
+use concord_core::view::{Direction, HistoryRequest, Version};
+use serde::de::DeserializeOwned;
+
+use super::operation::Operation;
+use super::write::key_of;
+use super::{Concord, by_backend, call};
+use crate::answer::{Answer, Entry, Remaining};
+use crate::error::Error;
+use concord_core::options::ReadPlan;
+
+impl Concord {
+    /// Reads a key.
+    ///
+    /// # Errors
+    ///
+    /// `invalid_key`; `compacted` or `future_revision` with [`Get::revision`]; `no_quorum`, `not_ready`, `timeout`,
+    /// `overloaded`. A read never writes.
+    ///
+    /// # Consistency
+    ///
+    /// Linearizable by default (`leader`). The answer contains the revision that it shows.
+    pub fn get<K: AsRef<[u8]>>(&self, key: K) -> Get<'_, K> {
+        Get {
+            concord: self,
+            key,
+            revision: None,
+            plan: self.read_plan(),
+        }
+    }
+
+    /// Reads a key whose value is a document, as a `T`.
+    ///
+    /// Errors and consistency are those of [`Concord::get`], with `invalid_value` if the value is not a document or
+    /// does not fit `T`.
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let directory = tempfile::tempdir()?;
+    /// # let db = concord_kv::Concord::open(concord_kv::Config::at(directory.path())).await?;
+    /// #[derive(serde::Serialize, serde::Deserialize)]
+    /// struct User {
+    ///     name: String,
+    ///     age: u8,
+    /// }
+    ///
+    /// db.put_doc("user:1", &User { name: "Ada".to_owned(), age: 36 }).await?;
+    /// let user = db.get_doc::<User>("user:1").await?.into_inner();
+    /// assert_eq!(user.map(|user| user.age), Some(36));
+    /// # db.shutdown().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn get_doc<T>(&self, key: impl AsRef<[u8]>) -> GetDoc<'_, T> {
+        GetDoc {
+            get: self.get(Bytes::copy_from_slice(key.as_ref())),
+            document: PhantomData,
+        }
+    }
+
+    /// Returns whether a key exists. Errors and consistency are those of [`Concord::get`].
+    pub fn exists<K: AsRef<[u8]>>(&self, key: K) -> Exists<'_, K> {
+        Exists(self.get(key))
+    }
+
+    /// Returns the time until a key expires, or `None` if the key does not exist. Errors and consistency are those of
+    /// [`Concord::get`].
+    pub fn ttl<K: AsRef<[u8]>>(&self, key: K) -> GetTtl<'_, K> {
+        GetTtl(self.get(key))
+    }
+
+    /// Returns the stored versions of a key, newest first. Errors and consistency are those of [`Concord::get`].
+    pub fn history(&self, key: impl AsRef<[u8]>) -> History<'_> {
+        History {
+            concord: self,
+            key: key_of(key),
+            direction: Direction::Descending,
+            limit: limits::HISTORY_PAGE_MAX,
+            after: None,
+            plan: self.read_plan(),
+        }
+    }
+
+    /// Returns the settings of the cluster. Errors and consistency are those of [`Concord::get`], with `forbidden` if
+    /// the caller has no permission.
+    pub fn settings(&self) -> GetSettings<'_> {
+        GetSettings {
+            concord: self,
+            plan: self.read_plan(),
+        }
+    }
+
+    pub(super) fn read_plan(&self) -> ReadPlan {
+        ReadPlan::new(ReadConsistency::Leader, self.request_timeout())
+    }
+}
+
+macro_rules! read_options {
+    ($($plan:tt)+) => {
+        /// Requires a linearizable read, as `leader` does: a quorum confirms the leader for the read.
+        pub fn strong(self) -> Self {
+            self.consistency(ReadConsistency::Strong)
+        }
+
+        /// Reads the state that this node has applied. Does not wait or use the network, and works without a quorum.
+        pub fn eventual(self) -> Self {
+            self.consistency(ReadConsistency::Eventual)
+        }
+
+        /// Sets the consistency level.
+        pub fn consistency(mut self, consistency: ReadConsistency) -> Self {
+            self.$($plan)+.consistency = consistency;
+            self
+        }
+
+        /// Waits until this node has applied this revision. With the revision of your last write, you read your own
+        /// writes on any node.
+        pub fn min_revision(mut self, revision: Revision) -> Self {
+            self.$($plan)+.min_revision = Some(revision);
+            self
+        }
+
+        /// Sets the timeout of this read, instead of the configured one: 10 minutes at most.
+        pub fn timeout(mut self, timeout: Duration) -> Self {
+            self.$($plan)+.timeout = timeout.min($crate::limits::REQUEST_TIMEOUT_MAX);
+            self
+        }
+    };
+}
+pub(super) use read_options;
+
+/// For interfaces, whose callers choose all of these options.
+macro_rules! takes_plan {
+    () => {
+        /// Sets all read options at once: for interfaces.
+        #[doc(hidden)]
+        pub fn plan(mut self, plan: concord_core::options::ReadPlan) -> Self {
+            self.plan = plan;
+            self
+        }
+    };
+}
+pub(super) use takes_plan;
+
+/// A read of one key, which runs when awaited: see [`Concord::get`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct Get<'a, K> {
+    concord: &'a Concord,
+    key: K,
+    revision: Option<Revision>,
+    plan: ReadPlan,
+}
+
+impl<'a, K: AsRef<[u8]> + Send + 'a> Get<'a, K> {
+    read_options!(plan);
+    takes_plan!();
+
+    /// Reads the key as it was at this revision.
+    pub fn revision(mut self, revision: Revision) -> Self {
+        self.revision = Some(revision);
+        self
+    }
+}
+
+impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Get<'a, K> {
+    type Output = Result<Answer<Option<Entry>>, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Get {
+            concord,
+            key,
+            revision,
+            plan,
+        } = self;
+        by_backend! { concord,
+            local => local.get(plan, key, revision),
+            _ => call::checked(key_of(key), |key| call::get(concord, plan, key, revision)),
+        }
+    }
+}
+
+/// A read of a typed document, which runs when awaited: see [`Concord::get_doc`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct GetDoc<'a, T> {
+    get: Get<'a, Bytes>,
+    document: PhantomData<fn() -> T>,
+}
+
+impl<T> GetDoc<'_, T> {
+    read_options!(get.plan);
+
+    /// Reads the key as it was at this revision.
+    pub fn revision(mut self, revision: Revision) -> Self {
+        self.get = self.get.revision(revision);
+        self
+    }
+}
+
+impl<'a, T: DeserializeOwned + Send + 'a> IntoFuture for GetDoc<'a, T> {
+    type Output = Result<Answer<Option<T>>, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Operation::waiting(async move {
+            let found = self.get.await?;
+            let document = found.data.as_ref().map(Entry::to_doc).transpose()?;
+            Ok(Answer::new(document, found.revision, found.now))
+        })
+    }
+}
+
+/// An existence check, which runs when awaited: see [`Concord::exists`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct Exists<'a, K>(Get<'a, K>);
+
+impl<'a, K: AsRef<[u8]> + Send + 'a> Exists<'a, K> {
+    read_options!(0.plan);
+
+    /// Checks the key as it was at this revision.
+    pub fn revision(mut self, revision: Revision) -> Self {
+        self.0 = self.0.revision(revision);
+        self
+    }
+}
+
+impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Exists<'a, K> {
+    type Output = Result<Answer<bool>, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Get {
+            concord,
+            key,
+            revision,
+            plan,
+        } = self.0;
+        by_backend! { concord,
+            local => local.exists(plan, key, revision),
+            _ => call::checked(key_of(key), |key| call::exists(concord, plan, key, revision)),
+        }
+    }
+}
+
+/// A read of the remaining time to live, which runs when awaited: see [`Concord::ttl`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct GetTtl<'a, K>(Get<'a, K>);
+
+impl<'a, K: AsRef<[u8]> + Send + 'a> GetTtl<'a, K> {
+    read_options!(0.plan);
+}
+
+impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for GetTtl<'a, K> {
+    type Output = Result<Answer<Option<Remaining>>, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Get {
+            concord,
+            key,
+            revision,
+            plan,
+        } = self.0;
+        by_backend! { concord,
+            local => local.ttl(plan, key, revision),
+            _ => call::checked(key_of(key), |key| call::ttl(concord, plan, key, revision)),
+        }
+    }
+}
+
+/// A read of a key's versions, which runs when awaited: see [`Concord::history`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct History<'a> {
+    concord: &'a Concord,
+    key: Result<Key, Error>,
+    direction: Direction,
+    limit: usize,
+    after: Option<Revision>,
+    plan: ReadPlan,
+}
+
+/// One page of the versions of a key.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct HistoryEntries {
+    /// The versions, in the requested order.
+    pub versions: Vec<Version>,
+    /// The revision to continue from with [`History::after`], if there are more versions.
+    pub next: Option<Revision>,
+    /// The revision up to which history is compacted. Earlier versions are deleted, except the one that was current
+    /// at this revision.
+    pub compact_revision: Revision,
+}
+
+impl History<'_> {
+    read_options!(plan);
+    takes_plan!();
+
+    /// Returns the oldest version first.
+    pub fn ascending(mut self) -> Self {
+        self.direction = Direction::Ascending;
+        self
+    }
+
+    /// Returns at most this many versions.
+    pub fn limit(mut self, limit: usize) -> Self {
+        self.limit = limit;
+        self
+    }
+
+    /// Continues after this revision, in the order of the request.
+    pub fn after(mut self, revision: Revision) -> Self {
+        self.after = Some(revision);
+        self
+    }
+}
+
+impl<'a> IntoFuture for History<'a> {
+    type Output = Result<Answer<HistoryEntries>, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        call::checked(self.key, |key| {
+            let request = HistoryRequest {
+                key,
+                direction: self.direction,
+                limit: self.limit,
+                after: self.after,
+            };
+            call::history(self.concord, self.plan, request)
+        })
+    }
+}
+
+/// A read of the cluster's settings, which runs when awaited: see [`Concord::settings`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct GetSettings<'a> {
+    concord: &'a Concord,
+    plan: ReadPlan,
+}
+
+impl GetSettings<'_> {
+    read_options!(plan);
+    takes_plan!();
+}
+
+impl<'a> IntoFuture for GetSettings<'a> {
+    type Output = Result<Answer<Settings>, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        call::settings(self.concord, self.plan)
+    }
+}
+
+concord_core::wire_structs! {
+    HistoryEntries { versions, next, compact_revision }
+}

@@ -1,0 +1,169 @@
+//! Encodes the calls of a remote handle, and decodes their answers.
+//!
+//! Not here: connections, failover and retries (`concord-remote`).
+
+mod watch;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use concord_core::IdempotencyKey;
+use concord_core::command::Command;
+use concord_core::options::CompressionMode;
+use concord_core::reply::Reply;
+use concord_core::wire::Wire;
+use concord_remote::{Calls, Effect, RemoteConfig};
+use tokio::time::Instant;
+
+pub(super) use self::watch::RemoteWatcher;
+use super::call::{self, Kind, WRITE};
+use super::write::named;
+use super::{Backend, Concord};
+use crate::error::{Error, ErrorKind};
+use crate::limits;
+
+impl Concord {
+    /// Returns a handle for the servers of one cluster. Each endpoint is `http://host:port`, `https://host:port`, or
+    /// `host:port`. The handle connects at its first operation.
+    ///
+    /// If a server fails, the handle uses another one. It repeats a write until its outcome is known, and the cluster
+    /// applies it once. A watch continues on another server where it was.
+    ///
+    /// # Errors
+    ///
+    /// `invalid_request` if the list is empty or an endpoint is invalid.
+    pub fn connect(endpoints: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, Error> {
+        Self::connect_with(RemoteConfig::new(endpoints))
+    }
+
+    /// Does the same as [`Concord::connect`], with a token, certificates or another timeout.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::connect`], and if a certificate or the token is unusable.
+    pub fn connect_with(config: RemoteConfig) -> Result<Self, Error> {
+        Calls::connect(config).map(Self::from)
+    }
+}
+
+impl From<Calls> for Concord {
+    fn from(calls: Calls) -> Self {
+        Self(Backend::Remote(Remote { calls, once: None }))
+    }
+}
+
+/// The servers of a remote handle.
+#[derive(Clone, Debug)]
+pub(super) struct Remote {
+    pub(super) calls: Calls,
+    /// The caller's idempotency key for a change of the policy.
+    once: Option<IdempotencyKey>,
+}
+
+impl Remote {
+    pub(super) fn once(&self, key: IdempotencyKey) -> Concord {
+        Concord(Backend::Remote(Self {
+            calls: self.calls.clone(),
+            once: Some(key),
+        }))
+    }
+
+    #[expect(clippy::unnecessary_wraps, reason = "the shutdown of a node can fail")]
+    pub(super) fn close(&self) -> Result<(), Error> {
+        self.calls.close();
+        Ok(())
+    }
+
+    fn new_key(&self) -> Result<IdempotencyKey, Error> {
+        let key = IdempotencyKey::new(self.calls.random::<16>()?.to_vec());
+        Ok(key.expect("16 bytes are a valid key"))
+    }
+
+    /// Returns the bytes of a call.
+    pub(super) fn encode(
+        &self,
+        number: u64,
+        kind: Kind,
+        arguments: &dyn Fn(&mut Vec<u8>),
+    ) -> Result<Bytes, Error> {
+        let mut out = Vec::new();
+        number.write(&mut out);
+        if kind == Kind::Keyed {
+            let key = self.once.clone().map_or_else(|| self.new_key(), Ok)?;
+            Bytes::copy_from_slice(key.as_bytes()).write(&mut out);
+        }
+        arguments(&mut out);
+        Ok(out.into())
+    }
+
+    /// Sends a call with this timeout, or with the default of its kind.
+    pub(super) async fn send<T: Wire>(
+        &self,
+        call: Result<Bytes, Error>,
+        kind: Kind,
+        timeout: Option<Duration>,
+    ) -> Result<T, Error> {
+        let (effect, default) = match kind {
+            Kind::Reads => (Effect::Reads, self.calls.timeout()),
+            Kind::Keyed => (Effect::WritesOnce, self.calls.timeout()),
+            Kind::Change => (Effect::Writes, self.calls.timeout().max(limits::CHANGE_TIMEOUT)),
+        };
+        let answer = self.calls.call(call?, effect, timeout.unwrap_or(default)).await?;
+        decode(&answer, effect)
+    }
+
+    /// I7: every write gets an idempotency key, so that it can be sent again.
+    pub(super) async fn write(
+        &self,
+        command: Command,
+        packing: CompressionMode,
+        timeout: Duration,
+    ) -> Result<Reply, Error> {
+        // A server cannot decode some commands that are over a limit. The limit of values is its own setting.
+        if let Err(rejection) = command.check(u64::MAX)
+            && rejection.kind() != ErrorKind::ValueTooLarge
+        {
+            return Err(rejection.into());
+        }
+        let command = match command {
+            Command::Idempotent { .. } => command,
+            unnamed => named(self.new_key()?, unnamed),
+        };
+        let call = (WRITE, (packing, command.to_bytes())).to_wire();
+        decode(
+            &self.calls.call(call, Effect::WritesOnce, timeout).await?,
+            Effect::WritesOnce,
+        )
+    }
+
+    pub(super) async fn wait_until_ready(&self, timeout: Duration) -> Result<(), Error> {
+        let (began, concord) = (Instant::now(), Concord::from(self.calls.clone()));
+        let mut failure = Error::new(ErrorKind::NotReady, "no server has answered");
+        loop {
+            let left = timeout.saturating_sub(began.elapsed());
+            match tokio::time::timeout(left.max(limits::REMOTE_WATCH_PAUSE), call::ready(&concord)).await {
+                Ok(Err(error)) if error.kind().is_retryable() && !self.calls.is_closed() => failure = error,
+                Ok(ready) => return ready,
+                Err(_) => {}
+            }
+            if began.elapsed() >= timeout {
+                return Err(match failure.kind() {
+                    ErrorKind::NotReady => failure,
+                    _ => Error::new(ErrorKind::NotReady, failure.message()),
+                });
+            }
+            tokio::time::sleep(limits::READY_POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Decodes an answer. If that fails, a write has probably been applied.
+fn decode<T: Wire>(answer: &Bytes, effect: Effect) -> Result<T, Error> {
+    T::from_wire(answer).map_err(|error| {
+        let kind = match effect {
+            Effect::Reads => ErrorKind::Unsupported,
+            Effect::Writes | Effect::WritesOnce => ErrorKind::OutcomeUnknown,
+        };
+        Error::new(kind, format!("cannot read the answer of the server: {error}"))
+    })
+}

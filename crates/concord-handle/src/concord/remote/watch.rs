@@ -1,0 +1,179 @@
+//! A watch on a server, which continues on another one behind the last batch that has arrived.
+
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use concord_core::options::ReadPlan;
+use concord_core::wire::Wire as _;
+use concord_query::watch::{Position, WatchBatch, WatcherStatus};
+use concord_remote::{Answers, Calls, Effect};
+use futures::stream::{self, BoxStream, Stream, StreamExt as _};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{Remote, decode};
+use crate::concord::call::WATCH;
+use crate::concord::watcher::{Source, WatchRequest};
+use crate::error::{Error, ErrorKind};
+use crate::limits::{REMOTE_WATCH_HEARTBEAT, REMOTE_WATCH_PAUSE, REMOTE_WATCH_SILENCE_MAX};
+
+/// The batches of a watch, without the heartbeats that the caller has not asked for.
+pub(in crate::concord) struct RemoteWatcher {
+    /// In a mutex only so that a watcher is `Sync`.
+    batches: Mutex<BoxStream<'static, Result<WatchBatch, Error>>>,
+    start: Position,
+    position: Position,
+    progress: Option<Duration>,
+    opened_at: Instant,
+    delivered_at: Instant,
+    status: WatcherStatus,
+}
+
+/// A watch and its current connection.
+struct Following {
+    calls: Calls,
+    plan: ReadPlan,
+    request: WatchRequest,
+    answers: Option<Answers>,
+}
+
+impl Remote {
+    pub(in crate::concord) async fn watch(
+        &self,
+        plan: ReadPlan,
+        request: WatchRequest,
+    ) -> Result<RemoteWatcher, Error> {
+        let mut status = WatcherStatus::default();
+        status.selector = match &request.source {
+            Source::Keys { filter, .. } => filter.selector.to_string(),
+            Source::Subscription(name) => format!("subscription {name}"),
+        };
+        let progress = request.progress;
+        let mut following = Following {
+            calls: self.calls.clone(),
+            plan,
+            request,
+            answers: None,
+        };
+        let start = following.open().await?;
+        let batches = stream::try_unfold(following, |mut following| async move {
+            Ok(Some((following.next().await?, following)))
+        });
+        Ok(RemoteWatcher {
+            batches: Mutex::new(batches.boxed()),
+            start,
+            position: start,
+            progress,
+            opened_at: Instant::now(),
+            delivered_at: Instant::now(),
+            status,
+        })
+    }
+}
+
+impl Following {
+    /// Opens the watch on a server, and returns the position after which it begins.
+    async fn open(&mut self) -> Result<Position, Error> {
+        let plan = (self.plan.consistency, self.plan.min_revision);
+        let call = (WATCH, (plan, self.request.clone())).to_wire();
+        let (start, answers) = self.calls.open(call, self.plan.timeout).await?;
+        let start = decode(&start, Effect::Reads)?;
+        (self.request.after, self.answers) = (Some(start), Some(answers));
+        Ok(start)
+    }
+
+    /// The position moves only with a batch that is returned, so that no change is missed or repeated.
+    async fn next(&mut self) -> Result<WatchBatch, Error> {
+        loop {
+            let failure = match &mut self.answers {
+                Some(answers) => match answers.next(REMOTE_WATCH_SILENCE_MAX).await {
+                    Ok(answer) => {
+                        let batch: WatchBatch = decode(&answer, Effect::Reads)?;
+                        self.request.after = Some(batch.position);
+                        return Ok(batch);
+                    }
+                    Err(failure) => failure,
+                },
+                None => match self.open().await {
+                    Ok(_) => continue,
+                    Err(failure) => failure,
+                },
+            };
+            // Another server has the same changes if this one has failed.
+            let is_of_server = matches!(failure.kind(), ErrorKind::StorageFailed | ErrorKind::Corrupt);
+            if self.calls.is_closed() || !(failure.kind().is_retryable() || is_of_server) {
+                return Err(failure);
+            }
+            tracing::debug!(error = %failure, "a watch has lost its server, and continues on the next one");
+            if self.answers.take().is_none() {
+                tokio::time::sleep(REMOTE_WATCH_PAUSE).await;
+            }
+        }
+    }
+}
+
+impl RemoteWatcher {
+    pub(in crate::concord) const fn position(&self) -> Position {
+        self.position
+    }
+
+    pub(in crate::concord) const fn start(&self) -> Position {
+        self.start
+    }
+
+    pub(in crate::concord) fn status(&self) -> WatcherStatus {
+        let mut status = self.status.clone();
+        status.open_for = self.opened_at.elapsed();
+        status.revision = self.position.revision();
+        status
+    }
+
+    /// Returns whether the caller has asked for a batch without events now.
+    fn is_progress_due(&self) -> bool {
+        let is_due = |interval| interval <= REMOTE_WATCH_HEARTBEAT || self.delivered_at.elapsed() >= interval;
+        self.progress.is_some_and(is_due)
+    }
+
+    fn note(&mut self, batch: &WatchBatch) {
+        for event in &batch.events {
+            let values = event
+                .record
+                .iter()
+                .chain(&event.previous)
+                .map(|record| record.value.bytes().len());
+            let bytes = values.sum::<usize>() + event.key.as_bytes().len();
+            self.status.events += 1;
+            self.status.bytes += u64::try_from(bytes).unwrap_or_default();
+        }
+        self.delivered_at = Instant::now();
+    }
+}
+
+impl Stream for RemoteWatcher {
+    type Item = Result<WatchBatch, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        loop {
+            let batch = match ready!(self.batches.get_mut().poll_next_unpin(context)) {
+                Some(Ok(batch)) => batch,
+                ended => return Poll::Ready(ended),
+            };
+            self.position = batch.position;
+            if !batch.events.is_empty() || self.is_progress_due() {
+                self.note(&batch);
+                return Poll::Ready(Some(Ok(batch)));
+            }
+        }
+    }
+}
+
+impl fmt::Debug for RemoteWatcher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watcher")
+            .field("selector", &self.status.selector)
+            .field("position", &self.position)
+            .finish_non_exhaustive()
+    }
+}

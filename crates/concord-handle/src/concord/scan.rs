@@ -1,0 +1,213 @@
+//! Scans: reads of key ranges, page by page, all pages at one revision.
+
+use std::future::IntoFuture;
+use std::time::Duration;
+
+use bytes::Bytes;
+use concord_core::ids::{Revision, Timestamp};
+use concord_core::key::KeyRange;
+use concord_core::options::ReadConsistency;
+use concord_core::record::Record;
+use concord_core::view::{Direction, ScanOutput, ScanRequest};
+use concord_query::Cursor;
+use futures::Stream;
+use futures::stream::{self, TryStreamExt as _};
+
+use super::operation::Operation;
+use super::read::{read_options, takes_plan};
+use super::{Concord, call};
+use crate::error::Error;
+use crate::limits;
+use concord_core::options::ReadPlan;
+
+impl Concord {
+    /// Reads a range of keys in ascending order: all keys, unless options limit the range.
+    ///
+    /// An awaited scan returns **one page**, with up to 1,000 records unless [`Scan::limit`] sets another number.
+    /// [`Scan::all`] and [`Scan::records`] read the whole range.
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let directory = tempfile::tempdir()?;
+    /// # let db = concord_kv::Concord::open(concord_kv::Config::at(directory.path())).await?;
+    /// for record in db.scan().prefix("user:").all().await?.records {
+    ///     println!("{}", record.key);
+    /// }
+    ///
+    /// // One page in memory at a time.
+    /// use futures::TryStreamExt;
+    /// let mut records = std::pin::pin!(db.scan().prefix("user:").records());
+    /// while let Some(record) = records.try_next().await? {
+    ///     println!("{}", record.key);
+    /// }
+    /// # db.shutdown().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::get`]; `invalid_request` if the limit is out of range or the cursor belongs to another
+    /// scan.
+    ///
+    /// # Consistency
+    ///
+    /// The first page is as consistent as [`Concord::get`]. Every further page shows the revision of the first one,
+    /// so a scan of any length is a consistent snapshot. If that revision is compacted in the meantime, the scan
+    /// fails.
+    pub fn scan(&self) -> Scan<'_> {
+        let mut request = ScanRequest::new(KeyRange::all());
+        request.limit = limits::SCAN_PAGE_DEFAULT;
+        Scan {
+            concord: self,
+            request,
+            cursor: None,
+            plan: self.read_plan(),
+        }
+    }
+}
+
+/// A scan, which returns its first page when awaited, or becomes a stream: see [`Concord::scan`].
+#[derive(Clone, Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct Scan<'a> {
+    concord: &'a Concord,
+    request: ScanRequest,
+    cursor: Option<Cursor>,
+    plan: ReadPlan,
+}
+
+/// One page of a scan.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Page {
+    /// The records of this page, in order. If there are more, [`Page::cursor`] leads to them. With
+    /// [`Scan::keys_only`] their values are empty.
+    pub records: Vec<Record>,
+    /// The number of records on this page, or with [`Scan::count`] in the whole range.
+    pub count: u64,
+    /// The position after this page, or `None` after the last page. A page can be short or even empty without being
+    /// the last one.
+    pub cursor: Option<Cursor>,
+    /// The revision of the scan, which is the same on all pages.
+    pub revision: Revision,
+    /// The time of the cluster's clock when the page was read.
+    pub now: Timestamp,
+}
+
+impl<'a> Scan<'a> {
+    read_options!(plan);
+    takes_plan!();
+
+    /// Reads only keys with this prefix.
+    pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
+        self.request.range = KeyRange::prefix(Bytes::copy_from_slice(prefix.as_ref()));
+        self
+    }
+
+    /// Reads only keys from `start` (inclusive) to `end` (exclusive).
+    pub fn between(mut self, start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
+        let (start, end) = (
+            Bytes::copy_from_slice(start.as_ref()),
+            Bytes::copy_from_slice(end.as_ref()),
+        );
+        self.request.range = KeyRange::between(start, end);
+        self
+    }
+
+    /// Reads only keys from `start` (inclusive) on.
+    pub fn from(mut self, start: impl AsRef<[u8]>) -> Self {
+        self.request.range = KeyRange::from(Bytes::copy_from_slice(start.as_ref()));
+        self
+    }
+
+    /// Returns the greatest key first.
+    pub fn descending(mut self) -> Self {
+        self.request.direction = Direction::Descending;
+        self
+    }
+
+    /// Sets the maximum number of records on a page: 1,000 by default, 10,000 at most.
+    pub fn limit(mut self, limit: usize) -> Self {
+        self.request.limit = limit;
+        self
+    }
+
+    /// Returns keys without their values.
+    pub fn keys_only(mut self) -> Self {
+        self.request.output = ScanOutput::Keys;
+        self
+    }
+
+    /// Returns no records, only their number: [`Page::count`] then applies to the whole range.
+    pub fn count(mut self) -> Self {
+        self.request.output = ScanOutput::Count;
+        self
+    }
+
+    /// Reads the state at this revision.
+    pub fn revision(mut self, revision: Revision) -> Self {
+        self.request.revision = Some(revision);
+        self
+    }
+
+    /// Continues after an earlier page of the same scan, at its revision.
+    pub fn cursor(mut self, cursor: Cursor) -> Self {
+        self.cursor = Some(cursor);
+        self
+    }
+
+    /// Returns a stream of all pages. It reads each page on demand.
+    pub fn pages(self) -> impl Stream<Item = Result<Page, Error>> + Send + 'a {
+        stream::try_unfold(Some(self), |scan| async move {
+            let Some(scan) = scan else { return Ok(None) };
+            let page = scan.clone().await?;
+            let next = page.cursor.clone().map(|cursor| scan.behind(cursor));
+            Ok(Some((page, next)))
+        })
+    }
+
+    /// Returns all records of the range on one page without a cursor. They are all in memory at once. If the range
+    /// may be too large for that, use [`Scan::records`].
+    ///
+    /// # Errors
+    ///
+    /// Those of a single page; `compacted` if the revision was compacted before the last page was read.
+    pub async fn all(self) -> Result<Page, Error> {
+        let mut all = self.clone().await?;
+        while let Some(cursor) = all.cursor.take() {
+            let page = self.clone().behind(cursor).await?;
+            all.count += page.count;
+            all.records.extend(page.records);
+            all.cursor = page.cursor;
+        }
+        Ok(all)
+    }
+
+    /// Returns a stream of all records. It reads each page when its first record is needed.
+    pub fn records(self) -> impl Stream<Item = Result<Record, Error>> + Send + 'a {
+        self.pages()
+            .map_ok(|page| stream::iter(page.records.into_iter().map(Ok)))
+            .try_flatten()
+    }
+
+    /// Returns the same scan, continued after `cursor`, which contains the revision.
+    fn behind(mut self, cursor: Cursor) -> Self {
+        self.request.revision = None;
+        self.cursor(cursor)
+    }
+}
+
+impl<'a> IntoFuture for Scan<'a> {
+    type Output = Result<Page, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        call::scan(self.concord, self.plan, self.request, self.cursor)
+    }
+}
+
+concord_core::wire_structs! {
+    Page { records, count, cursor, revision, now }
+}

@@ -1,0 +1,289 @@
+//! Watches: streams of changes to keys, from now on or from an earlier revision.
+
+use std::future::IntoFuture;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use concord_core::expr::Expression;
+use concord_core::ids::Revision;
+use concord_core::key::KeyRange;
+use concord_core::options::ReadConsistency;
+use concord_core::view::ChangeKind;
+use concord_query::Glob;
+use concord_query::watch::{Filter, KeyPattern, Kinds, Position, Selector};
+
+use super::condition::predicate;
+use super::operation::Operation;
+use super::read::{read_options, takes_plan};
+use super::watcher::{Source, WatchRequest, Watcher};
+use super::write::key_of;
+use super::{Concord, call};
+use crate::error::Error;
+use crate::limits;
+use concord_core::options::ReadPlan;
+
+impl Concord {
+    /// Watches keys for changes: all keys from now on, unless options set other keys or another start.
+    ///
+    /// A watcher receives every committed change of these keys exactly once and in the order of revisions: puts,
+    /// deletes and expiries, regardless of the node and the client that caused them. All changes of one revision
+    /// arrive in one [`WatchBatch`](crate::watch::WatchBatch), unless they do not fit on a page.
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let directory = tempfile::tempdir()?;
+    /// # let db = concord_kv::Concord::open(concord_kv::Config::at(directory.path())).await?;
+    /// let mut watcher = db.watch().prefix("config:").with_previous().await?;
+    /// db.put("config:colour", "red").await?;
+    /// while let Some(batch) = watcher.next().await {
+    ///     for event in batch?.events {
+    ///         println!("{} {} at {}", event.kind.name(), event.key, event.revision);
+    ///     }
+    ///     # break;
+    /// }
+    /// # db.shutdown().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// A watcher holds at most one page of events in memory, even if its reader is slow. Later events remain in the
+    /// history of the store. If compaction removes events that the watcher has not read, it fails with `compacted`.
+    /// Dropping the watcher ends the watch.
+    ///
+    /// # Errors
+    ///
+    /// - `invalid_key` and `invalid_request` for invalid options.
+    /// - `compacted`, with the `restart_revision` to watch from after reading the current state.
+    /// - `future_revision`, with the [`current_revision`](Error::current_revision), for a position that this cluster
+    ///   has not reached: it was restored from a backup, or is another cluster.
+    /// - `overloaded` if the node has too many watches.
+    /// - Those of [`Concord::get`], if the current revision is needed as the start.
+    ///
+    /// Later, the watcher can fail with `compacted`, or with the reason why the node stopped.
+    ///
+    /// # Consistency
+    ///
+    /// By default, a watch receives every change that is acknowledged after this call began. With `eventual`, it
+    /// starts at the state that this node has applied. While a node has no connection to its cluster, its watches
+    /// receive nothing. After that they receive all changes.
+    pub fn watch(&self) -> Watch<'_> {
+        Watch {
+            concord: self,
+            selector: Ok(Selector::all()),
+            kinds: Kinds::ALL,
+            predicate: Ok(None),
+            with_previous: false,
+            after: None,
+            progress: None,
+            is_whole: false,
+            waits_for_start: false,
+            plan: self.read_plan(),
+        }
+    }
+}
+
+/// A watch, which opens when awaited: see [`Concord::watch`].
+#[derive(Clone, Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct Watch<'a> {
+    concord: &'a Concord,
+    selector: Result<Selector, Error>,
+    kinds: Kinds,
+    predicate: Result<Option<Expression>, Error>,
+    with_previous: bool,
+    after: Option<Position>,
+    progress: Option<Duration>,
+    is_whole: bool,
+    waits_for_start: bool,
+    plan: ReadPlan,
+}
+
+impl Watch<'_> {
+    read_options!(plan);
+    takes_plan!();
+
+    /// Watches only this key.
+    pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
+        self.selector = key_of(key).map(Selector::Key);
+        self
+    }
+
+    /// Watches only keys with this prefix.
+    pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
+        self.selector = Ok(Selector::Prefix(Bytes::copy_from_slice(prefix.as_ref())));
+        self
+    }
+
+    /// Watches only keys from `start` (inclusive) to `end` (exclusive).
+    pub fn between(mut self, start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
+        let (start, end) = (
+            Bytes::copy_from_slice(start.as_ref()),
+            Bytes::copy_from_slice(end.as_ref()),
+        );
+        let range = KeyRange::between(start, end);
+        self.selector = if range.is_empty() {
+            Err(Error::invalid_request(
+                "no key lies between these bounds: the end must come after the start",
+            ))
+        } else {
+            Ok(Selector::Range(range))
+        };
+        self
+    }
+
+    /// Watches only keys from `start` (inclusive) on.
+    pub fn from(mut self, start: impl AsRef<[u8]>) -> Self {
+        let start = Bytes::copy_from_slice(start.as_ref());
+        self.selector = Ok(Selector::Range(KeyRange::from(start)));
+        self
+    }
+
+    /// Watches only keys that match this pattern: `*` matches any characters, `?` matches one, and `\` escapes the
+    /// next one.
+    pub fn glob(mut self, pattern: impl AsRef<[u8]>) -> Self {
+        self.selector = Glob::new(Bytes::copy_from_slice(pattern.as_ref()))
+            .map(Selector::Glob)
+            .map_err(|error| Error::invalid_request(error.to_string()));
+        self
+    }
+
+    /// Watches only keys that contain a match of this regular expression. For its syntax, see [the query
+    /// language](concord_query::pattern).
+    pub fn pattern(mut self, pattern: &str) -> Self {
+        self.selector = KeyPattern::new(pattern)
+            .map(|pattern| Selector::Pattern(Arc::new(pattern)))
+            .map_err(|error| Error::invalid_request(format!("pattern: {error}")));
+        self
+    }
+
+    /// Returns only these kinds of changes.
+    pub fn kinds(mut self, kinds: &[ChangeKind]) -> Self {
+        self.kinds = Kinds::of(kinds);
+        self
+    }
+
+    /// Returns only changes for which this expression is true. It is evaluated for the record that was written or
+    /// deleted. If it fails, it counts as false. It cannot read `ttl`, which changes without a write.
+    pub fn only_if(mut self, expression: &str) -> Self {
+        self.predicate = predicate(expression).map(Some);
+        self
+    }
+
+    /// Adds the previous record to each event.
+    pub fn with_previous(mut self) -> Self {
+        self.with_previous = true;
+        self
+    }
+
+    /// Starts at this revision (inclusive): first the history, as far as it is stored, and then new changes. The next
+    /// revision is valid, but a later one is rejected, because this cluster has not assigned it yet.
+    pub fn from_revision(self, revision: Revision) -> Self {
+        self.after(Position::before(revision))
+    }
+
+    /// Continues after the [`position`](crate::watch::WatchBatch::position) of a batch from the same watch, on any
+    /// node. A position that the cluster has not reached is rejected.
+    pub fn after(mut self, position: Position) -> Self {
+        self.after = Some(position);
+        self
+    }
+
+    /// Reports progress after each interval without an event: an empty batch whose position confirms that all earlier
+    /// matching changes have been delivered.
+    pub fn progress(mut self, interval: Duration) -> Self {
+        self.progress = Some(interval);
+        self
+    }
+
+    /// Requires the right to read all watched keys, for as long as the watch is open. Without this option, the watch
+    /// omits the keys that the caller may not read: for interfaces.
+    #[doc(hidden)]
+    pub fn whole(mut self) -> Self {
+        self.is_whole = true;
+        self
+    }
+
+    /// Accepts a start that the cluster has not reached yet. The watch waits for it and omits earlier changes: for
+    /// interfaces.
+    #[doc(hidden)]
+    pub fn wait_for_start(mut self) -> Self {
+        self.waits_for_start = true;
+        self
+    }
+
+    fn check(&self) -> Result<Filter, Error> {
+        let selector = self.selector.clone()?;
+        if self.after.is_some() && self.plan.min_revision.is_some() {
+            return Err(Error::invalid_request(
+                "min_revision cannot be combined with a start position",
+            ));
+        }
+        if self.kinds.is_empty() {
+            return Err(Error::invalid_request("at least one kind of change is required"));
+        }
+        check_progress(self.progress)?;
+        let filter = Filter {
+            selector,
+            kinds: self.kinds,
+            predicate: self.predicate.clone()?,
+        };
+        filter
+            .check()
+            .map_err(|error| Error::invalid_request(error.to_string()))?;
+        Ok(filter)
+    }
+
+    /// Returns the parts that a subscription stores: the filter, and the revision after which it starts.
+    pub(super) fn into_subscription(self) -> Result<(Bytes, Option<Revision>), Error> {
+        let filter = self.check()?;
+        if self.with_previous || self.progress.is_some() {
+            return Err(Error::invalid_request(
+                "previous values and progress are options of a consumer, not of the subscription",
+            ));
+        }
+        let after = match self.after {
+            Some(position) if position.order().is_some() => {
+                return Err(Error::invalid_request(
+                    "a subscription must start after a whole revision, not within one",
+                ));
+            }
+            after => after.map(Position::revision),
+        };
+        Ok((filter.to_bytes(), after))
+    }
+}
+
+pub(super) fn check_progress(progress: Option<Duration>) -> Result<(), Error> {
+    let least = limits::WATCH_PROGRESS_MIN;
+    if progress.is_some_and(|interval| interval < least) {
+        return Err(Error::invalid_request(format!(
+            "progress interval must be {} ms or more",
+            least.as_millis()
+        )));
+    }
+    Ok(())
+}
+
+impl<'a> IntoFuture for Watch<'a> {
+    type Output = Result<Watcher, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        call::checked(self.check(), |filter| {
+            let source = Source::Keys {
+                filter,
+                is_whole: self.is_whole,
+                waits_for_start: self.waits_for_start,
+            };
+            let request = WatchRequest {
+                source,
+                with_previous: self.with_previous,
+                after: self.after,
+                progress: self.progress,
+            };
+            Watcher::open(self.concord, self.plan, request)
+        })
+    }
+}

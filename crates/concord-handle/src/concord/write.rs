@@ -1,0 +1,498 @@
+//! Writes: the common builder [`Write`], and the options of each kind.
+//!
+//! ```text
+//!   db.put(key, value) ── Write<Put> ── .ttl(..) .timeout(..) ── .await
+//!                                                                  │
+//!                          Put::command ─▶ Service::perform ─▶ Put::answer
+//! ```
+
+use std::future::IntoFuture;
+use std::time::Duration;
+
+use bytes::Bytes;
+use concord_core::command::Command;
+use concord_core::idempotency::IdempotencyKey;
+use concord_core::ids::{LeaseId, Millis, Revision};
+use concord_core::key::Key;
+use concord_core::record::{Record, StoredRecord};
+use concord_core::reply::{Reply, RequestPart};
+use concord_core::settings::Settings;
+use concord_core::value::Value;
+use serde::Serialize;
+
+use super::condition::Only;
+use super::convert::{IntoValue, lifetime, ttl_millis};
+use super::lease::choose_lease;
+use super::operation::Operation;
+use super::{Concord, by_backend};
+use crate::answer::{Deleted, Incremented, Touched, Written};
+use crate::error::{Error, ErrorKind};
+use crate::limits::REQUEST_TIMEOUT_MAX;
+use concord_core::options::CompressionMode;
+use concord_value::Doc;
+
+impl Concord {
+    /// Stores a value. Without [`Write::ttl`] the key does not expire, even if it had a TTL before.
+    ///
+    /// # Errors
+    ///
+    /// `invalid_key`, `invalid_ttl`, `invalid_value`, `value_too_large`; `timeout`, `no_quorum`, `overloaded` if
+    /// nothing was written; `outcome_unknown` if the write may have been applied.
+    ///
+    /// # Consistency
+    ///
+    /// When this returns, the write is durable on a majority, and every later `leader` or `strong` read on any node
+    /// sees it. Concord applies the write at most once, even if it sends the request several times.
+    pub fn put(&self, key: impl AsRef<[u8]>, value: impl IntoValue) -> Write<'_, Put> {
+        self.draft(Put {
+            key: key_of(key),
+            value: value.into_value(),
+            ttl: Ok(None),
+            lease: None,
+            only: Only::ALWAYS,
+            return_previous: false,
+        })
+    }
+
+    /// Stores any serializable value as a document.
+    ///
+    /// Errors and consistency are those of [`Concord::put`], with `invalid_value` if the document contains an integer
+    /// beyond 64 bits or is nested too deeply. A float that is not finite becomes null, as in JSON.
+    pub fn put_doc<T: Serialize + ?Sized>(&self, key: impl AsRef<[u8]>, document: &T) -> Write<'_, Put> {
+        self.put(key, Doc(document))
+    }
+
+    /// Deletes a key. If the key does not exist, the request succeeds and changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::put`].
+    pub fn delete(&self, key: impl AsRef<[u8]>) -> Write<'_, Delete> {
+        self.draft(Delete {
+            key: key_of(key),
+            only: Only::ALWAYS,
+            return_previous: false,
+        })
+    }
+
+    /// Sets a new time to live for a key, counted from now.
+    ///
+    /// # Errors
+    ///
+    /// `not_found` if the key does not exist; otherwise those of [`Concord::put`].
+    pub fn touch(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Write<'_, Touch> {
+        self.draft(Touch {
+            key: key_of(key),
+            ttl: ttl_millis(ttl).map(Some),
+        })
+    }
+
+    /// Removes the time to live of a key, so that it does not expire.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::touch`].
+    pub fn persist(&self, key: impl AsRef<[u8]>) -> Write<'_, Touch> {
+        self.draft(Touch {
+            key: key_of(key),
+            ttl: Ok(None),
+        })
+    }
+
+    /// Adds `delta` to a 64-bit integer, atomically. A key that does not exist counts as 0.
+    ///
+    /// # Errors
+    ///
+    /// `invalid_value` if the key holds another type of value or the sum overflows; otherwise those of
+    /// [`Concord::put`].
+    pub fn increment(&self, key: impl AsRef<[u8]>, delta: i64) -> Write<'_, Increment> {
+        self.draft(Increment {
+            key: key_of(key),
+            delta,
+            ttl: Ok(None),
+        })
+    }
+
+    /// Deletes the history before `revision`. Reads at `revision` itself remain possible.
+    ///
+    /// # Errors
+    ///
+    /// `compacted` if the history is already compacted up to a later revision, `future_revision` if the store has not
+    /// reached `revision`.
+    pub fn compact(&self, revision: Revision) -> Write<'_, Compact> {
+        self.draft(Compact { revision })
+    }
+
+    /// Replaces the settings of the cluster. This does not create a revision.
+    ///
+    /// # Errors
+    ///
+    /// `invalid_request` if a setting is out of range; `forbidden`; otherwise those of [`Concord::put`].
+    ///
+    /// ```
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let directory = tempfile::tempdir()?;
+    /// # let db = concord_kv::Concord::open(concord_kv::Config::at(directory.path())).await?;
+    /// let mut settings = db.settings().await?.into_inner();
+    /// settings.value_bytes_max = 1 << 20;
+    /// db.configure(settings).await?;
+    /// # db.shutdown().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn configure(&self, settings: Settings) -> Write<'_, Configure> {
+        self.draft(Configure { settings })
+    }
+
+    pub(super) fn draft<K>(&self, kind: K) -> Write<'_, K> {
+        Write {
+            concord: self,
+            kind,
+            timeout: self.request_timeout(),
+            idempotency_name: None,
+            packing: CompressionMode::Configured,
+        }
+    }
+}
+
+/// A write, which runs when awaited. Its kind `K` determines its options.
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct Write<'a, K> {
+    concord: &'a Concord,
+    pub(super) kind: K,
+    timeout: Duration,
+    idempotency_name: Option<Bytes>,
+    packing: CompressionMode,
+}
+
+/// A kind of write: its command and its answer.
+pub trait WriteKind: Send {
+    /// The answer to a successful write.
+    type Answer;
+
+    /// Returns the command, if all options are valid.
+    ///
+    /// # Errors
+    ///
+    /// The first invalid option. Nothing was written.
+    fn command(self) -> Result<Command, Error>;
+
+    /// Returns the answer, if the reply belongs to this kind of command.
+    fn answer(reply: Reply) -> Option<Self::Answer>;
+
+    /// Returns the function that reads the reply: [`WriteKind::answer`], unless an option changes the form of the reply.
+    fn answerer(&self) -> fn(Reply) -> Option<Self::Answer> {
+        Self::answer
+    }
+}
+
+impl<K> Write<'_, K> {
+    /// Sets the timeout of this write, instead of the configured one: 10 minutes at most.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout.min(REQUEST_TIMEOUT_MAX);
+        self
+    }
+
+    /// Sets an idempotency key, so that the request is applied only once, even if another process retries it.
+    ///
+    /// A retry with the same key returns the first answer. A different request with the same key fails with
+    /// `idempotency_conflict`. A key has 1 to 255 bytes. Concord remembers it for a limited time.
+    pub fn idempotency_key(mut self, name: impl AsRef<[u8]>) -> Self {
+        self.idempotency_name = Some(Bytes::copy_from_slice(name.as_ref()));
+        self
+    }
+}
+
+/// Kinds of writes that store values, and so can compress them.
+pub trait Stores: WriteKind {}
+
+impl Stores for Put {}
+
+impl<K: Stores> Write<'_, K> {
+    /// With `true`, compresses values of any size if that makes them smaller. With `false`, stores them uncompressed.
+    /// Without this option, the settings of the node decide. Reads return the original value in every case.
+    pub fn compress(mut self, compress: impl Into<Option<bool>>) -> Self {
+        self.packing = compress.into().into();
+        self
+    }
+}
+
+impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
+    type Output = Result<K::Answer, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let Self {
+            concord,
+            kind,
+            timeout,
+            idempotency_name,
+            packing,
+        } = self;
+        Operation::waiting(async move {
+            let answer = kind.answerer();
+            let mut command = kind.command()?;
+            let key = idempotency_name.map(IdempotencyKey::new).transpose();
+            let key = key.map_err(|error| Error::invalid_request(error.to_string()))?;
+            match key {
+                Some(key) => command = named(key, command),
+                None => choose_lease(&mut command, concord)?,
+            }
+            let reply = by_backend! { concord,
+                local => local.perform(command, packing, timeout).await?,
+                // Boxed, so that the future of a local write does not grow.
+                remote => Box::pin(remote.write(command, packing, timeout)).await?,
+            };
+            answer(reply).ok_or_else(unexpected)
+        })
+    }
+}
+
+/// Adds the idempotency key to the command. A keep-alive is sent without it: each repetition has to renew the lease,
+/// and a remembered answer could report an expired lease as alive. Applying a keep-alive twice does no harm.
+pub(super) fn named(key: IdempotencyKey, command: Command) -> Command {
+    if matches!(command, Command::LeaseKeepAlive { .. }) {
+        return command;
+    }
+    Command::Idempotent {
+        key,
+        command: Box::new(command),
+    }
+}
+
+pub(super) fn key_of(key: impl AsRef<[u8]>) -> Result<Key, Error> {
+    Ok(Key::copy_of(key.as_ref())?)
+}
+
+/// Returns all parts of a request, or the error of the first invalid one with its position.
+pub(super) fn parts<T>(
+    part: RequestPart,
+    all: impl Iterator<Item = Result<T, Error>>,
+) -> Result<Vec<T>, Error> {
+    all.enumerate()
+        .map(|(place, one)| one.map_err(|error| error.in_part(part, place)))
+        .collect()
+}
+
+/// Returns the record of a reply, whose value is already decompressed here.
+fn plain(record: Option<StoredRecord>) -> Option<Option<Record>> {
+    match record {
+        Some(record) => record.into_plain().map(Some),
+        None => Some(None),
+    }
+}
+
+/// The error for a reply that does not belong to the command: two versions disagree. The command was applied, but its
+/// effect is unknown.
+fn unexpected() -> Error {
+    Error::new(
+        ErrorKind::OutcomeUnknown,
+        "the state machine returned an unexpected kind of reply",
+    )
+}
+
+/// The options of [`Concord::put`].
+#[derive(Debug)]
+pub struct Put {
+    key: Result<Key, Error>,
+    value: Result<Value, Error>,
+    ttl: Result<Option<Millis>, Error>,
+    lease: Option<LeaseId>,
+    pub(super) only: Only,
+    return_previous: bool,
+}
+
+impl Write<'_, Put> {
+    /// Sets the time to live of the key, in whole milliseconds of the cluster's clock.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.kind.ttl = ttl_millis(ttl).map(Some);
+        self
+    }
+
+    /// Attaches the key to a lease, instead of a time to live: Concord deletes the key when the lease expires or is
+    /// revoked. Fails with `lease_not_found` if the lease does not exist.
+    pub fn lease(mut self, lease: LeaseId) -> Self {
+        self.kind.lease = Some(lease);
+        self
+    }
+
+    /// Returns the replaced record in the answer.
+    pub fn return_previous(mut self) -> Self {
+        self.kind.return_previous = true;
+        self
+    }
+}
+
+impl WriteKind for Put {
+    type Answer = Written;
+
+    fn command(self) -> Result<Command, Error> {
+        Ok(Command::Put {
+            key: self.key?,
+            value: self.value?.into(),
+            lifetime: lifetime(self.ttl, self.lease)?,
+            condition: self.only.into_condition()?,
+            return_previous: self.return_previous,
+        })
+    }
+
+    fn answer(reply: Reply) -> Option<Written> {
+        let Reply::Written { revision, previous } = reply else {
+            return None;
+        };
+        Some(Written {
+            revision,
+            previous: plain(previous)?,
+        })
+    }
+}
+
+/// The options of [`Concord::delete`].
+#[derive(Debug)]
+pub struct Delete {
+    key: Result<Key, Error>,
+    pub(super) only: Only,
+    return_previous: bool,
+}
+
+impl Write<'_, Delete> {
+    /// Returns the deleted record in the answer.
+    pub fn return_previous(mut self) -> Self {
+        self.kind.return_previous = true;
+        self
+    }
+}
+
+impl WriteKind for Delete {
+    type Answer = Deleted;
+
+    fn command(self) -> Result<Command, Error> {
+        Ok(Command::Delete {
+            key: self.key?,
+            condition: self.only.into_condition()?,
+            return_previous: self.return_previous,
+        })
+    }
+
+    fn answer(reply: Reply) -> Option<Deleted> {
+        let Reply::Deleted {
+            revision,
+            existed,
+            previous,
+        } = reply
+        else {
+            return None;
+        };
+        Some(Deleted {
+            revision,
+            existed,
+            previous: plain(previous)?,
+        })
+    }
+}
+
+/// The options of [`Concord::touch`] and [`Concord::persist`].
+#[derive(Debug)]
+pub struct Touch {
+    key: Result<Key, Error>,
+    ttl: Result<Option<Millis>, Error>,
+}
+
+impl WriteKind for Touch {
+    type Answer = Touched;
+
+    fn command(self) -> Result<Command, Error> {
+        Ok(Command::Touch {
+            key: self.key?,
+            lifetime: self.ttl?.into(),
+        })
+    }
+
+    fn answer(reply: Reply) -> Option<Touched> {
+        let Reply::Touched { revision, expires_at } = reply else {
+            return None;
+        };
+        Some(Touched { revision, expires_at })
+    }
+}
+
+/// The options of [`Concord::increment`].
+#[derive(Debug)]
+pub struct Increment {
+    key: Result<Key, Error>,
+    delta: i64,
+    ttl: Result<Option<Millis>, Error>,
+}
+
+impl Write<'_, Increment> {
+    /// Sets the time to live of the key. Without this option, an existing deadline does not change.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.kind.ttl = ttl_millis(ttl).map(Some);
+        self
+    }
+}
+
+impl WriteKind for Increment {
+    type Answer = Incremented;
+
+    fn command(self) -> Result<Command, Error> {
+        Ok(Command::Increment {
+            key: self.key?,
+            delta: self.delta,
+            ttl: self.ttl?,
+        })
+    }
+
+    fn answer(reply: Reply) -> Option<Incremented> {
+        let Reply::Incremented { revision, value } = reply else {
+            return None;
+        };
+        Some(Incremented { revision, value })
+    }
+}
+
+/// The options of [`Concord::compact`].
+#[derive(Debug)]
+pub struct Compact {
+    revision: Revision,
+}
+
+impl WriteKind for Compact {
+    type Answer = Revision;
+
+    fn command(self) -> Result<Command, Error> {
+        Ok(Command::Compact {
+            revision: self.revision,
+        })
+    }
+
+    fn answer(reply: Reply) -> Option<Revision> {
+        let Reply::Compacted { revision } = reply else {
+            return None;
+        };
+        Some(revision)
+    }
+}
+
+/// The options of [`Concord::configure`].
+#[derive(Debug)]
+pub struct Configure {
+    settings: Settings,
+}
+
+impl WriteKind for Configure {
+    type Answer = Revision;
+
+    fn command(self) -> Result<Command, Error> {
+        Ok(Command::Configure(self.settings))
+    }
+
+    fn answer(reply: Reply) -> Option<Revision> {
+        let Reply::Configured { revision } = reply else {
+            return None;
+        };
+        Some(revision)
+    }
+}

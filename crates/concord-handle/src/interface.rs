@@ -1,0 +1,32 @@
+//! For crates that serve a node to clients, as `concord-http` does. Applications do not need this module.
+//!
+//! ```text
+//!   Config::interface ─▶ Interface: check ─▶ certificates ─▶ bind ─▶ the node starts ─▶ Bound::serve ─▶ Server
+//!                                                 shutdown: drain ─▶ Server::shutdown ─▶ the node stops
+//! ```
+//!
+//! An interface sends requests to a node on behalf of a [`Caller`]: see `Concord::on_behalf_of`. Names in this module
+//! may change in any release.
+
+pub use concord_core::error::RETRY_AFTER_MS;
+pub use concord_core::options::ReadPlan;
+pub use concord_node::authorizer::{Caller, unauthorized};
+pub use concord_node::backup::in_words as storage_in_words;
+pub use concord_node::certificates::warnings as certificate_warnings;
+pub use concord_node::compression::blocking;
+pub use concord_node::interface::{Bound, Interface, Running, Server, check_root_token};
+pub use concord_node::metrics::{
+    Largest, OTHERS, Operation, Process, Requests, TenantRequests, counting_place,
+};
+pub use concord_node::not_found::key_not_found;
+pub use concord_node::service::{AuthorizedView, Service, batch_too_large, random};
+pub use concord_node::{LocalNode, WeakNode as WeakConcord, room};
+
+pub use crate::concord::{Answered, answer_call, predicate, ttl_millis};
+
+/// The parts of recipes that interfaces use.
+pub mod recipes {
+    pub use crate::recipes::claim::Application;
+    pub use crate::recipes::guard::within;
+    pub use crate::recipes::name::{Home, Kind, Place};
+}

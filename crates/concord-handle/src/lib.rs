@@ -1,0 +1,57 @@
+//! The handle of Concord, a strongly consistent, durable key-value store: builders, answers and recipes.
+//!
+//! The same [`Concord`] uses a node in this process or remote servers. With its default feature, this crate compiles
+//! no node and no Raft. To embed a node, depend on `concord-kv`, which has the same types.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), concord_handle::Error> {
+//! let db = concord_handle::Concord::connect(["http://127.0.0.1:4000"])?;
+//! db.put("greeting", "hello").await?;
+//! # Ok(())
+//! # }
+//! ```
+
+mod answer;
+mod concord;
+pub mod error;
+pub mod limits;
+
+pub mod cluster;
+pub mod document;
+pub mod index;
+pub mod lease;
+pub mod query;
+pub mod read;
+pub mod subscription;
+pub mod watch;
+pub mod write;
+
+pub mod recipes;
+
+#[cfg(feature = "embedded")]
+pub mod audit;
+#[cfg(feature = "embedded")]
+pub mod backup;
+#[cfg(feature = "embedded")]
+pub mod interface;
+#[cfg(feature = "testing")]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+pub use answer::Answer;
+pub use concord::{Concord, access, tenants, txn};
+pub use concord_core::document::Document;
+pub use concord_core::ids::Revision;
+pub use concord_core::key::Key;
+pub use concord_core::record::Record;
+pub use concord_core::value::Value;
+#[cfg(feature = "embedded")]
+pub use concord_node::config::{Config, PeerConfig, Secret};
+#[cfg(feature = "embedded")]
+pub use concord_node::{OpenError, config, telemetry, trace};
+#[cfg(feature = "remote")]
+pub use concord_remote::RemoteConfig;
+pub use concord_value::{Doc, ToDoc};
+pub use error::{Error, ErrorKind};
+pub use watch::Watcher;

@@ -1,0 +1,44 @@
+//! The limits of the handle and of a node. The limits of the data itself are in [`concord_core::limits`].
+
+use std::time::Duration;
+
+pub use concord_core::options::{
+    CHANGE_TIMEOUT, READY_POLL_INTERVAL, REQUEST_TIMEOUT, REQUEST_TIMEOUT_MAX, SCAN_PAGE_DEFAULT,
+    WATCH_PROGRESS_MIN,
+};
+#[cfg(feature = "embedded")]
+pub use concord_node::limits::*;
+
+/// The shortest timeout of a request that renews a lease.
+pub const LEASE_PATIENCE_MIN: Duration = Duration::from_millis(100);
+
+/// The safety margin for clock differences: a holder treats its lease as expired one tenth of the TTL early.
+pub const LEASE_MARGIN: u32 = 10;
+
+/// The longest name of a lock, an election or another recipe.
+pub const RECIPE_NAME_BYTES_MAX: usize = 512;
+
+/// The default TTL of a recipe: how long other clients wait after a holder has failed.
+pub const RECIPE_TTL_DEFAULT: Duration = Duration::from_secs(10);
+
+/// The pause before a recipe retries a request.
+pub const RECIPE_RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// The number of possible states of a rate limiter's bucket for which one attempt is prepared.
+pub const RATE_STEPS_MAX: u64 = 100;
+
+/// The largest assumed lag of the replicated clock that a rate limiter uses, in milliseconds. This is several times its
+/// real lag while any key or lease can expire.
+pub const RATE_CLOCK_LAG_MAX: u64 = 300;
+
+/// The maximum number of items in all lists of one call from a remote handle.
+pub const CALL_ITEMS_MAX: usize = 16_384;
+
+/// How often a node confirms an idle watch of a remote handle.
+pub const REMOTE_WATCH_HEARTBEAT: Duration = Duration::from_secs(2);
+
+/// How long a remote watch may be silent before the handle continues it on another node.
+pub const REMOTE_WATCH_SILENCE_MAX: Duration = Duration::from_secs(7);
+
+/// The pause before a remote watch tries all nodes again.
+pub const REMOTE_WATCH_PAUSE: Duration = Duration::from_millis(200);

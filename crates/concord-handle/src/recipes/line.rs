@@ -1,0 +1,224 @@
+//! The queue of a name: its holders and waiting clients, in the order of their requests.
+
+use std::collections::BTreeMap;
+
+use concord_auth::{Permission, Permissions};
+use concord_core::ids::{LeaseId, Revision};
+use concord_core::key::Key;
+use concord_core::options::ReadConsistency;
+use concord_core::record::Record;
+use concord_core::value::Value;
+use concord_core::view::ChangeKind;
+use futures::Stream;
+use futures::stream::{self, TryStreamExt as _};
+
+use super::name::Place;
+use crate::concord::{Concord, Watch};
+use crate::error::{Error, ErrorKind};
+use crate::watch::Watcher;
+
+/// A client that holds something or waits for it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Holder {
+    /// The key of this client.
+    pub key: Key,
+    /// The lease to which the key is attached.
+    pub lease: LeaseId,
+    /// The fencing token: the revision at which the key was created.
+    pub token: Revision,
+    /// The value that the client has set to describe itself.
+    pub value: Value,
+}
+
+impl Holder {
+    /// Reads a holder from its record.
+    pub fn new(record: Record) -> Self {
+        Self {
+            key: record.key,
+            lease: record.lease.unwrap_or(LeaseId::new(0)),
+            token: record.create_revision,
+            value: record.value,
+        }
+    }
+
+    /// Returns the kind of holder, for recipes that have several.
+    pub(super) fn role(&self) -> Option<&str> {
+        let key = std::str::from_utf8(self.key.as_bytes()).ok()?;
+        let (_, holder) = key.rsplit_once('#')?;
+        holder.rsplit_once('-').map(|(role, _)| role)
+    }
+
+    /// Returns the value that the client has set, if it is text.
+    pub fn text(&self) -> Option<&str> {
+        self.value.as_text()
+    }
+}
+
+/// Rejects a caller that lacks some of these permissions for the keys of a name. They differ only in the lease, so `key`
+/// stands for all of them.
+pub(super) async fn check_rights(
+    concord: &Concord,
+    place: &Place,
+    key: &str,
+    needs: Permissions,
+) -> Result<(), Error> {
+    let key = Key::copy_of(key.as_bytes())?;
+    concord.check_hold(&key, needs).await.map_err(|error| {
+        if error.kind() != ErrorKind::Forbidden {
+            return error;
+        }
+        let keys = format!("{}*", place.prefix());
+        let message = format!("{} for the keys `{keys}`", error.message());
+        error.with_message(message).with("keys", keys)
+    })
+}
+
+/// Rejects a caller that may not read the keys of a name.
+pub(super) async fn check_sight(concord: &Concord, place: &Place) -> Result<(), Error> {
+    let key = place.key("", LeaseId::new(0));
+    check_rights(concord, place, &key, Permissions::of(&[Permission::Read])).await
+}
+
+/// A queue at one revision.
+#[derive(Clone, Debug)]
+pub struct Line {
+    /// The clients in the order of their tokens. The first one has waited longest.
+    pub holders: Vec<Holder>,
+    pub(crate) revision: Revision,
+}
+
+/// How current a read of the queue must be.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Freshness {
+    /// The current state.
+    Now,
+    /// The state that this node has applied, at this revision or a later one.
+    Since(Revision),
+    /// The state at this revision.
+    At(Revision),
+}
+
+impl Line {
+    pub(crate) async fn read(concord: &Concord, place: &Place, fresh: Freshness) -> Result<Self, Error> {
+        let scan = concord.scan().prefix(place.prefix());
+        let scan = match fresh {
+            Freshness::Now => scan,
+            Freshness::Since(revision) => scan.consistency(ReadConsistency::Eventual).min_revision(revision),
+            Freshness::At(revision) => scan
+                .consistency(ReadConsistency::Eventual)
+                .revision(revision)
+                .min_revision(revision),
+        };
+        let pages: Vec<_> = scan.pages().try_collect().await?;
+        let revision = pages.first().map_or(Revision::EMPTY, |page| page.revision);
+        let records = pages.into_iter().flat_map(|page| page.records);
+        let mut holders: Vec<Holder> = records.map(Holder::new).collect();
+        holders.sort_by_key(|holder| holder.token);
+        Ok(Self { holders, revision })
+    }
+
+    /// Reads the current state for a caller that asks who is there. Reads leave out keys that the caller may not read,
+    /// so a held name could appear free.
+    pub(super) async fn seen(concord: &Concord, place: &Place) -> Result<Self, Error> {
+        let line = Self::read(concord, place, Freshness::Now).await?;
+        if line.holders.is_empty() {
+            check_sight(concord, place).await?;
+        }
+        Ok(line)
+    }
+
+    pub fn into_first(self) -> Option<Holder> {
+        self.holders.into_iter().next()
+    }
+}
+
+/// Watches for deleted or expired keys after a revision. Returns `None` if the history since then is compacted.
+pub(crate) async fn watch_end(watch: Watch<'_>, from: Revision) -> Result<Option<Watcher>, Error> {
+    let watch = watch.kinds(&[ChangeKind::Delete, ChangeKind::Expire]);
+    match watch.from_revision(from).await {
+        Ok(watcher) => Ok(Some(watcher)),
+        Err(error) if error.kind() == ErrorKind::Compacted => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Waits until a watch reports that a key has ended, or that the queue must be read again.
+pub(crate) async fn end(watcher: &mut Watcher) -> Result<(), Error> {
+    match watcher.next().await {
+        Some(Err(error)) if error.kind() != ErrorKind::Compacted => Err(error),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Returns a stream of the results of `look` for the keys of a name: the current result, and a new one after each
+/// change.
+pub(crate) fn observe<T: Clone + PartialEq + Send + 'static>(
+    concord: Concord,
+    place: Place,
+    look: fn(&BTreeMap<Key, Holder>) -> T,
+) -> impl Stream<Item = Result<T, Error>> + Send + 'static {
+    let observer = Observer {
+        concord,
+        place,
+        following: None,
+        look,
+        reported: None,
+    };
+    stream::try_unfold(observer, |mut observer| async move {
+        let seen = observer.next().await?;
+        Ok(Some((seen, observer)))
+    })
+}
+
+struct Observer<T> {
+    concord: Concord,
+    place: Place,
+    following: Option<(BTreeMap<Key, Holder>, Watcher)>,
+    look: fn(&BTreeMap<Key, Holder>) -> T,
+    reported: Option<T>,
+}
+
+impl<T: Clone + PartialEq> Observer<T> {
+    async fn next(&mut self) -> Result<T, Error> {
+        loop {
+            match &mut self.following {
+                None => self.following = begin(&self.concord, &self.place).await?,
+                Some((line, watcher)) => match watcher.next().await {
+                    Some(Ok(batch)) => {
+                        for event in batch.events {
+                            match event.record {
+                                Some(record) => line.insert(event.key, Holder::new(record)),
+                                None => line.remove(&event.key),
+                            };
+                        }
+                    }
+                    Some(Err(error)) if error.kind() != ErrorKind::Compacted => return Err(error),
+                    Some(Err(_)) | None => self.following = None,
+                },
+            }
+            let Some((line, _)) = &self.following else {
+                continue;
+            };
+            let seen = (self.look)(line);
+            if self.reported.as_ref() != Some(&seen) {
+                self.reported = Some(seen.clone());
+                return Ok(seen);
+            }
+        }
+    }
+}
+
+async fn begin(concord: &Concord, place: &Place) -> Result<Option<(BTreeMap<Key, Holder>, Watcher)>, Error> {
+    let line = Line::seen(concord, place).await?;
+    let watch = concord.watch().prefix(place.prefix());
+    match watch.from_revision(line.revision.next()).await {
+        Ok(watcher) => {
+            let holders = line.holders.into_iter();
+            let by_key = holders.map(|holder| (holder.key.clone(), holder)).collect();
+            Ok(Some((by_key, watcher)))
+        }
+        Err(error) if error.kind() == ErrorKind::Compacted => Ok(None),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,409 @@
+//! Builds a running node from its parts.
+//!
+//! ```text
+//!   Config ─▶ Addresses ─▶ DataDirectory (lock, identity)
+//!                  ├─▶ TcpTransport ─┐   (and Gossip, if there is any)
+//!                  └─▶ Node::start ◀─┘ disk, clock, entropy
+//!                          ├─▶ peer listener ─▶ Node::form
+//!                          └─▶ Concord ─▶ interfaces
+//! ```
+//!
+//! The shutdown (`running`) has the reverse order, so that no part receives requests that it cannot answer.
+
+mod addresses;
+mod error;
+mod gossip;
+mod no_transport;
+mod repair;
+mod running;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use concord_core::Store;
+use concord_core::ids::NodeId;
+use concord_net::gossip::Gossip;
+use concord_net::tls::Tls;
+use concord_net::{IdentitySource, Listener, NetConfig, Serving, TcpTransport};
+use concord_raft::os::{OsClock, OsDisk, OsEntropy};
+use concord_raft::ports::{Disk, Ports, Transport};
+use concord_raft::{
+    DataDirectory, LogConfig, Node, NodeConfig, Observer, SnapshotConfig, StartError, StartMode, StopReason,
+    StorageError, Timing,
+};
+use futures::future::{BoxFuture, FutureExt as _};
+use parking_lot::Mutex;
+use tokio::sync::{OnceCell, oneshot};
+use tokio::time::Instant;
+
+use self::addresses::{Addresses, PeerSocket};
+pub use self::error::{OpenError, OpenErrorKind};
+use self::no_transport::NoTransport;
+use self::running::Leave;
+pub use self::running::Running;
+use crate::backup::BackupPlace;
+use crate::bootstrap::Root;
+use crate::certificates::Certificates;
+use crate::config::{Config, ConfigError, PeerConfig, Start};
+use crate::local::LocalNode;
+use crate::service::{Service, uses};
+use crate::telemetry::{NodeObserver, Telemetry, watch_state};
+use crate::trace::Traces;
+use concord_audit::Recorder;
+
+/// The transport and the sockets for peers, before the node starts.
+struct Peers {
+    transport: Arc<TcpTransport>,
+    listener: Listener,
+    address: String,
+    gossip: Option<Gossip>,
+}
+
+/// Opens a node.
+///
+/// An async function is compiled in the crates that await it. This one boxes its future and is not async itself, so that
+/// the engine is compiled only in this crate, not again in each program and test that opens a node.
+#[inline(never)]
+pub fn open(config: Config) -> BoxFuture<'static, Result<LocalNode, OpenError>> {
+    async move {
+        // Panics with a clear message in a runtime without timers. Otherwise one background task after the other would
+        // panic.
+        drop(tokio::time::sleep(Duration::ZERO));
+        config.validate()?;
+        warn(&config);
+        repair::open(&config).await
+    }
+    .boxed()
+}
+
+async fn open_node(config: &Config) -> Result<LocalNode, OpenError> {
+    let mut addresses = Addresses::take(config).await?;
+    let root = Root::settle(config)?;
+    let directory = open_directory(config).await?;
+    let node_id = directory.identity().current().node_id;
+    let audit = open_audit(config, node_id).await?;
+    let certificates = open_certificates(config, node_id).await?;
+    let peers = match (&config.peers, addresses.peers.take()) {
+        (Some(peers), Some(socket)) => {
+            Some(open_peers(peers, socket, certificates.peers.clone(), &directory).await?)
+        }
+        _ => None,
+    };
+    let ports = ports(peers.as_ref());
+    #[cfg(feature = "testing")]
+    let ports = ports_of_test(config, ports);
+    let (traces, telemetry) = observers(config, node_id)?;
+    let backups = BackupPlace::open(config)?;
+    let peer_address = peers.as_ref().map(|peers| peers.address.clone());
+    let node_observer = node_observer(node_id, &traces, &telemetry);
+    let settings = node_config(config, peer_address.clone(), node_observer);
+    let node = Node::<Store>::start(settings, directory, ports).boxed().await?;
+    let members = node.status().members.len();
+    if peers.is_none() && members > 1 {
+        node.shutdown().boxed().await;
+        return Err(OpenError::PeersMissing { members });
+    }
+    let (transport, serving, gossip) = serve_peers(peers, &node);
+    let running = Running {
+        node_id,
+        peer_address,
+        data_dir: config.data_dir.clone(),
+        started_at: std::time::SystemTime::now(),
+        leave: Leave::default(),
+        transport,
+        serving: Mutex::new(serving),
+        gossip,
+        forming: Mutex::new(None),
+        trouble: Arc::default(),
+        certificates: Arc::clone(&certificates),
+        renewing: Mutex::new(None),
+        root: Mutex::new(None),
+        is_serving: AtomicBool::new(false),
+        waits_for_root: AtomicBool::new(root.is_some()),
+        servers: Mutex::default(),
+        addresses: Mutex::default(),
+        stopped: OnceCell::new(),
+        temporary: config.temporary.clone(),
+    };
+    let service = Service::new(node, config, audit, (traces, telemetry), backups);
+    let concord = LocalNode::assemble(service, running, config.request_timeout);
+    match finish(&concord, config, addresses).await {
+        Ok(()) => {
+            if let Some(root) = root {
+                make_root(&concord, root);
+            }
+            Ok(concord)
+        }
+        Err(error) => {
+            // A partly started node must not continue to run. The original error is more important than one of the
+            // shutdown.
+            let _ = concord.shutdown().await;
+            Err(error)
+        }
+    }
+}
+
+/// Starts to accept connections of other nodes.
+fn serve_peers(
+    peers: Option<Peers>,
+    node: &Node<Store>,
+) -> (Option<Arc<TcpTransport>>, Option<Serving>, Option<Gossip>) {
+    match peers {
+        Some(peers) => {
+            let serving = peers.listener.serve(node.inbound());
+            (Some(peers.transport), Some(serving), peers.gossip)
+        }
+        None => (None, None, None),
+    }
+}
+
+/// Returns the ports of a node: the operating system, and the transport to other nodes if there can be any.
+fn ports(peers: Option<&Peers>) -> Ports {
+    let transport: Arc<dyn Transport> = match peers {
+        Some(peers) => Arc::<TcpTransport>::clone(&peers.transport),
+        None => Arc::new(NoTransport),
+    };
+    Ports {
+        disk: Arc::new(OsDisk),
+        transport,
+        clock: Arc::new(OsClock),
+        entropy: Arc::new(OsEntropy),
+    }
+}
+
+/// Returns the disk of a node.
+#[cfg(not(feature = "testing"))]
+fn disk(_: &Config) -> Arc<dyn Disk> {
+    Arc::new(OsDisk)
+}
+
+/// Returns the disk of a node, or of a node in a test.
+#[cfg(feature = "testing")]
+fn disk(config: &Config) -> Arc<dyn Disk> {
+    match &config.world {
+        Some(world) => Arc::new(world.disk.clone()),
+        None => Arc::new(OsDisk),
+    }
+}
+
+/// A test controls the disk, the network and the clock of its nodes.
+#[cfg(feature = "testing")]
+fn ports_of_test(config: &Config, mut ports: Ports) -> Ports {
+    if let Some(world) = &config.world {
+        ports.disk = disk(config);
+        ports.transport = world.link.around(ports.transport);
+        ports.clock = Arc::<crate::testing::TestClock>::clone(&world.clock);
+    }
+    ports
+}
+
+/// Returns the senders of the node's spans and events.
+fn observers(config: &Config, node_id: NodeId) -> Result<(Traces, Telemetry), OpenError> {
+    let traces = match &config.traces {
+        Some(traces) => Traces::start(traces, node_id)
+            .map_err(|error| ConfigError::invalid("traces.exporter", error.to_string()))?,
+        None => Traces::off(),
+    };
+    let telemetry = match &config.on_event {
+        Some(hook) => Telemetry::start(hook.clone(), node_id)
+            .map_err(|error| ConfigError::invalid("on_event", error.to_string()))?,
+        None => Telemetry::off(),
+    };
+    Ok((traces, telemetry))
+}
+
+/// Returns the observer that reports the actions of consensus. `None` if both traces and events are off.
+fn node_observer(node_id: NodeId, traces: &Traces, telemetry: &Telemetry) -> Option<Arc<dyn Observer>> {
+    let node_observer = NodeObserver {
+        node_id,
+        traces: traces.clone(),
+        telemetry: telemetry.clone(),
+    };
+    (traces.is_on() || telemetry.is_on()).then(|| Arc::new(node_observer) as Arc<dyn Observer>)
+}
+
+fn warn(config: &Config) {
+    for warning in config.warnings() {
+        tracing::warn!("{warning}");
+    }
+}
+
+/// Creates the first token in the background, because this may have to wait for a leader.
+fn make_root(concord: &LocalNode, root: Root) {
+    let (made, known) = oneshot::channel();
+    *concord.running().root.lock() = Some(known);
+    tokio::spawn(root.make(concord.downgrade(), made));
+}
+
+/// Forms or joins a cluster, and starts the interfaces.
+async fn finish(concord: &LocalNode, config: &Config, addresses: Addresses) -> Result<(), OpenError> {
+    crate::backup::schedule(concord, &config.backup);
+    crate::dead_members::watch(concord, config.remove_dead_after);
+    let stopped = concord.service().node().stopped();
+    tokio::spawn(uses::run(concord.downgrade(), concord.service().uses(), stopped));
+    let node = concord.service().node().clone();
+    let telemetry = concord.service().telemetry();
+    if telemetry.is_on() {
+        tokio::spawn(watch_state(concord.downgrade(), node.views(), telemetry.clone()));
+    }
+    let running = concord.running();
+    match config.peers.as_ref().map_or(&Start::Alone, |peers| &peers.start) {
+        // It knows the addresses of its cluster from its lost data.
+        Start::Alone | Start::Wait if node.has_returned() => form_later(running, node, StartMode::Alone),
+        Start::Alone => node.form(StartMode::Alone).boxed().await?,
+        Start::Seeds(seeds) => form_later(running, node, StartMode::Seeds(seeds.clone())),
+        Start::Join(member) => form_later(running, node, StartMode::Join(member.clone())),
+        // An administrator will add this node to a cluster. Until then, it only listens.
+        Start::Wait => {}
+        Start::Discover => {
+            if let Some(gossip) = &running.gossip {
+                form_later(running, node, StartMode::Discover(gossip.discovery()));
+            }
+        }
+    }
+    if !running.certificates.is_empty() {
+        let watch = Arc::clone(&running.certificates).watch(config.tls_reload_interval);
+        *running.renewing.lock() = Some(tokio::spawn(watch));
+    }
+    addresses.serve(concord, config)?;
+    running.is_serving.store(true, Ordering::Release);
+    Ok(())
+}
+
+/// How long a node waits after a rejection before it tries again.
+const REFUSED_PAUSE: Duration = Duration::from_secs(30);
+
+/// Waits for peers in the background, because they may start after this node. A rejection may also be temporary:
+/// another node may release its id or address, or the cluster may be upgraded.
+fn form_later(running: &Running, node: Node<Store>, mode: StartMode) {
+    let trouble = Arc::clone(&running.trouble);
+    let task = tokio::spawn(async move {
+        loop {
+            let formed = node.form(mode.clone()).boxed().await;
+            *trouble.lock() = formed.as_ref().err().map(ToString::to_string);
+            match formed {
+                Ok(()) => return,
+                Err(error @ StartError::Refused { .. }) => {
+                    tracing::error!(%error, again_in = ?REFUSED_PAUSE, "cannot form or join the cluster");
+                }
+                Err(error) => {
+                    tracing::error!(%error, "cannot form or join the cluster");
+                    return;
+                }
+            }
+            tokio::time::sleep(REFUSED_PAUSE).await;
+        }
+    });
+    *running.forming.lock() = Some(task);
+}
+
+/// How long a start waits for a node that is about to release the data directory.
+const DIRECTORY_PATIENCE: Duration = Duration::from_secs(1);
+const DIRECTORY_PAUSE: Duration = Duration::from_millis(20);
+
+async fn open_directory(config: &Config) -> Result<DataDirectory, OpenError> {
+    let began = Instant::now();
+    loop {
+        let (root, node_id, disk) = (config.data_dir.clone(), config.node_id, disk(config));
+        let opening =
+            tokio::task::spawn_blocking(move || DataDirectory::open(&root, node_id, disk, &OsEntropy));
+        match opening.await {
+            // A node that stops in the background needs a moment to write its log.
+            Ok(Err(StorageError::Locked { .. })) if began.elapsed() < DIRECTORY_PATIENCE => {
+                tokio::time::sleep(DIRECTORY_PAUSE).await;
+            }
+            Ok(opened) => return Ok(opened?.returning(config.replace_damaged)),
+            // The runtime is shutting down, so the node counts as not started.
+            Err(_) => return Err(StartError::Stopped(StopReason::Shutdown).into()),
+        }
+    }
+}
+
+/// Opens the audit log, before the first action that it could record.
+async fn open_audit(config: &Config, node_id: NodeId) -> Result<Recorder, OpenError> {
+    let Some(audit) = config.audit.clone() else {
+        return Ok(Recorder::off());
+    };
+    let data_dir = config.data_dir.clone();
+    match tokio::task::spawn_blocking(move || Recorder::open(&audit, &data_dir, node_id)).await {
+        Ok(opened) => Ok(opened?),
+        Err(_) => Err(StartError::Stopped(StopReason::Shutdown).into()),
+    }
+}
+
+async fn open_certificates(config: &Config, node_id: NodeId) -> Result<Arc<Certificates>, OpenError> {
+    let config = config.clone();
+    let opening = tokio::task::spawn_blocking(move || Certificates::open(&config));
+    let certificates = match opening.await {
+        Ok(certificates) => certificates?,
+        // The runtime is shutting down, so the node counts as not started.
+        Err(_) => return Err(StartError::Stopped(StopReason::Shutdown).into()),
+    };
+    certificates.check_owner(node_id)?;
+    Ok(Arc::new(certificates))
+}
+
+async fn open_peers(
+    config: &PeerConfig,
+    PeerSocket { mut listener, secret }: PeerSocket,
+    tls: Option<Arc<Tls>>,
+    directory: &DataDirectory,
+) -> Result<Peers, OpenError> {
+    let identity = directory.identity();
+    let identity: IdentitySource = Arc::new(move || identity.current());
+    let transport = match &tls {
+        Some(tls) => {
+            let identity = Arc::clone(&identity);
+            TcpTransport::secured(identity, secret.clone(), NetConfig::default(), Arc::clone(tls))
+        }
+        None => TcpTransport::new(Arc::clone(&identity), secret.clone(), NetConfig::default()),
+    };
+    if let Some(tls) = tls {
+        listener = listener.secured(tls);
+    }
+    let bound = listener.local_addr();
+    let address = match &config.advertise {
+        Some(advertise) => advertise.clone(),
+        None if bound.ip().is_unspecified() => gossip::own_address(config, bound)?,
+        // The seed list contains the configured text. For port 0, the port is known only after the bind.
+        None if config.listen.ends_with(":0") => bound.to_string(),
+        None => config.listen.clone(),
+    };
+    let gossip = match &config.gossip {
+        Some(settings) => Some(gossip::start(settings, &address, identity, secret).await?),
+        None => None,
+    };
+    Ok(Peers {
+        transport: Arc::new(transport),
+        listener,
+        address,
+        gossip,
+    })
+}
+
+fn node_config(
+    config: &Config,
+    peer_address: Option<String>,
+    observer: Option<Arc<dyn Observer>>,
+) -> NodeConfig {
+    let mut node = NodeConfig::new(&config.data_dir);
+    node.node_id = config.node_id;
+    node.peer_address = peer_address;
+    node.observer = observer;
+    node.timing = Timing {
+        heartbeat: config.timing.heartbeat,
+        election_min: config.timing.election_min,
+        election_max: config.timing.election_max,
+    };
+    node.log = LogConfig {
+        segment_bytes: config.log.segment_bytes,
+    };
+    node.snapshot = SnapshotConfig {
+        after_entries: config.snapshot.after_entries,
+        after_bytes: config.snapshot.after_bytes,
+        log_entries_kept: config.snapshot.log_entries_kept,
+        log_bytes_kept: config.snapshot.log_bytes_kept,
+    };
+    node
+}

@@ -1,0 +1,92 @@
+//! Decides which values are compressed, and where: once, on the node that receives the request, before replication. The
+//! compression itself is in [`concord_core::value`].
+
+use bytes::Bytes;
+use concord_core::command::Command;
+pub(crate) use concord_core::options::CompressionMode;
+use concord_core::reply::Reply;
+use concord_core::value::StoredValue;
+
+use crate::config::CompressionConfig;
+use crate::error::{Error, ErrorKind};
+use crate::limits::PACK_INLINE_BYTES;
+
+/// Encodes a command and compresses its values as configured. Large values are compressed on a separate thread.
+pub(crate) async fn encode(
+    config: CompressionConfig,
+    packing: CompressionMode,
+    mut command: Command,
+) -> Result<Bytes, Error> {
+    let Some(bytes_min) = threshold(config, packing) else {
+        return Ok(command.to_bytes());
+    };
+    let mut work = 0_usize;
+    command.each_value(&mut |value| work = work.saturating_add(work_of(value, bytes_min)));
+    if work == 0 {
+        return Ok(command.to_bytes());
+    }
+    let mut pack = move || {
+        command.each_value(&mut |value| {
+            if work_of(value, bytes_min) > 0 {
+                value.pack(config.level);
+            }
+        });
+        command.to_bytes()
+    };
+    if work <= PACK_INLINE_BYTES {
+        return Ok(pack());
+    }
+    blocking(pack).await
+}
+
+/// Returns the smallest size to compress, or `None` if no values are compressed.
+const fn threshold(config: CompressionConfig, packing: CompressionMode) -> Option<usize> {
+    match packing {
+        CompressionMode::Skipped => None,
+        CompressionMode::Forced => Some(1),
+        CompressionMode::Configured if config.enabled => Some(config.threshold_bytes),
+        CompressionMode::Configured => None,
+    }
+}
+
+fn work_of(value: &StoredValue, bytes_min: usize) -> usize {
+    let bytes = value.bytes().len();
+    if value.is_packed() || bytes < bytes_min {
+        0
+    } else {
+        bytes
+    }
+}
+
+/// Decompresses the values of the records in a reply.
+pub(crate) async fn unpacked(mut reply: Reply) -> Result<Reply, Error> {
+    let bytes = reply.packed_raw_bytes();
+    if bytes == 0 {
+        return Ok(reply);
+    }
+    let unpack = move || {
+        let outcome = reply.unpack();
+        (reply, outcome)
+    };
+    let (reply, outcome) = if bytes <= PACK_INLINE_BYTES {
+        unpack()
+    } else {
+        blocking(unpack).await?
+    };
+    match (outcome, &reply) {
+        (Ok(()), _) => Ok(reply),
+        (Err(damage), Reply::Rejected(_)) => Err(damage.into()),
+        // The write was applied, but the previous value cannot be decompressed.
+        (Err(damage), _) => Err(Error::new(ErrorKind::OutcomeUnknown, damage.to_string())),
+    }
+}
+
+/// Runs long work, or work that waits for a disk or a bucket, on a thread that may block.
+///
+/// # Errors
+///
+/// `shutting_down` if the runtime is stopping.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|_| Error::new(ErrorKind::ShuttingDown, "the runtime is shutting down"))
+}

@@ -1,0 +1,33 @@
+//! The encoding of cursors, plans and changes for a remote handle.
+
+use bytes::Bytes;
+use concord_core::{wire_as, wire_enums, wire_structs};
+
+use crate::query::{Explanation, Found, Output, QueryCursor, Reads, Stop};
+use crate::watch::{Filter, Position, WatchBatch, WatchEvent};
+use crate::{Cursor, IndexCursor};
+
+wire_as! {
+    Cursor as String: ToString::to_string, |text| text.parse().ok();
+    IndexCursor as String: ToString::to_string, |text| text.parse().ok();
+    QueryCursor as String: ToString::to_string, |text| text.parse().ok();
+    Filter as Bytes: Filter::to_bytes, |bytes| Filter::from_bytes(&bytes).ok();
+    Position as (concord_core::Revision, Option<u32>): |position| (position.revision(), position.order()),
+        |(revision, order)| Some(match order {
+            Some(order) => Position::within(revision, order),
+            None => Position::behind(revision),
+        });
+}
+
+wire_structs! {
+    Found { revision, now, records, count, cursor, stopped, scanned }
+    Explanation { reads, by_index, filters, is_in_order, records, is_more }
+    WatchBatch { revision, events, position }
+    WatchEvent { kind, key, revision, record, previous }
+}
+
+wire_enums! {
+    Output { 0 Pairs, 1 Keys, 2 Count }
+    Stop { 0 MaxScanned, 1 Deadline }
+    Reads { 0 Nothing, 1 FullScan, 2 KeyRange(range), 3 Index(name) }
+}

@@ -1,0 +1,10 @@
+//! Connections to the servers of a Concord cluster: endpoints, TLS, failover and retries.
+//!
+//! It does not know what a call means. Applications use `Concord::connect` of `concord-kv` or `concord-handle`.
+
+mod calls;
+mod config;
+pub mod http;
+
+pub use self::calls::{Answers, Calls, Effect};
+pub use self::config::RemoteConfig;
