@@ -1,4 +1,4 @@
-# Alerts. What each means and what to do is in docs/runbook.md. A test checks the names of the metrics; concord.test.yml has cases for
+# Alerts. What each means and what to do is in docs/operations/runbook.md. A test checks the names of the metrics; concord.test.yml has cases for
 # `promtool test rules concord.test.yml`.
 groups:
   - name: concord
@@ -12,7 +12,7 @@ groups:
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}"
           description: "Check that the process runs, and read the end of its log. A cluster of three nodes keeps working with two."
-          runbook: "docs/runbook.md#concordnodedown"
+          runbook: "docs/operations/runbook.md#concordnodedown"
       - alert: ConcordNotReady
         expr: |-
           concord_ready == 0
@@ -22,7 +22,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready"
           description: "`/ready` answers 503 with the reason. `concord status` shows it too."
-          runbook: "docs/runbook.md#concordnotready"
+          runbook: "docs/operations/runbook.md#concordnotready"
       - alert: ConcordNoLeader
         expr: |-
           max by (job) (concord_raft_has_leader) == 0
@@ -32,7 +32,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no leader with a majority"
           description: "Writes wait until a majority of the voters run and reach each other."
-          runbook: "docs/runbook.md#concordnoleader"
+          runbook: "docs/operations/runbook.md#concordnoleader"
       - alert: ConcordTwoLeaders
         expr: |-
           count by (job) (concord_raft_role{role="leader"} == 1 and on (job, instance) concord_raft_has_leader == 1) > 1
@@ -42,7 +42,7 @@ groups:
         annotations:
           summary: "{{ $value }} nodes of {{ $labels.job }} each lead a majority"
           description: "This job contains more than one cluster: compare the cluster ids in `concord status`."
-          runbook: "docs/runbook.md#concordtwoleaders"
+          runbook: "docs/operations/runbook.md#concordtwoleaders"
       - alert: ConcordLeaderChanges
         expr: |-
           increase(concord_raft_leader_changes_total[15m]) > 5
@@ -52,7 +52,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} sees frequent leader changes"
           description: "The network or the disk is too slow for the election timeout: see concord_log_sync_seconds and concord_raft_peer_silent_seconds."
-          runbook: "docs/runbook.md#concordleaderchanges"
+          runbook: "docs/operations/runbook.md#concordleaderchanges"
       - alert: ConcordMemberBehind
         expr: |-
           concord_raft_peer_lag_entries > 10000
@@ -62,7 +62,7 @@ groups:
         annotations:
           summary: "member {{ $labels.peer }} is {{ $value }} entries behind"
           description: "The member is slow or was down. If it falls too far behind, the leader sends it a snapshot."
-          runbook: "docs/runbook.md#concordmemberbehind"
+          runbook: "docs/operations/runbook.md#concordmemberbehind"
       - alert: ConcordMemberSilent
         expr: |-
           concord_raft_peer_silent_seconds > 30
@@ -72,7 +72,7 @@ groups:
         annotations:
           summary: "member {{ $labels.peer }} has not answered the leader for {{ $value }} s"
           description: "Start the member again, or replace it with `concord cluster replace`."
-          runbook: "docs/runbook.md#concordmembersilent"
+          runbook: "docs/operations/runbook.md#concordmembersilent"
       - alert: ConcordSlowDisk
         expr: |-
           histogram_quantile(0.99, sum by (job, instance, le) (rate(concord_log_sync_seconds_bucket[5m]))) > 0.1
@@ -82,7 +82,7 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.instance }} takes {{ $value }} s to sync"
           description: "Every write waits for a sync on a majority of nodes."
-          runbook: "docs/runbook.md#concordslowdisk"
+          runbook: "docs/operations/runbook.md#concordslowdisk"
       - alert: ConcordSlowWrites
         expr: |-
           histogram_quantile(0.99, sum by (job, instance, le) (rate(concord_write_seconds_bucket{result="ok"}[5m]))) > 1
@@ -92,7 +92,7 @@ groups:
         annotations:
           summary: "writes through {{ $labels.instance }} take {{ $value }} s"
           description: "To find the slow stage, compare concord_proposals_waiting, concord_log_sync_seconds and concord_raft_entry_seconds."
-          runbook: "docs/runbook.md#concordslowwrites"
+          runbook: "docs/operations/runbook.md#concordslowwrites"
       - alert: ConcordWritesFail
         expr: |-
           sum by (job, instance) (rate(concord_write_seconds_count{result=~"failed|unknown"}[5m])) > 0.1
@@ -102,7 +102,7 @@ groups:
         annotations:
           summary: "writes through {{ $labels.instance }} fail"
           description: "concord_errors_total counts the errors by code."
-          runbook: "docs/runbook.md#concordwritesfail"
+          runbook: "docs/operations/runbook.md#concordwritesfail"
       - alert: ConcordStoreFull
         expr: |-
           max by (job) (concord_store_data_bytes / concord_store_limit_bytes) >= 1
@@ -112,7 +112,7 @@ groups:
         annotations:
           summary: "the store of {{ $labels.job }} is full"
           description: "The cluster rejects new data. Reads, deletes, renewals and logins still work."
-          runbook: "docs/runbook.md#concordstorefull"
+          runbook: "docs/operations/runbook.md#concordstorefull"
       - alert: ConcordStoreFillsUp
         expr: |-
           max by (job) (concord_store_data_bytes / concord_store_limit_bytes) > 0.8
@@ -122,7 +122,7 @@ groups:
         annotations:
           summary: "the store of {{ $labels.job }} is at {{ $value | humanizePercentage }} of its limit"
           description: "At the limit, the cluster rejects new data. Delete data, or give the voters more memory."
-          runbook: "docs/runbook.md#concordstorefillsup"
+          runbook: "docs/operations/runbook.md#concordstorefillsup"
       - alert: ConcordMemoryRunsOut
         expr: |-
           concord_memory_resident_bytes / concord_memory_limit_bytes > 0.9
@@ -132,7 +132,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its memory"
           description: "The system may kill the process. Check `concord cluster limit`, and give the node more memory."
-          runbook: "docs/runbook.md#concordmemoryrunsout"
+          runbook: "docs/operations/runbook.md#concordmemoryrunsout"
       - alert: ConcordDiskFull
         expr: |-
           concord_disk_full == 1
@@ -142,7 +142,7 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.instance }} is full"
           description: "The node rejects new data until there is space. Deletes, compaction and reads at `eventual` still work."
-          runbook: "docs/runbook.md#concorddiskfull"
+          runbook: "docs/operations/runbook.md#concorddiskfull"
       - alert: ConcordDiskFillsUp
         expr: |-
           concord_disk_free_bytes < 2 * concord_snapshot_bytes + 5e8
@@ -152,7 +152,7 @@ groups:
         annotations:
           summary: "the disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
           description: "The next snapshot and the log after it need about that much space. If the disk fills up, the node rejects new data."
-          runbook: "docs/runbook.md#concorddiskfillsup"
+          runbook: "docs/operations/runbook.md#concorddiskfillsup"
       - alert: ConcordFilesRunOut
         expr: |-
           concord_open_files > 0.9 * concord_open_files_max or concord_http_connections > 0.9 * concord_http_connections_max
@@ -163,7 +163,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} files or connections open, close to its limit"
           description: "Raise the limit (LimitNOFILE, ulimit -n), or lower http.connections_max."
-          runbook: "docs/runbook.md#concordfilesrunout"
+          runbook: "docs/operations/runbook.md#concordfilesrunout"
       - alert: ConcordRequestsLackMemory
         expr: |-
           rate(concord_in_flight_refused_total[5m]) > 0
@@ -173,7 +173,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects requests for lack of memory for {{ $labels.part }}"
           description: "Too many large requests or answers are in flight. Compare concord_in_flight_bytes with concord_in_flight_limit_bytes."
-          runbook: "docs/runbook.md#concordrequestslackmemory"
+          runbook: "docs/operations/runbook.md#concordrequestslackmemory"
       - alert: ConcordNoSnapshots
         expr: |-
           concord_snapshot_backlog_bytes > 2e9 and concord_snapshot_backlog_bytes > 4 * concord_snapshot_bytes
@@ -183,7 +183,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} bytes of log after its last snapshot"
           description: "A restart replays all of it. Snapshots fail or are too slow: read the log of the node."
-          runbook: "docs/runbook.md#concordnosnapshots"
+          runbook: "docs/operations/runbook.md#concordnosnapshots"
       - alert: ConcordWatchBehind
         expr: |-
           concord_watch_lag_revisions > 50000
@@ -193,7 +193,7 @@ groups:
         annotations:
           summary: "a watch of {{ $labels.instance }} is {{ $value }} revisions behind"
           description: "If compaction removes revisions that it has not read, its client must start again. `GET /api/v1/watches` shows each watch and its lag."
-          runbook: "docs/runbook.md#concordwatchbehind"
+          runbook: "docs/operations/runbook.md#concordwatchbehind"
       - alert: ConcordPeersRefused
         expr: |-
           sum by (job, instance, reason) (increase(concord_peer_refused_total{reason=~"proof|wrong_node|not_admitted|version|tls"}[15m])) > 0
@@ -203,7 +203,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} rejects peers: {{ $labels.reason }}"
           description: "A node with a different secret, certificate, cluster or version tries to connect."
-          runbook: "docs/runbook.md#concordpeersrefused"
+          runbook: "docs/operations/runbook.md#concordpeersrefused"
       - alert: ConcordGossipRefused
         expr: |-
           sum by (job, instance) (rate(concord_gossip_dropped_total{reason="proof"}[5m])) > 0
@@ -213,7 +213,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} drops gossip packets that do not prove the cluster secret"
           description: "A node with a different peers.secret, or an unknown host, sends packets to peers.gossip.listen."
-          runbook: "docs/runbook.md#concordgossiprefused"
+          runbook: "docs/operations/runbook.md#concordgossiprefused"
       - alert: ConcordBackupsFail
         expr: |-
           sum by (job, instance) (increase(concord_backups_total{result="failed"}[15m])) > 0
@@ -223,7 +223,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not make a backup"
           description: "The directory or the bucket cannot be used. The log of the node has the reason. `concord backup create` tries again and shows it too."
-          runbook: "docs/runbook.md#concordbackupsfail"
+          runbook: "docs/operations/runbook.md#concordbackupsfail"
       - alert: ConcordBackupTooOld
         expr: |-
           time() - max by (job) (concord_backup_made_timestamp_seconds) > 2 * max by (job) (concord_backup_interval_seconds > 0)
@@ -233,7 +233,7 @@ groups:
         annotations:
           summary: "the newest backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
           description: "The schedule requires a backup at least twice as often. An age of decades means that there is no backup."
-          runbook: "docs/runbook.md#concordbackuptooold"
+          runbook: "docs/operations/runbook.md#concordbackuptooold"
       - alert: ConcordTenantNearQuota
         expr: |-
           max by (job, tenant) (concord_tenant_stored_bytes / (concord_tenant_max_stored_bytes > 0)) > 0.9
@@ -244,7 +244,7 @@ groups:
         annotations:
           summary: "tenant {{ $labels.tenant }} has used {{ $value | humanizePercentage }} of a quota"
           description: "Concord rejects writes over the quota. See `concord tenant show {{ $labels.tenant }}`, then raise the quota with `concord tenant update`."
-          runbook: "docs/runbook.md#concordtenantnearquota"
+          runbook: "docs/operations/runbook.md#concordtenantnearquota"
       - alert: ConcordWrongPasswords
         expr: |-
           rate(concord_logins_total{result="wrong_password"}[5m]) > 0.5
@@ -254,7 +254,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} receives many wrong passwords"
           description: "A client has an old password, or someone guesses. The log names the user and the address."
-          runbook: "docs/runbook.md#concordwrongpasswords"
+          runbook: "docs/operations/runbook.md#concordwrongpasswords"
       - alert: ConcordAuditLinesLost
         expr: |-
           increase(concord_audit_lost_total[15m]) > 0 or concord_audit_failing == 1
@@ -264,7 +264,7 @@ groups:
         annotations:
           summary: "the audit log of {{ $labels.instance }} is incomplete"
           description: "Lines were lost, or the log cannot be written. `concord audit status` shows the reason."
-          runbook: "docs/runbook.md#concordauditlineslost"
+          runbook: "docs/operations/runbook.md#concordauditlineslost"
       - alert: ConcordCertificateEnds
         expr: |-
           concord_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -274,7 +274,7 @@ groups:
         annotations:
           summary: "a {{ $labels.role }} certificate of the {{ $labels.listener }} listener of {{ $labels.instance }} expires within two weeks"
           description: "Replace the certificate files: the node loads them without a restart. `concord cert node` makes a certificate."
-          runbook: "docs/runbook.md#concordcertificateends"
+          runbook: "docs/operations/runbook.md#concordcertificateends"
       - alert: ConcordHttpErrors
         expr: |-
           (
@@ -287,7 +287,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} answers {{ $value }} requests per second with a 5xx status, not counting exceeded quotas"
           description: "concord_http_requests_total shows the routes, concord_errors_total the error codes."
-          runbook: "docs/runbook.md#concordhttperrors"
+          runbook: "docs/operations/runbook.md#concordhttperrors"
       - alert: ConcordHeldBack
         expr: |-
           max by (job) (concord_machine_held_back) > 0
@@ -297,7 +297,7 @@ groups:
         annotations:
           summary: "{{ $value }} members prevent the upgrade of {{ $labels.job }} to the newest machine version"
           description: "They run an older release or do not answer: `concord status` names them. New features are not available yet; everything else works."
-          runbook: "docs/runbook.md#concordheldback"
+          runbook: "docs/operations/runbook.md#concordheldback"
       - alert: ConcordClockOff
         expr: |-
           abs(concord_clock_ahead_seconds) > 5
@@ -307,4 +307,4 @@ groups:
         annotations:
           summary: "the clock of {{ $labels.instance }} differs from the cluster's clock by {{ $value }} s"
           description: "Keys with a TTL expire by the cluster's clock, which follows the leader's clock slowly. Check the time service of the machine."
-          runbook: "docs/runbook.md#concordclockoff"
+          runbook: "docs/operations/runbook.md#concordclockoff"

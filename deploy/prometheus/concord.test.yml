@@ -30,7 +30,7 @@ tests:
             exp_annotations:
               summary: "concord has no leader with a majority"
               description: "Writes wait until a majority of the voters run and reach each other."
-              runbook: "docs/runbook.md#concordnoleader"
+              runbook: "docs/operations/runbook.md#concordnoleader"
       - eval_time: 5m
         alertname: ConcordNotReady
         exp_alerts:
@@ -41,7 +41,7 @@ tests:
             exp_annotations:
               summary: "a is not ready"
               description: "`/ready` answers 503 with the reason. `concord status` shows it too."
-              runbook: "docs/runbook.md#concordnotready"
+              runbook: "docs/operations/runbook.md#concordnotready"
 
   - name: one node that is cut off leaves the cluster its leader, and is no second one
     interval: 15s
@@ -81,7 +81,7 @@ tests:
             exp_annotations:
               summary: "2 nodes of concord each lead a majority"
               description: "This job contains more than one cluster: compare the cluster ids in `concord status`."
-              runbook: "docs/runbook.md#concordtwoleaders"
+              runbook: "docs/operations/runbook.md#concordtwoleaders"
 
   - name: the leader died, and the next one counts its silence
     interval: 15s
@@ -102,7 +102,7 @@ tests:
             exp_annotations:
               summary: "member 1 has not answered the leader for 120 s"
               description: "Start the member again, or replace it with `concord cluster replace`."
-              runbook: "docs/runbook.md#concordmembersilent"
+              runbook: "docs/operations/runbook.md#concordmembersilent"
 
   - name: backups get too old, or there is none
     interval: 1m
@@ -129,7 +129,7 @@ tests:
             exp_annotations:
               summary: "the newest backup of scheduled is 2h 59m 0s old"
               description: "The schedule requires a backup at least twice as often. An age of decades means that there is no backup."
-              runbook: "docs/runbook.md#concordbackuptooold"
+              runbook: "docs/operations/runbook.md#concordbackuptooold"
 
   - name: a failed backup is over when the next one is made
     interval: 1m
@@ -147,7 +147,7 @@ tests:
             exp_annotations:
               summary: "a could not make a backup"
               description: "The directory or the bucket cannot be used. The log of the node has the reason. `concord backup create` tries again and shows it too."
-              runbook: "docs/runbook.md#concordbackupsfail"
+              runbook: "docs/operations/runbook.md#concordbackupsfail"
       - eval_time: 40m
         alertname: ConcordBackupsFail
 
@@ -171,4 +171,4 @@ tests:
             exp_annotations:
               summary: "the disk of a has 953.7MiB left"
               description: "The next snapshot and the log after it need about that much space. If the disk fills up, the node rejects new data."
-              runbook: "docs/runbook.md#concorddiskfillsup"
+              runbook: "docs/operations/runbook.md#concorddiskfillsup"

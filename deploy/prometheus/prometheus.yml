@@ -1,6 +1,6 @@
 # Scrapes one node; add the others to `targets`. With authentication on, Prometheus needs a token that can read the
 # status (`authorization: { credentials_file: token }`), or a separate listener that needs no token: set
-# `metrics.listen` and `metrics.public = true` on the node. See docs/metrics.md.
+# `metrics.listen` and `metrics.public = true` on the node. See docs/reference/metrics.md.
 global:
   scrape_interval: 10s
 rule_files:

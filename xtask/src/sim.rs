@@ -77,7 +77,7 @@ fn check_mutant(name: &str) -> Result<(), Failure> {
         return Ok(());
     }
     Err(format!(
-        "there is no mutant `{name}`: docs/reliability.md lists them"
+        "there is no mutant `{name}`: docs/internals/reliability.md lists them"
     ))
 }
 

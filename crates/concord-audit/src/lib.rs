@@ -8,8 +8,8 @@
 //! ```
 //!
 //! Every node records the requests that it received itself, through all interfaces. For the format and its
-//! use see `docs/audit.md`. For the threats it protects against see
-//! `docs/adr/0019-the-audit-log-is-a-chain.md`. Authorization is in `concord-auth`, and each interface
+//! use see `docs/operations/audit.md`. For the threats it protects against see
+//! `docs/adr/0019-audit-hash-chain.md`. Authorization is in `concord-auth`, and each interface
 //! presents the log in its own way.
 
 mod body;

@@ -1,7 +1,7 @@
 //! Verifies an audit log: every line must follow from the line before it.
 //!
 //! [`Verifier`] checks lines and reads no files. What it can and cannot detect is described in
-//! `docs/audit.md`, and the reasons are in `docs/adr/0019-the-audit-log-is-a-chain.md`.
+//! `docs/operations/audit.md`, and the reasons are in `docs/adr/0019-audit-hash-chain.md`.
 
 use serde::{Deserialize, Serialize};
 

@@ -72,7 +72,7 @@ mod tests {
 
     use super::*;
 
-    /// `docs/http-api.md` lists the names.
+    /// `docs/reference/http-api.md` lists the names.
     #[test]
     fn each_exceeded_quota_has_a_name() {
         let limited = PolicyError::Limit {

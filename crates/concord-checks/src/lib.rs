@@ -4,7 +4,7 @@
 //!
 //! A test records requests and answers in a [`history`], and changes in [`watches`]. The simulator of `concord-raft` and
 //! the fault tests of `concord-server` use the same checks. The messages name the violated invariants of
-//! `docs/invariants.md`. Not here: nodes, faults and clients. No product depends on this crate.
+//! `docs/internals/invariants.md`. Not here: nodes, faults and clients. No product depends on this crate.
 
 #![expect(
     clippy::indexing_slicing,

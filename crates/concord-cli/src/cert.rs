@@ -1,7 +1,7 @@
 //! `concord cert`: creates an authority, certificates for nodes and clients, and a self-signed one for development.
 //!
 //! These commands work only on files. The required contents of a node certificate are defined in
-//! `concord_net::tls`. For the use of certificates see `docs/tls.md`.
+//! `concord_net::tls`. For the use of certificates see `docs/operations/tls.md`.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;

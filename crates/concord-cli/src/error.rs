@@ -12,7 +12,7 @@ use concord_kv::config::ConfigError;
 use concord_kv::error::OpenErrorKind;
 use concord_kv::{Error, OpenError};
 
-/// Exit codes. They are stable and documented in `docs/cli.md`.
+/// Exit codes. They are stable and documented in `docs/reference/cli.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// An error without its own code.

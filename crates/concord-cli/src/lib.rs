@@ -4,7 +4,7 @@
 //! `audit` with files, and the commands that work on files: `recover`, `doctor`, `backup verify` and
 //! `backup restore`. The surrounding program provides the commands that need the settings of a node
 //! ([`NodeCommands`]): `concord-server` adds `start` and `config`. For commands, flags and exit codes see
-//! `docs/cli.md`.
+//! `docs/reference/cli.md`.
 
 mod access;
 mod args;

@@ -1,7 +1,7 @@
 //! Batches: the requests of many callers in one log entry with one timestamp.
 //!
 //! Requests are opaque bytes here, so consensus neither parses nor copies them. The byte layout is in
-//! `docs/log-format.md`.
+//! `docs/internals/log-format.md`.
 
 use alloc::vec::Vec;
 

@@ -1,6 +1,6 @@
 //! The versioned byte forms of data in the log, on the network and in snapshots.
 //!
-//! Each form begins with a version byte. The layouts are in `docs/log-format.md`, and `testdata/` contains
+//! Each form begins with a version byte. The layouts are in `docs/internals/log-format.md`, and `testdata/` contains
 //! bytes of every version. Decoders are total: any input gives a value or a [`DecodeError`], and they
 //! allocate no more than the input justifies. Numbers are LEB128 in their shortest form, so equal values are
 //! equal bytes.

@@ -22,7 +22,7 @@ use crate::value::{StoredRef, StoredValue, Value};
 /// A request to change the store.
 ///
 /// Log rule: variants and their codes are only added, never reordered, reused or hidden behind a feature; see
-/// `docs/log-format.md`. The enum is deliberately exhaustive: a new variant does not compile until all code
+/// `docs/internals/log-format.md`. The enum is deliberately exhaustive: a new variant does not compile until all code
 /// that authorizes commands handles it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {

@@ -37,7 +37,7 @@ use crate::view::{PackedUsage, Usage};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{invariant}: {detail}")]
 pub struct Violation {
-    /// The id of the invariant in `docs/invariants.md`.
+    /// The id of the invariant in `docs/internals/invariants.md`.
     pub invariant: &'static str,
     /// A description of the violation.
     pub detail: String,

@@ -49,7 +49,7 @@
 //! # }
 //! ```
 //!
-//! This crate upholds these invariants of `docs/invariants.md`:
+//! This crate upholds these invariants of `docs/internals/invariants.md`:
 //!
 //! - I1: entries apply in log order.
 //! - I2: the replicated clock never runs backwards.

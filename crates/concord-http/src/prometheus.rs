@@ -7,7 +7,7 @@
 //! ```
 //!
 //! - Events are counted where they occur, with relaxed atomic additions. All other values are read during a scrape.
-//! - One table of families is the source of the served metrics, `docs/metrics.md`, the dashboard and the alerts.
+//! - One table of families is the source of the served metrics, `docs/reference/metrics.md`, the dashboard and the alerts.
 //! - Nothing is global: two nodes in one process have separate metrics.
 //! - Labels have few values, which are known in advance. The exceptions are the ids of members and of a limited
 //!   number of tenants.

@@ -1,7 +1,7 @@
 //! Reads text files, values of settings and secrets as people save them, by one rule for all of Concord. It does not
 //! know what a setting or a record means.
 //!
-//! `docs/config.md` states the rule for users.
+//! `docs/reference/config.md` states the rule for users.
 
 pub mod limits;
 pub mod text;

@@ -25,7 +25,7 @@
 //! | `s3` | backups to an S3 bucket | no |
 //! | `testing` | a cluster for the tests of a program | no |
 //!
-//! For more, see `docs/embedding.md` in the repository. The crate `concord-http` serves a node over HTTP. A
+//! For more, see `docs/guide/embedding.md` in the repository. The crate `concord-http` serves a node over HTTP. A
 //! program that uses only remote servers gets the same types from `concord-handle`, which compiles no node.
 
 pub use concord_handle::*;

@@ -11,7 +11,7 @@
 //!
 //! [`TcpTransport`] dials and [`Listener`] accepts. On each connection, both sides first prove that they know the
 //! cluster secret (`hello`, `proof`). Then the connection carries frames (`frame`). The error of a failed call states
-//! whether the request may have arrived. `limits` bounds everything. Format on the wire: `docs/log-format.md`.
+//! whether the request may have arrived. `limits` bounds everything. Format on the wire: `docs/internals/log-format.md`.
 //!
 //! Nodes that know no peer address can find one by [`gossip`], over UDP.
 //!

@@ -11,7 +11,7 @@
 //! The sampling decision is made once, before any work for the trace. A span is created when it ends, from two readings
 //! of the clock, so the log and apply only do extra work for traced requests. Spans contain no keys, values or secrets.
 //! If the queue is full, spans are dropped and counted; no request waits for an exporter. Settings and the names of
-//! spans: `docs/tracing.md`.
+//! spans: `docs/operations/tracing.md`.
 
 mod context;
 mod export;

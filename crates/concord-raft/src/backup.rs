@@ -9,7 +9,7 @@
 //!
 //! The chunks are the state machine's own snapshot, so a backup contains the whole state. A draft gets the name of a
 //! backup only when it is complete. Any defect in a file counts as damage, and is found before any of its content is
-//! used (I18). The byte format is in `docs/log-format.md`.
+//! used (I18). The byte format is in `docs/internals/log-format.md`.
 
 mod checked;
 mod directory;

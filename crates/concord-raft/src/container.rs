@@ -9,7 +9,7 @@
 //! bytes before it.
 //!
 //! Reading stops at the first defect and reports its offset. No unchecked data is returned, and the memory for a
-//! block is limited before the block is read. The byte format is in `docs/log-format.md`.
+//! block is limited before the block is read. The byte format is in `docs/internals/log-format.md`.
 
 mod draft;
 mod read;

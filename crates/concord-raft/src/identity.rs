@@ -12,7 +12,7 @@
 //!
 //! The store id is random and is created with the directory. After a disk was wiped, the node therefore has a new
 //! store id and is not mistaken for the former member (I13). The cluster id is written once (I14). The formats are in
-//! `docs/log-format.md`.
+//! `docs/internals/log-format.md`.
 
 pub(crate) mod generation;
 mod stored;

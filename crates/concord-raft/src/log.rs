@@ -17,7 +17,7 @@
 //! - Each segment begins with the vote, the purge position and the last log id. Older segments can therefore be
 //!   deleted when their entries are purged.
 //! - A torn tail is cut off; any other damage is an error (I18). The reasons are in `recover.rs`, the byte format is
-//!   in `docs/log-format.md`.
+//!   in `docs/internals/log-format.md`.
 
 #[cfg(test)]
 mod fuzz;

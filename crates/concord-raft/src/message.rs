@@ -1,6 +1,6 @@
 //! The messages between nodes and their encoding.
 //!
-//! Every message is `[version][kind][body]` with little-endian integers. The layout is in `docs/log-format.md`,
+//! Every message is `[version][kind][body]` with little-endian integers. The layout is in `docs/internals/log-format.md`,
 //! section "Peer messages". Any input decodes to a message within its limits or to a [`DecodeError`]. Decoding never
 //! panics, and never allocates more than the size of the message. openraft's serde formats are not used, because they
 //! change between its releases.

@@ -4,7 +4,7 @@
 //! removals durably when it applies them. The node that admits a joining node sends it the list. The replicated
 //! membership has no field for removed members.
 //!
-//! File `removed` in the data directory; layout in `docs/log-format.md`.
+//! File `removed` in the data directory; layout in `docs/internals/log-format.md`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

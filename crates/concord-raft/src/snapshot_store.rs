@@ -11,7 +11,7 @@
 //! snapshot's name is complete, and any error in it is damage: reading stops and reports the file and the offset
 //! (I18). A block's checksum covers its number and the header, so a block from another snapshot or position is
 //! detected. When the store opens, it removes the files that interrupted writes left behind, and syncs the directory: a
-//! process may have ended between the two steps. File format: `docs/log-format.md`.
+//! process may have ended between the two steps. File format: `docs/internals/log-format.md`.
 
 mod format;
 #[cfg(test)]

@@ -10,7 +10,7 @@
 //! until the outcome is known. The client sends a write without a key to the next node only if the first attempt
 //! certainly had no effect. If the connection broke after the write was sent, the outcome is unknown, and the client
 //! reports this. An answer that does not come from a Concord node says nothing about the request. The routes are in
-//! `docs/http-api.md`.
+//! `docs/reference/http-api.md`.
 
 mod download;
 mod endpoint;

@@ -46,7 +46,7 @@ fn targets(text: &str) -> Vec<&str> {
 }
 
 /// The document with the figures.
-const FIGURES: &str = "docs/performance.md";
+const FIGURES: &str = "docs/reference/performance.md";
 
 /// D-PERF-1: each figure has the command that produces it, and the examples in commands exist.
 pub(super) fn figure(tree: &Tree) -> Vec<Finding> {
@@ -83,7 +83,7 @@ pub(super) fn figure(tree: &Tree) -> Vec<Finding> {
 }
 
 /// The document that lists the planted bugs, and its section.
-const RELIABILITY: &str = "docs/reliability.md";
+const RELIABILITY: &str = "docs/internals/reliability.md";
 const PLANTED_BUGS: &str = "Planted bugs";
 
 /// Requires that the document lists exactly the bugs that the simulator can plant into the code.

@@ -3,7 +3,7 @@
 
 use super::source::{Finding, Source, Tree, has_word};
 
-const DOCUMENT: &str = "docs/invariants.md";
+const DOCUMENT: &str = "docs/internals/invariants.md";
 const LABELS: [&str; 4] = ["- Upheld by:", "- Checked by:", "- Test:", "- Source:"];
 
 /// The rule.

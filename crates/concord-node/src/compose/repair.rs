@@ -104,13 +104,15 @@ async fn with_loss(config: &Config, mut damage: OpenError, may_be_only_copy: boo
     // The error names the damage even if the rest of the directory cannot be read.
     if let Ok(Ok(loss)) = tokio::task::spawn_blocking(move || offline::loss::<Store>(&root, disk)).await {
         let remedy = match (may_be_only_copy, loss.intact) {
-            (false, _) => "The other members may have all data: see docs/operations.md, \"Damaged data\"",
+            (false, _) => {
+                "The other members may have all data: see docs/operations/cluster.md, \"Damaged data\""
+            }
             (true, Some(_)) => {
                 "If this is the only node, restore a backup, or keep the intact data with `concord recover \
-                 --force-new-cluster --up-to-damage`. Otherwise see docs/operations.md, \"Damaged data\""
+                 --force-new-cluster --up-to-damage`. Otherwise see docs/operations/cluster.md, \"Damaged data\""
             }
             (true, None) => {
-                "If this is the only node, restore a backup. Otherwise see docs/operations.md, \"Damaged data\""
+                "If this is the only node, restore a backup. Otherwise see docs/operations/cluster.md, \"Damaged data\""
             }
         };
         *text = format!("{text}. In this directory, {loss}. {remedy}");

@@ -20,7 +20,7 @@ pub struct Span {
     pub start_unix_nanos: u64,
     /// The end time, in nanoseconds since 1970.
     pub end_unix_nanos: u64,
-    /// More facts, under the names of `docs/tracing.md`.
+    /// More facts, under the names of `docs/operations/tracing.md`.
     pub attributes: Vec<(&'static str, SpanValue)>,
     /// The stable name of the error, if the work failed.
     pub error: Option<String>,

@@ -1,4 +1,4 @@
-//! The header of a backup; see `docs/log-format.md`, "Backup file".
+//! The header of a backup; see `docs/internals/log-format.md`, "Backup file".
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! The content of the file `identity`. The layout is in `docs/log-format.md`.
+//! The content of the file `identity`. The layout is in `docs/internals/log-format.md`.
 //!
 //! Only a node that returns without its data, or has done so, writes version 2. Earlier releases refuse that file, which
 //! is right: they would answer messages that are meant for the lost directory (I13).

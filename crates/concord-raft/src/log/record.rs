@@ -1,4 +1,4 @@
-//! The byte format of frames and records; see `docs/log-format.md`, "Write-ahead log".
+//! The byte format of frames and records; see `docs/internals/log-format.md`, "Write-ahead log".
 //!
 //! Every checksum is seeded with the store, the segment and the offset. Bytes that were written for another place, or
 //! by an earlier use of the file, therefore fail the check.

@@ -336,7 +336,7 @@ fn succeeded(own: &Seat, found: &Found) -> Option<String> {
     (*node_id == own.node_id && is_later).then(|| {
         format!(
             "this data directory is an older copy: node {node_id} has since returned to the cluster with another one, \
-             at {}. See \"When a data directory went back\" in docs/backup.md",
+             at {}. See \"When a data directory went back\" in docs/operations/backup.md",
             peer.address
         )
     })

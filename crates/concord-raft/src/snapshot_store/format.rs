@@ -1,4 +1,4 @@
-//! The header of a snapshot file; see `docs/log-format.md`, "Snapshot file".
+//! The header of a snapshot file; see `docs/internals/log-format.md`, "Snapshot file".
 
 use std::path::Path;
 

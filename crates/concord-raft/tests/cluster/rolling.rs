@@ -170,7 +170,7 @@ async fn d_ops_4_a_rolling_upgrade_fails_no_request_and_ends_in_the_newest_machi
         })
         .collect();
     pass(Duration::from_secs(1)).await;
-    // The leader is the last one, as docs/operations.md says, so that leadership moves only once.
+    // The leader is the last one, as docs/operations/cluster.md says, so that leadership moves only once.
     let leader = cluster.leader().await;
     for n in [(leader + 1) % 3, (leader + 2) % 3, leader] {
         for (of, node) in cluster.nodes.iter().enumerate() {

@@ -111,7 +111,7 @@ impl Request {
     }
 
     /// Adds an idempotency key, so that the client can retry the write and the cluster applies it once. `None` selects
-    /// a random key. Only for routes that support idempotency keys: see `docs/http-api.md`.
+    /// a random key. Only for routes that support idempotency keys: see `docs/reference/http-api.md`.
     #[must_use]
     pub fn idempotent(mut self, name: Option<&HeaderValue>) -> Self {
         self.name = name.cloned().or_else(random_name);

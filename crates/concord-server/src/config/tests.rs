@@ -584,10 +584,10 @@ fn every_setting_has_its_own_variable() {
 
 #[test]
 fn the_reference_has_every_setting_as_it_is() {
-    let page = include_str!("../../../../docs/config.md");
+    let page = include_str!("../../../../docs/reference/config.md");
     assert!(
         page == reference(),
-        "run: concord config reference > docs/config.md"
+        "run: concord config reference > docs/reference/config.md"
     );
     for (key, _) in setting_names() {
         assert!(page.contains(&format!("| `{key}` |")), "{key}");

@@ -335,8 +335,8 @@ fn the_document_has_the_table_of_metrics() {
         table.push_str(&row);
     }
     assert!(
-        file("docs/metrics.md").ends_with(&table),
-        "docs/metrics.md must end with:\n{table}"
+        file("docs/reference/metrics.md").ends_with(&table),
+        "docs/reference/metrics.md must end with:\n{table}"
     );
 }
 
@@ -377,7 +377,7 @@ fn every_alert_has_its_section_in_the_runbook() {
         .lines()
         .filter_map(|line| line.trim().strip_prefix("- alert: "))
         .collect();
-    let runbook = file("docs/runbook.md");
+    let runbook = file("docs/operations/runbook.md");
     let sections: Vec<&str> = runbook
         .lines()
         .filter_map(|line| line.strip_prefix("## "))
@@ -388,7 +388,7 @@ fn every_alert_has_its_section_in_the_runbook() {
         .filter_map(|line| line.trim().strip_prefix("runbook: "));
     let expected = alerts
         .iter()
-        .map(|alert| format!("\"docs/runbook.md#{}\"", alert.to_lowercase()));
+        .map(|alert| format!("\"docs/operations/runbook.md#{}\"", alert.to_lowercase()));
     assert_eq!(
         links.map(str::to_owned).collect::<Vec<_>>(),
         expected.collect::<Vec<_>>()

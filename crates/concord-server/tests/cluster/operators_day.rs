@@ -1,4 +1,4 @@
-//! A day of an operator, by the command line alone, as docs/operations.md and docs/backup.md tell it.
+//! A day of an operator, by the command line alone, as docs/operations/cluster.md and docs/operations/backup.md tell it.
 
 use std::path::Path;
 use std::process::Output;
@@ -111,7 +111,7 @@ async fn roll(cluster: &mut Cluster) {
     assert_eq!(counted.trim().parse::<usize>().unwrap(), requests, "each once");
 }
 
-/// A dead member's place is taken by a new one: docs/operations.md, "Replace a node whose disk is lost".
+/// A dead member's place is taken by a new one: docs/operations/cluster.md, "Replace a node whose disk is lost".
 async fn replace(cluster: &mut Cluster, dead: u64, new: u64) {
     cluster.node(dead).kill();
     cluster.node(dead).wipe();
@@ -135,7 +135,7 @@ async fn replace(cluster: &mut Cluster, dead: u64, new: u64) {
     cluster.nodes.remove(gone);
 }
 
-/// The majority is lost for good: docs/backup.md, "When the quorum is lost for good".
+/// The majority is lost for good: docs/operations/backup.md, "When the quorum is lost for good".
 async fn recover(cluster: &mut Cluster, survivor: u64) {
     let lost: Vec<u64> = cluster
         .nodes

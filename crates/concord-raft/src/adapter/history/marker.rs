@@ -1,7 +1,7 @@
 //! The file `outdated`. It marks a data directory that was replaced by an older copy and must not be used again.
 //!
 //! It contains the store id of the directory and the reason as text. If a recovery gives the directory a new store
-//! id, the mark no longer applies. The layout is in `docs/log-format.md`.
+//! id, the mark no longer applies. The layout is in `docs/internals/log-format.md`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

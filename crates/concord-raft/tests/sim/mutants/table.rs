@@ -5,7 +5,7 @@ pub(super) struct Mutant {
     /// The name that the code gives to `mutant!`.
     pub(super) name: &'static str,
     pub(super) breaks: &'static str,
-    /// A system that had this bug, a text that describes it, or its id in `docs/pitfalls.md`.
+    /// A system that had this bug, a text that describes it, or its id in `docs/internals/pitfalls.md`.
     pub(super) origin: &'static str,
     /// Whether CI searches for it.
     pub(super) is_quick: bool,

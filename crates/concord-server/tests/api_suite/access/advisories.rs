@@ -1,5 +1,5 @@
 //! How others were broken: each fault that was found in a store of this kind, tried here. Those that are tried elsewhere are in the table of
-//! `docs/security.md`.
+//! `docs/operations/security.md`.
 
 use std::time::Duration;
 
