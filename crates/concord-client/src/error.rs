@@ -53,17 +53,7 @@ impl From<Error> for ClientError {
 
 impl From<ClientError> for Error {
     fn from(cause: ClientError) -> Self {
-        let kind = match &cause {
-            ClientError::BadEndpoint { .. }
-            | ClientError::BadName { .. }
-            | ClientError::Certificates { .. } => ErrorKind::InvalidRequest,
-            ClientError::BadToken => ErrorKind::Unauthorized,
-            ClientError::Unreachable { .. } => ErrorKind::NoQuorum,
-            ClientError::Unknown { .. } => ErrorKind::OutcomeUnknown,
-            // A later release may have error names that this client does not know.
-            ClientError::Refused { code, .. } => ErrorKind::from_code(code).unwrap_or(ErrorKind::Unsupported),
-            ClientError::Garbled { .. } => ErrorKind::Unsupported,
-        };
+        let kind = concord_handle::Error::from(cause.clone()).kind();
         Self {
             kind,
             cause: Box::new(cause),

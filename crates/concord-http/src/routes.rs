@@ -1,115 +1,249 @@
-//! Maps paths to routes. Paths contain keys and names of callers, while there are only a few route templates.
-//! Metrics, traces and the check of request bodies therefore use the templates.
+//! All routes, each with its documentation.
 
-use super::decode::cut;
+pub(crate) mod access;
+pub(crate) mod audit;
+pub(crate) mod backup;
+pub(crate) mod bulk;
+pub(crate) mod calls;
+pub(crate) mod cluster;
+pub(crate) mod console;
+pub(crate) mod docs;
+pub(crate) mod election;
+pub(crate) mod handlers;
+pub(crate) mod health;
+pub(crate) mod hold;
+pub(crate) mod index;
+pub(crate) mod kv;
+pub(crate) mod lease;
+pub(crate) mod lock;
+pub(crate) mod metrics;
+pub(crate) mod queries;
+pub(crate) mod registry;
+pub(crate) mod restore;
+pub(crate) mod scan;
+pub(crate) mod settings;
+pub(crate) mod tenants;
+pub(crate) mod ttl;
+pub(crate) mod txn;
+pub(crate) mod watch;
+pub(crate) mod welcome;
 
-/// A tree of route templates, such as `/api/v1/kv/{key}`, by the segments of their paths.
-#[derive(Debug, Default)]
-pub(crate) struct Routes {
-    root: Part,
-    templates: Vec<String>,
+use self::watch::subscriptions;
+use axum::Router;
+use axum::http::{Method, StatusCode, Uri};
+use axum::routing::{get, put};
+use utoipa::OpenApi as _;
+use utoipa::openapi::OpenApi;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::extract::app::Shared;
+use crate::respond::error::ApiError;
+use concord_kv::ErrorKind;
+use concord_kv::config::HttpConfig;
+
+/// The path prefix of requests for one key.
+pub(crate) const KEYS: &str = "/api/v1/kv/";
+
+/// Returns the routes and the OpenAPI document, both from the same handlers.
+pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
+    let (router, mut document) = OpenApiRouter::with_openapi(docs::Skeleton::openapi())
+        .routes(routes!(health::health))
+        .routes(routes!(health::ready))
+        .routes(routes!(health::api_health))
+        .routes(routes!(health::api_ready))
+        .routes(routes!(metrics::metrics))
+        .routes(routes!(kv::put, kv::get, kv::delete))
+        .routes(routes!(bulk::put_many))
+        .routes(routes!(bulk::get_many))
+        .routes(routes!(bulk::delete_many))
+        .routes(routes!(bulk::touch_many))
+        .routes(routes!(ttl::touch))
+        .routes(routes!(ttl::increment))
+        .routes(routes!(ttl::ttl))
+        .routes(routes!(ttl::history))
+        .routes(routes!(scan::scan))
+        .routes(routes!(txn::txn))
+        .routes(routes!(queries::query))
+        .routes(routes!(index::create, index::list))
+        .routes(routes!(index::show, index::drop_index))
+        .routes(routes!(index::reindex))
+        .routes(routes!(index::lookup))
+        .routes(routes!(lease::grant, lease::list))
+        .routes(routes!(lease::info, lease::revoke))
+        .routes(routes!(lease::keep_alive))
+        .routes(routes!(lock::list))
+        .routes(routes!(lock::acquire, lock::show, lock::release))
+        .routes(routes!(lock::keep_alive))
+        .routes(routes!(election::list))
+        .routes(routes!(
+            election::campaign,
+            election::proclaim,
+            election::show,
+            election::resign
+        ))
+        .routes(routes!(election::keep_alive))
+        .routes(routes!(election::observe))
+        .routes(routes!(registry::services))
+        .routes(routes!(registry::instances))
+        .routes(routes!(registry::observe))
+        .routes(routes!(registry::register, registry::deregister))
+        .routes(routes!(registry::keep_alive))
+        .routes(routes!(watch::watch))
+        .routes(routes!(watch::watches))
+        .routes(routes!(subscriptions::create, subscriptions::list))
+        .routes(routes!(subscriptions::info, subscriptions::delete))
+        .routes(routes!(subscriptions::ack))
+        .routes(routes!(subscriptions::reset))
+        .routes(routes!(subscriptions::consume))
+        .routes(routes!(cluster::status))
+        .routes(routes!(cluster::members, cluster::add))
+        .routes(routes!(cluster::promote))
+        .routes(routes!(cluster::remove))
+        .routes(routes!(cluster::replace))
+        .routes(routes!(cluster::transfer))
+        .routes(routes!(cluster::snapshot))
+        .routes(routes!(cluster::compact))
+        .routes(routes!(settings::settings, settings::configure))
+        .routes(routes!(settings::limit, settings::set_limit))
+        .merge(administration())
+        .split_for_parts();
+    docs::complete(&mut document);
+    (router, document)
 }
 
-#[derive(Debug, Default)]
-struct Part {
-    literals: Vec<(String, Self)>,
-    /// The segments after a placeholder.
-    chosen: Option<Box<Self>>,
-    /// The number of the template that ends here.
-    template: Option<usize>,
+/// Returns the administrative routes: audit log, backups, access and tenants.
+fn administration() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(audit::query))
+        .routes(routes!(audit::export))
+        .routes(routes!(audit::verify))
+        .routes(routes!(audit::status))
+        .routes(routes!(backup::create, backup::list))
+        .routes(routes!(backup::now))
+        .routes(routes!(backup::clean_up))
+        .routes(routes!(restore::receive, restore::progress))
+        .routes(routes!(restore::restore))
+        .routes(routes!(backup::fetch, backup::remove))
+        .routes(routes!(backup::verify))
+        .routes(routes!(access::create_token, access::tokens))
+        .routes(routes!(access::token, access::revoke_token))
+        .routes(routes!(access::rotate_token))
+        .routes(routes!(access::grant_role, access::take_role))
+        .routes(routes!(access::explain))
+        .routes(routes!(access::create_role, access::roles))
+        .routes(routes!(access::role, access::update_role, access::delete_role))
+        .routes(routes!(access::set_acl, access::list_acls, access::delete_acl))
+        .routes(routes!(tenants::create, tenants::list))
+        .routes(routes!(tenants::show, tenants::update, tenants::remove))
+        .routes(routes!(tenants::usage))
+        .routes(routes!(tenants::export))
+        .routes(routes!(access::whoami))
+        .routes(routes!(access::can_i))
 }
 
-impl Routes {
-    pub(crate) fn new(templates: Vec<String>) -> Self {
-        let mut root = Part::default();
-        for (number, template) in templates.iter().enumerate() {
-            root.add(Some(template), number);
-        }
-        Self { root, templates }
+/// Returns the complete router of the main listener.
+pub(crate) fn build(common: Shared, config: &HttpConfig) -> Result<(Router, Tables), serde_json::Error> {
+    let (router, document) = documented();
+    let tables = Tables {
+        methods: table(&document),
+        without_body: without_body(&document),
+    };
+    // For the methods that the bulk routes do not use, `bulk` is a normal key.
+    let mut router = router
+        .route("/api/v1/kv/bulk", put(kv::put).get(kv::get).delete(kv::delete))
+        .route("/api/v1/calls", axum::routing::post(calls::answer))
+        .with_state(common)
+        .merge(docs::routes(config.docs))
+        .merge(welcome::routes(config)?);
+    if config.console {
+        router = router.merge(console::routes());
     }
-
-    /// Returns the number of the template that matches a path, in the order in which the templates were given.
-    pub(crate) fn number_of(&self, path: &str) -> Option<usize> {
-        self.root.find(Some(path))
-    }
-
-    /// Returns the template that matches a path.
-    pub(crate) fn template_of(&self, path: &str) -> Option<&str> {
-        let number = self.number_of(path)?;
-        self.templates.get(number).map(String::as_str)
-    }
+    let router = router
+        .fallback(no_such_path)
+        .method_not_allowed_fallback(no_such_method);
+    Ok((router, tables))
 }
 
-impl Part {
-    /// Adds a template, of which `rest` is left. `None`: it ends here.
-    fn add(&mut self, rest: Option<&str>, number: usize) {
-        let Some(rest) = rest else {
-            self.template = Some(number);
-            return;
-        };
-        let (part, rest) = cut(rest, '/');
-        if part.starts_with('{') {
-            self.chosen.get_or_insert_default().add(rest, number);
-            return;
-        }
-        if !self.literals.iter().any(|(literal, _)| literal == part) {
-            self.literals.push((part.to_owned(), Self::default()));
-        }
-        for (_, behind) in self.literals.iter_mut().filter(|(literal, _)| literal == part) {
-            behind.add(rest, number);
-        }
-    }
-
-    /// Finds the template of a path, of which `rest` is left, by the rule of the router: a literal segment takes
-    /// precedence over a placeholder if it leads to a route.
-    fn find(&self, rest: Option<&str>) -> Option<usize> {
-        let Some(rest) = rest else {
-            return self.template;
-        };
-        let (part, rest) = cut(rest, '/');
-        let literal = self.literals.iter().find(|(literal, _)| literal == part);
-        let found = literal.and_then(|(_, behind)| behind.find(rest));
-        found.or_else(|| {
-            let behind = self.chosen.as_ref().filter(|_| !part.is_empty())?;
-            behind.find(rest)
-        })
-    }
+/// Facts about the routes, in the same order.
+pub(crate) struct Tables {
+    pub(crate) methods: Table,
+    /// For each route: the writing methods that accept no body.
+    pub(crate) without_body: Vec<Vec<&'static str>>,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn without_body(document: &OpenApi) -> Vec<Vec<&'static str>> {
+    let routes = document.paths.paths.values().map(|item| {
+        let methods = [("PUT", &item.put), ("POST", &item.post), ("PATCH", &item.patch)];
+        let without = methods.iter().filter(|(_, operation)| {
+            let operation = operation.as_ref();
+            operation.is_some_and(|operation| operation.request_body.is_none())
+        });
+        without.map(|(method, _)| *method).collect()
+    });
+    routes.collect()
+}
 
-    #[test]
-    fn a_path_is_named_by_its_route_and_never_by_what_is_in_it() {
-        // The real router would make this the slowest test to build: it contains every handler.
-        let known = [
-            "/health",
-            "/api/v1/kv",
-            "/api/v1/kv/{key}",
-            "/api/v1/kv/{key}/history",
-            "/api/v1/kv/{key}/ttl",
-            "/api/v1/kv/bulk",
-            "/api/v1/kv/bulk/get",
+/// The routes with their methods.
+pub(crate) type Table = Vec<(String, Vec<&'static str>)>;
+
+fn table(document: &OpenApi) -> Table {
+    let routes = document.paths.paths.iter().map(|(route, item)| {
+        let methods = [
+            ("GET", item.get.is_some()),
+            ("PUT", item.put.is_some()),
+            ("POST", item.post.is_some()),
+            ("DELETE", item.delete.is_some()),
+            ("PATCH", item.patch.is_some()),
         ];
-        let routes = Routes::new(known.map(str::to_owned).to_vec());
-        for (path, route) in [
-            ("/health", Some("/health")),
-            ("/api/v1/kv", Some("/api/v1/kv")),
-            ("/api/v1/kv/secret", Some("/api/v1/kv/{key}")),
-            ("/api/v1/kv/secret/history", Some("/api/v1/kv/{key}/history")),
-            ("/api/v1/kv/bulk", Some("/api/v1/kv/bulk")),
-            ("/api/v1/kv/bulk/get", Some("/api/v1/kv/bulk/get")),
-            ("/api/v1/kv/bulk/ttl", Some("/api/v1/kv/{key}/ttl")),
-            ("/api/v1/kv/%2F", Some("/api/v1/kv/{key}")),
-            ("/api/v1/kv/", None),
-            ("/api/v1/kv//ttl", None),
-            ("/api/v1/kv/secret/secret/secret", None),
-            ("/secret", None),
-            ("/", None),
-            ("", None),
-        ] {
-            assert_eq!(routes.template_of(path), route, "{path}");
-        }
+        let methods = methods.iter().filter(|(_, has)| *has).map(|(method, _)| *method);
+        (route.clone(), methods.collect())
+    });
+    routes.collect()
+}
+
+/// Returns a router that serves only `/metrics`.
+pub(crate) fn only_metrics(app: Shared) -> Router {
+    Router::new()
+        .route("/metrics", get(metrics::metrics))
+        .with_state(app)
+        .fallback(no_such_path)
+        .method_not_allowed_fallback(no_such_method)
+}
+
+pub(crate) async fn no_such_path(uri: Uri) -> ApiError {
+    // Paths of tokens can contain a secret.
+    let path = concord_auth::without_secrets(uri.path());
+    // The framework does not match an empty segment, so requests with an empty key end up here.
+    let rest = path.strip_prefix(KEYS);
+    if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
+        return ApiError::new(ErrorKind::InvalidKey, "key is empty");
     }
+    let hint = if rest.is_some() {
+        "; a key is one segment of the path: write a slash in it as %2F"
+    } else {
+        ""
+    };
+    ApiError::new(
+        ErrorKind::NotFound,
+        format!("there is no such path: {path:.200}{hint}"),
+    )
+    .with("path", path)
+}
+
+async fn no_such_method(method: Method) -> ApiError {
+    ApiError::new(
+        ErrorKind::Unsupported,
+        format!("method {method} is not supported for this path"),
+    )
+    .status(StatusCode::METHOD_NOT_ALLOWED)
+}
+
+/// Returns the OpenAPI document of this version as JSON.
+///
+/// # Errors
+///
+/// Never in practice, because the document contains only text.
+pub fn openapi_json() -> Result<String, serde_json::Error> {
+    documented().1.to_pretty_json()
 }

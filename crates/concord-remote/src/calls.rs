@@ -43,7 +43,7 @@ pub struct Answers {
 impl From<ClientError> for Error {
     fn from(error: ClientError) -> Self {
         let kind = match error.code() {
-            "unreachable" => ErrorKind::NotReady,
+            "unreachable" => ErrorKind::NoQuorum,
             "invalid_config" => ErrorKind::InvalidRequest,
             code => ErrorKind::from_code(code).unwrap_or(ErrorKind::Unsupported),
         };

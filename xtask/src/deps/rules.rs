@@ -162,7 +162,10 @@ const OURS: [(&str, &[&str]); 26] = [
 const FOR_TESTS: [(&str, &[&str]); 8] = [
     ("concord-node", &["concord-kv"]),
     ("concord-handle", &["concord-kv"]),
-    ("concord-kv", &["concord-core", "concord-net", "concord-raft"]),
+    (
+        "concord-kv",
+        &["concord-auth", "concord-core", "concord-net", "concord-raft"],
+    ),
     ("concord-core", &["concord-checks"]),
     ("concord-query", &["concord-checks"]),
     ("concord-raft", &["concord-checks"]),

@@ -1,6 +1,5 @@
 //! Tests of the start and the end of a node.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Runtime;
@@ -41,16 +40,16 @@ fn a_data_directory_can_be_opened_again_after_its_runtime_has_ended() {
 async fn a_temporary_directory_exists_until_the_node_has_stopped() {
     let config = Config::temporary();
     let path = config.data_dir.clone();
-    let temporary = Arc::downgrade(config.temporary.as_ref().unwrap());
     drop(Concord::open(config).await.unwrap());
     assert!(path.exists());
     let removed = async {
-        while temporary.strong_count() > 0 {
+        while path.exists() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(PATIENCE, removed).await.unwrap();
-    assert!(!path.exists());
+    tokio::time::timeout(PATIENCE, removed)
+        .await
+        .expect("the directory still exists");
 }
 
 #[tokio::test]

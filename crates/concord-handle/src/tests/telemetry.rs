@@ -2,7 +2,11 @@
 
 use std::sync::mpsc::{Receiver, channel};
 
+use std::sync::Arc;
 use std::time::Duration;
+
+use crate::cluster::Role;
+use crate::limits;
 
 use crate::telemetry::*;
 use crate::{Concord, Config, Error};

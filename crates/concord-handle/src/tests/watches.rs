@@ -1,12 +1,11 @@
 //! Internal properties: which watchers are woken, how much memory they hold, and that no mark is lost.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 
 use concord_core::ids::Revision;
 use concord_core::view::ChangeKind;
-use concord_query::watch::{Filter, Selector};
 use futures::Stream as _;
 use tempfile::TempDir;
 

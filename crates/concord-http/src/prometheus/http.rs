@@ -9,7 +9,7 @@ use std::time::Instant;
 use axum::http::{Method, StatusCode};
 use concord_raft::stats::{Counter, Histogram, HistogramCounts};
 
-use crate::routes::Routes;
+use crate::templates::Routes;
 use concord_kv::interface::counting_place;
 
 /// The number of separate sets of counters. Threads that count at the same time mostly use different ones.

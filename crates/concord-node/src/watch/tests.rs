@@ -1,25 +1,13 @@
 //! Internal properties: which watchers are woken, how much memory they hold, and that no mark is lost.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Wake, Waker};
 
 use concord_core::ids::Revision;
-use concord_core::view::ChangeKind;
 use concord_query::watch::{Filter, Selector};
-use futures::Stream as _;
 
 use super::shared_filter::SharedFilters;
 use super::slot::{Due, Slot};
-
-#[derive(Default)]
-struct Count(AtomicUsize);
-
-impl Wake for Count {
-    fn wake(self: Arc<Self>) {
-        self.0.fetch_add(1, Ordering::SeqCst);
-    }
-}
 
 /// Marks and takes run at the same time. Every marked revision is taken, in order. If a watcher finds no mark, there is
 /// no change for it up to the revision that it checked.

@@ -158,7 +158,7 @@ fn start_logging(config: &LoggingConfig) -> Result<(), CliError> {
     // By default, hides the warnings of rustls about connections from unknown hosts, and the line that openraft's timer
     // writes if the node stops while it starts.
     let filter = format!("rustls=error,openraft::core::tick=error,{}", config.filter);
-    let filter = EnvFilter::try_new(crate::config::log_filter::expanded(filter))
+    let filter = EnvFilter::try_new(crate::config::log_filter::expanded(&filter))
         .map_err(|e| CliError::Usage(format!("log filter `{}`: {e}", config.filter)))?;
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)

@@ -8,6 +8,7 @@
 )]
 
 mod access;
+mod application;
 mod audit;
 mod backups;
 mod bad_input;
@@ -35,12 +36,14 @@ mod membership;
 mod metrics;
 mod old_data;
 mod openapi;
+mod parameters;
 mod patience;
 mod protocol;
 mod queries;
 mod recipes;
 mod refused_bodies;
 mod released_requests;
+mod remote;
 mod restores;
 mod revisions;
 mod stopping;

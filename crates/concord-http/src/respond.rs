@@ -1,0 +1,9 @@
+//! Turns answers and errors into responses.
+
+pub(crate) mod answer;
+pub(crate) mod error;
+pub(crate) mod record;
+pub(crate) mod schema;
+pub(crate) mod sse;
+pub(crate) mod tag;
+pub(crate) mod value;

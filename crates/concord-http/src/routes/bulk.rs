@@ -1,0 +1,281 @@
+//! Bulk requests: many keys in one request. All changes have one revision, and one invalid item rejects the whole
+//! request.
+
+use std::collections::BTreeMap;
+
+use concord_api::{DurationBody, Format, ReadParams, RecordBody};
+use concord_core::Timestamp;
+use concord_core::ids::LeaseId;
+use concord_core::limits::BATCH_ITEMS_MAX;
+use concord_core::reply::RequestPart;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::extract::app::{App, CompressParams, WriteParams, revision};
+use crate::extract::body::{self, Json};
+use crate::extract::condition::NoConditions;
+use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
+use crate::extract::params::{Nothing, Query};
+use crate::respond::answer::ok;
+use crate::respond::error::ApiResult;
+use crate::respond::record::of_entry;
+use crate::respond::value::value_of;
+use crate::routes::docs::{ReadRefusals, WriteRefusals};
+use concord_kv::interface::batch_too_large;
+use concord_kv::write::Item;
+
+/// Values to store.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BulkPutBody {
+    /// Up to 500 items. If a key occurs more than once, the last item wins.
+    operations: Vec<BulkPutItem>,
+}
+
+/// A value to store.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct BulkPutItem {
+    /// The key.
+    key: String,
+    /// The value. A string is stored as text, any other JSON value as a document.
+    #[schema(value_type = Value)]
+    value: Box<RawValue>,
+    /// The time to live: whole seconds, or a text such as "1h30m". If it is null or missing, the key does not expire.
+    #[serde(default)]
+    #[schema(value_type = Option<DurationBody>)]
+    ttl: Option<Box<RawValue>>,
+    /// The lease to attach the key to, instead of a TTL.
+    #[serde(default)]
+    lease: Option<u64>,
+    /// The format to store the value in, if it differs from the rule for `value`.
+    #[serde(default)]
+    format: Option<Format>,
+}
+
+/// The result of a bulk request.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct BulkAnswer<T> {
+    /// The revision that the request created or read, or the current revision if it changed nothing.
+    revision: u64,
+    /// The result for each key.
+    results: BTreeMap<String, T>,
+}
+
+/// Rejects a request with too many items before any of them is checked.
+fn check_count(count: usize) -> ApiResult<()> {
+    if count > BATCH_ITEMS_MAX {
+        return Err(batch_too_large(count).into());
+    }
+    Ok(())
+}
+
+/// Reads all items. Rejects too many before it reads any of them.
+fn each<T, U>(items: Vec<T>, read: impl Fn(T) -> ApiResult<U>) -> ApiResult<Vec<U>> {
+    check_count(items.len())?;
+    body::each(RequestPart::Item, items, read)
+}
+
+/// Stores many values.
+#[utoipa::path(
+    post, path = "/api/v1/kv/bulk", tag = "kv",
+    params(CompressParams, WriteParams, IdempotencyParams),
+    request_body = BulkPutBody,
+    responses(
+        (status = 200, description = "All values were stored", body = crate::respond::answer::Ok<BulkAnswer<String>>),
+        WriteRefusals))]
+pub(crate) async fn put_many(
+    app: App,
+    Query(packing, common, _): Query<CompressParams, WriteParams>,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+    Json(body): Json<BulkPutBody>,
+) -> ApiResult {
+    let results = body
+        .operations
+        .iter()
+        .map(|item| (item.key.clone(), "ok"))
+        .collect();
+    let items = each(body.operations, |item| {
+        let mut ready = Item::new(&item.key, value_of(&item.value, item.format)?);
+        if let Some(ttl) = item.ttl {
+            ready = ready.ttl(body::ttl(&ttl)?);
+        }
+        if let Some(id) = item.lease {
+            ready = ready.lease(LeaseId::new(id));
+        }
+        Ok(ready)
+    })?;
+    let put = app.concord.put_many(items).compress(packing.compress);
+    let written = common.shape(&app, idempotency, put)?.await?;
+    let answer = BulkAnswer {
+        revision: written.revision.get(),
+        results,
+    };
+    ok(answer, written.revision)
+}
+
+/// The keys of a bulk request.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct KeysBody {
+    /// Up to 500 keys.
+    keys: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct BulkGetParams {
+    /// Add the remaining time to live of each key.
+    with_ttl: bool,
+    /// Read the state at this revision.
+    revision: Option<u64>,
+}
+
+/// Reads many keys at one revision.
+///
+/// The result of a key that does not exist is null.
+#[utoipa::path(
+    post, path = "/api/v1/kv/bulk/get", tag = "kv",
+    params(BulkGetParams, ReadParams),
+    request_body = KeysBody,
+    responses(
+        (status = 200, description = "The records that exist",
+            body = crate::respond::answer::Ok<BulkAnswer<Option<RecordBody>>>),
+        ReadRefusals))]
+pub(crate) async fn get_many(
+    app: App,
+    Query(params, common, _): Query<BulkGetParams, ReadParams>,
+    Json(body): Json<KeysBody>,
+) -> ApiResult {
+    check_count(body.keys.len())?;
+    let mut get = app.concord.get_many(&body.keys).plan(app.plan(&common)?);
+    if let Some(past) = revision("revision", params.revision)? {
+        get = get.revision(past);
+    }
+    let found = get.await?;
+    let results = body.keys.iter().zip(found.iter()).map(|(key, entry)| {
+        let record = entry.as_ref().map(|entry| {
+            let record = of_entry(key.as_bytes(), entry);
+            match params.with_ttl {
+                true => record.with_ttl(entry.expires_at(), found.now),
+                false => record,
+            }
+        });
+        (key.clone(), record)
+    });
+    let answer = BulkAnswer {
+        revision: found.revision.get(),
+        results: results.collect(),
+    };
+    ok(answer, found.revision)
+}
+
+/// The result of a bulk delete for one key.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct BulkDeleted {
+    /// Whether the key existed.
+    existed: bool,
+}
+
+/// Deletes many keys. Succeeds also if some of them do not exist.
+#[utoipa::path(
+    post, path = "/api/v1/kv/bulk/delete", tag = "kv",
+    params(WriteParams, IdempotencyParams),
+    request_body = KeysBody,
+    responses(
+        (status = 200, description = "The keys do not exist any more",
+            body = crate::respond::answer::Ok<BulkAnswer<BulkDeleted>>),
+        WriteRefusals))]
+pub(crate) async fn delete_many(
+    app: App,
+    Query(Nothing {}, common, _): Query<Nothing, WriteParams>,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+    Json(body): Json<KeysBody>,
+) -> ApiResult {
+    check_count(body.keys.len())?;
+    let deleted = common
+        .shape(&app, idempotency, app.concord.delete_many(&body.keys))?
+        .await?;
+    let mut results = BTreeMap::new();
+    for (key, existed) in body.keys.into_iter().zip(deleted.existed) {
+        // If a key occurs twice, the first result counts: the second delete finds nothing.
+        results.entry(key).or_insert(BulkDeleted { existed });
+    }
+    let answer = BulkAnswer {
+        revision: deleted.revision.get(),
+        results,
+    };
+    ok(answer, deleted.revision)
+}
+
+/// New times to live.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BulkTouchBody {
+    /// Up to 500 items. If a key occurs more than once, the last item wins.
+    operations: Vec<BulkTouchItem>,
+}
+
+/// A new time to live.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct BulkTouchItem {
+    /// The key.
+    key: String,
+    /// Whole seconds, or a text such as "1h30m"; null: the key no longer expires.
+    #[schema(value_type = Option<DurationBody>)]
+    ttl: Box<RawValue>,
+}
+
+/// The result of a bulk touch for one key.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct BulkTouched {
+    /// When the key expires, in milliseconds since 1970 by the cluster's clock. Null: never.
+    expires_at: Option<u64>,
+}
+
+/// Sets new times to live for many keys.
+///
+/// The result of a key that does not exist is null.
+#[utoipa::path(
+    post, path = "/api/v1/kv/bulk/touch", tag = "kv",
+    params(WriteParams, IdempotencyParams),
+    request_body = BulkTouchBody,
+    responses(
+        (status = 200, description = "The new times to live were set",
+            body = crate::respond::answer::Ok<BulkAnswer<Option<BulkTouched>>>),
+        WriteRefusals))]
+pub(crate) async fn touch_many(
+    app: App,
+    Query(Nothing {}, common, _): Query<Nothing, WriteParams>,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+    Json(body): Json<BulkTouchBody>,
+) -> ApiResult {
+    let keys: Vec<String> = body.operations.iter().map(|item| item.key.clone()).collect();
+    let items = each(body.operations, |item| {
+        let ttl = match item.ttl.get() {
+            "null" => None,
+            _ => Some(body::ttl(&item.ttl)?),
+        };
+        Ok((item.key, ttl))
+    })?;
+    let touched = common
+        .shape(&app, idempotency, app.concord.touch_all(items))?
+        .await?;
+    let results = keys.into_iter().zip(touched.expires_at).map(|(key, outcome)| {
+        let outcome = outcome.map(|expires_at| BulkTouched {
+            expires_at: expires_at.map(Timestamp::get),
+        });
+        (key, outcome)
+    });
+    let answer = BulkAnswer {
+        revision: touched.revision.get(),
+        results: results.collect(),
+    };
+    ok(answer, touched.revision)
+}

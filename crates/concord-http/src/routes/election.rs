@@ -1,0 +1,228 @@
+//! Requests for elections.
+
+use concord_api::{DurationBody, Format, HeldBody, ReadParams};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::ToSchema;
+
+use crate::extract::app::App;
+use crate::extract::body::Json;
+use crate::extract::condition::NoConditions;
+use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
+use crate::extract::params::{NoQuery, Nothing, Query};
+use crate::respond::answer::ok;
+use crate::respond::error::ApiResult;
+use crate::respond::value::value_of;
+use crate::routes::docs::{ReadRefusals, WriteRefusals};
+use crate::routes::hold::{self, HolderBody, LeaseOfBody, LeaseOfParams, NamesParams, PathName, Wish};
+use concord_kv::interface::recipes::{Application, Kind, Place};
+use concord_kv::txn::key;
+use concord_kv::{Error, ErrorKind};
+
+/// The parameters for joining an election as a candidate.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CampaignBody {
+    /// The value that the leader publishes. A string is text, any other JSON value is a document.
+    #[schema(value_type = Value)]
+    value: Box<RawValue>,
+    /// The format of the value, if it differs from the rule for `value`.
+    #[serde(default)]
+    format: Option<Format>,
+    /// The TTL of the lease that is created for the candidate: whole seconds, or a text such as "30s". Default: 10 s.
+    #[serde(default)]
+    #[schema(value_type = Option<DurationBody>)]
+    ttl: Option<Box<RawValue>>,
+    /// An existing lease of the caller, used instead of a new one. The caller then stays a candidate when `wait` is
+    /// over, and keeps its place if it sends the request again.
+    #[serde(default)]
+    lease: Option<u64>,
+    /// The maximum time to wait for the leadership, such as "30s", up to "10m". Without it, the request does not
+    /// wait.
+    #[serde(default)]
+    wait: Option<String>,
+}
+
+/// Joins an election as a candidate, and returns when the candidate leads.
+///
+/// If another candidate leads, the request fails with 412 `condition_failed`. `holder` and `token` in the details are
+/// its lease and its fencing token.
+#[utoipa::path(
+    post, path = "/api/v1/elections/{name}", tag = "elections",
+    params(("name" = String, Path, description = "The name, percent-encoded"), IdempotencyParams),
+    request_body = CampaignBody,
+    responses(
+        (status = 200, description = "The caller is the leader", body = crate::respond::answer::Ok<HeldBody>),
+        WriteRefusals))]
+pub(crate) async fn campaign(
+    app: App,
+    PathName(name): PathName,
+    _: NoQuery,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+    Json(body): Json<CampaignBody>,
+) -> ApiResult {
+    let wish = Wish {
+        value: value_of(&body.value, body.format)?,
+        ttl: body.ttl,
+        lease: body.lease,
+        wait: body.wait,
+        idempotency,
+    };
+    hold::take(&app, Kind::Election, name, wish).await
+}
+
+/// A new value of the leader.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ProclaimBody {
+    /// The lease of the leader.
+    lease: u64,
+    /// The new value that the leader publishes. A string is text, any other JSON value is a document.
+    #[schema(value_type = Value)]
+    value: Box<RawValue>,
+    /// The format of the value, if it differs from the rule for `value`.
+    #[serde(default)]
+    format: Option<Format>,
+}
+
+/// The result of publishing a value.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ProclaimedBody {
+    /// The revision that the write created.
+    revision: u64,
+}
+
+/// Changes the value that the leader publishes. Fails with 412 `condition_failed` if the lease does not lead.
+#[utoipa::path(
+    put, path = "/api/v1/elections/{name}", tag = "elections",
+    params(("name" = String, Path, description = "The name, percent-encoded"), IdempotencyParams),
+    request_body = ProclaimBody,
+    responses(
+        (status = 200, description = "The new value was published", body = crate::respond::answer::Ok<ProclaimedBody>),
+        WriteRefusals))]
+pub(crate) async fn proclaim(
+    app: App,
+    PathName(name): PathName,
+    _: NoQuery,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+    Json(body): Json<ProclaimBody>,
+) -> ApiResult {
+    let value = value_of(&body.value, body.format)?;
+    let lease = hold::lease_id(body.lease)?;
+    let application = Application::new(&app.concord, Place::new(Kind::Election, name.clone()));
+    let leader = application.line().await?.into_first();
+    let not_leading = || {
+        let message = format!("lease {lease} does not belong to the leader of `{name}`");
+        Error::new(ErrorKind::ConditionFailed, message).with("lease", lease.get())
+    };
+    let leader = leader
+        .filter(|leader| leader.lease == lease)
+        .ok_or_else(not_leading)?;
+    // The first candidate stays first until its key is deleted.
+    let leads = key(&leader.key).create_revision().is(leader.token);
+    let put = key(&leader.key).put(value).lease(lease);
+    let done = idempotency.name(app.concord.txn().when(leads).then(put)).await?;
+    if !done.succeeded {
+        return Err(not_leading().into());
+    }
+    let answer = ProclaimedBody {
+        revision: done.revision.get(),
+    };
+    ok(answer, done.revision)
+}
+
+/// Renews the lease of the leader or of another candidate.
+#[utoipa::path(
+    post, path = "/api/v1/elections/{name}/keep_alive", tag = "elections",
+    params(("name" = String, Path, description = "The name, percent-encoded")),
+    request_body = LeaseOfBody,
+    responses(
+        (status = 200, description = "The lease was renewed", body = crate::respond::answer::Ok<HeldBody>),
+        WriteRefusals))]
+pub(crate) async fn keep_alive(
+    app: App,
+    PathName(name): PathName,
+    _: NoQuery,
+    _: NoConditions,
+    _: IdempotencyHeader,
+    Json(body): Json<LeaseOfBody>,
+) -> ApiResult {
+    hold::keep_alive(&app, Kind::Election, &name, body.lease).await
+}
+
+/// Resigns as the leader, or withdraws a candidate. The lease is revoked if no other key is attached to it.
+#[utoipa::path(
+    delete, path = "/api/v1/elections/{name}", tag = "elections",
+    params(("name" = String, Path, description = "The name, percent-encoded"), LeaseOfParams, IdempotencyParams),
+    responses(
+        (status = 200, description = "The caller is no longer a candidate",
+            body = crate::respond::answer::Ok<hold::ReleasedBody>),
+        WriteRefusals))]
+pub(crate) async fn resign(
+    app: App,
+    PathName(name): PathName,
+    Query(params, ..): Query<LeaseOfParams>,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+) -> ApiResult {
+    let held = Place::new(Kind::Election, name.clone())?.key("", hold::lease_id(params.lease)?);
+    hold::release(&app, &name, &held, params.lease, idempotency).await
+}
+
+/// Returns the leader and the other candidates, in order.
+#[utoipa::path(
+    get, path = "/api/v1/elections/{name}", tag = "elections",
+    params(("name" = String, Path, description = "The name, percent-encoded"), ReadParams),
+    responses(
+        (status = 200, description = "The leader and the other candidates. Also returned if there are none",
+            body = crate::respond::answer::Ok<hold::LineBody>),
+        ReadRefusals))]
+pub(crate) async fn show(
+    app: App,
+    PathName(name): PathName,
+    Query(Nothing {}, common, _): Query<Nothing, ReadParams>,
+) -> ApiResult {
+    hold::show(&app, Kind::Election, name, &common).await
+}
+
+/// Lists the elections that have a leader, in the order of their names.
+#[utoipa::path(
+    get, path = "/api/v1/elections", tag = "elections",
+    params(NamesParams, ReadParams),
+    responses(
+        (status = 200, description = "A page of elections", body = crate::respond::answer::Ok<hold::NamesAnswer>),
+        ReadRefusals))]
+pub(crate) async fn list(app: App, Query(params, common, _): Query<NamesParams, ReadParams>) -> ApiResult {
+    hold::names(&app, Kind::Election, params, &common).await
+}
+
+/// The data of a `leader` event.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct LeaderBody<'a> {
+    /// The leader. Null: the election has no candidate.
+    leader: Option<HolderBody<'a>>,
+}
+
+/// Streams the leader of an election.
+///
+/// The first `leader` event contains the current leader. Another one follows each time the leader or its value
+/// changes. `progress` events are a sign of life.
+#[utoipa::path(
+    get, path = "/api/v1/elections/{name}/observe", tag = "elections",
+    params(("name" = String, Path, description = "The name, percent-encoded")),
+    responses(
+        (status = 200, description = "A stream of events, until the client disconnects",
+            body = LeaderBody, content_type = "text/event-stream"),
+        ReadRefusals))]
+pub(crate) async fn observe(app: App, PathName(name): PathName, _: NoQuery) -> ApiResult {
+    let leaders = app.concord.election(name).observe()?;
+    let show = |leader: &Option<concord_kv::recipes::Holder>| {
+        let body = LeaderBody {
+            leader: leader.as_ref().map(HolderBody::new),
+        };
+        serde_json::to_vec(&body).unwrap_or_default()
+    };
+    Ok(hold::stream_of("leader", leaders, app.concord.revision(), show))
+}

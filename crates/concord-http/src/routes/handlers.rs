@@ -1,0 +1,177 @@
+//! Calls the handler of a request.
+//!
+//! Requests for a single key are most of the load, and skip the router. It would decode the path once more, and box and
+//! copy the request several times, which costs as much as reading the key.
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use axum::http::{Method, Request};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::future::RouteFuture;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Either};
+use tower::Service as _;
+
+use crate::extract::app::App;
+use crate::respond::error::ApiResult;
+use crate::routes::KEYS;
+use crate::routes::kv;
+
+/// The handlers of a listener.
+#[derive(Clone, Debug)]
+pub(crate) struct Handlers {
+    router: Router,
+    /// Whether the router has the routes for a single key.
+    has_keys: bool,
+}
+
+/// The response to a request that is being handled.
+pub(crate) struct Answering(Either<Handled, RouteFuture<Infallible>>);
+
+impl Future for Answering {
+    type Output = Result<Response, Infallible>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        match &mut self.0 {
+            Either::Left(direct) => direct
+                .as_mut()
+                .poll(context)
+                .map(|answer| Ok(answer.into_response())),
+            Either::Right(routed) => Pin::new(routed).poll(context),
+        }
+    }
+}
+
+/// A request for a single key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Direct {
+    Get,
+    Put,
+    Delete,
+}
+
+impl Direct {
+    fn of(method: &Method, path: &str) -> Option<Self> {
+        let key = path.strip_prefix(KEYS)?;
+        // `bulk` has handlers of its own. The router answers a path that is malformed.
+        if key.is_empty() || key == "bulk" || key.bytes().any(|byte| byte == b'/') {
+            return None;
+        }
+        match *method {
+            Method::GET => Some(Self::Get),
+            Method::PUT => Some(Self::Put),
+            Method::DELETE => Some(Self::Delete),
+            _ => None,
+        }
+    }
+}
+
+impl Handlers {
+    /// Returns the handlers of the main listener.
+    pub(crate) const fn all(router: Router) -> Self {
+        Self {
+            router,
+            has_keys: true,
+        }
+    }
+
+    /// Returns the handlers of a listener that serves no keys.
+    pub(crate) const fn without_keys(router: Router) -> Self {
+        Self {
+            router,
+            has_keys: false,
+        }
+    }
+
+    /// Handles a request on behalf of its caller.
+    // Not `async`, and with a future for each kind of request, so that a read does not need the memory of a write.
+    pub(crate) fn call(&self, app: App, mut request: Request<Body>) -> Answering {
+        let direct = Direct::of(request.method(), request.uri().path()).filter(|_| self.has_keys);
+        let handled = match direct {
+            Some(Direct::Get) => get(app, request),
+            Some(Direct::Put) => put(app, request),
+            Some(Direct::Delete) => delete(app, request),
+            None => {
+                request.extensions_mut().insert(app);
+                return Answering(Either::Right(self.router.clone().call(request)));
+            }
+        };
+        Answering(Either::Left(
+            handled.unwrap_or_else(|refused| Box::pin(ready(Err(refused)))),
+        ))
+    }
+}
+
+type Handled = BoxFuture<'static, ApiResult>;
+
+// These functions read the request before they create the future, which would otherwise have room for all of it.
+
+fn get(app: App, request: Request<Body>) -> ApiResult<Handled> {
+    let (mut parts, _) = request.into_parts();
+    let key = extract(&mut parts)?;
+    let query = extract(&mut parts)?;
+    let Ok(wanted) = extract(&mut parts);
+    Ok(Box::pin(kv::get(app, key, query, wanted)))
+}
+
+fn put(app: App, request: Request<Body>) -> ApiResult<Handled> {
+    let (mut parts, body) = request.into_parts();
+    let key = extract(&mut parts)?;
+    let query = extract(&mut parts)?;
+    let conditions = extract(&mut parts)?;
+    let idempotency = extract(&mut parts)?;
+    let Ok(declared) = extract(&mut parts);
+    Ok(Box::pin(kv::put(
+        app,
+        key,
+        query,
+        conditions,
+        idempotency,
+        declared,
+        body,
+    )))
+}
+
+fn delete(app: App, request: Request<Body>) -> ApiResult<Handled> {
+    let (mut parts, _) = request.into_parts();
+    let key = extract(&mut parts)?;
+    let query = extract(&mut parts)?;
+    let conditions = extract(&mut parts)?;
+    let idempotency = extract(&mut parts)?;
+    Ok(Box::pin(kv::delete(app, key, query, conditions, idempotency)))
+}
+
+fn extract<T: FromRequestParts<()>>(parts: &mut Parts) -> Result<T, T::Rejection> {
+    let extracted = T::from_request_parts(parts, &()).now_or_never();
+    extracted.expect("the parts of a request are complete, so nothing waits for them")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_requests_for_a_single_key_skip_the_router() {
+        for (method, path, direct) in [
+            (Method::GET, "/api/v1/kv/a", Some(Direct::Get)),
+            (Method::PUT, "/api/v1/kv/a%2Fb", Some(Direct::Put)),
+            (Method::DELETE, "/api/v1/kv/bulky", Some(Direct::Delete)),
+            (Method::HEAD, "/api/v1/kv/a", None),
+            (Method::POST, "/api/v1/kv/a", None),
+            (Method::GET, "/api/v1/kv/bulk", None),
+            (Method::GET, "/api/v1/kv/a/ttl", None),
+            (Method::GET, "/api/v1/kv/", None),
+            (Method::GET, "/api/v1/kv", None),
+            (Method::GET, "/metrics", None),
+        ] {
+            assert_eq!(Direct::of(&method, path), direct, "{method} {path}");
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Liveness and readiness, for probes and load balancers.
+
+use axum::http::header::ACCESS_CONTROL_REQUEST_METHOD;
+use axum::http::{Method, Request};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::extract::app::App;
+use crate::respond::answer::ok;
+use crate::respond::error::{ApiError, ApiResult};
+use concord_kv::ErrorKind;
+
+const PROBES: [&str; 4] = ["/health", "/ready", "/api/v1/health", "/api/v1/ready"];
+
+/// Lets a probe answer `OPTIONS` like `GET`: some load balancers check with this method. The preflight request of a
+/// browser stays as it is.
+pub(crate) fn treat_options_as_get<B>(request: &mut Request<B>) {
+    if request.method() == Method::OPTIONS
+        && PROBES.contains(&request.uri().path())
+        && !request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD)
+    {
+        *request.method_mut() = Method::GET;
+    }
+}
+
+/// The result of a liveness probe.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct HealthAnswer {
+    /// Always `alive`.
+    health: &'static str,
+}
+
+/// The result of a readiness probe.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ReadyAnswer {
+    /// Always true.
+    ready: bool,
+}
+
+/// Returns 200 while the process responds. It does not check the cluster: see `/ready`.
+#[utoipa::path(get, path = "/health", tag = "health",
+    responses((status = 200, description = "Alive", body = crate::respond::answer::Ok<HealthAnswer>)))]
+pub(crate) async fn health(app: App) -> ApiResult {
+    alive(&app)
+}
+
+/// The same as `/health`.
+#[utoipa::path(get, path = "/api/v1/health", tag = "health",
+    responses((status = 200, description = "Alive", body = crate::respond::answer::Ok<HealthAnswer>)))]
+pub(crate) async fn api_health(app: App) -> ApiResult {
+    alive(&app)
+}
+
+/// Returns 200 if the node is ready.
+///
+/// A node is ready if it has a leader with a majority, has caught up and has space on its disk. With authentication,
+/// the first token must exist too.
+#[utoipa::path(get, path = "/ready", tag = "health",
+    responses(
+        (status = 200, description = "Ready", body = crate::respond::answer::Ok<ReadyAnswer>),
+        (status = 503, description = "Not ready, with the reason", body = concord_api::ErrorBody)))]
+pub(crate) async fn ready(app: App) -> ApiResult {
+    readiness(&app)
+}
+
+/// The same as `/ready`.
+#[utoipa::path(get, path = "/api/v1/ready", tag = "health",
+    responses(
+        (status = 200, description = "Ready", body = crate::respond::answer::Ok<ReadyAnswer>),
+        (status = 503, description = "Not ready, with the reason", body = concord_api::ErrorBody)))]
+pub(crate) async fn api_ready(app: App) -> ApiResult {
+    readiness(&app)
+}
+
+fn alive(app: &App) -> ApiResult {
+    ok(HealthAnswer { health: "alive" }, app.concord.revision())
+}
+
+fn readiness(app: &App) -> ApiResult {
+    match app.concord.readiness().reason() {
+        None => ok(ReadyAnswer { ready: true }, app.concord.revision()),
+        Some(reason) => {
+            Err(ApiError::new(ErrorKind::NotReady, format!("not ready: {reason}")).with("reason", reason))
+        }
+    }
+}

@@ -1,0 +1,431 @@
+//! Requests for secondary indexes.
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use concord_api::{Order, ReadParams, RecordBody};
+use concord_core::ids::Revision;
+use concord_core::index::{IndexProgress, IndexStatus};
+use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
+use concord_query::IndexCursor;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as JsonValue;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::decode::percent_decode;
+use crate::extract::app::{App, WriteParams, revision, segment};
+use crate::extract::body::Json;
+use crate::extract::condition::NoConditions;
+use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
+use crate::extract::params::{Nothing, Query};
+use crate::respond::answer::ok;
+use crate::respond::error::{ApiError, ApiResult};
+use crate::respond::record::in_page;
+use crate::routes::docs::{ReadRefusals, WriteRefusals};
+use crate::routes::scan::limit;
+use concord_kv::Error;
+use concord_kv::index::{IndexValue, Lookup};
+use concord_kv::limits::SCAN_PAGE_DEFAULT;
+
+/// The name of the index in the path, percent-decoded.
+#[derive(Debug)]
+pub(crate) struct PathIndex(String);
+
+impl<S: Sync> FromRequestParts<S> for PathIndex {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> ApiResult<Self> {
+        let name = percent_decode(segment(parts, 1), false)
+            .map_err(|malformed| ApiError::invalid_request(format!("index name {}", malformed.reason())))?;
+        Ok(Self(name.into_owned()))
+    }
+}
+
+/// An index to create.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CreateIndexBody {
+    /// The name of the index, 1 to 255 bytes.
+    name: String,
+    /// A path into documents, such as `$.email` or `$.tags[*]`, or an expression.
+    extractor: String,
+    /// Index only keys with this prefix.
+    #[serde(default)]
+    prefix: String,
+    /// Whether two records cannot have the same value.
+    #[serde(default)]
+    unique: bool,
+    /// Whether the existing records are added. Default: true.
+    #[serde(default = "yes")]
+    fill: bool,
+}
+
+const fn yes() -> bool {
+    true
+}
+
+/// The result of a change to an index.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct IndexChangeAnswer {
+    /// The current revision. Changes to an index do not create one.
+    revision: u64,
+}
+
+fn changed(revision: Revision) -> ApiResult {
+    let answer = IndexChangeAnswer {
+        revision: revision.get(),
+    };
+    ok(answer, revision)
+}
+
+/// Creates an index.
+#[utoipa::path(
+    post, path = "/api/v1/indexes", tag = "indexes",
+    params(WriteParams, IdempotencyParams),
+    request_body = CreateIndexBody,
+    responses(
+        (status = 200, description = "The index was created. With `fill`, it is filled in the background",
+            body = crate::respond::answer::Ok<IndexChangeAnswer>),
+        WriteRefusals))]
+pub(crate) async fn create(
+    app: App,
+    Query(Nothing {}, common, _): Query<Nothing, WriteParams>,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+    Json(body): Json<CreateIndexBody>,
+) -> ApiResult {
+    let mut create = app
+        .concord
+        .create_index(&body.name, &body.extractor)
+        .prefix(body.prefix);
+    if body.unique {
+        create = create.unique();
+    }
+    if !body.fill {
+        create = create.without_existing();
+    }
+    let revision = common.shape(&app, idempotency, create)?.await?;
+    changed(revision)
+}
+
+/// Deletes an index.
+#[utoipa::path(
+    delete, path = "/api/v1/indexes/{name}", tag = "indexes",
+    params(("name" = String, Path, description = "The index"), WriteParams, IdempotencyParams),
+    responses(
+        (status = 200, description = "The index was deleted", body = crate::respond::answer::Ok<IndexChangeAnswer>),
+        WriteRefusals))]
+pub(crate) async fn drop_index(
+    app: App,
+    PathIndex(name): PathIndex,
+    Query(Nothing {}, common, _): Query<Nothing, WriteParams>,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+) -> ApiResult {
+    let revision = common
+        .shape(&app, idempotency, app.concord.drop_index(name))?
+        .await?;
+    changed(revision)
+}
+
+/// Empties an index and fills it again.
+#[utoipa::path(
+    post, path = "/api/v1/indexes/{name}/reindex", tag = "indexes",
+    params(("name" = String, Path, description = "The index"), WriteParams, IdempotencyParams),
+    responses(
+        (status = 200, description = "The index is being filled again",
+            body = crate::respond::answer::Ok<IndexChangeAnswer>),
+        WriteRefusals))]
+pub(crate) async fn reindex(
+    app: App,
+    PathIndex(name): PathIndex,
+    Query(Nothing {}, common, _): Query<Nothing, WriteParams>,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+) -> ApiResult {
+    let revision = common
+        .shape(&app, idempotency, app.concord.reindex(name))?
+        .await?;
+    changed(revision)
+}
+
+/// An index.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = Index)]
+pub(crate) struct IndexBody {
+    /// The name of the index.
+    name: String,
+    /// The path or expression that selects the indexed values.
+    extractor: String,
+    /// The prefix of the indexed keys. Empty: all keys.
+    prefix: String,
+    /// Whether two records cannot have the same value.
+    unique: bool,
+    /// `ready`: complete. `filling`: existing records are being added. `partial`: contains only records written after
+    /// `since_revision`. `failed`: see `failure`.
+    state: &'static str,
+    /// For `failed`: `duplicate` if two records have the same value in a unique index, or `store_full` if the entries
+    /// exceed the limit of the store.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<&'static str>,
+    /// For `filling`: the number of keys that were processed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keys_visited: Option<u64>,
+    /// For `partial`: the revision after which records are indexed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    since_revision: Option<u64>,
+    /// For the failure `duplicate`: the key of the second record with the same value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duplicate: Option<String>,
+    /// The number of index entries.
+    entries: u64,
+}
+
+impl IndexBody {
+    fn new(status: &IndexStatus) -> Self {
+        let definition = &status.definition;
+        let (mut keys_visited, mut since_revision, mut duplicate) = (None, None, None);
+        let mut failure = None;
+        let state = match &status.progress {
+            IndexProgress::Ready => "ready",
+            IndexProgress::Filling { keys } => {
+                keys_visited = Some(*keys);
+                "filling"
+            }
+            IndexProgress::WritesSince(since) => {
+                since_revision = Some(since.get());
+                "partial"
+            }
+            IndexProgress::Failed { .. } if status.lacks_room => {
+                failure = Some("store_full");
+                "failed"
+            }
+            IndexProgress::Failed { duplicate: key } => {
+                failure = Some("duplicate");
+                duplicate = Some(key.to_string());
+                "failed"
+            }
+        };
+        Self {
+            name: definition.name().to_string(),
+            extractor: definition.extractor().to_string(),
+            prefix: String::from_utf8_lossy(definition.prefix()).into_owned(),
+            unique: definition.is_unique(),
+            state,
+            failure,
+            keys_visited,
+            since_revision,
+            duplicate,
+            entries: u64::try_from(status.entries).unwrap_or(u64::MAX),
+        }
+    }
+}
+
+/// All indexes.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct IndexListAnswer {
+    /// The indexes, in the order of their names.
+    indexes: Vec<IndexBody>,
+}
+
+/// Lists all indexes.
+#[utoipa::path(
+    get, path = "/api/v1/indexes", tag = "indexes",
+    params(ReadParams),
+    responses(
+        (status = 200, description = "All indexes", body = crate::respond::answer::Ok<IndexListAnswer>),
+        ReadRefusals))]
+pub(crate) async fn list(app: App, Query(Nothing {}, common, _): Query<Nothing, ReadParams>) -> ApiResult {
+    let found = app.concord.indexes().plan(app.plan(&common)?).await?;
+    let answer = IndexListAnswer {
+        indexes: found.iter().map(IndexBody::new).collect(),
+    };
+    ok(answer, found.revision)
+}
+
+/// Returns an index and its state.
+#[utoipa::path(
+    get, path = "/api/v1/indexes/{name}", tag = "indexes",
+    params(("name" = String, Path, description = "The index"), ReadParams),
+    responses(
+        (status = 200, description = "The index", body = crate::respond::answer::Ok<IndexBody>),
+        ReadRefusals))]
+pub(crate) async fn show(
+    app: App,
+    PathIndex(name): PathIndex,
+    Query(Nothing {}, common, _): Query<Nothing, ReadParams>,
+) -> ApiResult {
+    let found = app.concord.index(name).plan(app.plan(&common)?).await?;
+    ok(IndexBody::new(&found), found.revision)
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct LookupParams {
+    /// Only records with this value: a JSON string, number or bool. Cannot be combined with bounds.
+    value: Option<String>,
+    /// Only values from this one on (included).
+    from: Option<String>,
+    /// Only values after this one (excluded).
+    after: Option<String>,
+    /// Only values up to this one (included).
+    upto: Option<String>,
+    /// Only values before this one (excluded).
+    before: Option<String>,
+    /// The number of records on a page, 1 to 10,000. Default: 1,000.
+    limit: Option<u64>,
+    /// Continue after an earlier page: its `next_cursor`. The other parameters must be the same.
+    cursor: Option<String>,
+    /// `asc` (default) or `desc`.
+    #[param(inline)]
+    order: Option<Order>,
+    /// Return the records without their values.
+    keys_only: bool,
+    /// Add the remaining time to live of each key.
+    with_ttl: bool,
+    /// Read the state at this revision. Cannot be combined with `cursor`, which contains a revision.
+    revision: Option<u64>,
+}
+
+/// A page of a lookup.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct LookupAnswer<'a> {
+    /// The records, in the order of their indexed values.
+    items: Vec<RecordBody<'a>>,
+    /// The number of records on this page.
+    count: u64,
+    /// The `cursor` of the next page. Null on the last page. A page can be short without being the last.
+    next_cursor: Option<String>,
+    /// The revision that the page shows. It is the same for all pages of a lookup.
+    revision: u64,
+}
+
+/// Finds records by an indexed value or a range of values. All pages of a lookup show the same revision.
+#[utoipa::path(
+    get, path = "/api/v1/indexes/{name}/lookup", tag = "indexes",
+    params(("name" = String, Path, description = "The index"), LookupParams, ReadParams),
+    responses(
+        (status = 200, description = "A page of records", body = crate::respond::answer::Ok<LookupAnswer>),
+        ReadRefusals))]
+pub(crate) async fn lookup(
+    app: App,
+    PathIndex(name): PathIndex,
+    Query(params, common, _): Query<LookupParams, ReadParams>,
+) -> ApiResult {
+    let limit = limit(params.limit, SCAN_PAGE_DEFAULT as u64, SCAN_PAGE_RECORDS_MAX)?;
+    let lookup = app.concord.lookup(name).limit(limit).plan(app.plan(&common)?);
+    let mut lookup = within(lookup, &params)?;
+    if params.order == Some(Order::Desc) {
+        lookup = lookup.descending();
+    }
+    if params.keys_only {
+        lookup = lookup.keys_only();
+    }
+    if let Some(cursor) = &params.cursor {
+        lookup = lookup.cursor(cursor.parse::<IndexCursor>().map_err(Error::from)?);
+    }
+    if let Some(past) = revision("revision", params.revision)? {
+        lookup = lookup.revision(past);
+    }
+    let page = lookup.await?;
+    let items = page
+        .records
+        .iter()
+        .map(|record| in_page(record, params.keys_only, params.with_ttl.then_some(page.now)));
+    let answer = LookupAnswer {
+        items: items.collect(),
+        count: u64::try_from(page.records.len()).unwrap_or(u64::MAX),
+        next_cursor: page.cursor.as_ref().map(ToString::to_string),
+        revision: page.revision.get(),
+    };
+    ok(answer, page.revision)
+}
+
+fn within<'a>(mut lookup: Lookup<'a>, params: &LookupParams) -> ApiResult<Lookup<'a>> {
+    let bounds = [&params.from, &params.after, &params.upto, &params.before];
+    if params.value.is_some() && bounds.iter().any(|bound| bound.is_some()) {
+        return Err(ApiError::invalid_request(
+            "value cannot be combined with from, after, upto or before",
+        ));
+    }
+    for (first, second, names) in [
+        (&params.from, &params.after, "from and after"),
+        (&params.upto, &params.before, "upto and before"),
+    ] {
+        if first.is_some() && second.is_some() {
+            return Err(ApiError::invalid_request(format!("{names} cannot be combined")));
+        }
+    }
+    if let Some(text) = &params.value {
+        lookup = lookup.equal(value_of("value", text)?);
+    }
+    if let Some(text) = &params.from {
+        lookup = lookup.from(value_of("from", text)?);
+    }
+    if let Some(text) = &params.after {
+        lookup = lookup.after(value_of("after", text)?);
+    }
+    if let Some(text) = &params.upto {
+        lookup = lookup.upto(value_of("upto", text)?);
+    }
+    if let Some(text) = &params.before {
+        lookup = lookup.before(value_of("before", text)?);
+    }
+    Ok(lookup)
+}
+
+/// Reads a value from the query, where it is written as JSON.
+fn value_of(name: &'static str, text: &str) -> ApiResult<IndexValue> {
+    let refused = || {
+        let message = format!(
+            "query parameter `{name}` must be a JSON string, number or bool such as \"a\" or 7, not `{text:.40}`"
+        );
+        ApiError::invalid_request(message).with("parameter", name.to_owned())
+    };
+    let value: JsonValue = serde_json::from_str(text).map_err(|_| refused())?;
+    Ok(match value {
+        JsonValue::Bool(value) => value.into(),
+        JsonValue::String(value) => value.into(),
+        JsonValue::Number(number) => match (number.as_i64(), number.as_u64(), number.as_f64()) {
+            (Some(value), _, _) => value.into(),
+            (None, Some(value), _) => value.into(),
+            // Reject an integer with more than 64 bits instead of rounding it.
+            (None, None, Some(value)) if text.contains(['.', 'e', 'E']) => value.into(),
+            (None, None, _) => return Err(refused()),
+        },
+        JsonValue::Null | JsonValue::Array(_) | JsonValue::Object(_) => return Err(refused()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use concord_core::expr::Literal;
+
+    use super::*;
+
+    fn read(text: &str) -> Option<IndexValue> {
+        value_of("value", text).ok()
+    }
+
+    #[test]
+    fn values_are_json_scalars_and_exact() {
+        assert_eq!(read("\"a\""), Some("a".into()));
+        assert_eq!(read("7"), Some(7_i64.into()));
+        assert_eq!(read("18446744073709551615"), Some(u64::MAX.into()));
+        assert_eq!(read("1.5"), Some(1.5.into()));
+        assert_eq!(read("true"), Some(Literal::Bool(true).into()));
+        for text in [
+            "a",
+            "",
+            "null",
+            "[1]",
+            "{}",
+            "NaN",
+            "1e999",
+            "18446744073709551616",
+            "7 8",
+        ] {
+            assert_eq!(read(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Requests for a single key: touch, increment, TTL and history.
+
+use concord_api::{
+    IncrementAnswer, IncrementBody, Order, ReadParams, RecordBody, TouchAnswer, TouchBody, TtlBody,
+};
+use concord_core::ids::Revision;
+use concord_core::limits::HISTORY_PAGE_MAX;
+use concord_core::view::{ChangeKind, Version};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::extract::app::{App, PathKey, WriteParams, revision};
+use crate::extract::body::{self, Json, MaybeJson};
+use crate::extract::condition::NoConditions;
+use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
+use crate::extract::params::{Nothing, Query};
+use crate::respond::answer::{momentary, ok, tagged};
+use crate::respond::error::{ApiError, ApiResult};
+use crate::routes::docs::{ReadRefusals, WriteRefusals};
+use concord_kv::ErrorKind;
+use concord_kv::interface::key_not_found;
+
+/// The default number of versions on a page.
+const HISTORY_PAGE_DEFAULT: u64 = 100;
+
+/// Sets a new time to live for a key.
+#[utoipa::path(
+    post, path = "/api/v1/kv/{key}/touch", tag = "kv",
+    params(("key" = String, Path, description = "The key, percent-encoded"), WriteParams, IdempotencyParams),
+    request_body = TouchBody,
+    responses(
+        (status = 200, description = "The new time to live was set", body = crate::respond::answer::Ok<TouchAnswer>),
+        WriteRefusals))]
+pub(crate) async fn touch(
+    app: App,
+    key: PathKey,
+    Query(Nothing {}, common, _): Query<Nothing, WriteParams>,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+    Json(body): Json<TouchBody>,
+) -> ApiResult {
+    let Some(written) = body.ttl else {
+        return Err(ApiError::invalid_request("field `ttl` is missing").with("field", "ttl".to_owned()));
+    };
+    let touch = if written.get() == "null" {
+        app.concord.persist(&key)
+    } else {
+        app.concord.touch(&key, body::ttl(&written)?)
+    };
+    let touched = common.shape(&app, idempotency, touch)?.await?;
+    let answer = TouchAnswer {
+        revision: touched.revision.get(),
+        expires_at: touched.expires_at.map(concord_core::Timestamp::get),
+    };
+    ok(answer, touched.revision)
+}
+
+/// Adds to a 64-bit integer. A key that does not exist counts as 0.
+#[utoipa::path(
+    post, path = "/api/v1/kv/{key}/increment", tag = "kv",
+    params(("key" = String, Path, description = "The key, percent-encoded"), WriteParams, IdempotencyParams),
+    request_body(content = IncrementBody, description = "May be empty: adds 1"),
+    responses(
+        (status = 200, description = "The number was changed", body = crate::respond::answer::Ok<IncrementAnswer>),
+        WriteRefusals))]
+pub(crate) async fn increment(
+    app: App,
+    key: PathKey,
+    Query(Nothing {}, common, _): Query<Nothing, WriteParams>,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+    MaybeJson(body): MaybeJson<IncrementBody>,
+) -> ApiResult {
+    let delta = match body.delta {
+        None => 1,
+        Some(written) => written.get().parse().map_err(|_| {
+            ApiError::new(
+                ErrorKind::InvalidValue,
+                format!(
+                    "delta must be a whole number of 64 bits, not {:.40}",
+                    written.get()
+                ),
+            )
+        })?,
+    };
+    let mut increment = common.shape(&app, idempotency, app.concord.increment(&key, delta))?;
+    if let Some(written) = body.ttl {
+        increment = increment.ttl(body::ttl(&written)?);
+    }
+    let done = increment.await?;
+    let answer = IncrementAnswer {
+        value: done.value,
+        revision: done.revision.get(),
+    };
+    Ok(tagged(ok(answer, done.revision)?, done.revision))
+}
+
+/// Returns the remaining time to live of a key.
+#[utoipa::path(
+    get, path = "/api/v1/kv/{key}/ttl", tag = "kv",
+    params(("key" = String, Path, description = "The key, percent-encoded"), ReadParams),
+    responses(
+        (status = 200, description = "The remaining time to live", body = crate::respond::answer::Ok<TtlBody>),
+        ReadRefusals))]
+pub(crate) async fn ttl(
+    app: App,
+    key: PathKey,
+    Query(Nothing {}, common, _): Query<Nothing, ReadParams>,
+) -> ApiResult {
+    let found = app.concord.get(&key).plan(app.plan(&common)?).await?;
+    let Some(entry) = &found.data else {
+        return Err(key_not_found(key.as_bytes(), found.revision).into());
+    };
+    let answer = ok(TtlBody::new(entry.expires_at(), found.now), found.revision)?;
+    Ok(momentary(answer))
+}
+
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct HistoryParams {
+    /// The number of versions on a page, 1 to 10,000. Default: 100.
+    limit: Option<u64>,
+    /// Continue after this revision, in the requested order: the `next` of the page before.
+    after: Option<u64>,
+    /// `desc` (default): the newest version first. `asc`: the oldest first.
+    #[param(inline)]
+    order: Option<Order>,
+}
+
+/// The versions of a key.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct HistoryAnswer<'a> {
+    /// The versions, in the requested order.
+    versions: Vec<VersionBody<'a>>,
+    /// The `after` of the next page. Null on the last page.
+    next: Option<u64>,
+    /// Compaction has removed the versions before this revision, except the one that was current at this revision. 0:
+    /// nothing was removed.
+    compact_revision: u64,
+    /// The revision that the response shows.
+    revision: u64,
+}
+
+/// One version of a key.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(tag = "event", rename_all = "snake_case")]
+pub(crate) enum VersionBody<'a> {
+    /// The key was written with this record.
+    Put(#[schema(inline)] RecordBody<'a>),
+    /// The key was deleted.
+    Delete {
+        /// The revision of the removal.
+        mod_revision: u64,
+    },
+    /// The key expired.
+    Expire {
+        /// The revision of the removal.
+        mod_revision: u64,
+    },
+}
+
+impl<'a> VersionBody<'a> {
+    fn new(version: &'a Version) -> Self {
+        match version {
+            Version::Record(record) => Self::Put(RecordBody::new(record)),
+            Version::Removed { revision, kind } => {
+                let mod_revision = revision.get();
+                match kind {
+                    ChangeKind::Expire => Self::Expire { mod_revision },
+                    ChangeKind::Put | ChangeKind::Delete => Self::Delete { mod_revision },
+                }
+            }
+        }
+    }
+}
+
+/// Lists the versions of a key that compaction has kept. The list is empty if there are none.
+#[utoipa::path(
+    get, path = "/api/v1/kv/{key}/history", tag = "kv",
+    params(("key" = String, Path, description = "The key, percent-encoded"), HistoryParams, ReadParams),
+    responses(
+        (status = 200, description = "The versions", body = crate::respond::answer::Ok<HistoryAnswer>),
+        ReadRefusals))]
+pub(crate) async fn history(
+    app: App,
+    key: PathKey,
+    Query(params, common, _): Query<HistoryParams, ReadParams>,
+) -> ApiResult {
+    let limit = crate::routes::scan::limit(params.limit, HISTORY_PAGE_DEFAULT, HISTORY_PAGE_MAX)?;
+    let mut history = app.concord.history(&key).limit(limit).plan(app.plan(&common)?);
+    if params.order == Some(Order::Asc) {
+        history = history.ascending();
+    }
+    if let Some(after) = revision("after", params.after)? {
+        history = history.after(after);
+    }
+    let found = history.await?;
+    let answer = HistoryAnswer {
+        versions: found.versions.iter().map(VersionBody::new).collect(),
+        next: found.next.map(Revision::get),
+        compact_revision: found.compact_revision.get(),
+        revision: found.revision.get(),
+    };
+    ok(answer, found.revision)
+}

@@ -1,0 +1,149 @@
+//! Sends a watch as a stream of server-sent events.
+
+use std::convert::Infallible;
+
+use axum::body::{Body, Bytes};
+use axum::http::HeaderMap;
+use concord_api::ChangesBody;
+use concord_core::Record;
+use concord_query::watch::{Position, WatchBatch};
+use concord_raft::ReadConsistency;
+use futures::{Stream, stream};
+use serde::Serialize;
+
+use super::LAST_EVENT_ID;
+use super::body::{ProgressBody, event_body};
+use crate::extract::app::App;
+use crate::respond::answer::at_revision;
+use crate::respond::error::{self, ApiResult};
+use crate::respond::sse::{self, event};
+use concord_kv::interface::room;
+use concord_kv::{Error, ErrorKind, Watcher};
+
+/// Returns the response for a watch that cannot start because the cluster does not respond.
+///
+/// A browser never reconnects after a status other than 200. If the client is reconnecting, it therefore gets a
+/// stream that ends with the error.
+fn interrupted(headers: &HeaderMap, error: Error) -> ApiResult {
+    let passes = matches!(
+        error.kind(),
+        ErrorKind::NoQuorum | ErrorKind::NotReady | ErrorKind::Timeout
+    );
+    if !passes || !headers.contains_key(LAST_EVENT_ID) {
+        return Err(error.into());
+    }
+    let ending = event("error", None, &error::body_of(&error.into()));
+    Ok(sse::response(Body::from(ending)))
+}
+
+/// Returns the events of a watch as a stream. It ends after the first error, or when the client disconnects.
+pub(super) fn streamed(
+    app: App,
+    headers: &HeaderMap,
+    watcher: Result<Watcher, Error>,
+    consistency: ReadConsistency,
+) -> ApiResult {
+    let watcher = match watcher {
+        Ok(watcher) => watcher,
+        Err(error) => return interrupted(headers, error),
+    };
+    let beginning = watcher.position();
+    let streaming = Streaming {
+        app,
+        watcher,
+        needs_cluster: consistency != ReadConsistency::Eventual,
+        begins: Some(beginning),
+        is_over: false,
+    };
+    let body = Body::from_stream(events(streaming));
+    Ok(at_revision(sse::response(body), beginning.revision()))
+}
+
+struct Streaming {
+    app: App,
+    watcher: Watcher,
+    needs_cluster: bool,
+    /// The start position, until the first event has reported it.
+    begins: Option<Position>,
+    is_over: bool,
+}
+
+fn events(streaming: Streaming) -> impl Stream<Item = Result<Bytes, Infallible>> + Send {
+    stream::unfold(streaming, |mut streaming| async move {
+        if streaming.is_over {
+            return None;
+        }
+        // The first event shows the client that the watch is open, and from where it can resume.
+        if let Some(begins) = streaming.begins.take() {
+            return Some((Ok(progress(begins)), streaming));
+        }
+        let event = match streaming.watcher.next().await? {
+            Ok(batch) if batch.is_progress() => match streaming.lost_cluster() {
+                Some(error) => streaming.fail(&error),
+                None => progress(batch.position),
+            },
+            Ok(batch) => match room::seat(size_bytes(&batch)).await {
+                Some(seat) => seat.hold(changes(&batch)),
+                None => changes(&batch),
+            },
+            Err(error) => streaming.fail(&error),
+        };
+        Some((Ok(event), streaming))
+    })
+}
+
+impl Streaming {
+    /// Returns an error if the node is not ready. Without a leader it receives no changes, and its clients should use
+    /// another node.
+    fn lost_cluster(&self) -> Option<Error> {
+        if !self.needs_cluster {
+            return None;
+        }
+        let reason = self.app.concord.readiness().reason()?;
+        Some(Error::new(ErrorKind::NotReady, format!("not ready: {reason}")))
+    }
+
+    fn fail(&mut self, error: &Error) -> Bytes {
+        self.is_over = true;
+        event("error", None, &error::body_of(&error.clone().into()))
+    }
+}
+
+fn progress(position: Position) -> Bytes {
+    let revision = Position::before(position.next_revision()).revision().get();
+    written("progress", position, &ProgressBody { revision })
+}
+
+/// Estimates the size of a batch as text.
+pub(super) fn size_bytes(batch: &WatchBatch) -> usize {
+    let of_value = |record: &Option<Record>| record.as_ref().map_or(0, |record| record.value.bytes().len());
+    let sizes = batch
+        .events
+        .iter()
+        .map(|event| event.key.as_bytes().len() + of_value(&event.record) + of_value(&event.previous));
+    sizes.fold(0, usize::saturating_add)
+}
+
+fn changes(batch: &WatchBatch) -> Bytes {
+    let body = ChangesBody {
+        revision: batch.revision.get(),
+        complete: batch.is_complete(),
+        events: batch.events.iter().map(event_body).collect(),
+    };
+    written("changes", batch.position, &body)
+}
+
+fn written(name: &str, position: Position, body: &impl Serialize) -> Bytes {
+    match serde_json::to_vec(body) {
+        Ok(json) => event(name, Some(position), &json),
+        Err(error) => {
+            // As for a read, the stored value is damaged. The event has an `id`, so that a client that reconnects
+            // continues after it. Otherwise it would fail at the same position each time.
+            let error = Error::new(
+                ErrorKind::Corrupt,
+                format!("stored value cannot be returned: {error}"),
+            );
+            event("error", Some(position), &error::body_of(&error.into()))
+        }
+    }
+}

@@ -1,0 +1,1 @@
+//! Tables, mirrors, campaigns and the example application.

@@ -1,0 +1,1 @@
+//! Parameters of expressions, and indexes of JSON text.

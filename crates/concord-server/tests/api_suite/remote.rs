@@ -1,0 +1,1 @@
+//! The remote handle against servers that fail, and behind a proxy.
