@@ -30,7 +30,7 @@
 mod commands;
 pub mod config;
 mod listeners;
-#[cfg(doctest)]
+#[cfg(any(doctest, test))]
 mod readme;
 
 #[cfg(feature = "cli")]

@@ -1,3 +1,46 @@
-//! Compiles the programs in the README and in the embedding guide: each code block is a doctest.
+//! Compiles the Rust examples of the README and the manual: each code block is a doctest.
+//!
+//! An example that takes `&Concord` holds for an embedded node and for remote servers, because both have this type.
 #![doc = include_str!("../../../README.md")]
+#![doc = include_str!("../../../docs/guide/clients.md")]
 #![doc = include_str!("../../../docs/guide/embedding.md")]
+#![doc = include_str!("../../../docs/guide/recipes.md")]
+#![doc = include_str!("../../../docs/guide/rust.md")]
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    #[test]
+    fn every_rust_example_of_the_manual_is_a_doctest() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        let mut paths = vec!["README.md".to_owned(), "docs".to_owned()];
+        let mut examples = 0;
+        while let Some(path) = paths.pop() {
+            if let Ok(entries) = fs::read_dir(root.join(&path)) {
+                let names = entries.map(|entry| entry.unwrap().file_name());
+                paths.extend(names.map(|name| format!("{path}/{}", name.display())));
+                continue;
+            }
+            let page = fs::read(root.join(&path)).unwrap();
+            let page = String::from_utf8_lossy(&page);
+            let line = format!("\n#![doc = include_str!(\"../../../{path}\")]");
+            for fence in page
+                .lines()
+                .filter_map(|line| line.trim().strip_prefix("```rust"))
+            {
+                assert!(
+                    include_str!("readme.rs").contains(&line),
+                    "readme.rs needs:{line}"
+                );
+                assert!(
+                    ["", ",no_run"].contains(&fence),
+                    "{path} has an example with `{fence}`"
+                );
+                examples += 1;
+            }
+        }
+        assert!(examples >= 5, "only {examples} examples were found");
+    }
+}
