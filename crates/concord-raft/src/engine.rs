@@ -74,7 +74,8 @@ pub(crate) struct Engine<M: Machine> {
     leadership: watch::Sender<Leadership>,
     /// Updated with every entry.
     metrics: WatchReceiverOf<TypeConfig<M>, RaftMetrics<TypeConfig<M>>>,
-    /// Updated only when votes or memberships change.
+    /// Updated only when votes or memberships change, and a moment before `metrics`. A task that this channel has woken
+    /// may still find the previous state in `metrics`, so it must not decide by them.
     server: WatchReceiverOf<TypeConfig<M>, RaftServerMetrics<TypeConfig<M>>>,
 }
 
@@ -187,14 +188,21 @@ impl<M: Machine> Engine<M> {
         &self,
         condition: impl Fn(&RaftServerMetrics<TypeConfig<M>>) -> bool,
     ) -> bool {
+        let found = self.find_in_server(|metrics| condition(metrics).then_some(()));
+        found.await.is_some()
+    }
+
+    /// Does the same, and returns a value from the metrics that met the condition.
+    pub(crate) async fn find_in_server<T>(
+        &self,
+        find: impl Fn(&RaftServerMetrics<TypeConfig<M>>) -> Option<T>,
+    ) -> Option<T> {
         let mut metrics = self.server.clone();
         loop {
-            if condition(&metrics.borrow_watched()) {
-                return true;
+            if let Some(found) = find(&metrics.borrow_watched()) {
+                return Some(found);
             }
-            if metrics.changed().await.is_err() {
-                return false;
-            }
+            metrics.changed().await.ok()?;
         }
     }
 }

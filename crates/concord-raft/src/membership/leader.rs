@@ -9,7 +9,7 @@ use concord_core::version::MachineVersion;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
-use openraft::metrics::{RaftMetrics, RaftServerMetrics};
+use openraft::metrics::RaftMetrics;
 use openraft::raft::{ClientWriteResponse, Precondition};
 use openraft::{ChangeMembers, Instant};
 
@@ -554,11 +554,12 @@ impl<M: Machine> Members<M> {
     ) -> Result<LogId, MembershipError> {
         match self.engine.tasks.scope(change).boxed().await {
             Ok(done) => {
-                // The next change compares with the membership in the metrics, which follow a moment later.
-                let is_seen = |metrics: &RaftServerMetrics<TypeConfig<M>>| {
+                // The next change compares with the membership in the metrics, which follow a moment later. These are the
+                // last ones to follow.
+                let is_seen = |metrics: &RaftMetrics<TypeConfig<M>>| {
                     *metrics.membership_config.log_id() >= Some(done.log_id)
                 };
-                self.engine.until_server(is_seen).await;
+                self.engine.until(is_seen).await;
                 Ok(done.log_id)
             }
             Err(RaftError::APIError(error)) => Err(map_error(error)),

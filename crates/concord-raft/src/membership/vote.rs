@@ -21,29 +21,22 @@ use super::Members;
 use crate::bootstrap;
 use crate::error::MembershipError;
 use crate::message::admin::MembershipChange;
-use crate::types::Peer;
+use crate::types::{LogId, Peer};
 
 /// How long a voter must be silent before a new node at its address replaces it. A voter that returns at another
 /// address reports it to the leader much earlier.
 pub(super) const TAKE_OVER_AFTER: Duration = Duration::from_secs(60);
 
 impl<M: Machine> Members<M> {
-    /// Makes this node a voter once it has caught up, if it was configured to join. Runs until it is a voter or the
-    /// node stops.
+    /// Asks for a vote whenever this node is a learner. Runs until the node stops, or the leader refuses for good.
+    ///
+    /// It does not end when the node is a voter, because its membership may be outdated: the node may still catch up, or a
+    /// new leader may remove an uncommitted promotion from the log.
     pub(crate) async fn seek_vote(self: Arc<Self>) {
         let own = self.engine.node_id;
-        let mut said = Vec::new();
-        let mut since = Instant::now();
-        while self.is_member_known().await {
-            let metrics = self.engine.metrics();
-            if metrics.membership_config.voter_ids().any(|id| id == own.get()) {
-                // Until the promotion is committed, a new leader can remove it from the log.
-                if metrics.last_applied >= *metrics.membership_config.log_id() {
-                    return;
-                }
-                tokio::time::sleep(self.timing.election_min).await;
-                continue;
-            }
+        let (mut said, mut since) = (Vec::new(), Instant::now());
+        let mut granted_in = None;
+        while let Some(asked_in) = self.until_learner(granted_in).await {
             let silent = if self.engine.has_returned() {
                 Vec::new()
             } else {
@@ -60,49 +53,42 @@ impl<M: Machine> Members<M> {
                 }
                 _ => None,
             };
-            if let Some(ask) = ask
-                && self.is_promoted(ask).await
-            {
-                return;
+            if let Some(ask) = ask {
+                let is_promotion = matches!(ask, MembershipChange::Promote(_));
+                match self.change(ask).await {
+                    Ok(()) => granted_in = Some(asked_in),
+                    // A replacement may be rejected because there is no quorum, which can return.
+                    Err(MembershipError::Invalid { reason } | MembershipError::Conflict { reason })
+                        if is_promotion =>
+                    {
+                        tracing::warn!(%reason, "this node stays a learner");
+                        return;
+                    }
+                    Err(error) => tracing::debug!(%error, "not a voter yet"),
+                }
             }
             tokio::time::sleep(self.timing.election_min).await;
         }
     }
 
-    /// Waits until this node is in the membership that it has received. Before that, it does not know which nodes to
-    /// ask. Returns `false` if the node stops.
-    async fn is_member_known(&self) -> bool {
-        let is_known = self
-            .engine
-            .until_server(|metrics| self.engine.is_in(&metrics.membership_config));
+    /// Waits until the newest membership has this node's directory as a learner, and returns its log id. Ignores the
+    /// membership in which the leader has granted the vote. Returns `None` if the node stops.
+    async fn until_learner(&self, granted_in: Option<LogId>) -> Option<LogId> {
+        let own = self.engine.node_id.get();
+        let found = self.engine.find_in_server(|metrics| {
+            let newest = &metrics.membership_config;
+            let is_learner = self.engine.is_in(newest) && newest.voter_ids().all(|id| id != own);
+            newest.log_id().filter(|id| is_learner && Some(*id) != granted_in)
+        });
         tokio::select! {
             biased;
-            _ = self.engine.stop.stopped() => false,
-            is_known = is_known => is_known,
+            _ = self.engine.stop.stopped() => None,
+            found = found => found,
         }
     }
 
     fn is_here(&self, address: &str) -> bool {
         self.formation.address() == Some(address)
-    }
-
-    /// Asks for the vote. Returns whether the node need not ask again.
-    async fn is_promoted(&self, ask: MembershipChange) -> bool {
-        let is_promotion = matches!(ask, MembershipChange::Promote(_));
-        match self.change(ask).await {
-            Ok(()) => true,
-            // A replacement may be rejected because there is no quorum, which can return.
-            Err(MembershipError::Invalid { reason } | MembershipError::Conflict { reason })
-                if is_promotion =>
-            {
-                tracing::warn!(%reason, "this node stays a learner");
-                true
-            }
-            Err(error) => {
-                tracing::debug!(%error, "not a voter yet");
-                false
-            }
-        }
     }
 
     /// Returns the voters that do not answer at their recorded address.

@@ -67,7 +67,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
 
 impl<M: Machine> Inner<M> {
     fn scene(&self) -> Scene {
-        let metrics = self.engine.metrics();
+        let metrics = self.engine.server_metrics();
         Scene {
             leads: metrics.state == openraft::ServerState::Leader,
             membership: *metrics.membership_config.log_id(),

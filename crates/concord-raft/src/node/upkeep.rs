@@ -82,8 +82,8 @@ async fn open_votes<M: Machine>(inner: Arc<Inner<M>>) {
     let membership_known = tokio::time::timeout(inner.config.timing.election_max, known)
         .await
         .is_ok();
-    let voters: Vec<u64> = engine.membership().voter_ids().collect();
-    let alone = membership_known && voters == [own] && engine.is_seated();
+    // Asked first: once the node is seated, no membership means a lost directory by its id.
+    let alone = membership_known && engine.is_seated() && engine.membership().voter_ids().eq([own]);
     if !alone {
         // I13: a copy of a member's directory must not vote in addition to the member.
         if inner.members.old_address().is_some()

@@ -62,6 +62,8 @@ pub(crate) struct TestNode {
     pub(crate) address: String,
     pub(crate) disk: SimDisk,
     pub(crate) clock_ahead_ms: Arc<AtomicU64>,
+    /// Whether a new directory takes the place of the member with its id.
+    pub(crate) may_return: bool,
     seed: u64,
     node: Option<Node<Store>>,
     /// The transport to the other nodes.
@@ -102,6 +104,7 @@ impl Cluster {
             address,
             disk: SimDisk::new(seed),
             clock_ahead_ms: Arc::default(),
+            may_return: false,
             seed,
             node: None,
             transport: None,
@@ -147,6 +150,7 @@ impl Cluster {
         let disk: Arc<dyn Disk> = Arc::new(member.disk.clone());
         let (node_id, root) = (member.config.node_id, Path::new(ROOT));
         let directory = DataDirectory::open(root, node_id, Arc::clone(&disk), &*entropy)?;
+        let directory = directory.returning(member.may_return);
         let transport = self.network.transport(&member.address, directory.identity());
         member.transport = Some(Arc::clone(&transport));
         let ports = Ports {

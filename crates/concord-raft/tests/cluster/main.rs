@@ -22,5 +22,6 @@ mod newer_wire;
 mod quotas;
 mod replication;
 mod restarts;
+mod returns;
 mod rolling;
 mod versions;
