@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 
-use super::output::shown_in_lines;
+use crate::escape::shown_in_lines;
 use concord_client::http::ClientError;
 use concord_kv::config::ConfigError;
 use concord_kv::error::OpenErrorKind;

@@ -6,42 +6,17 @@
 //! ([`NodeCommands`]): `concord-server` adds `start` and `config`. For commands, flags and exit codes see
 //! `docs/reference/cli.md`.
 
-mod access;
 mod args;
-mod audit;
-mod backup;
-mod bench;
-mod bulk;
-mod cert;
-mod cluster;
-mod context;
-mod doctor;
-mod dots;
-mod election;
-mod error;
-mod hold;
-mod index;
 mod input;
-mod key;
-mod keyspace;
-mod lease;
-mod lines;
-mod lock;
-mod loss;
-mod manual;
 mod node;
+
+mod error;
+mod escape;
 mod output;
-mod progress;
-mod query;
-mod recover;
-mod registry;
+mod session;
+
+mod commands;
 mod run;
-mod status;
-mod subscription;
-mod tenant;
-mod top;
-mod transfer;
-mod watch;
 
 pub use self::args::Output;
 pub use self::args::{ConfigArgs, ConfigCommand, StartArgs};

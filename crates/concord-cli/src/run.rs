@@ -7,24 +7,17 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
-use crate::access::AclOrder;
-use crate::args::{BeforeArgs, Cli, ClientArgs, Command, Output, PolicyCommand, UnderCluster};
+use crate::args::{self, BeforeArgs, Cli, ClientArgs, Command, Output, PolicyCommand, UnderCluster};
+use crate::commands::access::{self, AclOrder, tenant};
+use crate::commands::cluster::{audit, backup, change, status, top};
+use crate::commands::data::{bench, bulk, index, key, keyspace, query, subscription, transfer, watch};
+use crate::commands::files::{cert, context, doctor, manual, recover};
+use crate::commands::recipes::{election, lease, lock, registry};
 use crate::error::CliError;
 use crate::node::{self, NodeCommands};
 use crate::output::{self, Out};
-use crate::{
-    access, args, audit, backup, bench, bulk, cert, cluster, context, doctor, election, index, key, keyspace,
-    lease, lock, manual, query, recover, registry, status, subscription, tenant, top, transfer, watch,
-};
+use crate::session::Session;
 use concord_auth::without_secrets;
-use concord_client::http::{Client, Event, Follow};
-
-/// The state of a running client command: its connection and its output.
-#[derive(Debug)]
-pub(crate) struct Session {
-    pub(crate) client: Client,
-    pub(crate) out: Out,
-}
 
 /// Runs the command line of this process. `node` contains the commands that need the settings of a node.
 pub fn main(node: NodeCommands) -> ExitCode {
@@ -218,7 +211,7 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
         Command::Whoami(_) => access::whoami(s).await,
         Command::CanI(args) => access::can_i(s, &args).await,
         Command::ExplainAccess(args) => access::explain(s, &args).await,
-        Command::Cluster(UnderCluster::Change(command)) => cluster::run(s, &command).await,
+        Command::Cluster(UnderCluster::Change(command)) => change::run(s, &command).await,
         Command::Backup(command) => backup::run(s, &command).await,
         Command::Start(_)
         | Command::Config(_)
@@ -247,37 +240,6 @@ fn completions(shell: clap_complete::Shell) -> Result<(), CliError> {
     let mut out = Out::new(Output::Table);
     out.bytes(&script)?;
     out.flush()
-}
-
-impl Session {
-    fn new(args: &ClientArgs) -> Result<Self, CliError> {
-        Ok(Self {
-            client: Client::secured(
-                &args.endpoints,
-                args.timeout,
-                &args.tls.client_tls().map_err(CliError::Usage)?,
-                access::token(args.token_file.as_deref())?
-                    .as_deref()
-                    .map(String::as_str),
-            )?,
-            out: Out::new(args.output),
-        })
-    }
-
-    /// Returns whether the output is a terminal.
-    pub(crate) fn is_watched(&self) -> bool {
-        output::is_watched()
-    }
-
-    /// Returns the next event of a stream. Fails if the output has no reader any more.
-    pub(crate) async fn next_event(&self, follow: &mut Follow) -> Result<Event, CliError> {
-        tokio::select! {
-            biased;
-            // An event that is ready has priority over the check of the output.
-            event = follow.next() => Ok(event?),
-            () = output::reader_gone() => Err(CliError::ReaderGone),
-        }
-    }
 }
 
 impl Command {

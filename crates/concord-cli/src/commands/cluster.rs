@@ -1,0 +1,10 @@
+//! Commands for operators of a running cluster.
+//!
+//! They use the HTTP routes and not the handle, because they concern single nodes, or must work with the servers of
+//! an earlier release during an upgrade.
+
+pub(crate) mod audit;
+pub(crate) mod backup;
+pub(crate) mod change;
+pub(crate) mod status;
+pub(crate) mod top;

@@ -1,0 +1,374 @@
+//! Commands for the audit log of a running node, or for its files in a directory.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use concord_query::duration;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::args::{AuditCommand, AuditDirArgs, AuditFilterArgs, AuditQueryArgs, AuditVerifyArgs};
+use crate::error::CliError;
+use crate::output::{cell, plain};
+use crate::session::Session;
+use concord_audit::{AuditHead, Filter, Moment, UNKNOWN_SECRET};
+use concord_client::http::Request;
+use concord_input::secret::{oddity, read_shared};
+use concord_input::value::{Origin, clean};
+use concord_kv::audit::{AuditCursor, AuditDirectory};
+use concord_kv::config::Secret;
+
+const AUDIT: &str = "/api/v1/audit";
+
+/// `concord audit ...`
+pub(crate) async fn run(session: &mut Session, command: &AuditCommand) -> Result<(), CliError> {
+    // Every node has its own log, so only the first endpoint is used.
+    session.client = session.client.first_only();
+    match command {
+        AuditCommand::Query(args) => query(session, args).await,
+        AuditCommand::Export(args) => match &args.place.dir {
+            Some(dir) => export_files(session, dir, &args.place, &args.filter),
+            None => {
+                let request = filtered(Request::get(AUDIT), &args.filter)?;
+                export(session, &request).await
+            }
+        },
+        AuditCommand::Verify(args) => verify(session, args).await,
+        AuditCommand::Status(_) => {
+            let answer: Value = session
+                .client
+                .send(&Request::get(format!("{AUDIT}/status")))
+                .await?
+                .data()?;
+            if session.out.is_json() {
+                return session.out.json(&answer);
+            }
+            let fields = [
+                "enabled",
+                "lines",
+                "bytes",
+                "lost",
+                "failure",
+                "file",
+                "last_seq",
+                "last_hash",
+            ];
+            session
+                .out
+                .facts(fields.map(|field| (field, plain(answer.get(field)))))
+        }
+    }
+}
+
+async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliError> {
+    let (lines, cursor) = match &args.place.dir {
+        Some(dir) => {
+            let cursor = args.cursor.as_deref().map(str::parse::<AuditCursor>).transpose();
+            let cursor = cursor.map_err(|error| CliError::Usage(error.to_string()))?;
+            let limit = usize::try_from(args.limit).unwrap_or(usize::MAX);
+            let page = directory(dir, args.place.secret_file.as_slice())?
+                .page(&filter(&args.filter)?, args.oldest, limit, cursor)
+                .map_err(|error| CliError::io(dir.display().to_string(), error))?;
+            let lines = page
+                .lines
+                .iter()
+                .map(|line| serde_json::from_str(line).unwrap_or_else(|_| json!(line)));
+            (lines.collect(), page.cursor.map(|cursor| cursor.to_string()))
+        }
+        None => {
+            let request = filtered(Request::get(AUDIT), &args.filter)?
+                .query("first", args.oldest.then_some("oldest"))
+                .query("limit", Some(args.limit))
+                .query("cursor", args.cursor.as_ref());
+            let mut answer: Value = session.client.send(&request).await?.data()?;
+            if session.out.is_json() {
+                return session.out.json(&answer);
+            }
+            let cursor = answer
+                .get("next_cursor")
+                .and_then(Value::as_str)
+                .map(str::to_owned);
+            let lines = answer
+                .get_mut("lines")
+                .and_then(Value::as_array_mut)
+                .map(std::mem::take);
+            (lines.unwrap_or_default(), cursor)
+        }
+    };
+    if session.out.is_json() {
+        return session
+            .out
+            .json(&json!({ "lines": lines, "next_cursor": cursor }));
+    }
+    let head = ["TIME", "WHO", "OPERATION", "ABOUT", "RESULT", "REVISION"];
+    session.out.table(&head, lines.iter().map(row))?;
+    match cursor {
+        Some(cursor) => session.out.hint(&format!("more: --cursor {cursor}")),
+        None => Ok(()),
+    }
+}
+
+/// Formats a line for people.
+fn row(line: &Value) -> Vec<String> {
+    let who = line.get("principal").map(|who| {
+        let field = |name| who.get(name).filter(|value| !value.is_null());
+        plain(field("name").or(field("id")).or(field("kind")))
+    });
+    let kind = plain(line.get("kind"));
+    let operation = match kind.as_str() {
+        "event" => plain(line.get("operation")),
+        other => format!("({other})"),
+    };
+    [
+        plain(line.get("time")),
+        who.unwrap_or_default(),
+        operation,
+        about(line),
+        plain(line.get("result")),
+        plain(line.get("revision")),
+    ]
+    .map(|text| cell(&text))
+    .to_vec()
+}
+
+/// Describes the keys of a request as briefly as possible.
+fn about(line: &Value) -> String {
+    let one = |place: &Value| {
+        let named = ["key", "key_base64", "key_hash"]
+            .iter()
+            .find_map(|name| place.get(name));
+        let range = place
+            .get("range")
+            .map(|range| format!("{}..{}", plain(range.get("start")), plain(range.get("end"))));
+        named.map(|key| plain(Some(key))).or(range)
+    };
+    if let Some(keys) = line.get("keys") {
+        let first = keys.get("first").and_then(|first| first.get(0)).and_then(one);
+        return format!(
+            "{} keys, first {}",
+            plain(keys.get("count")),
+            first.unwrap_or_default()
+        );
+    }
+    let metadata = || line.get("metadata").map(Value::to_string);
+    one(line).or_else(metadata).unwrap_or_default()
+}
+
+/// One page of lines, with the exact bytes of the file.
+#[derive(serde::Deserialize)]
+struct Page {
+    lines: Vec<Box<RawValue>>,
+    next_cursor: Option<String>,
+}
+
+/// Exports page by page, so that an interrupted answer costs only one page.
+async fn export(session: &mut Session, request: &Request) -> Result<(), CliError> {
+    let mut cursor = None;
+    loop {
+        let asked = request
+            .clone()
+            .query("first", Some("oldest"))
+            .query("limit", Some(1_000));
+        let answer = session.client.send(&asked.query("cursor", cursor)).await?;
+        let page: Page = answer.data()?;
+        for line in &page.lines {
+            session.out.json_lines(format!("{line}\n").as_bytes())?;
+        }
+        cursor = page.next_cursor;
+        if cursor.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+fn export_files(
+    session: &mut Session,
+    dir: &Path,
+    place: &AuditDirArgs,
+    wanted: &AuditFilterArgs,
+) -> Result<(), CliError> {
+    let directory = directory(dir, place.secret_file.as_slice())?;
+    let mut printed = Ok(());
+    let exported = directory.export(&filter(wanted)?, |chunk| {
+        printed = session.out.json_lines(&chunk);
+        printed.is_ok()
+    });
+    exported.map_err(|error| CliError::io(dir.display().to_string(), error))?;
+    printed
+}
+
+async fn verify(session: &mut Session, args: &AuditVerifyArgs) -> Result<(), CliError> {
+    let report = match &args.dir {
+        Some(dir) => {
+            let noted: Result<Vec<AuditHead>, CliError> =
+                args.expect.iter().map(|text| noted(text)).collect();
+            let report = directory(dir, &args.secret_file)?
+                .verify(noted?, args.copy)
+                .map_err(|error| CliError::io(dir.display().to_string(), error))?;
+            serde_json::to_value(&report).unwrap_or_default()
+        }
+        None => session
+            .client
+            .send(&Request::get(format!("{AUDIT}/verify")))
+            .await?
+            .data()?,
+    };
+    if is_unchecked(&report) {
+        return Err(unchecked(&args.secret_file));
+    }
+    let is_intact = report.get("intact") == Some(&Value::Bool(true));
+    if session.out.is_json() {
+        session.out.json(&report)?;
+    } else {
+        let fields = [
+            "intact",
+            "files",
+            "lines",
+            "events",
+            "first_seq",
+            "last_seq",
+            "last_hash",
+            "lost",
+            "files_removed",
+            "torn_bytes",
+            "keyed",
+        ];
+        session
+            .out
+            .facts(fields.map(|field| (field, plain(report.get(field)))))?;
+        let findings = report.get("findings").and_then(Value::as_array);
+        for finding in findings.into_iter().flatten() {
+            let at = |field: &str| plain(finding.get(field));
+            session.out.line(format!(
+                "file {} line {}: {}",
+                at("file"),
+                at("line"),
+                cell(&at("problem"))
+            ))?;
+        }
+    }
+    session.out.flush()?;
+    if is_intact {
+        return Ok(());
+    }
+    let found = plain(report.get("findings_total"));
+    Err(CliError::Request {
+        code: "corrupt",
+        message: format!("the audit log was changed or damaged: {found} findings"),
+    })
+}
+
+/// Returns whether the only problem is a missing secret.
+fn is_unchecked(report: &Value) -> bool {
+    let findings = report.get("findings").and_then(Value::as_array);
+    findings.is_some_and(|findings| {
+        let problems = findings.iter().map(|finding| finding.get("problem"));
+        let mut problems = problems.map(|problem| problem.and_then(Value::as_str).unwrap_or_default());
+        !findings.is_empty() && problems.all(|problem| problem.starts_with(UNKNOWN_SECRET))
+    })
+}
+
+/// Parses `SEQ:HASH`.
+fn noted(text: &str) -> Result<AuditHead, CliError> {
+    let head = text.split_once(':').and_then(|(seq, hash)| {
+        let is_hash = hash.len() == 64 && hash.bytes().all(|byte| byte.is_ascii_hexdigit());
+        Some(AuditHead {
+            seq: seq.parse().ok()?,
+            hash: is_hash.then(|| hash.to_ascii_lowercase())?,
+        })
+    });
+    head.ok_or_else(|| {
+        CliError::Usage(format!(
+            "--expect must be a line's number and hash, SEQ:HASH, not `{text:.80}`"
+        ))
+    })
+}
+
+/// Returns the error for lines that are sealed with none of these secrets.
+fn unchecked(secret_files: &[PathBuf]) -> CliError {
+    let odd = |path: &PathBuf| {
+        let found = oddity(&read_shared(path).ok()?, Origin::Other)?;
+        Some(format!(". The secret in {} {found}", path.display()))
+    };
+    let reason = match secret_files {
+        [] => "a secret, give its file with --secret-file".to_owned(),
+        files => format!(
+            "another secret than that of --secret-file. Use an exact copy of the node's file, because a space or a \
+             byte order mark in it is part of the secret{}",
+            files.iter().find_map(odd).unwrap_or_default()
+        ),
+    };
+    CliError::Usage(format!("no line was checked: the lines are sealed with {reason}"))
+}
+
+fn directory(dir: &Path, secret_files: &[PathBuf]) -> Result<AuditDirectory, CliError> {
+    let mut secrets = Vec::new();
+    for path in secret_files {
+        let text = read_shared(path).map_err(|error| CliError::io(path.display().to_string(), error))?;
+        secrets.push(Secret::new(text.as_str()));
+        // An editor may have added something to this copy of the node's file.
+        let cleaned = clean(&text, Origin::Other);
+        secrets.extend((cleaned != *text).then(|| Secret::new(cleaned)));
+    }
+    Ok(AuditDirectory::new(dir, &secrets))
+}
+
+/// Adds the filter to the request.
+fn filtered(request: Request, args: &AuditFilterArgs) -> Result<Request, CliError> {
+    let (from, to) = (
+        moment("--from", args.from.as_deref())?,
+        moment("--to", args.to.as_deref())?,
+    );
+    let exact = |given: &Option<String>, moment: Option<Moment>| match (given, moment) {
+        // A time ago is relative to the clock of this machine.
+        (Some(text), Some(moment))
+            if duration::parse(text.strip_suffix(" ago").unwrap_or(text)).is_some() =>
+        {
+            Some((moment.first / 1_000).to_string())
+        }
+        (given, _) => given.clone(),
+    };
+    Ok(request
+        .query("from", exact(&args.from, from))
+        .query("to", exact(&args.to, to))
+        .query("principal", args.principal.as_ref())
+        .query("operation", args.operation.as_ref())
+        .query("result", args.result.as_ref())
+        .query("key", args.key.as_ref())
+        .query("prefix", args.prefix.as_ref())
+        .query("tenant", args.tenant.as_ref()))
+}
+
+fn filter(args: &AuditFilterArgs) -> Result<Filter, CliError> {
+    Filter::check_operation(args.operation.as_deref()).map_err(CliError::Usage)?;
+    Filter::check_result(args.result.as_deref()).map_err(CliError::Usage)?;
+    Ok(Filter {
+        from: moment("--from", args.from.as_deref())?.map(|moment| moment.first),
+        upto: moment("--to", args.to.as_deref())?.map(|moment| moment.last),
+        principal: args.principal.clone(),
+        operation: args.operation.clone(),
+        result: args.result.clone(),
+        key: args.key.clone().map(String::into_bytes),
+        prefix: args.prefix.clone().map(String::into_bytes),
+        tenant: args.tenant.clone(),
+    })
+}
+
+/// Parses a time, or a length of time ago.
+fn moment(flag: &str, text: Option<&str>) -> Result<Option<Moment>, CliError> {
+    let Some(text) = text else { return Ok(None) };
+    let is_date = text.contains('-');
+    let length = text.strip_suffix(" ago").unwrap_or(text);
+    if let Some(ago) = duration::parse(length).filter(|_| !is_date) {
+        let then = SystemTime::now()
+            .checked_sub(ago)
+            .unwrap_or(SystemTime::UNIX_EPOCH);
+        let since = then.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        return Ok(Moment::parse(&since.as_millis().to_string()));
+    }
+    let moment = Moment::parse(text);
+    let message = || {
+        format!("{flag} must be a time such as 2026-11-22, 2026-11-22T05:49:09Z or 1h ago, not `{text:.40}`")
+    };
+    moment.map(Some).ok_or_else(|| CliError::Usage(message()))
+}

@@ -1,0 +1,362 @@
+//! `concord backup`: backups of a running cluster, and backup files.
+
+mod download;
+mod place;
+mod restore;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use concord_core::Store;
+use concord_core::ids::NodeId;
+use concord_raft::StorageError;
+use concord_raft::backup::{BackupFile, BackupHeader};
+use concord_raft::offline::{self, OfflineError};
+use concord_raft::os::{OsClock, OsDisk, OsEntropy};
+use concord_raft::ports::{Clock as _, Disk};
+use serde_json::{Value, json};
+
+use crate::args::{BackupCommand, CleanupArgs, CreateBackupArgs, LocalArgs, Output, RestoreArgs};
+use crate::error::CliError;
+use crate::input::name_of;
+use crate::output::progress::Progress;
+use crate::output::{Out, plain};
+use crate::session::Session;
+use concord_client::http::{Client, ClientError, Request};
+use concord_kv::OpenError;
+use concord_kv::interface::storage_in_words;
+use concord_kv::limits::REQUEST_TIMEOUT_MAX;
+
+const BACKUPS: &str = "/api/v1/backups";
+
+/// Runs the commands that send requests to a cluster.
+pub(crate) async fn run(session: &mut Session, command: &BackupCommand) -> Result<(), CliError> {
+    match command {
+        BackupCommand::Create(args) => create(session, args).await,
+        BackupCommand::List(_) => list(session).await,
+        BackupCommand::Cleanup(args) => clean_up(session, args).await,
+        BackupCommand::Restore(args) => restore::restore(session, args).await,
+        BackupCommand::Verify { .. } => Ok(()),
+    }
+}
+
+/// Runs the commands that work on local files.
+pub(crate) fn run_here(command: &BackupCommand) -> Result<(), CliError> {
+    match command {
+        BackupCommand::Verify { file, config, local } => verify(file, config.as_deref(), *local),
+        BackupCommand::Restore(args) => match &args.data_dir {
+            Some(data_dir) => restore_to(args, data_dir),
+            None => Ok(()),
+        },
+        BackupCommand::Create(_) | BackupCommand::List(_) | BackupCommand::Cleanup(_) => Ok(()),
+    }
+}
+
+/// Returns a client that waits for requests whose duration depends on the number or the size of backups. First checks
+/// with the usual timeout that a node answers at all.
+async fn patient(client: &Client) -> Result<Client, ClientError> {
+    match client.send(&Request::get("/api/v1/health")).await {
+        Err(error @ ClientError::Unreachable { .. }) => Err(error),
+        // The request itself reports any other problem.
+        Ok(_) | Err(_) => Ok(client.with_timeout(client.timeout().max(REQUEST_TIMEOUT_MAX))),
+    }
+}
+
+async fn create(session: &mut Session, args: &CreateBackupArgs) -> Result<(), CliError> {
+    let consistency = args.consistency.map(|consistency| consistency.name());
+    let Some(to) = &args.to else {
+        let request = Request::post(BACKUPS).json(&json!({ "consistency": consistency }));
+        let made: Value = patient(&session.client).await?.send(&request).await?.data()?;
+        if session.out.is_json() {
+            return session.out.json(&made);
+        }
+        let name = plain(made.get("name"));
+        let (revision, bytes) = (plain(made.get("revision")), plain(made.get("file_bytes")));
+        return session
+            .out
+            .line(format!("{name}: revision {revision}, {bytes} bytes"));
+    };
+    let request = Request::get(format!("{BACKUPS}/now")).query("consistency", consistency);
+    place::check_file(to)?;
+    download::to(session, &request, to).await
+}
+
+/// Each node has its own backups, unless several nodes share a bucket. All given endpoints are therefore
+/// asked.
+async fn list(session: &mut Session) -> Result<(), CliError> {
+    let request = Request::get(BACKUPS);
+    let several = session.client.endpoints().len() > 1;
+    if !several {
+        let answer: Value = patient(&session.client).await?.send(&request).await?.data()?;
+        return show_list(session, &answer, several);
+    }
+    let (mut backups, mut silent, mut failure) = (BTreeMap::new(), Vec::new(), None);
+    for client in session.client.each() {
+        let endpoint = client.endpoints().first().cloned().unwrap_or_default();
+        let answer = async { patient(&client).await?.send(&request).await?.data::<Value>() };
+        let mut listed = match answer.await {
+            Ok(answer) => answer,
+            Err(error) => {
+                silent.push(json!({ "endpoint": endpoint, "error": error.to_string() }));
+                failure.get_or_insert(error);
+                continue;
+            }
+        };
+        let listed = listed.get_mut("backups").and_then(Value::as_array_mut);
+        for mut backup in listed.into_iter().flat_map(std::mem::take) {
+            let name = plain(backup.get("name"));
+            if let Some(fields) = backup.as_object_mut() {
+                fields.insert("endpoint".to_owned(), json!(endpoint));
+            }
+            // The name of a backup contains its time and its node. If two nodes list the same name, they
+            // share the backup.
+            backups.entry(name).or_insert(backup);
+        }
+    }
+    if let Some(failure) = failure.filter(|_| silent.len() == session.client.endpoints().len()) {
+        return Err(failure.into());
+    }
+    let backups: Vec<Value> = backups.into_values().collect();
+    show_list(session, &json!({ "backups": backups, "failed": silent }), several)
+}
+
+fn show_list(session: &mut Session, answer: &Value, several: bool) -> Result<(), CliError> {
+    if session.out.is_json() {
+        return session.out.json(answer);
+    }
+    let items = |name| answer.get(name).and_then(Value::as_array).into_iter().flatten();
+    let rows = items("backups").map(|listed| {
+        let part = |name: &str| plain(listed.pointer(&format!("/backup/{name}")));
+        let damage = listed.get("damage").filter(|damage| !damage.is_null());
+        let mut row = vec![
+            plain(listed.get("name")),
+            part("revision"),
+            part("counts/keys"),
+            part("file_bytes"),
+            part("product"),
+            damage.map_or_else(|| "readable".to_owned(), |damage| plain(Some(damage))),
+        ];
+        row.extend(several.then(|| plain(listed.get("endpoint"))));
+        row
+    });
+    let mut head = vec!["NAME", "REVISION", "KEYS", "BYTES", "CREATED BY", "STATE"];
+    head.extend(several.then_some("NODE AT"));
+    session.out.table(&head, rows)?;
+    for failed in items("failed") {
+        let (endpoint, error) = (plain(failed.get("endpoint")), plain(failed.get("error")));
+        session
+            .out
+            .line(format!("cannot list the backups of {endpoint}: {error}"))?;
+    }
+    Ok(())
+}
+
+async fn clean_up(session: &mut Session, args: &CleanupArgs) -> Result<(), CliError> {
+    let body = json!({
+        "keep_count": args.keep_count,
+        "keep_days": args.keep_days,
+        "dry_run": args.dry_run,
+    });
+    let request = Request::post(format!("{BACKUPS}/cleanup")).json(&body);
+    let answer: Value = patient(&session.client).await?.send(&request).await?.data()?;
+    if session.out.is_json() {
+        return session.out.json(&answer);
+    }
+    let went = if args.dry_run {
+        "would be removed"
+    } else {
+        "removed"
+    };
+    for (field, state) in [
+        ("removed", went),
+        ("kept", "kept"),
+        ("damaged", "damaged, kept"),
+        ("other_clusters", "of another cluster, kept"),
+    ] {
+        for name in answer.get(field).and_then(Value::as_array).into_iter().flatten() {
+            session.out.line(format!("{}  {state}", plain(Some(name))))?;
+        }
+    }
+    Ok(())
+}
+
+fn verify(path: &Path, config: Option<&Path>, local: LocalArgs) -> Result<(), CliError> {
+    let file = place::open(path, config)?;
+    let mut progress = Progress::new("checking", Some(file.file_bytes()));
+    let verified = file.verify(|done| progress.show(done));
+    progress.end();
+    let verified = verified.map_err(storage)?;
+    let machine = file.machine_version::<Store>().map_err(storage)?;
+    let (version, release) = (machine.version.get(), machine.release.to_string());
+    let sha256: String = verified.sha256.iter().map(|byte| format!("{byte:02x}")).collect();
+    let mut out = Out::new(local.output);
+    if local.output == Output::Json {
+        let mut described = described(&file);
+        if let Some(described) = described.as_object_mut() {
+            described.insert("sha256".to_owned(), json!(sha256));
+            described.insert("chunks".to_owned(), json!(verified.chunks));
+            described.insert("raw_bytes".to_owned(), json!(verified.raw_bytes));
+            let machine = json!({ "version": version, "release": release });
+            described.insert("machine".to_owned(), machine);
+        }
+        out.json(&described)?;
+        return out.flush();
+    }
+    let header = file.header();
+    out.line(format!("{} is a complete backup", name_of(path)))?;
+    out.facts([
+        ("cluster", format!("{:032x}", header.cluster_id)),
+        (
+            "created by",
+            format!("node {}, concord {}", header.node_id, header.product),
+        ),
+        ("created at", time(header.created_at)),
+        (
+            "machine version",
+            format!("{version}, needs concord {release} or newer"),
+        ),
+        ("revision", header.revision.to_string()),
+        ("log index", format!("{} (term {})", header.applied, header.term)),
+        ("sha256", sha256),
+    ])?;
+    for (name, count) in &header.counts {
+        out.line(format!("{:<18} {count}", name.replace('_', " ")))?;
+    }
+    out.flush()
+}
+
+fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
+    let file = place::open(&args.file, args.config.as_deref())?;
+    let mut progress = Progress::new("checking", Some(file.file_bytes()));
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk);
+    let mut target = offline::RestoreTarget::new(data_dir);
+    target.node_id = args.node_id.map(NodeId::new);
+    target.skipped_revisions = args.skip_revisions.unwrap_or(0);
+    target.keeps_revision = args.skip_revisions == Some(0);
+    let restored = offline::restore_to::<Store>(&file, target, OsClock.now(), &disk, &OsEntropy, |done| {
+        progress.show(done)
+    });
+    progress.end();
+    let restored = restored.map_err(refused)?;
+    let cluster_id = format!("{:032x}", restored.identity.cluster_id.unwrap_or_default());
+    let node_id = restored.identity.node_id;
+    let mut out = Out::new(args.client.output);
+    if args.client.output == Output::Json {
+        out.json(&json!({
+            "data_dir": data_dir.to_string_lossy(),
+            "cluster_id": cluster_id,
+            "node_id": node_id.get(),
+            "revision": restored.revision.get(),
+        }))?;
+        return out.flush();
+    }
+    let directory = data_dir.display();
+    out.line(format!(
+        "created data directory {directory} for node {node_id}, a new cluster of one node"
+    ))?;
+    out.facts([
+        ("cluster", cluster_id),
+        ("revision", restored.revision.to_string()),
+    ])?;
+    out.line(format!("start it with: concord start --data-dir {directory}"))?;
+    out.flush()
+}
+
+fn described(file: &BackupFile) -> Value {
+    let header = file.header();
+    let counts: serde_json::Map<String, Value> = header
+        .counts
+        .iter()
+        .map(|(name, count)| (name.clone(), json!(count)))
+        .collect();
+    json!({
+        "file": file.path().to_string_lossy(),
+        "file_bytes": file.file_bytes(),
+        "format_version": BackupHeader::FORMAT_VERSION,
+        "cluster_id": format!("{:032x}", header.cluster_id),
+        "node_id": header.node_id.get(),
+        "revision": header.revision.get(),
+        "log_index": header.applied.get(),
+        "term": header.term.get(),
+        "created_at": header.created_at.get(),
+        "product": header.product,
+        "counts": counts,
+    })
+}
+
+/// Formats a time of the cluster.
+pub(crate) fn time(at: concord_core::ids::Timestamp) -> String {
+    let millis = i64::try_from(at.get()).unwrap_or(i64::MAX);
+    jiff::Timestamp::from_millisecond(millis).map_or_else(|_| millis.to_string(), |time| time.to_string())
+}
+
+/// Converts an error about a file that cannot be read or is damaged.
+pub(crate) fn storage(error: StorageError) -> CliError {
+    let message = storage_in_words(&error);
+    if let StorageError::Version { .. } | StorageError::NewerMachine { .. } = error {
+        let code = "unsupported";
+        return CliError::Request { code, message };
+    }
+    if let StorageError::Io { source, .. } = &error
+        && source.kind() == std::io::ErrorKind::NotFound
+    {
+        let code = "not_found";
+        return CliError::Request { code, message };
+    }
+    OpenError::from(error).into()
+}
+
+/// Converts an error of an offline command. The directory was not changed.
+pub(crate) fn refused(error: OfflineError) -> CliError {
+    let code = match error {
+        OfflineError::Storage(error) => return storage(error),
+        OfflineError::NotEmpty { .. } => "already_exists",
+        OfflineError::NothingIntact { .. } => "corrupt",
+        // Includes variants that later versions may add.
+        OfflineError::NoMember { .. } | _ => "not_found",
+    };
+    CliError::Request {
+        code,
+        message: error.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_long_request_waits_only_for_a_node_that_answers() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let client = |timeout| Client::new([&address], timeout).unwrap();
+        // The operating system accepts the connection, but no program answers.
+        let silent = patient(&client(Duration::from_millis(100))).await;
+        assert!(
+            matches!(silent, Err(ClientError::Unreachable { .. })),
+            "{silent:?}"
+        );
+        let answer = async {
+            loop {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                // The first connection is gone.
+                let _ = stream.read(&mut [0; 1_024]).await;
+                let _ = stream
+                    .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}")
+                    .await;
+            }
+        };
+        let client = client(Duration::from_secs(20));
+        tokio::select! {
+            biased;
+            patient = patient(&client) => assert_eq!(patient.unwrap().timeout(), REQUEST_TIMEOUT_MAX),
+            () = answer => {}
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! `concord backup create --to`: receives a backup, verifies it, and only then puts it into its place.
+
+use std::fs::{self, File};
+use std::io::{self, IsTerminal as _, Seek as _, Write as _};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use concord_client::http::Request;
+use concord_raft::backup::BackupFile;
+
+use super::{described, place, storage};
+use crate::error::CliError;
+use crate::input;
+use crate::output::progress::Progress;
+use crate::session::Session;
+
+/// The longest chain of symbolic links that is followed, as in Linux.
+const LINKS_MAX: usize = 40;
+
+/// Where a backup goes.
+enum Destination {
+    /// A regular file, which is replaced at once. It is not a symbolic link.
+    File(PathBuf),
+    /// A pipe, a device or an open file of this process.
+    Stream(File),
+    /// Standard output, which then carries nothing else.
+    Output(File),
+}
+
+impl Destination {
+    /// Opens a stream at once, so that its reader gets an end also if the command fails.
+    fn of(to: &Path) -> io::Result<Self> {
+        let output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+        // The system may refuse to follow the link of another user, which must then not be followed by hand.
+        let found = match fs::metadata(to) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound && !input::is_standard(to) => {
+                return Err(error);
+            }
+            found => found.ok(),
+        };
+        let identity = |facts: &fs::Metadata| (facts.dev(), facts.ino());
+        if input::is_standard(to) || found.as_ref().map(identity) == Some(identity(&output.metadata()?)) {
+            if output.is_terminal() {
+                return Err(io::Error::other(
+                    "it is a terminal: redirect it to a file or a program",
+                ));
+            }
+            return Ok(Self::Output(output));
+        }
+        // With `create`, the system can refuse the pipe of another user in a shared directory.
+        let stream = || {
+            File::options()
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .open(to)
+                .map(Self::Stream)
+        };
+        if found.is_some_and(|found| !found.is_file()) {
+            return stream();
+        }
+        let mut path = to.to_owned();
+        for _ in 0..LINKS_MAX {
+            if path.starts_with("/dev/fd") || path.starts_with("/proc") {
+                return stream();
+            }
+            match fs::read_link(&path) {
+                Ok(target) => path.set_file_name(target),
+                Err(_) => return Ok(Self::File(path)),
+            }
+        }
+        Err(io::Error::other("too many symbolic links"))
+    }
+}
+
+/// Writes the answer to the request to a file or a stream, and reports it.
+pub(super) async fn to(session: &mut Session, request: &Request, to: &Path) -> Result<(), CliError> {
+    let name = if input::is_standard(to) {
+        Path::new("standard output")
+    } else {
+        to
+    };
+    let failed = |error| CliError::io(format!("cannot write {}", name.display()), error);
+    let destination = Destination::of(to).map_err(failed)?;
+    let backup = match &destination {
+        Destination::File(path) => {
+            let mut arriving = path.clone().into_os_string();
+            arriving.push(".tmp");
+            let file = create(Path::new(&arriving)).map_err(failed)?;
+            let received = receive(session, request, &file, to, failed).await;
+            let landed = received.and_then(|backup| {
+                land(&file, Path::new(&arriving), path)
+                    .map(|()| backup)
+                    .map_err(failed)
+            });
+            landed.inspect_err(|_| drop(fs::remove_file(&arriving)))?
+        }
+        Destination::Stream(stream) | Destination::Output(stream) => {
+            let file = input::temporary().map_err(failed)?;
+            let backup = receive(session, request, &file, to, |error| {
+                failed(input::in_temporary(error))
+            })
+            .await?;
+            pour(&file, stream).map_err(failed)?;
+            backup
+        }
+    };
+    let (revision, bytes) = (backup.header().revision, backup.file_bytes());
+    let report = match session.out.is_json() {
+        true => described(&backup).to_string(),
+        false => format!("{}: revision {revision}, {bytes} bytes", name.display()),
+    };
+    match destination {
+        Destination::Output(_) => session.out.hint(&report),
+        Destination::File(_) | Destination::Stream(_) => session.out.line(report),
+    }
+}
+
+/// Creates a private file, in the place of one that an interrupted download may have left.
+fn create(path: &Path) -> io::Result<File> {
+    // If it stays, the next step reports that.
+    let _ = fs::remove_file(path);
+    File::options()
+        .read(true)
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)
+}
+
+/// Downloads the answer into a file and verifies it.
+async fn receive(
+    session: &Session,
+    request: &Request,
+    mut file: &File,
+    name: &Path,
+    failed: impl Fn(io::Error) -> CliError,
+) -> Result<BackupFile, CliError> {
+    let mut download = session.client.download(request).await?;
+    let mut progress = Progress::new("receiving", None);
+    let mut received = 0_u64;
+    while let Some(chunk) = download.chunk().await? {
+        file.write_all(&chunk).map_err(&failed)?;
+        received = received.saturating_add(chunk.len() as u64);
+        progress.show(received);
+    }
+    progress.end();
+    let backup = place::of_file(file.try_clone().map_err(&failed)?, name.to_owned())?;
+    backup.verify(|_| {}).map_err(storage)?;
+    Ok(backup)
+}
+
+/// Gives the file its final name, durably.
+fn land(file: &File, arriving: &Path, to: &Path) -> io::Result<()> {
+    file.sync_data()?;
+    fs::rename(arriving, to)?;
+    let parent = to.parent().filter(|parent| !parent.as_os_str().is_empty());
+    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+}
+
+/// Copies the file into a stream. A reader that ends early is an error, because it has no complete backup.
+fn pour(mut file: &File, mut stream: &File) -> io::Result<()> {
+    file.rewind()?;
+    io::copy(&mut file, &mut stream)?;
+    if stream.metadata()?.is_file() {
+        stream.sync_data()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,167 @@
+//! Commands that change the cluster itself.
+
+use std::time::Duration;
+
+use concord_query::duration;
+use serde_json::{Value, json};
+
+use crate::args::{Bound, ClientArgs, ClusterCommand, SettingsArgs, SettingsCommand};
+use crate::error::CliError;
+use crate::output::plain;
+use crate::session::Session;
+use concord_client::http::Request;
+
+const SETTINGS: &str = "/api/v1/cluster/settings";
+const LIMIT: &str = "/api/v1/cluster/limit";
+
+/// `concord cluster ...`
+pub(crate) async fn run(session: &mut Session, command: &ClusterCommand) -> Result<(), CliError> {
+    let mut request = request(command);
+    if let ClusterCommand::Settings {
+        change: Some(SettingsCommand::Set(args)),
+        ..
+    } = command
+    {
+        let current: Value = session.client.send(&request).await?.data()?;
+        request = Request::put(SETTINGS)
+            .json(&changed(current, args))
+            .idempotent(args.idempotency.idempotency_key.as_ref());
+    }
+    let answered = session.client.send(&request).await?;
+    let answer: Value = answered.data()?;
+    if session.out.is_json() {
+        return session.out.json(&answer);
+    }
+    let done = match command {
+        ClusterCommand::Settings { .. } => return session.out.facts(settings(&answer)),
+        ClusterCommand::Limit { .. } => return session.out.facts(size(&answer)),
+        ClusterCommand::Add { .. } => format!("node {} is a learner", plain(answer.get("node_id"))),
+        ClusterCommand::Promote(member) => format!("node {} is a voter", member.node_id),
+        ClusterCommand::Remove(member) => format!("node {} was removed from the cluster", member.node_id),
+        ClusterCommand::Replace { leaving, joining, .. } => {
+            format!("node {joining} replaced node {leaving}")
+        }
+        ClusterCommand::Transfer { .. } => match answer.get("leader").filter(|leader| !leader.is_null()) {
+            Some(leader) => format!("node {leader} is the leader"),
+            None => "another node is the leader".to_owned(),
+        },
+        ClusterCommand::Snapshot(_) => {
+            let (index, endpoint) = (plain(answer.get("log_index")), &answered.endpoint);
+            match session.client.endpoints().len() {
+                1 => format!("snapshot up to log index {index}"),
+                // The snapshot is that of the node that answered, which may not be the first endpoint.
+                _ => format!("snapshot up to log index {index}, by the node at {endpoint}"),
+            }
+        }
+        ClusterCommand::Compact { .. } => {
+            format!(
+                "compacted history before revision {}",
+                plain(answer.get("compact_revision"))
+            )
+        }
+    };
+    session.out.line(done)
+}
+
+/// Returns the settings with the changes from `args`. A concurrent change between the read and the write
+/// could be lost. That is acceptable, because settings rarely change.
+fn changed(mut settings: Value, args: &SettingsArgs) -> Value {
+    let mut set = |pointer: &str, value: Value| {
+        if let Some(place) = settings.pointer_mut(pointer) {
+            *place = value;
+        }
+    };
+    if let Some(bytes) = args.value_bytes_max {
+        set("/value_bytes_max", json!(bytes));
+    }
+    for (pointer, bound) in [
+        ("/compaction/keep_ms", args.keep),
+        ("/compaction/keep_revisions", args.keep_revisions),
+        ("/compaction/keep_bytes", args.keep_bytes),
+    ] {
+        if let Some(Bound(bound)) = bound {
+            set(pointer, json!(bound));
+        }
+    }
+    settings
+}
+
+fn settings(answer: &Value) -> [(&'static str, String); 4] {
+    let bound = |pointer: &str| answer.pointer(pointer).filter(|bound| !bound.is_null());
+    let number = |pointer: &str| bound(pointer).map_or_else(|| "none".to_owned(), |bound| plain(Some(bound)));
+    let keep = bound("/compaction/keep_ms").and_then(Value::as_u64);
+    [
+        ("value bytes max", number("/value_bytes_max")),
+        (
+            "keep",
+            keep.map_or_else(
+                || "none".to_owned(),
+                |millis| duration::format(Duration::from_millis(millis)),
+            ),
+        ),
+        ("keep revisions", number("/compaction/keep_revisions")),
+        ("keep bytes", number("/compaction/keep_bytes")),
+    ]
+}
+
+fn size(answer: &Value) -> [(&'static str, String); 6] {
+    let field = |name: &str| plain(answer.get(name));
+    let (limit, source) = match (field("limit_bytes"), field("limited_by")) {
+        (limit, _) if limit.is_empty() => ("none".to_owned(), "nobody".to_owned()),
+        (limit, node) if node.is_empty() => (limit, "an operator".to_owned()),
+        (limit, node) => (limit, format!("the memory of node {node}")),
+    };
+    [
+        ("limit bytes", limit),
+        ("set by", source),
+        ("data bytes", field("data_bytes")),
+        ("of them indexes", field("index_bytes")),
+        ("history bytes", field("history_bytes")),
+        ("full", field("full")),
+    ]
+}
+
+fn request(command: &ClusterCommand) -> Request {
+    const MEMBERS: &str = "/api/v1/cluster/members";
+    match command {
+        ClusterCommand::Add { address, .. } => Request::post(MEMBERS).json(&json!({ "address": address })),
+        ClusterCommand::Promote(member) => Request::post(format!("{MEMBERS}/{}/promote", member.node_id)),
+        ClusterCommand::Remove(member) => Request::delete(format!("{MEMBERS}/{}", member.node_id)),
+        ClusterCommand::Replace { leaving, joining, .. } => {
+            Request::post(format!("{MEMBERS}/{leaving}/replace")).json(&json!({ "with": joining }))
+        }
+        ClusterCommand::Transfer { node_id, .. } => {
+            Request::post("/api/v1/cluster/transfer").json(&json!({ "to": node_id }))
+        }
+        ClusterCommand::Snapshot(_) => Request::post("/api/v1/cluster/snapshot"),
+        ClusterCommand::Settings { .. } => Request::get(SETTINGS),
+        ClusterCommand::Limit { limit, .. } => match limit {
+            Some(Bound(bytes)) => Request::put(LIMIT).json(&json!({ "limit_bytes": bytes })),
+            None => Request::get(LIMIT),
+        },
+        ClusterCommand::Compact { revision, .. } => {
+            Request::post("/api/v1/cluster/compact").json(&json!({ "revision": revision }))
+        }
+    }
+}
+
+impl ClusterCommand {
+    pub(crate) fn client_args(&self) -> &ClientArgs {
+        match self {
+            Self::Add { client, .. }
+            | Self::Replace { client, .. }
+            | Self::Transfer { client, .. }
+            | Self::Snapshot(client)
+            | Self::Compact { client, .. }
+            | Self::Limit { client, .. }
+            | Self::Settings {
+                change: None, client, ..
+            } => client,
+            Self::Settings {
+                change: Some(SettingsCommand::Set(args)),
+                ..
+            } => &args.client,
+            Self::Promote(member) | Self::Remove(member) => &member.client,
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! Commands that read, write and follow records.
+
+pub(crate) mod bench;
+pub(crate) mod bulk;
+mod dots;
+pub(crate) mod index;
+pub(crate) mod key;
+pub(crate) mod keyspace;
+mod lines;
+pub(crate) mod query;
+pub(crate) mod subscription;
+pub(crate) mod transfer;
+pub(crate) mod watch;

@@ -1,0 +1,224 @@
+//! Records as JSON: the input of `put-many` and `import`, and the output of other commands.
+
+mod foreign;
+mod split;
+#[cfg(test)]
+mod tests;
+
+use std::fmt::{self, Write as _};
+
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+
+use self::foreign::Other;
+pub(crate) use self::foreign::record_of;
+use self::split::Found;
+pub(crate) use self::split::Records;
+use crate::error::CliError;
+use concord_client::http::ClientError;
+
+/// The records of an input file. Values keep their original text, because parsing their numbers here could
+/// round values that the node stores exactly.
+#[derive(Debug, Default)]
+pub(crate) struct Lines {
+    /// Each record in the format of the node.
+    records: Vec<String>,
+    places: Vec<Place>,
+    bytes: usize,
+}
+
+/// Where a record starts in the input, counted from 1.
+#[derive(Clone, Copy, Debug)]
+struct Place {
+    line: usize,
+    column: usize,
+    /// Whether it is part of an array, which may have all records in one line.
+    is_item: bool,
+}
+
+impl Place {
+    /// Converts a line and a column of the record into those of the input.
+    const fn outside(self, line: usize, column: usize) -> (usize, usize) {
+        match line {
+            0 | 1 => (self.line, self.column - 1 + column),
+            _ => (self.line + line - 1, column),
+        }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}", self.line)?;
+        if self.is_item {
+            write!(f, ": column {}", self.column)?;
+        }
+        Ok(())
+    }
+}
+
+/// A record as written by a user, or as printed by `scan`, `query` and `get` with `--output json`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Line<'a> {
+    #[serde(borrow)]
+    key: Option<&'a RawValue>,
+    #[serde(borrow, default, deserialize_with = "present")]
+    value: Option<&'a RawValue>,
+    #[serde(borrow)]
+    format: Option<&'a RawValue>,
+    #[serde(borrow)]
+    ttl: Option<&'a RawValue>,
+    #[serde(borrow)]
+    lease: Option<&'a RawValue>,
+    /// Takes precedence over `ttl`, which is rounded.
+    ttl_ms: Option<u64>,
+    /// Keys that are not text cannot be written over HTTP.
+    key_base64: Option<String>,
+    #[serde(borrow)]
+    create_revision: Option<&'a RawValue>,
+    #[serde(borrow)]
+    mod_revision: Option<&'a RawValue>,
+    #[serde(borrow, rename = "version")]
+    _version: Option<&'a RawValue>,
+    #[serde(borrow, rename = "expires_at")]
+    _expires_at: Option<&'a RawValue>,
+}
+
+/// Distinguishes a value of null from a missing value.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
+    <&RawValue>::deserialize(deserializer).map(Some)
+}
+
+impl Lines {
+    /// Adds the next record of the input. Returns `false` at the end.
+    pub(crate) fn read(&mut self, records: &mut Records) -> Result<bool, CliError> {
+        let Some(found) = records.take()? else {
+            return Ok(false);
+        };
+        if let Some(record) = record(&found).map_err(invalid)? {
+            self.bytes += record.len();
+            self.records.push(record);
+            self.places.push(found.place);
+        }
+        Ok(true)
+    }
+
+    /// Returns the number of records.
+    pub(crate) fn count(&self) -> usize {
+        self.records.len()
+    }
+
+    /// Returns the total size of the records in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the line number of the first record.
+    pub(crate) fn first(&self) -> Option<usize> {
+        self.places.first().map(|place| place.line)
+    }
+
+    /// Returns the records in the format of the node.
+    pub(crate) fn records(&self) -> &[String] {
+        &self.records
+    }
+
+    /// Removes the first records.
+    pub(crate) fn remove(&mut self, count: usize) {
+        self.bytes -= self
+            .records
+            .drain(..count)
+            .map(|record| record.len())
+            .sum::<usize>();
+        self.places.drain(..count);
+    }
+
+    /// Adds the line number to an error about an item.
+    pub(crate) fn placed(&self, mut error: ClientError) -> ClientError {
+        let item = error.details().get("item").and_then(serde_json::Value::as_u64);
+        let item = item.and_then(|item| usize::try_from(item).ok());
+        let line = item.and_then(|item| self.places.get(item));
+        if let (ClientError::Refused { message, .. }, Some(place)) = (&mut error, line) {
+            *message = format!("{place}: {message}");
+        }
+        error
+    }
+}
+
+/// Returns the body of a bulk put.
+pub(crate) fn operations(records: &[String]) -> String {
+    format!("{{\"operations\":[{}]}}", records.join(","))
+}
+
+fn invalid(message: String) -> CliError {
+    let code = "invalid_request";
+    CliError::Request { code, message }
+}
+
+/// Converts a record into an item of a bulk put, or returns a description of the error. `None`: there is nothing to write.
+fn record(found: &Found) -> Result<Option<String>, String> {
+    let placed = |reason: String| format!("{}: {reason}", found.place);
+    let fields = || serde_json::from_str(&found.text).map_err(|error| in_input(&error, found.place));
+    if found.is_etcd {
+        return foreign::of_etcd(&fields()?).map(Some).map_err(placed);
+    }
+    let line: Line<'_> = match serde_json::from_str(&found.text) {
+        Ok(line) => line,
+        Err(error) => {
+            let other = foreign::of_other(&fields()?).map_err(placed)?;
+            return match other {
+                Other::Record(record) => Ok(Some(record)),
+                Other::Nothing => Ok(None),
+                Other::Unknown => Err(in_input(&error, found.place)),
+            };
+        }
+    };
+    if line.format.is_none()
+        && line.mod_revision.or(line.create_revision).is_some()
+        && let Ok(fields) = fields()
+        && foreign::is_of_etcd(&fields)
+    {
+        return foreign::of_etcd(&fields).map(Some).map_err(placed);
+    }
+    own(&line).map(Some).map_err(placed)
+}
+
+/// Converts a record of Concord.
+fn own(line: &Line<'_>) -> Result<String, String> {
+    if line.key_base64.is_some() {
+        return Err("the key is not text, so it cannot be written over HTTP".to_owned());
+    }
+    let key = line.key.ok_or("`key` is missing")?;
+    let value = line.value.ok_or("`value` is missing")?;
+    let mut record = format!("{{\"key\":{key},\"value\":{value}");
+    let mut add = |name: &str, value: &str| {
+        // Writing to a string cannot fail.
+        let _ = write!(record, ",\"{name}\":{value}");
+    };
+    match (line.ttl_ms, line.ttl) {
+        // The key exists as long as its lease, so it needs no TTL.
+        (Some(_), _) if line.lease.is_some() => {}
+        // A record with no time left gets the shortest possible TTL.
+        (Some(left), _) => add("ttl", &format!("\"{}ms\"", left.max(1))),
+        (None, Some(ttl)) => add("ttl", ttl.get()),
+        (None, None) => {}
+    }
+    for (name, value) in [("lease", line.lease), ("format", line.format)] {
+        if let Some(value) = value {
+            add(name, value.get());
+        }
+    }
+    record.push('}');
+    Ok(record)
+}
+
+/// Returns the message of the parser with the position in the input, because the parser reads a single record.
+fn in_input(error: &serde_json::Error, place: Place) -> String {
+    let text = error.to_string();
+    let inside = format!(" at line {} column {}", error.line(), error.column());
+    let (line, column) = place.outside(error.line(), error.column());
+    format!(
+        "line {line}: column {column}: {}",
+        text.strip_suffix(&inside).unwrap_or(&text)
+    )
+}

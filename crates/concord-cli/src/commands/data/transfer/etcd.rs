@@ -1,0 +1,265 @@
+//! `concord import --etcd-snapshot`: writes the live keys of an etcd snapshot, with their leases.
+//!
+//! ```text
+//!   snapshot ──▶ check all keys ──▶ batches in order of revision: grant their leases ──▶ write
+//! ```
+//!
+//! The command can be repeated: it grants and writes the same again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::path::Path;
+
+use bytes::Bytes;
+use concord_client::http::{ClientError, Request};
+use concord_core::limits::{KEY_BYTES_MAX, TTL_MS_MAX};
+use concord_etcd::snapshot::{SnapshotError, SnapshotFile, SnapshotKey};
+use serde_json::json;
+
+use super::Sender;
+use crate::args::ImportArgs;
+use crate::commands::data::lines::record_of;
+use crate::commands::recipes::lease::LEASES;
+use crate::error::CliError;
+use crate::input::{self, Binary, name_of};
+use crate::output::progress::Progress;
+use crate::session::Session;
+
+/// How often leases are granted again that expire before their keys are written.
+const ATTEMPTS: usize = 5;
+
+pub(super) async fn import(session: &mut Session, path: &Path, args: &ImportArgs) -> Result<(), CliError> {
+    let unreadable = |error| unreadable(path, error);
+    let file = input::open_seekable(path).map_err(|error| CliError::io(name_of(path), error))?;
+    Binary::EtcdSnapshot.check(path, &file)?;
+    let mut snapshot = SnapshotFile::open(file).map_err(unreadable)?;
+    let leases = snapshot.leases().map_err(unreadable)?;
+    let leases: BTreeMap<i64, i64> = leases.iter().map(|lease| (lease.id, lease.ttl_seconds)).collect();
+    let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
+    let found = count(&mut snapshot, prefix, &leases).map_err(unreadable)?;
+    if let Some(key) = found.first_invalid.as_ref().filter(|_| !args.skip_invalid) {
+        return Err(invalid(key, found.invalid));
+    }
+    if args.dry_run {
+        // Leases without keys belong to clients that still renew them. A prefix selects only those of its keys.
+        let count = match prefix {
+            [] => leases.len(),
+            _ => found.leases.len(),
+        };
+        return report(session, "found", found.keys, count, found.invalid);
+    }
+
+    let mut import = Import {
+        session,
+        leases,
+        granted: BTreeSet::new(),
+        sender: Sender::new(),
+        batch: Vec::new(),
+        batch_leases: Vec::new(),
+        bytes: 0,
+        written: 0,
+    };
+    let mut progress = Progress::new("importing", Some(found.bytes));
+    let outcome = import.run(&mut snapshot, path, prefix, &mut progress).await;
+    progress.end();
+    outcome.map_err(|error| CliError::Stopped {
+        error: Box::new(error),
+        hint: format!(
+            "wrote {} of {} keys; run the same command again to write all",
+            import.written, found.keys
+        ),
+    })?;
+    let (keys, leases) = (import.written, import.granted.len());
+    report(session, "wrote", keys, leases, found.invalid)
+}
+
+fn report(session: &mut Session, done: &str, keys: u64, leases: usize, invalid: u64) -> Result<(), CliError> {
+    if invalid > 0 {
+        session
+            .out
+            .hint(&format!("left out {invalid} keys that HTTP cannot write"))?;
+    }
+    session
+        .out
+        .line(format!("{done} {keys} keys and {leases} leases"))
+}
+
+/// What a snapshot has under a prefix.
+#[derive(Debug, Default)]
+struct Found {
+    keys: u64,
+    bytes: u64,
+    /// The leases of these keys.
+    leases: BTreeSet<i64>,
+    /// The number of keys that HTTP cannot write. They are not part of `keys`.
+    invalid: u64,
+    first_invalid: Option<Bytes>,
+}
+
+fn count(
+    snapshot: &mut SnapshotFile<File>,
+    prefix: &[u8],
+    leases: &BTreeMap<i64, i64>,
+) -> Result<Found, SnapshotError> {
+    let mut found = Found::default();
+    for key in snapshot.live_keys()? {
+        let key = key?;
+        if !key.key.starts_with(prefix) {
+            continue;
+        }
+        if !is_valid(&key.key) {
+            found.invalid += 1;
+            found.first_invalid.get_or_insert(key.key);
+            continue;
+        }
+        found.keys += 1;
+        found.bytes = found.bytes.saturating_add(size(&key));
+        if leases.contains_key(&key.lease) {
+            found.leases.insert(key.lease);
+        }
+    }
+    Ok(found)
+}
+
+/// Returns whether a key can be written over HTTP.
+fn is_valid(key: &[u8]) -> bool {
+    (1..=KEY_BYTES_MAX).contains(&key.len()) && std::str::from_utf8(key).is_ok()
+}
+
+fn size(key: &SnapshotKey) -> u64 {
+    (key.key.len() + key.value.len()) as u64
+}
+
+fn invalid(key: &Bytes, count: u64) -> CliError {
+    let shown = key.get(..key.len().min(40)).unwrap_or_default().escape_ascii();
+    CliError::Request {
+        code: "invalid_key",
+        message: format!(
+            "HTTP cannot write {count} keys, because they are not text or longer than {KEY_BYTES_MAX} bytes, such as \
+             `{shown}`: leave them out with --skip-invalid"
+        ),
+    }
+}
+
+fn unreadable(path: &Path, error: SnapshotError) -> CliError {
+    match error {
+        SnapshotError::Io(error) => CliError::io(name_of(path), error),
+        error @ (SnapshotError::Damaged { .. } | _) => CliError::Request {
+            code: "corrupt",
+            message: format!("{}: {error}", name_of(path)),
+        },
+    }
+}
+
+/// An import that is under way.
+struct Import<'s> {
+    session: &'s mut Session,
+    /// The TTLs of all leases in seconds, by id.
+    leases: BTreeMap<i64, i64>,
+    granted: BTreeSet<i64>,
+    sender: Sender,
+    /// The records of the next batch, and their leases.
+    batch: Vec<String>,
+    batch_leases: Vec<i64>,
+    bytes: usize,
+    written: u64,
+}
+
+impl Import<'_> {
+    /// Writes all keys with this prefix, and their leases.
+    async fn run(
+        &mut self,
+        snapshot: &mut SnapshotFile<File>,
+        path: &Path,
+        prefix: &[u8],
+        progress: &mut Progress,
+    ) -> Result<(), CliError> {
+        let unreadable = |error| unreadable(path, error);
+        let mut done = 0_u64;
+        for key in snapshot.live_keys().map_err(unreadable)? {
+            let key = key.map_err(unreadable)?;
+            if !key.key.starts_with(prefix) || !is_valid(&key.key) {
+                continue;
+            }
+            done = done.saturating_add(size(&key));
+            if self.add(&key) {
+                self.write().await?;
+                progress.show(done);
+            }
+        }
+        self.write().await?;
+        if prefix.is_empty() {
+            let all: Vec<i64> = self.leases.keys().copied().collect();
+            self.grant(&all).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds a key to the batch. Returns whether the batch is full.
+    fn add(&mut self, found: &SnapshotKey) -> bool {
+        let key = String::from_utf8_lossy(&found.key);
+        // After a restore, etcd keeps a key whose lease does not exist. It then lives as if it had none.
+        let lease = self.leases.contains_key(&found.lease).then_some(found.lease);
+        let record = record_of(&key, &found.value, lease);
+        self.bytes += record.len();
+        self.batch.push(record);
+        self.batch_leases.extend(lease);
+        self.sender.is_full(self.batch.len(), self.bytes)
+    }
+
+    /// Writes the batch.
+    async fn write(&mut self) -> Result<(), CliError> {
+        let leases = std::mem::take(&mut self.batch_leases);
+        let mut attempt = 1;
+        while !self.batch.is_empty() {
+            self.grant(&leases).await?;
+            match self.sender.send(self.session, &self.batch).await {
+                Ok(count) => {
+                    self.batch.drain(..count);
+                    self.written += count as u64;
+                    attempt = 1;
+                }
+                // A lease with a short TTL has expired in between, with the keys of earlier batches.
+                Err(error) if error.code() == "lease_not_found" && attempt < ATTEMPTS => {
+                    self.granted.retain(|lease| !leases.contains(lease));
+                    attempt += 1;
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        self.bytes = 0;
+        Ok(())
+    }
+
+    /// Grants those of the leases that were not granted yet, with their full TTL.
+    async fn grant(&mut self, leases: &[i64]) -> Result<(), CliError> {
+        for lease in leases {
+            if !self.granted.contains(lease) {
+                let seconds = self.leases.get(lease).copied().unwrap_or_default();
+                self.grant_one(*lease, seconds).await?;
+                self.granted.insert(*lease);
+            }
+        }
+        Ok(())
+    }
+
+    async fn grant_one(&self, lease: i64, seconds: i64) -> Result<(), ClientError> {
+        let longest = i64::try_from(TTL_MS_MAX / 1_000).unwrap_or(i64::MAX);
+        let ttl = format!("{}s", seconds.clamp(1, longest));
+        let client = &self.session.client;
+        let grant = Request::post(LEASES).json(&json!({ "ttl": ttl, "id": lease }));
+        let renew = Request::post(format!("{LEASES}/{lease}/keep_alive")).harmless();
+        for attempt in 1.. {
+            match client.send(&grant.clone().idempotent(None)).await {
+                // An earlier import has granted it. It must last until its keys are written.
+                Err(error) if error.code() == "already_exists" => {}
+                granted => return granted.map(|_| ()),
+            }
+            match client.send(&renew).await {
+                Err(error) if error.code() == "lease_not_found" && attempt < ATTEMPTS => {}
+                renewed => return renewed.map(|_| ()),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,258 @@
+//! Contexts: named clusters with their connection options, stored in a file of the user.
+//!
+//! Flags take precedence over variables, variables over the context, and the context over the defaults.
+
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use concord_input::path;
+use concord_input::text::{Encoding, TextFile};
+use concord_input::value::{Origin, clean};
+use concord_query::duration;
+use serde::Deserialize;
+use serde_json::json;
+use toml::Spanned;
+
+use crate::args::{ClientArgs, ContextCommand, Output};
+use crate::error::CliError;
+use crate::output::Out;
+
+/// The variable with the path of the contexts file. If it is empty, there is no file.
+const FILE_VARIABLE: &str = "CONCORD_CONTEXTS";
+
+/// The contents of the contexts file.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Contexts {
+    /// The context that is used if none is named.
+    current: Option<Spanned<String>>,
+    #[serde(default)]
+    contexts: BTreeMap<String, Context>,
+}
+
+impl Contexts {
+    fn current(&self) -> Option<&str> {
+        self.current.as_ref().map(|name| name.get_ref().as_str())
+    }
+}
+
+/// The connection options of one cluster. Paths are relative to the file.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Context {
+    endpoints: Vec<String>,
+    #[serde(default, deserialize_with = "length")]
+    timeout: Option<std::time::Duration>,
+    ca_cert: Option<String>,
+    client_cert: Option<String>,
+    client_key: Option<String>,
+    token_file: Option<String>,
+}
+
+fn length<'de, D: serde::Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<std::time::Duration>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    let length = duration::parse(&text).filter(|length| !length.is_zero());
+    let wrong = || serde::de::Error::custom("must be a length of time such as 500ms, 10s or 1m");
+    length.map(Some).ok_or_else(wrong)
+}
+
+/// Sets the options that neither a flag nor a variable has set. `wanted` is the name of the requested
+/// context.
+pub(crate) fn fill(
+    client: &mut ClientArgs,
+    wanted: Option<&str>,
+    is_said: impl Fn(&str) -> bool,
+) -> Result<(), CliError> {
+    let Some(file) = File::find()? else {
+        return match wanted {
+            Some(name) => Err(CliError::Usage(format!(
+                "there is no context `{name}`, because there is no contexts file: set {FILE_VARIABLE}"
+            ))),
+            None => Ok(()),
+        };
+    };
+    let mut contexts = file.read()?;
+    let Some(name) = wanted
+        .map(str::to_owned)
+        .or(contexts.current.take().map(Spanned::into_inner))
+    else {
+        return Ok(());
+    };
+    let Some(context) = contexts.contexts.remove(&name) else {
+        return Err(file.no_such(&name, &contexts));
+    };
+    if context.endpoints.is_empty() {
+        return Err(file.wrong(format!("context `{name}` has no endpoints")));
+    }
+    if !is_said("endpoints") {
+        let endpoints = context.endpoints.iter();
+        client.endpoints = endpoints
+            .map(|one| clean(one, Origin::Other).to_owned())
+            .collect();
+    }
+    if let Some(timeout) = context.timeout.filter(|_| !is_said("timeout")) {
+        client.timeout = timeout;
+    }
+    for (own, given, name) in [
+        (&mut client.tls.ca_cert, context.ca_cert, "ca_cert"),
+        (&mut client.tls.client_cert, context.client_cert, "client_cert"),
+        (&mut client.tls.client_key, context.client_key, "client_key"),
+        (&mut client.token_file, context.token_file, "token_file"),
+    ] {
+        if let Some(given) = given.filter(|_| !is_said(name)) {
+            *own = Some(file.beside(name, &given)?);
+        }
+    }
+    Ok(())
+}
+
+/// `concord context ...`
+pub(crate) fn run(command: &ContextCommand) -> Result<(), CliError> {
+    let file = File::find()?;
+    match command {
+        ContextCommand::List { output } => list(file.as_ref(), *output),
+        ContextCommand::Use { name } => match file {
+            Some(file) => file.make_current(name),
+            None => Err(CliError::Usage(format!(
+                "there is no contexts file: set {FILE_VARIABLE}"
+            ))),
+        },
+    }
+}
+
+fn list(file: Option<&File>, output: Output) -> Result<(), CliError> {
+    let contexts = file.map(File::read).transpose()?.unwrap_or_default();
+    let mut out = Out::new(output);
+    let is_current = |name: &String| contexts.current() == Some(name);
+    if out.is_json() {
+        let all = contexts.contexts.iter().map(|(name, context)| {
+            json!({ "name": name, "current": is_current(name), "endpoints": context.endpoints })
+        });
+        out.json(&all.collect())?;
+    } else {
+        let rows = contexts.contexts.iter().map(|(name, context)| {
+            let mark = if is_current(name) { "*" } else { "" };
+            vec![mark.to_owned(), name.clone(), context.endpoints.join(",")]
+        });
+        out.table(&["", "context", "endpoints"], rows)?;
+    }
+    out.flush()
+}
+
+/// The contexts file. It may be missing, unless the user has set its path.
+struct File {
+    path: PathBuf,
+    is_named: bool,
+}
+
+impl File {
+    fn find() -> Result<Option<Self>, CliError> {
+        let of = |name: &str| std::env::var_os(name);
+        if let Some(named) = of(FILE_VARIABLE) {
+            let path = match named.to_str().map(|text| path::resolve(text, Origin::Variable)) {
+                Some(Ok(resolved)) => PathBuf::from(resolved.path),
+                Some(Err(error)) => return Err(CliError::Usage(format!("{FILE_VARIABLE} {error}"))),
+                None => PathBuf::from(named),
+            };
+            let is_none = path.as_os_str().is_empty();
+            return Ok((!is_none).then_some(Self { path, is_named: true }));
+        }
+        let absolute = |path: PathBuf| path.is_absolute().then_some(path);
+        let settings = of("XDG_CONFIG_HOME").map(PathBuf::from).and_then(absolute);
+        let home = || of("HOME").map(PathBuf::from).and_then(absolute);
+        let directory = settings.or_else(|| home().map(|home| home.join(".config")));
+        Ok(directory.map(|directory| Self {
+            path: directory.join("concord/contexts.toml"),
+            is_named: false,
+        }))
+    }
+
+    /// Returns the path that the option `name` of this file means.
+    fn beside(&self, name: &str, written: &str) -> Result<PathBuf, CliError> {
+        let resolved = path::resolve_in(self.path.parent().unwrap_or(Path::new("")), written);
+        resolved.map_err(|error| self.wrong(format!("`{name}` {error}")))
+    }
+
+    fn text(&self) -> Result<(String, Encoding), CliError> {
+        match TextFile::read(&self.path) {
+            Ok(file) => Ok((file.text.to_string(), file.encoding)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound && !self.is_named => {
+                Ok((String::new(), Encoding::of(&[])))
+            }
+            Err(error) if error.kind() == std::io::ErrorKind::FileTooLarge => Err(self.wrong(error)),
+            Err(error) => Err(CliError::io(
+                format!("cannot read {}", self.path.display()),
+                error,
+            )),
+        }
+    }
+
+    fn read(&self) -> Result<Contexts, CliError> {
+        self.parse(&self.text()?.0)
+    }
+
+    fn parse(&self, text: &str) -> Result<Contexts, CliError> {
+        toml::from_str(text).map_err(|error| self.wrong(error.to_string().trim_end()))
+    }
+
+    fn wrong(&self, reason: impl std::fmt::Display) -> CliError {
+        CliError::Usage(format!("{}: {reason}", self.path.display()))
+    }
+
+    fn no_such(&self, name: &str, contexts: &Contexts) -> CliError {
+        let known: Vec<&str> = contexts.contexts.keys().map(String::as_str).collect();
+        let known = if known.is_empty() {
+            "none".to_owned()
+        } else {
+            known.join(", ")
+        };
+        self.wrong(format!("there is no context `{name}`; known contexts: {known}"))
+    }
+
+    /// Changes only the name of the current context, and keeps every other byte of the file.
+    fn make_current(&self, name: &str) -> Result<(), CliError> {
+        let (mut text, encoding) = self.text()?;
+        let contexts = self.parse(&text)?;
+        if !contexts.contexts.contains_key(name) {
+            return Err(self.no_such(name, &contexts));
+        }
+        let value = toml::Value::from(name).to_string();
+        match &contexts.current {
+            Some(current) => text.replace_range(current.span(), &value),
+            None => {
+                let end = if text.contains("\r\n") { "\r\n" } else { "\n" };
+                text.insert_str(0, &format!("current = {value}{end}"));
+            }
+        }
+        if self.parse(&text)?.current() != Some(name) {
+            return Err(self.wrong("cannot change the current context: set `current` in this file"));
+        }
+        self.replace(&encoding.encode(&text))
+    }
+
+    fn replace(&self, bytes: &[u8]) -> Result<(), CliError> {
+        let failed = |error| CliError::io(format!("cannot write {}", self.path.display()), error);
+        // A symbolic link stays, and its target changes.
+        let target = self.path.canonicalize().map_err(failed)?;
+        let name = target.file_name().unwrap_or_default().to_string_lossy();
+        let beside = target.with_file_name(format!(".{name}.{}", std::process::id()));
+        let written = std::fs::metadata(&target).and_then(|before| {
+            if !before.is_file() {
+                return Err(std::io::Error::other("it is not a regular file"));
+            }
+            let mut file = std::fs::File::create_new(&beside)?;
+            file.set_permissions(before.permissions())?;
+            file.write_all(bytes)?;
+            file.sync_all()?;
+            std::fs::rename(&beside, &target)
+        });
+        written.map_err(|error| {
+            // The original file stays. The partial file is removed.
+            let _ = std::fs::remove_file(&beside);
+            failed(error)
+        })
+    }
+}

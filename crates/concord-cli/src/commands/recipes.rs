@@ -1,0 +1,7 @@
+//! Commands for leases, and for what a lease keeps: locks, leaderships and registrations.
+
+pub(crate) mod election;
+pub(crate) mod hold;
+pub(crate) mod lease;
+pub(crate) mod lock;
+pub(crate) mod registry;
