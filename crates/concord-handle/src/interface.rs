@@ -12,9 +12,10 @@ pub use concord_core::error::RETRY_AFTER_MS;
 pub use concord_core::options::ReadPlan;
 pub use concord_node::authorizer::{Caller, unauthorized};
 pub use concord_node::backup::in_words as storage_in_words;
-pub use concord_node::certificates::warnings as certificate_warnings;
 pub use concord_node::compression::blocking;
-pub use concord_node::interface::{Bound, Interface, Running, Server, check_root_token};
+pub use concord_node::interface::{
+    Bound, Interface, Running, Server, certificate_warnings, check_root_token,
+};
 pub use concord_node::metrics::{
     Largest, OTHERS, Operation, Process, Requests, TenantRequests, counting_place,
 };

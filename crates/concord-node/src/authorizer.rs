@@ -12,6 +12,9 @@
 //! therefore ends with the next view. Not here: the rights that each request needs (`concord_auth`), and the execution
 //! of requests (`service`).
 
+pub(crate) mod uses;
+mod view;
+
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 use std::ops::Deref;
@@ -27,10 +30,11 @@ use concord_core::view::{KeyFilter, ReadView};
 use concord_raft::Views;
 use parking_lot::RwLock;
 
-use crate::config::AuthMode;
+use self::uses::{LastUsed, Uses};
+pub use self::view::{AuthorizedView, CursorSeal};
 use crate::error::{Error, ErrorKind};
 use crate::limits::PRINCIPALS_KEPT_MAX;
-use crate::service::uses::{LastUsed, Uses};
+use crate::settings::AuthMode;
 
 /// The caller of a handle.
 #[derive(Clone, Debug)]

@@ -5,9 +5,6 @@ mod schedule;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use concord_auth::AdminAction;
@@ -18,7 +15,7 @@ use concord_raft::backup::{
     BackupEncoder, BackupFile, BackupHeader, BackupName, BackupRepository, Listed, Retention,
 };
 use concord_raft::node::Node;
-use concord_raft::os::{OsClock, OsDisk};
+use concord_raft::os::OsClock;
 use concord_raft::ports::Clock as _;
 use concord_raft::{ReadConsistency, StorageError};
 use tokio::sync::mpsc;
@@ -28,7 +25,6 @@ pub use self::restore::{RestoreOptions, RestoreProgress, RestoredBackup};
 pub(crate) use self::schedule::schedule;
 use crate::authorizer::Caller;
 use crate::compression::blocking;
-use crate::config::{Config, ConfigError, S3Config};
 use crate::error::{Error, ErrorKind};
 use crate::local::LocalNode;
 use crate::room;
@@ -37,8 +33,6 @@ use concord_audit::Facts;
 
 /// How many parts of a streamed backup may wait for the receiver.
 const PIECES_AHEAD: usize = 4;
-/// The default directory of backups, inside the data directory.
-const DIRECTORY: &str = "backups";
 const DAY_MS: u64 = 86_400_000;
 
 /// The backups of a node: see `Concord::backups`.
@@ -479,100 +473,4 @@ impl From<Listed> for ListedBackup {
 /// Returns the error with its cause, which contains the advice.
 pub fn in_words(error: &StorageError) -> String {
     error.with_cause()
-}
-
-/// The location of a node's backups, and the results of its backup runs.
-#[derive(Debug)]
-pub struct BackupPlace {
-    repository: BackupRepository,
-    /// A local directory for received backups that wait to be restored.
-    arriving: PathBuf,
-    interval: Option<std::time::Duration>,
-    counts: BackupCounts,
-}
-
-impl BackupPlace {
-    /// Opens the configured location. This sends no request to a bucket yet.
-    pub(crate) fn open(config: &Config) -> Result<Self, ConfigError> {
-        let beside = config.data_dir.join(DIRECTORY);
-        let (repository, arriving) = match &config.backup.s3 {
-            Some(s3) => (s3.backups()?, beside),
-            None => {
-                let directory = config.backup.dir.clone().unwrap_or(beside);
-                let repository = BackupRepository::directory(&directory, Arc::new(OsDisk));
-                (repository, directory)
-            }
-        };
-        Ok(Self {
-            repository,
-            arriving,
-            interval: config.backup.interval,
-            counts: BackupCounts::default(),
-        })
-    }
-
-    /// Ends all waits for a disk or a bucket.
-    pub(crate) fn close(&self) {
-        self.repository.close();
-    }
-
-    /// Returns the interval of scheduled backups, if there is a schedule.
-    pub const fn interval(&self) -> Option<std::time::Duration> {
-        self.interval
-    }
-
-    fn arriving(&self) -> &Path {
-        &self.arriving
-    }
-
-    /// Returns how many backups this node has made.
-    pub const fn counts(&self) -> &BackupCounts {
-        &self.counts
-    }
-}
-
-impl S3Config {
-    /// Returns the stored backups, for programs without a running node: to verify them or to restore one to a data
-    /// directory. Its methods block, so do not call them in an async task. This sends no request to a bucket yet.
-    ///
-    /// # Errors
-    ///
-    /// The error in the configuration. This includes a bucket in a program without the feature `s3`.
-    pub fn backups(&self) -> Result<BackupRepository, ConfigError> {
-        #[cfg(feature = "s3")]
-        return Ok(BackupRepository::new(Arc::new(crate::s3::Bucket::open(self)?)));
-        #[cfg(not(feature = "s3"))]
-        return Err(crate::config::no_s3());
-    }
-}
-
-/// The results of the backup runs of this node.
-#[derive(Debug, Default)]
-pub struct BackupCounts {
-    /// The number of successful backups.
-    pub made: AtomicU64,
-    /// The number of failed backups.
-    pub failed: AtomicU64,
-    /// When the newest backup of this cluster was created that this node has created or, with a schedule, found. 0 if
-    /// there is none.
-    pub made_at_ms: AtomicU64,
-}
-
-impl BackupCounts {
-    /// Records that a backup of this time exists.
-    fn found(&self, made_at: Timestamp) {
-        self.made_at_ms.fetch_max(made_at.get(), Ordering::Relaxed);
-    }
-
-    fn count(&self, made: &Result<BackupInfo, Error>) {
-        match made {
-            Ok(_) => {
-                self.made.fetch_add(1, Ordering::Relaxed);
-                self.found(OsClock.now());
-            }
-            Err(_) => {
-                self.failed.fetch_add(1, Ordering::Relaxed);
-            }
-        }
-    }
 }

@@ -15,22 +15,7 @@ use concord_core::ids::NodeId;
 use concord_net::tls::{Reloaded, Tls, TlsStatus};
 use parking_lot::Mutex;
 
-use crate::config::{Config, ConfigError, peer_tls};
-use crate::interface::Interface;
-
-/// Returns a sentence for each problem that the certificates of a configuration have or will have soon. Reads their
-/// files; blocks.
-///
-/// # Errors
-///
-/// Names the setting whose file is unusable, or belongs to another node than the configured one.
-pub fn warnings(config: &Config) -> Result<Vec<String>, ConfigError> {
-    let certificates = Certificates::read(config)?;
-    if let Some(node_id) = config.node_id {
-        certificates.check_owner(node_id)?;
-    }
-    Ok(certificates.warnings())
-}
+use crate::settings::ConfigError;
 
 /// How often a certificate that expires soon is logged.
 const REMIND: Duration = Duration::from_hours(24);
@@ -56,36 +41,13 @@ pub struct CertificateStatus {
 #[derive(Debug, Default)]
 pub struct Certificates {
     /// The certificates of each configured interface, with its name. `None`: the interface uses no TLS.
-    interfaces: Vec<Option<(&'static str, Arc<Tls>)>>,
+    pub(crate) interfaces: Vec<Option<(&'static str, Arc<Tls>)>>,
     pub(crate) peers: Option<Arc<Tls>>,
     /// The time and the text of the last logged warnings.
-    reminded: Mutex<Option<(Instant, Vec<String>)>>,
+    pub(crate) reminded: Mutex<Option<(Instant, Vec<String>)>>,
 }
 
 impl Certificates {
-    /// Reads the configured files, and logs warnings about them. Blocks.
-    pub(crate) fn open(config: &Config) -> Result<Self, ConfigError> {
-        let certificates = Self::read(config)?;
-        certificates.remind();
-        Ok(certificates)
-    }
-
-    fn read(config: &Config) -> Result<Self, ConfigError> {
-        let of = |interface: &Arc<dyn Interface>| {
-            let certificates = interface.certificates()?;
-            Ok(certificates.map(|(name, tls)| (name, Arc::new(tls))))
-        };
-        Ok(Self {
-            interfaces: config
-                .interfaces
-                .iter()
-                .map(of)
-                .collect::<Result<_, ConfigError>>()?,
-            peers: peer_tls(config)?.map(Arc::new),
-            reminded: Mutex::default(),
-        })
-    }
-
     /// Checks that the certificate for peers does not name another node. No peer would accept it.
     pub(crate) fn check_owner(&self, node_id: NodeId) -> Result<(), ConfigError> {
         let tls = self.peers.as_ref();
@@ -142,7 +104,7 @@ impl Certificates {
     }
 
     /// Logs certificates that expire soon: when this becomes true, and then every day.
-    fn remind(&self) {
+    pub(crate) fn remind(&self) {
         let warnings = self.warnings();
         let mut reminded = self.reminded.lock();
         let is_logged = reminded

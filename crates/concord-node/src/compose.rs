@@ -11,11 +11,10 @@
 //! The shutdown (`running`) has the reverse order, so that no part receives requests that it cannot answer.
 
 mod addresses;
-mod error;
+pub(crate) mod certificates;
 mod gossip;
 mod no_transport;
 mod repair;
-mod running;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,17 +37,18 @@ use tokio::sync::{OnceCell, oneshot};
 use tokio::time::Instant;
 
 use self::addresses::{Addresses, PeerSocket};
-pub use self::error::{OpenError, OpenErrorKind};
 use self::no_transport::NoTransport;
-use self::running::Leave;
-pub use self::running::Running;
-use crate::backup::BackupPlace;
+use crate::background::state::watch_state;
+use crate::background::uses;
+use crate::backup_place::BackupPlace;
 use crate::bootstrap::Root;
 use crate::certificates::Certificates;
 use crate::config::{Config, ConfigError, PeerConfig, Start};
 use crate::local::LocalNode;
-use crate::service::{Service, uses};
-use crate::telemetry::{NodeObserver, Telemetry, watch_state};
+use crate::local::running::{Leave, Running};
+use crate::open_error::{OpenError, OpenErrorKind};
+use crate::service::{Service, ServiceConfig};
+use crate::telemetry::{NodeObserver, Telemetry};
 use crate::trace::Traces;
 use concord_audit::Recorder;
 
@@ -94,7 +94,7 @@ async fn open_node(config: &Config) -> Result<LocalNode, OpenError> {
     #[cfg(feature = "testing")]
     let ports = ports_of_test(config, ports);
     let (traces, telemetry) = observers(config, node_id)?;
-    let backups = BackupPlace::open(config)?;
+    let backups = BackupPlace::open(&config.data_dir, &config.backup)?;
     let peer_address = peers.as_ref().map(|peers| peers.address.clone());
     let node_observer = node_observer(node_id, &traces, &telemetry);
     let settings = node_config(config, peer_address.clone(), node_observer);
@@ -126,7 +126,7 @@ async fn open_node(config: &Config) -> Result<LocalNode, OpenError> {
         stopped: OnceCell::new(),
         temporary: config.temporary.clone(),
     };
-    let service = Service::new(node, config, audit, (traces, telemetry), backups);
+    let service = Service::new(node, &service_config(config), audit, (traces, telemetry), backups);
     let concord = LocalNode::assemble(service, running, config.request_timeout);
     match finish(&concord, config, addresses).await {
         Ok(()) => {
@@ -334,7 +334,7 @@ async fn open_audit(config: &Config, node_id: NodeId) -> Result<Recorder, OpenEr
 
 async fn open_certificates(config: &Config, node_id: NodeId) -> Result<Arc<Certificates>, OpenError> {
     let config = config.clone();
-    let opening = tokio::task::spawn_blocking(move || Certificates::open(&config));
+    let opening = tokio::task::spawn_blocking(move || certificates::open(&config));
     let certificates = match opening.await {
         Ok(certificates) => certificates?,
         // The runtime is shutting down, so the node counts as not started.
@@ -406,4 +406,14 @@ fn node_config(
         log_bytes_kept: config.snapshot.log_bytes_kept,
     };
     node
+}
+
+const fn service_config(config: &Config) -> ServiceConfig {
+    ServiceConfig {
+        auth: config.auth,
+        value_bytes_max: config.value_bytes_max,
+        watches_max: config.watches_max,
+        compression: config.compression,
+        slow_request: config.slow_request,
+    }
 }

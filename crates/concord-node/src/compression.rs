@@ -7,9 +7,9 @@ pub(crate) use concord_core::options::CompressionMode;
 use concord_core::reply::Reply;
 use concord_core::value::StoredValue;
 
-use crate::config::CompressionConfig;
 use crate::error::{Error, ErrorKind};
 use crate::limits::PACK_INLINE_BYTES;
+use crate::settings::CompressionConfig;
 
 /// Encodes a command and compresses its values as configured. Large values are compressed on a separate thread.
 pub(crate) async fn encode(

@@ -18,14 +18,11 @@
 //! ```
 
 mod check;
-mod error;
 mod etcd;
 mod gossip;
 mod http;
-mod s3;
-mod temporary;
+pub(crate) mod interface;
 mod tls;
-mod traces;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -39,20 +36,19 @@ pub use concord_auth::HiddenText as Secret;
 
 pub(crate) use self::check::peer_secret;
 pub use self::check::{check_address, is_loopback};
-pub use self::error::{ConfigError, ConfigErrorKind, Place};
 pub use self::etcd::EtcdConfig;
 pub use self::gossip::GossipSettings;
 pub use self::http::HttpConfig;
-#[cfg(not(feature = "s3"))]
-pub(crate) use self::s3::no_s3;
-pub use self::s3::{BUILD_S3, S3Config, S3Credentials};
-pub(crate) use self::temporary::Temporary;
+use self::interface::Interface;
 pub(crate) use self::tls::peer_tls;
 pub use self::tls::{TlsNames, open_tls};
-pub use self::traces::{SpanSink, TraceExporter, TracesConfig};
-use crate::interface::Interface;
 use crate::limits;
+pub use crate::settings::error::{ConfigError, ConfigErrorKind, Place};
+pub use crate::settings::s3::{BUILD_S3, S3Config, S3Credentials};
+pub(crate) use crate::settings::temporary::Temporary;
+pub use crate::settings::{AuthMode, BackupConfig, CompressionConfig};
 use crate::telemetry::{Event, EventHook};
+pub use crate::trace::config::{SpanSink, TraceExporter, TracesConfig};
 
 /// The data directory of the dev profile.
 const DEV_DATA_DIR: &str = "./data";
@@ -65,17 +61,6 @@ pub enum Profile {
     Dev,
     /// For production: every unsafe setting must be made explicitly.
     Prod,
-}
-
-/// Whether clients must authenticate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum AuthMode {
-    /// No authentication, unless the cluster requires it (`etcdctl auth enable`): every client that reaches a listener
-    /// may do everything.
-    Off,
-    /// Each request must carry a token, and gets the rights of that token.
-    On,
 }
 
 /// The source of the first token.
@@ -169,24 +154,6 @@ pub struct Config {
     pub world: Option<crate::testing::World>,
 }
 
-/// Where backups are stored, and the schedule that creates and removes them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct BackupConfig {
-    /// The directory. `None`: `backups` in the data directory.
-    pub dir: Option<PathBuf>,
-    /// The S3 bucket to use instead of a directory.
-    pub s3: Option<S3Config>,
-    /// How often the leader creates a backup; at least one second. `None`: only on request.
-    pub interval: Option<Duration>,
-    /// The number of newest backups to keep after each scheduled backup. With `keep_days`, a backup must meet both
-    /// conditions.
-    pub keep_count: Option<usize>,
-    /// The number of days for which backups are kept, checked after each scheduled backup. The newest complete backup
-    /// is always kept.
-    pub keep_days: Option<u64>,
-}
-
 /// The peer listener and how to find other nodes.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -208,19 +175,6 @@ pub struct PeerConfig {
     pub plaintext: bool,
 }
 
-/// Compression of values with zstd, done once before a value is replicated. A value that compression does not shrink is
-/// stored uncompressed. Nodes may have different settings, because every node reads compressed values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct CompressionConfig {
-    /// Whether to compress values when the write itself does not specify it.
-    pub enabled: bool,
-    /// The smallest value to compress, in bytes; 1 or more.
-    pub threshold_bytes: usize,
-    /// The zstd level, from 1 (fast) to 19 (small).
-    pub level: i32,
-}
-
 impl CompressionConfig {
     /// Returns the defaults: enabled, for values of at least 1 KiB, at level 3.
     pub const fn new() -> Self {
@@ -229,12 +183,6 @@ impl CompressionConfig {
             threshold_bytes: limits::COMPRESSION_THRESHOLD_BYTES,
             level: 3,
         }
-    }
-}
-
-impl Default for CompressionConfig {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

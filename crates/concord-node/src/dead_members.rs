@@ -8,7 +8,6 @@
 //! caught up becomes a voter in its place, so a cluster of three waits for such a new node. The change of the
 //! membership checks again that the rest has a quorum.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use concord_core::ids::{NodeId, Term};
@@ -23,21 +22,6 @@ use crate::local::{LocalNode, WeakNode};
 const VOTERS_MIN: usize = 3;
 /// The number of checks within the time that a member may be silent.
 const LOOKS: u32 = 4;
-
-/// The number of members that this node has removed.
-#[derive(Debug, Default)]
-pub struct Removals(AtomicU64);
-
-impl Removals {
-    fn note(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Returns the number since the node started.
-    pub fn count(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
 
 /// Starts the checks, if they are configured. They end when the node stops.
 pub(crate) fn watch(concord: &LocalNode, after: Option<Duration>) {

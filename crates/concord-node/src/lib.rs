@@ -4,35 +4,40 @@
 //! interface such as `concord-http` gets a [`LocalNode`] through [`interface`]. Names that `concord-kv` does not
 //! re-export may change in any release.
 
-pub mod compression;
 mod error;
 pub mod limits;
+mod open_error;
+mod settings;
+
+mod backup_place;
+pub mod certificates;
+pub mod compression;
+mod full_disk;
+pub mod metrics;
 pub mod not_found;
 pub mod room;
-
-pub mod config;
-pub mod metrics;
+#[cfg(feature = "s3")]
+mod s3;
+mod slow;
 pub mod telemetry;
 pub mod trace;
 
 pub mod authorizer;
-mod full_disk;
 pub mod rates;
 pub mod service;
-mod slow;
 pub mod watch;
 
+mod background;
 pub mod backup;
 mod bootstrap;
-pub mod certificates;
 mod compose;
+pub mod config;
 mod dead_members;
 pub mod interface;
 mod local;
-#[cfg(feature = "s3")]
-mod s3;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use compose::{OpenError, OpenErrorKind, open};
+pub use compose::open;
 pub use local::{LocalNode, Readiness, WeakNode};
+pub use open_error::{OpenError, OpenErrorKind};

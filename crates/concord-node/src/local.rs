@@ -5,6 +5,7 @@
 
 mod cluster;
 mod engine;
+pub(crate) mod running;
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -21,8 +22,8 @@ use futures::future::{BoxFuture, FutureExt as _};
 use tokio::runtime::Handle;
 
 pub use self::cluster::Readiness;
+use self::running::Running;
 use crate::authorizer::Caller;
-use crate::compose::Running;
 use crate::error::Error;
 use crate::service::{AuthorizedView, Service};
 

@@ -35,8 +35,9 @@ use tokio::sync::watch;
 
 use self::error::{GaveUp, failed};
 use self::http::Connector;
-use crate::config::{ConfigError, S3Config, S3Credentials};
 use crate::limits;
+use crate::settings::ConfigError;
+use crate::settings::s3::{S3Config, S3Credentials};
 
 /// The environment variables that [`S3Credentials::Platform`] uses.
 const PLATFORM: [&str; 8] = [

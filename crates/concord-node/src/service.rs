@@ -11,9 +11,10 @@ mod report;
 mod restore;
 mod size;
 mod tenants;
-pub(crate) mod uses;
+mod uses;
 mod write;
 
+pub use crate::authorizer::AuthorizedView;
 pub use concord_core::options::ReadPlan;
 use std::fmt;
 use std::pin::pin;
@@ -25,9 +26,8 @@ use concord_core::command::Command;
 use concord_core::ids::{NodeId, Revision, Timestamp};
 use concord_core::record::PinnedRecord;
 use concord_core::reply::{Rejection, Reply};
-use concord_core::view::{KeyFilter, ReadView};
+use concord_core::view::ReadView;
 use concord_core::{Machine as _, PolicyChange, Store};
-use concord_query::Seal;
 use concord_raft::node::Node;
 use concord_raft::{NodeStatus, Published, ReadConsistency, ReadRequest, Views};
 use tokio::time::Instant;
@@ -37,14 +37,14 @@ use self::login::Passwords;
 use self::observe::{Kind, ObservedRead, READ_SPAN};
 use self::write::guarded_by;
 use crate::authorizer::{Authorizer, Caller, Identified, KeyVisibility};
-use crate::backup::BackupPlace;
+use crate::backup_place::BackupPlace;
 use crate::compression::CompressionMode;
-use crate::config::{CompressionConfig, Config};
-use crate::dead_members::Removals;
 use crate::error::{Error, ErrorKind};
 use crate::full_disk::Reserve;
+use crate::metrics::Removals;
 use crate::metrics::{Requests, TenantRequests};
 use crate::rates::ReadRates;
+use crate::settings::{AuthMode, CompressionConfig};
 use crate::slow::SlowLog;
 use crate::telemetry::Telemetry;
 use crate::trace::{self, Traces};
@@ -54,71 +54,14 @@ use concord_audit::{AdminRequest, PolicyRequest, Recorder, revision_of};
 /// A published view that answers a read.
 pub(crate) type Snapshot = Arc<Published<ReadView>>;
 
-/// A view that a caller may read for one request, with the keys that the caller may see. Only this module creates it,
-/// after it has authorized the request by the policy of the same view.
-#[derive(Clone, Debug)]
-pub struct AuthorizedView {
-    snapshot: Snapshot,
-    sight: KeyVisibility,
-}
-
-impl AuthorizedView {
-    /// Returns the view.
-    pub fn view(&self) -> &ReadView {
-        &self.snapshot.view
-    }
-
-    /// Returns the keys that the caller may see.
-    pub fn sight(&self) -> &KeyVisibility {
-        &self.sight
-    }
-
-    /// Returns the filter for keys that reads must omit. `None`: the caller sees all keys.
-    pub fn filter(&self) -> Option<&dyn KeyFilter> {
-        self.sight.filter()
-    }
-
-    fn revision(&self) -> Revision {
-        self.view().revision()
-    }
-
-    /// Returns the principal of the request.
-    pub const fn principal(&self) -> &Arc<Principal> {
-        self.sight.principal()
-    }
-
-    /// Authorizes a command of the same caller by the policy of this view: for interfaces that decide from a view which
-    /// part of a request they perform.
-    ///
-    /// # Errors
-    ///
-    /// `forbidden` if the caller lacks a permission that the command needs.
-    pub fn permits(&self, command: &Command) -> Result<(), Error> {
-        authorize(self.principal(), command)?;
-        Ok(())
-    }
-
-    /// Returns the seal for cursors that go to a caller who sees only some keys.
-    pub fn seal(&self) -> Option<CursorSeal> {
-        let key = Policy::of(self.view())
-            .seal_key()
-            .filter(|_| self.sight.is_confined());
-        key.map(CursorSeal)
-    }
-}
-
-/// Seals cursors in such a way that every node can open them.
+/// The settings of a service: see the fields of the same names in the configuration.
 #[derive(Debug)]
-pub struct CursorSeal(SealKey);
-
-impl Seal for CursorSeal {
-    fn seal(&self, text: &[u8]) -> Vec<u8> {
-        self.0.seal(text)
-    }
-
-    fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
-        self.0.open(sealed)
-    }
+pub(crate) struct ServiceConfig {
+    pub(crate) auth: AuthMode,
+    pub(crate) value_bytes_max: usize,
+    pub(crate) watches_max: usize,
+    pub(crate) compression: CompressionConfig,
+    pub(crate) slow_request: Option<Duration>,
 }
 
 /// One node behind authentication and authorization.
@@ -157,7 +100,7 @@ impl fmt::Debug for Service {
 impl Service {
     pub(crate) fn new(
         node: Node<Store>,
-        config: &Config,
+        config: &ServiceConfig,
         audit: Recorder,
         (traces, telemetry): (Traces, Telemetry),
         backups: BackupPlace,

@@ -47,7 +47,7 @@ use crossbeam::channel::{Receiver, Sender, bounded};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::timeout;
 
-pub(crate) use self::node_observer::{NodeObserver, watch_state};
+pub(crate) use self::node_observer::NodeObserver;
 use crate::limits;
 
 /// An action of a node. Later releases may add variants.

@@ -13,6 +13,7 @@
 //! If the queue is full, spans are dropped and counted; no request waits for an exporter. Settings and the names of
 //! spans: `docs/operations/tracing.md`.
 
+pub(crate) mod config;
 mod context;
 mod export;
 mod json;
@@ -36,11 +37,11 @@ use concord_core::trace::TraceContext;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use self::config::TracesConfig;
 pub use self::context::TraceParent;
 use self::queue::SpanQueue;
 use self::sampler::Sampler;
 pub use self::span::{Span, SpanKind, SpanValue};
-use crate::config::TracesConfig;
 use crate::error::Error;
 
 /// The sampling decision that applies to the current task.

@@ -8,8 +8,8 @@ use std::fmt;
 use concord_net::{ClusterSecret, Listener, NetConfig};
 
 use super::OpenError;
+use crate::config::interface::Bound;
 use crate::config::{self, Config, ConfigError, PeerConfig};
-use crate::interface::Bound;
 use crate::local::LocalNode;
 
 /// The bound addresses of a node that does not serve yet.

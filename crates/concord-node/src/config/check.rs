@@ -5,10 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 use concord_core::ids::NodeId;
 use concord_core::value::PACKING_LEVELS;
 
-use super::error::ConfigError;
 use super::tls;
 use super::{AuditConfig, AuditKeyMode, AuthMode, BackupConfig, Config, PeerConfig, Profile, Secret, Start};
 use crate::limits;
+use crate::settings::ConfigError;
 
 /// The peer secret of the dev profile. It is public, so it is only accepted between processes of one machine.
 const DEV_SECRET: &str = "concord development secret: not a secret";
@@ -58,7 +58,10 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
     if let Some(audit) = &config.audit {
         check_audit(audit)?;
     }
-    config.traces.as_ref().map_or(Ok(()), super::traces::check)?;
+    config
+        .traces
+        .as_ref()
+        .map_or(Ok(()), crate::trace::config::check)?;
     if config.tls_reload_interval < limits::TLS_RELOAD_INTERVAL_MIN {
         return Err(ConfigError::invalid(
             "tls.reload_interval",
@@ -97,7 +100,7 @@ fn check_backup(config: &Config) -> Result<(), ConfigError> {
             return Err(ConfigError::invalid(setting, "must be 1 or more"));
         }
     }
-    backup.s3.as_ref().map_or(Ok(()), super::s3::check)
+    backup.s3.as_ref().map_or(Ok(()), crate::settings::s3::check)
 }
 
 /// Requires enough silence that a slow or restarting member is not mistaken for a dead one.

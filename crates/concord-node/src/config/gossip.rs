@@ -2,9 +2,9 @@
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-use super::error::ConfigError;
 use super::{PeerConfig, Start};
 use crate::limits;
+use crate::settings::ConfigError;
 
 /// Gossip over UDP, by which nodes find a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use concord_net::tls::{Tls, TlsError, TlsPurpose, TlsSettings};
 
-use super::error::ConfigError;
 use super::{Config, PeerConfig};
+use crate::settings::ConfigError;
 
 /// The names of the TLS settings of a listener, for error messages.
 #[derive(Clone, Copy, Debug)]

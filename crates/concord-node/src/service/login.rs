@@ -29,9 +29,9 @@ use self::passwords::{LoginResult, Source, Verdict};
 use super::{FRESH, Service, random};
 use crate::authorizer::{Caller, later, unauthorized};
 use crate::compression::CompressionMode;
-use crate::config::AuthMode;
 use crate::error::{Error, ErrorKind};
 use crate::rates::shares::Share;
+use crate::settings::AuthMode;
 
 /// The extension of a login that is in use.
 #[derive(Debug)]

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 
 use concord_core::ids::NodeId;
 
+use super::config::{SpanSink, TraceExporter, TracesConfig};
 use super::queue::{Gathered, SpanQueue};
 use super::span::Span;
 use super::{Counts, json};
-use crate::config::{SpanSink, TraceExporter, TracesConfig};
 
 /// Why spans cannot be exported.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

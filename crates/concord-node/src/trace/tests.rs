@@ -2,8 +2,8 @@
 
 use std::sync::mpsc::channel;
 
+use super::config::{SpanSink, TraceExporter};
 use super::*;
-use crate::config::{SpanSink, TraceExporter};
 use crate::limits;
 
 const UNSAMPLED: &str = "00-0af7651916cd43dd8448eb211c80319c-00f067aa0ba902b7-00";

@@ -16,10 +16,10 @@ use concord_query::watch::Selector;
 use tokio::time::Sleep;
 
 use super::Hub;
+use crate::authorizer::AuthorizedView;
 use crate::authorizer::{Authorizer, Caller, KeyVisibility};
 use crate::error::Error;
 use crate::rates::shares::Share;
-use crate::service::AuthorizedView;
 
 /// The key or range that contains all watched keys, as the request states it for authorization and the audit log.
 #[derive(Clone, Debug)]

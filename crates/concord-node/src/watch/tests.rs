@@ -1,7 +1,7 @@
 //! Internal properties: which watchers are woken, how much memory they hold, and that no mark is lost.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Wake, Waker};
+use std::task::Waker;
 
 use concord_core::ids::Revision;
 use concord_query::watch::{Filter, Selector};

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use super::Secret;
 use super::error::ConfigError;
 use crate::limits;
+use concord_auth::HiddenText as Secret;
 
 /// The default region, also for servers that have no regions.
 const REGION: &str = "us-east-1";
@@ -121,7 +121,7 @@ pub(crate) fn no_s3() -> ConfigError {
     ConfigError::invalid(URL, reason)
 }
 
-pub(super) fn check(config: &S3Config) -> Result<(), ConfigError> {
+pub(crate) fn check(config: &S3Config) -> Result<(), ConfigError> {
     if cfg!(not(feature = "s3")) {
         return Err(no_s3());
     }

@@ -5,7 +5,7 @@ use std::{fmt, io};
 
 use concord_raft::{StartError, StorageError};
 
-use crate::config::ConfigError;
+use crate::settings::ConfigError;
 use concord_audit::AuditOpenError;
 
 /// Why a node did not start. Nothing is running, and data stored before is unchanged.

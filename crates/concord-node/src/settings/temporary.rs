@@ -9,12 +9,12 @@ pub(crate) struct Temporary(PathBuf);
 
 impl Temporary {
     /// Picks an unused name in the directory for temporary files. The node creates the directory itself.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let random = RandomState::new().hash_one(std::process::id());
         Self(std::env::temp_dir().join(format!("concord-{random:016x}")))
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.0
     }
 }

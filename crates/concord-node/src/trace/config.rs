@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::error::ConfigError;
+use crate::settings::ConfigError;
 use crate::trace::Span;
 
 /// The traces of a node.
@@ -78,7 +78,7 @@ impl TracesConfig {
     }
 }
 
-pub(super) fn check(traces: &TracesConfig) -> Result<(), ConfigError> {
+pub(crate) fn check(traces: &TracesConfig) -> Result<(), ConfigError> {
     if !(0.0..=1.0).contains(&traces.sample) {
         return Err(ConfigError::invalid("traces.sample", "must be between 0 and 1"));
     }

@@ -17,14 +17,14 @@ use tokio::sync::{OnceCell, oneshot};
 use tokio::task::JoinHandle;
 
 use crate::certificates::Certificates;
-use crate::config::Temporary;
 use crate::error::Error;
-use crate::interface::Server;
+use crate::settings::temporary::Temporary;
 use concord_auth::Secret;
+use futures::future::BoxFuture;
 
 /// The first phase of a shutdown, in which clients switch to other nodes.
 #[derive(Debug, Default)]
-pub(super) struct Leave {
+pub(crate) struct Leave {
     /// Whether this phase has begun.
     has_begun: AtomicBool,
     is_over: OnceCell<()>,
@@ -32,32 +32,32 @@ pub(super) struct Leave {
 
 /// The parts that run beside the node, and their state.
 pub struct Running {
-    pub(super) node_id: NodeId,
-    pub(super) peer_address: Option<String>,
-    pub(super) data_dir: std::path::PathBuf,
-    pub(super) started_at: std::time::SystemTime,
-    pub(super) leave: Leave,
-    pub(super) transport: Option<Arc<TcpTransport>>,
-    pub(super) serving: Mutex<Option<Serving>>,
-    pub(super) gossip: Option<Gossip>,
-    pub(super) forming: Mutex<Option<JoinHandle<()>>>,
-    pub(super) trouble: Arc<Mutex<Option<String>>>,
-    pub(super) certificates: Arc<Certificates>,
+    pub(crate) node_id: NodeId,
+    pub(crate) peer_address: Option<String>,
+    pub(crate) data_dir: std::path::PathBuf,
+    pub(crate) started_at: std::time::SystemTime,
+    pub(crate) leave: Leave,
+    pub(crate) transport: Option<Arc<TcpTransport>>,
+    pub(crate) serving: Mutex<Option<Serving>>,
+    pub(crate) gossip: Option<Gossip>,
+    pub(crate) forming: Mutex<Option<JoinHandle<()>>>,
+    pub(crate) trouble: Arc<Mutex<Option<String>>>,
+    pub(crate) certificates: Arc<Certificates>,
     /// The task that checks certificate files for changes.
-    pub(super) renewing: Mutex<Option<JoinHandle<()>>>,
+    pub(crate) renewing: Mutex<Option<JoinHandle<()>>>,
     /// Receives the first token if this node creates it, or `None` if not.
-    pub(super) root: Mutex<Option<oneshot::Receiver<Option<Secret>>>>,
+    pub(crate) root: Mutex<Option<oneshot::Receiver<Option<Secret>>>>,
     /// Whether all interfaces accept connections.
-    pub(super) is_serving: AtomicBool,
+    pub(crate) is_serving: AtomicBool,
     /// Whether the store may still have no tokens.
-    pub(super) waits_for_root: AtomicBool,
+    pub(crate) waits_for_root: AtomicBool,
     /// The running interfaces.
-    pub(super) servers: Mutex<Vec<Box<dyn Server>>>,
+    pub(crate) servers: Mutex<Vec<Box<dyn Server>>>,
     /// The addresses of the interfaces, by name. They stay known after the interfaces have stopped.
-    pub(super) addresses: Mutex<Vec<(&'static str, SocketAddr)>>,
-    pub(super) stopped: OnceCell<Result<(), Error>>,
+    pub(crate) addresses: Mutex<Vec<(&'static str, SocketAddr)>>,
+    pub(crate) stopped: OnceCell<Result<(), Error>>,
     /// The temporary data directory, removed when the last handle is gone and the node has stopped.
-    pub(super) temporary: Option<Arc<Temporary>>,
+    pub(crate) temporary: Option<Arc<Temporary>>,
 }
 
 impl fmt::Debug for Running {
@@ -235,4 +235,24 @@ impl Running {
             Some(reason) => Err(reason.into()),
         }
     }
+}
+
+/// A running listener.
+pub trait Server: Send + Sync {
+    /// The name of the interface, such as `http`.
+    fn name(&self) -> &'static str;
+
+    /// The address that it listens on.
+    fn local_addr(&self) -> SocketAddr;
+
+    /// How long it continues to serve requests after a shutdown has begun.
+    fn drain(&self) -> Option<Duration>;
+
+    /// The number of open connections, and their limit. `None`: it does not report them here.
+    fn connections(&self) -> Option<(usize, usize)> {
+        None
+    }
+
+    /// Accepts no more requests, and waits for those in flight.
+    fn shutdown(self: Box<Self>) -> BoxFuture<'static, ()>;
 }

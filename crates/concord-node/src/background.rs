@@ -1,0 +1,4 @@
+//! Tasks that run beside a node without keeping it alive.
+
+pub(crate) mod state;
+pub(crate) mod uses;

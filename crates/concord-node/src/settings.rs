@@ -1,0 +1,59 @@
+//! The settings that the parts of a node read, and the error of an invalid one. `config` puts them together.
+
+pub(crate) mod error;
+pub(crate) mod s3;
+pub(crate) mod temporary;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub(crate) use self::error::ConfigError;
+pub(crate) use self::s3::S3Config;
+
+/// Whether clients must authenticate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AuthMode {
+    /// No authentication, unless the cluster requires it (`etcdctl auth enable`): every client that reaches a listener
+    /// may do everything.
+    Off,
+    /// Each request must carry a token, and gets the rights of that token.
+    On,
+}
+
+/// Where backups are stored, and the schedule that creates and removes them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupConfig {
+    /// The directory. `None`: `backups` in the data directory.
+    pub dir: Option<PathBuf>,
+    /// The S3 bucket to use instead of a directory.
+    pub s3: Option<S3Config>,
+    /// How often the leader creates a backup; at least one second. `None`: only on request.
+    pub interval: Option<Duration>,
+    /// The number of newest backups to keep after each scheduled backup. With `keep_days`, a backup must meet both
+    /// conditions.
+    pub keep_count: Option<usize>,
+    /// The number of days for which backups are kept, checked after each scheduled backup. The newest complete backup
+    /// is always kept.
+    pub keep_days: Option<u64>,
+}
+
+/// Compression of values with zstd, done once before a value is replicated. A value that compression does not shrink is
+/// stored uncompressed. Nodes may have different settings, because every node reads compressed values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CompressionConfig {
+    /// Whether to compress values when the write itself does not specify it.
+    pub enabled: bool,
+    /// The smallest value to compress, in bytes; 1 or more.
+    pub threshold_bytes: usize,
+    /// The zstd level, from 1 (fast) to 19 (small).
+    pub level: i32,
+}
+
+impl Default for CompressionConfig {
+    fn default() -> Self {
+        Self::new()
+    }
+}
