@@ -9,12 +9,13 @@
 //! `docs/reference/http-api.md` lists the routes and statuses.
 //!
 //! `concord-api` defines the requests and responses of the routes that the Rust client uses. All others, such as those
-//! for administration, are beside their handlers, because no other crate uses them.
+//! for administration, are beside their handlers. [`json`] lists those that the command line prints.
 
 mod decode;
 mod templates;
 
 mod extract;
+pub mod json;
 pub mod prometheus;
 mod respond;
 

@@ -336,20 +336,20 @@ pub(crate) fn length(name: &str, raw: &RawValue) -> ApiResult<Duration> {
             .then(|| duration::parse(written))
             .flatten(),
     };
-    check_length(name, length, written)
+    Ok(check_length(name, length, written)?)
 }
 
 /// Reads a TTL from a query: `30`, `30s`, `1h30m`.
-pub(crate) fn ttl_text(text: &str) -> ApiResult<Duration> {
+pub fn ttl_text(text: &str) -> Result<Duration, Error> {
     check_length("ttl", duration::parse(text), text)
 }
 
-fn check_length(name: &str, length: Option<Duration>, written: &str) -> ApiResult<Duration> {
+fn check_length(name: &str, length: Option<Duration>, written: &str) -> Result<Duration, Error> {
     length.filter(|length| !length.is_zero()).ok_or_else(|| {
         let message = format!(
             "{name} must be a whole number of seconds above 0 or a duration such as \"1h30m\" or \"500ms\", not {written:.40}"
         );
-        ApiError::new(ErrorKind::InvalidTtl, message)
+        Error::new(ErrorKind::InvalidTtl, message)
     })
 }
 

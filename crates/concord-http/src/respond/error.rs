@@ -160,21 +160,19 @@ fn wait_seconds(error: &Error) -> Option<u64> {
 }
 
 /// Returns an error as JSON.
-pub(crate) fn body_of(ApiError { error, advice, .. }: &ApiError) -> Vec<u8> {
+pub(crate) fn body_of(error: &ApiError) -> Vec<u8> {
     let body = ErrorBody::new(ErrorPart {
-        code: error.code().into(),
-        message: error.message().into(),
-        details: Details {
-            common: ErrorDetails {
-                may_have_written: error.may_have_written(),
-                retryable: error.kind().is_retryable(),
-                advice: (*advice).into(),
-            },
-            further: Further(error),
-        },
+        code: error.error.code().into(),
+        message: error.error.message().into(),
+        details: Details::new(error),
     });
     // Cannot fail, because the error contains only text and numbers.
     serde_json::to_vec(&body).unwrap_or_default()
+}
+
+/// Returns the `details` of an error.
+pub fn details_of(error: Error) -> serde_json::Value {
+    serde_json::to_value(Details::new(&error.into())).unwrap_or_default()
 }
 
 /// The details that all errors have, and those of this error.
@@ -184,6 +182,18 @@ struct Details<'a> {
     common: ErrorDetails,
     #[serde(flatten)]
     further: Further<'a>,
+}
+
+impl<'a> Details<'a> {
+    fn new(ApiError { error, advice, .. }: &'a ApiError) -> Self {
+        let common = ErrorDetails {
+            may_have_written: error.may_have_written(),
+            retryable: error.kind().is_retryable(),
+            advice: (*advice).into(),
+        };
+        let further = Further(error);
+        Self { common, further }
+    }
 }
 
 struct Further<'a>(&'a Error);

@@ -23,7 +23,7 @@ pub(crate) fn of_entry<'a>(key: &'a [u8], entry: &'a Entry) -> RecordBody<'a> {
 }
 
 /// Creates a body for a page: without the value if `keys_only` is set, and with the remaining time to live at `ttl_at`.
-pub(crate) fn in_page(record: &Record, keys_only: bool, ttl_at: Option<Timestamp>) -> RecordBody<'_> {
+pub fn in_page(record: &Record, keys_only: bool, ttl_at: Option<Timestamp>) -> RecordBody<'_> {
     let body = if keys_only {
         RecordBody::without_value(record)
     } else {

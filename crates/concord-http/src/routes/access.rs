@@ -1,6 +1,6 @@
 //! Requests for tokens, roles, ACLs and permissions.
 
-mod bodies;
+pub(crate) mod bodies;
 mod once;
 
 use std::time::Duration;
@@ -24,8 +24,10 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::hold::{PathInstance, PathName};
 use concord_audit::date_of;
+use concord_kv::Error;
 use concord_kv::access::{
-    Because, IssuedToken, OldSecret, Pattern, Permission, Permissions, RoleInfo, TokenId, TokenInfo,
+    Because, Explanation, IssuedToken, OldSecret, Pattern, Permission, Permissions, RoleInfo, TokenId,
+    TokenInfo, Whoami,
 };
 
 /// Reads an optional duration.
@@ -34,12 +36,13 @@ fn length(name: &str, raw: Option<&RawValue>) -> ApiResult<Option<Duration>> {
     raw.map(|raw| body::length(name, raw)).transpose()
 }
 
-fn names(permissions: Permissions) -> Vec<&'static str> {
+/// Returns the names of permissions.
+pub fn names(permissions: Permissions) -> Vec<&'static str> {
     permissions.iter().map(Permission::name).collect()
 }
 
 /// Reads a list of permissions.
-fn permissions(names: &[String]) -> ApiResult<Permissions> {
+pub fn permissions(names: &[String]) -> Result<Permissions, Error> {
     names.iter().try_fold(Permissions::NONE, |sum, name| {
         let one = match name.as_str() {
             "*" => Permissions::ALL,
@@ -49,17 +52,19 @@ fn permissions(names: &[String]) -> ApiResult<Permissions> {
     })
 }
 
-fn permission(name: &str) -> ApiResult<Permission> {
+/// Reads the name of a permission.
+pub fn permission(name: &str) -> Result<Permission, Error> {
     Permission::named(name).ok_or_else(|| {
         let name = concord_auth::without_secrets(name);
-        ApiError::invalid_request(format!(
+        Error::invalid_request(format!(
             "a permission must be read, write, delete or admin, not `{name:.40}`"
         ))
     })
 }
 
 impl TokenBody {
-    fn new(token: &TokenInfo, old_secrets: &[OldSecret], has_password: bool) -> Self {
+    /// Converts a token of the handle.
+    pub fn new(token: &TokenInfo, old_secrets: &[OldSecret], has_password: bool) -> Self {
         let old_secret = |secret: &OldSecret| OldSecretBody {
             expires_at: secret.expires_at.map(concord_core::Timestamp::get),
             last_used: secret.last_used_day.map(date_of),
@@ -79,7 +84,8 @@ impl TokenBody {
 }
 
 impl RoleBody {
-    fn new(role: &RoleInfo) -> Self {
+    /// Converts a role of the handle.
+    pub fn new(role: &RoleInfo) -> Self {
         Self {
             role: role.name.to_string(),
             permissions: names(role.permissions),
@@ -95,6 +101,31 @@ fn acls(role: &RoleInfo) -> Vec<AclBody> {
         permissions: names(*permissions),
     });
     shown.collect()
+}
+
+impl WhoamiBody {
+    /// Converts the answer of the handle.
+    pub fn new(found: Whoami) -> Self {
+        Self {
+            principal: found.principal,
+            token: found
+                .token
+                .as_ref()
+                .map(|token| TokenBody::new(token, &found.old_secrets, found.has_password)),
+            tenant: found.tenant,
+            everywhere: names(found.everywhere),
+        }
+    }
+}
+
+impl AccessBody {
+    /// Converts the answer of the handle.
+    pub fn new(explained: &Explanation) -> Self {
+        Self {
+            permissions: names(explained.permissions),
+            because: explained.because.iter().map(BecauseBody::new).collect(),
+        }
+    }
 }
 
 impl BecauseBody {
@@ -313,10 +344,7 @@ pub(crate) async fn explain(
     Query(params, _, _): Query<KeyParams>,
 ) -> ApiResult {
     let explained = app.concord.explain_access(&token, &params.key).await?;
-    let body = AccessBody {
-        permissions: names(explained.permissions),
-        because: explained.because.iter().map(BecauseBody::new).collect(),
-    };
+    let body = AccessBody::new(&explained);
     unversioned(body)
 }
 
@@ -476,16 +504,7 @@ pub(crate) async fn delete_acl(
         (status = 200, description = "The caller", body = crate::respond::answer::Ok<WhoamiBody>),
         ReadRefusals))]
 pub(crate) async fn whoami(app: App, _: NoQuery) -> ApiResult {
-    let found = app.concord.whoami().await?;
-    let body = WhoamiBody {
-        principal: found.principal,
-        token: found
-            .token
-            .as_ref()
-            .map(|token| TokenBody::new(token, &found.old_secrets, found.has_password)),
-        tenant: found.tenant,
-        everywhere: names(found.everywhere),
-    };
+    let body = WhoamiBody::new(app.concord.whoami().await?);
     unversioned(body)
 }
 

@@ -96,7 +96,7 @@ fn held_body(name: &str, holder: &Holder, lease: Leased) -> HeldBody {
 
 /// A client that holds a name or waits for it.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct HolderBody<'a> {
+pub struct HolderBody<'a> {
     /// The lease of the client.
     lease: u64,
     /// The fencing token of the client.
@@ -111,7 +111,8 @@ pub(crate) struct HolderBody<'a> {
 }
 
 impl<'a> HolderBody<'a> {
-    pub(crate) fn new(holder: &'a Holder) -> Self {
+    /// Converts a holder of the handle.
+    pub fn new(holder: &'a Holder) -> Self {
         Self {
             lease: holder.lease.get(),
             token: holder.token.get(),

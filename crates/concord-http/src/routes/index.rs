@@ -151,37 +151,38 @@ pub(crate) async fn reindex(
 /// An index.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Index)]
-pub(crate) struct IndexBody {
+pub struct IndexBody {
     /// The name of the index.
-    name: String,
+    pub name: String,
     /// The path or expression that selects the indexed values.
-    extractor: String,
+    pub extractor: String,
     /// The prefix of the indexed keys. Empty: all keys.
-    prefix: String,
+    pub prefix: String,
     /// Whether two records cannot have the same value.
-    unique: bool,
+    pub unique: bool,
     /// `ready`: complete. `filling`: existing records are being added. `partial`: contains only records written after
     /// `since_revision`. `failed`: see `failure`.
-    state: &'static str,
+    pub state: &'static str,
     /// For `failed`: `duplicate` if two records have the same value in a unique index, or `store_full` if the entries
     /// exceed the limit of the store.
     #[serde(skip_serializing_if = "Option::is_none")]
-    failure: Option<&'static str>,
+    pub failure: Option<&'static str>,
     /// For `filling`: the number of keys that were processed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    keys_visited: Option<u64>,
+    pub keys_visited: Option<u64>,
     /// For `partial`: the revision after which records are indexed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    since_revision: Option<u64>,
+    pub since_revision: Option<u64>,
     /// For the failure `duplicate`: the key of the second record with the same value.
     #[serde(skip_serializing_if = "Option::is_none")]
-    duplicate: Option<String>,
+    pub duplicate: Option<String>,
     /// The number of index entries.
-    entries: u64,
+    pub entries: u64,
 }
 
 impl IndexBody {
-    fn new(status: &IndexStatus) -> Self {
+    /// Converts the answer of the handle.
+    pub fn new(status: &IndexStatus) -> Self {
         let definition = &status.definition;
         let (mut keys_visited, mut since_revision, mut duplicate) = (None, None, None);
         let mut failure = None;

@@ -20,8 +20,9 @@ use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::scan::limit;
-use concord_kv::lease::Leased;
+use concord_kv::lease::{LeaseInfo, Leased};
 use concord_kv::limits::SCAN_PAGE_DEFAULT;
+use concord_kv::{Answer, Error};
 
 /// The id of the lease that the path names.
 #[derive(Debug)]
@@ -41,7 +42,8 @@ impl<S: Sync> FromRequestParts<S> for PathLease {
     }
 }
 
-fn lease_body(lease: Leased) -> LeaseBody {
+/// Converts a lease of the handle.
+pub fn lease_body(lease: Leased) -> LeaseBody {
     LeaseBody {
         id: lease.id.get(),
         ttl_ms: u64::try_from(lease.ttl.as_millis()).unwrap_or(u64::MAX),
@@ -140,7 +142,7 @@ pub(crate) struct KeysParams {
 
 /// A lease with its keys.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct LeaseInfoBody {
+pub struct LeaseInfoBody {
     #[serde(flatten)]
     #[schema(inline)]
     lease: LeaseBody,
@@ -149,7 +151,22 @@ pub(crate) struct LeaseInfoBody {
     /// The keys that are attached to the lease, in order.
     keys: Vec<String>,
     /// The `cursor` of the next page of keys. Null on the last page.
-    next_cursor: Option<String>,
+    pub next_cursor: Option<String>,
+}
+
+impl LeaseInfoBody {
+    /// Converts the answer of the handle.
+    pub fn new(found: &Answer<LeaseInfo>) -> Self {
+        Self {
+            lease: lease_body(found.lease),
+            remaining_ms: remaining_ms(found.lease, found.now),
+            keys: found.keys.iter().map(ToString::to_string).collect(),
+            next_cursor: found
+                .next
+                .as_ref()
+                .map(|key| BASE64_URL_SAFE_NO_PAD.encode(key.as_bytes())),
+        }
+    }
 }
 
 fn remaining_ms(lease: Leased, now: Timestamp) -> u64 {
@@ -174,25 +191,17 @@ pub(crate) async fn info(
         info = info.after(last_key(cursor)?);
     }
     let found = info.await?;
-    let answer = LeaseInfoBody {
-        lease: lease_body(found.lease),
-        remaining_ms: remaining_ms(found.lease, found.now),
-        keys: found.keys.iter().map(ToString::to_string).collect(),
-        next_cursor: found
-            .next
-            .as_ref()
-            .map(|key| BASE64_URL_SAFE_NO_PAD.encode(key.as_bytes())),
-    };
+    let answer = LeaseInfoBody::new(&found);
     ok(answer, found.revision)
 }
 
 /// Decodes a cursor, which is the last key of a page. Keys are encoded in Base64, so that a cursor with any key can
 /// stand in a URL.
-fn last_key(cursor: &str) -> ApiResult<Key> {
+pub fn last_key(cursor: &str) -> Result<Key, Error> {
     let bytes = BASE64_URL_SAFE_NO_PAD.decode(cursor).ok();
     let key = bytes.and_then(|bytes| Key::copy_of(&bytes).ok());
     key.ok_or_else(|| {
-        ApiError::invalid_request("query parameter `cursor` must be the `next_cursor` of an earlier page")
+        Error::invalid_request("query parameter `cursor` must be the `next_cursor` of an earlier page")
             .with("parameter", "cursor".to_owned())
     })
 }
@@ -221,11 +230,29 @@ pub(crate) struct ListedLease {
 
 /// A page of leases.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ListAnswer {
+pub struct ListAnswer {
     /// The leases, in the order of their ids.
     leases: Vec<ListedLease>,
     /// The `after` of the next page. Null on the last page.
-    next: Option<u64>,
+    pub next: Option<u64>,
+}
+
+impl ListAnswer {
+    /// Converts the answer of the handle to a request with this limit.
+    pub fn new(found: &Answer<Vec<(Leased, u64)>>, limit: usize) -> Self {
+        let is_full = found.len() == limit;
+        Self {
+            leases: found
+                .iter()
+                .map(|(lease, keys)| ListedLease {
+                    lease: lease_body(*lease),
+                    remaining_ms: remaining_ms(*lease, found.now),
+                    keys: *keys,
+                })
+                .collect(),
+            next: found.last().filter(|_| is_full).map(|(lease, _)| lease.id.get()),
+        }
+    }
 }
 
 /// Lists leases in the order of their ids.
@@ -242,17 +269,6 @@ pub(crate) async fn list(app: App, Query(params, common, _): Query<ListParams, R
         list = list.after(LeaseId::new(after));
     }
     let found = list.await?;
-    let is_full = found.len() == limit;
-    let answer = ListAnswer {
-        leases: found
-            .iter()
-            .map(|(lease, keys)| ListedLease {
-                lease: lease_body(*lease),
-                remaining_ms: remaining_ms(*lease, found.now),
-                keys: *keys,
-            })
-            .collect(),
-        next: found.last().filter(|_| is_full).map(|(lease, _)| lease.id.get()),
-    };
+    let answer = ListAnswer::new(&found, limit);
     ok(answer, found.revision)
 }

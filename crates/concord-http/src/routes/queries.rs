@@ -19,7 +19,7 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::record::in_page;
 use crate::routes::docs::WriteRefusals;
 use concord_kv::Error;
-use concord_kv::query::Query as Selection;
+use concord_kv::query::{Query as Selection, QueryPage};
 
 /// The operation of a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
@@ -103,61 +103,78 @@ struct RangeBody {
 
 /// The result of a query. The fields depend on the verb.
 #[derive(Debug, Default, Serialize, ToSchema)]
-pub(crate) struct QueryAnswer<'a> {
+pub struct QueryAnswer<'a> {
     /// For `where` and `keys`: the records, in order.
     #[serde(skip_serializing_if = "Option::is_none")]
-    items: Option<Vec<RecordBody<'a>>>,
+    pub items: Option<Vec<RecordBody<'a>>>,
     /// The number of records on the page, of matching records, or of deleted keys.
     #[serde(skip_serializing_if = "Option::is_none")]
-    count: Option<u64>,
+    pub count: Option<u64>,
     /// The `cursor` of the next page. Null on the last page.
     #[serde(skip_serializing_if = "Option::is_none")]
-    next_cursor: Option<Option<String>>,
+    pub next_cursor: Option<Option<String>>,
     /// Why the page is short although there may be more records: `max_scanned` or `deadline`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    stopped: Option<&'static str>,
+    pub stopped: Option<&'static str>,
     /// The number of records that were read.
     #[serde(skip_serializing_if = "Option::is_none")]
-    scanned: Option<u64>,
+    pub scanned: Option<u64>,
     /// For a delete: whether more records match, beyond the limit.
     #[serde(skip_serializing_if = "Option::is_none")]
-    more: Option<bool>,
+    pub more: Option<bool>,
     /// For `explain`: the plan.
     #[serde(skip_serializing_if = "Option::is_none")]
-    plan: Option<PlanBody>,
+    pub plan: Option<PlanBody>,
     /// The revision that the response shows. For a delete: the revision that it created.
-    revision: u64,
+    pub revision: u64,
+}
+
+impl<'a> QueryAnswer<'a> {
+    /// Converts a page of the handle.
+    pub fn page(page: &'a QueryPage, keys_only: bool, with_ttl: bool) -> Self {
+        let item = |record| in_page(record, keys_only, with_ttl.then_some(page.now));
+        Self {
+            count: Some(u64::try_from(page.records.len()).unwrap_or(u64::MAX)),
+            items: Some(page.records.iter().map(item).collect()),
+            next_cursor: Some(page.cursor.as_ref().map(ToString::to_string)),
+            stopped: page.stopped.map(concord_query::query::Stop::name),
+            scanned: Some(page.scanned),
+            revision: page.revision.get(),
+            ..Self::default()
+        }
+    }
 }
 
 /// The plan of a query.
 #[derive(Debug, Serialize, ToSchema)]
-struct PlanBody {
+pub struct PlanBody {
     /// The data that the query reads: `full_scan`, `key_range`, `index`, or `nothing` if no key can match.
-    reads: &'static str,
+    pub reads: &'static str,
     /// For `index`: the name of the index.
     #[serde(skip_serializing_if = "Option::is_none")]
-    index: Option<String>,
+    pub index: Option<String>,
     /// For `key_range`: the first key that can match.
     #[serde(skip_serializing_if = "Option::is_none")]
-    start: Option<String>,
+    pub start: Option<String>,
     /// For `key_range`: the end of the range (excluded).
     #[serde(skip_serializing_if = "Option::is_none")]
-    end: Option<String>,
+    pub end: Option<String>,
     /// The conditions that the index evaluates.
-    by_index: Vec<String>,
+    pub by_index: Vec<String>,
     /// The conditions that are evaluated for every record that is read.
-    filters: Vec<String>,
+    pub filters: Vec<String>,
     /// Whether the records are read in the requested order. If not, the query reads all of them before it returns the
     /// first.
-    in_order: bool,
+    pub in_order: bool,
     /// The number of records to read, as far as they were counted.
-    records: u64,
+    pub records: u64,
     /// Whether there are more records than that.
-    more_records: bool,
+    pub more_records: bool,
 }
 
 impl PlanBody {
-    fn new(plan: &Explanation) -> Self {
+    /// Converts the answer of the handle.
+    pub fn new(plan: &Explanation) -> Self {
         let (mut index, mut start, mut end) = (None, None, None);
         match &plan.reads {
             Reads::Nothing | Reads::FullScan => {}
@@ -205,8 +222,11 @@ pub(crate) async fn query(
         return Err(ApiError::invalid_request(message).with("field", "all".to_owned()));
     }
     match verb {
-        Verb::Where => page(query.pairs().await?, &body),
-        Verb::Keys => page(query.keys().await?, &body),
+        Verb::Where | Verb::Keys => {
+            let keys_only = verb == Verb::Keys;
+            let page = if keys_only { query.keys() } else { query.pairs() }.await?;
+            ok(QueryAnswer::page(&page, keys_only, body.with_ttl), page.revision)
+        }
         Verb::Count => {
             let found = query.count().await?;
             let answer = QueryAnswer {
@@ -230,25 +250,6 @@ pub(crate) async fn query(
             ok(answer, plan.revision)
         }
     }
-}
-
-fn page(page: concord_kv::query::QueryPage, body: &QueryBody) -> ApiResult {
-    let keys_only = body.verb == Some(Verb::Keys);
-    let ttl_at = body.with_ttl.then_some(page.now);
-    let items = page
-        .records
-        .iter()
-        .map(|record| in_page(record, keys_only, ttl_at));
-    let answer = QueryAnswer {
-        count: Some(u64::try_from(page.records.len()).unwrap_or(u64::MAX)),
-        items: Some(items.collect()),
-        next_cursor: Some(page.cursor.as_ref().map(ToString::to_string)),
-        stopped: page.stopped.map(concord_query::query::Stop::name),
-        scanned: Some(page.scanned),
-        revision: page.revision.get(),
-        ..QueryAnswer::default()
-    };
-    ok(answer, page.revision)
 }
 
 /// Rejects a delete without a filter unless `all` is set. Otherwise a filter whose text was left empty by mistake

@@ -197,13 +197,14 @@ pub(crate) async fn deregister(
 
 /// The instances of a service.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct InstancesBody<'a> {
+pub struct InstancesBody<'a> {
     /// In the order of their names.
     instances: Vec<InstanceBody<'a>>,
 }
 
 impl<'a> InstancesBody<'a> {
-    fn new(instances: &'a [Instance]) -> Self {
+    /// Converts the instances of the handle.
+    pub fn new(instances: &'a [Instance]) -> Self {
         Self {
             instances: instances.iter().map(InstanceBody::new).collect(),
         }

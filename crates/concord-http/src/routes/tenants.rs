@@ -138,7 +138,7 @@ pub(crate) struct UsageBody {
 
 /// The usage and the quotas of a tenant.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct UsageAnswer {
+pub struct UsageAnswer {
     /// The id of the tenant.
     id: String,
     /// The quotas of the tenant.
@@ -149,7 +149,7 @@ pub(crate) struct UsageAnswer {
 
 /// A tenant.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct TenantBody {
+pub struct TenantBody {
     /// The id of the tenant.
     id: String,
     /// The display name of the tenant.
@@ -179,7 +179,7 @@ pub(crate) struct TenantsBody {
 
 /// The result of creating a tenant.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct CreatedTenantBody {
+pub struct CreatedTenantBody {
     /// The id of the tenant.
     id: String,
     /// The display name of the tenant.
@@ -235,7 +235,8 @@ impl UsageBody {
 }
 
 impl TenantBody {
-    fn new(tenant: &Tenant) -> Self {
+    /// Converts a tenant of the handle.
+    pub fn new(tenant: &Tenant) -> Self {
         Self {
             id: tenant.id.to_string(),
             name: tenant.name.to_string(),
@@ -245,6 +246,36 @@ impl TenantBody {
             usage: UsageBody::new(tenant.usage),
             created_at: tenant.created_at.get(),
             updated_at: tenant.updated_at.get(),
+        }
+    }
+}
+
+impl UsageAnswer {
+    /// Converts a tenant of the handle.
+    pub fn new(tenant: &Tenant) -> Self {
+        Self {
+            id: tenant.id.to_string(),
+            quota: QuotaBody::new(tenant),
+            usage: UsageBody::new(tenant.usage),
+        }
+    }
+}
+
+impl CreatedTenantBody {
+    /// Describes a tenant by the request that has created it.
+    pub fn new(
+        id: &TenantId,
+        name: Option<String>,
+        quota: Quota,
+        leases: Option<Limit>,
+        watches: Option<Limit>,
+    ) -> Self {
+        Self {
+            name: name.unwrap_or_else(|| id.to_string()),
+            namespace: format!("{id}:*"),
+            role: id.role().to_string(),
+            id: id.to_string(),
+            quota: QuotaBody::of(quota, leases, watches),
         }
     }
 }
@@ -286,13 +317,7 @@ pub(crate) async fn create(
         create = create.max_watches_per_node(limit);
     }
     let revision = create.await?;
-    let made = CreatedTenantBody {
-        name: body.name.unwrap_or_else(|| id.to_string()),
-        namespace: format!("{id}:*"),
-        role: id.role().to_string(),
-        id: id.to_string(),
-        quota: QuotaBody::of(quota, body.max_leases, body.max_watches_per_node),
-    };
+    let made = CreatedTenantBody::new(&id, body.name, quota, body.max_leases, body.max_watches_per_node);
     ok(made, revision)
 }
 
@@ -404,10 +429,6 @@ pub(crate) async fn remove(
         ReadRefusals))]
 pub(crate) async fn usage(app: App, PathName(id): PathName, _: NoQuery) -> ApiResult {
     let tenant = app.concord.tenants().report(&id).await?;
-    let answer = UsageAnswer {
-        id,
-        quota: QuotaBody::new(&tenant),
-        usage: UsageBody::new(tenant.usage),
-    };
+    let answer = UsageAnswer::new(&tenant);
     unversioned(answer)
 }

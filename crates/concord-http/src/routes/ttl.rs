@@ -17,11 +17,12 @@ use crate::extract::params::{Nothing, Query};
 use crate::respond::answer::{momentary, ok, tagged};
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
-use concord_kv::ErrorKind;
 use concord_kv::interface::key_not_found;
+use concord_kv::read::HistoryEntries;
+use concord_kv::{Answer, ErrorKind};
 
 /// The default number of versions on a page.
-const HISTORY_PAGE_DEFAULT: u64 = 100;
+pub const HISTORY_PAGE_DEFAULT: u64 = 100;
 
 /// Sets a new time to live for a key.
 #[utoipa::path(
@@ -130,7 +131,7 @@ pub(crate) struct HistoryParams {
 
 /// The versions of a key.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct HistoryAnswer<'a> {
+pub struct HistoryAnswer<'a> {
     /// The versions, in the requested order.
     versions: Vec<VersionBody<'a>>,
     /// The `after` of the next page. Null on the last page.
@@ -140,6 +141,18 @@ pub(crate) struct HistoryAnswer<'a> {
     compact_revision: u64,
     /// The revision that the response shows.
     revision: u64,
+}
+
+impl<'a> HistoryAnswer<'a> {
+    /// Converts the answer of the handle.
+    pub fn new(found: &'a Answer<HistoryEntries>) -> Self {
+        Self {
+            versions: found.versions.iter().map(VersionBody::new).collect(),
+            next: found.next.map(Revision::get),
+            compact_revision: found.compact_revision.get(),
+            revision: found.revision.get(),
+        }
+    }
 }
 
 /// One version of a key.
@@ -196,11 +209,6 @@ pub(crate) async fn history(
         history = history.after(after);
     }
     let found = history.await?;
-    let answer = HistoryAnswer {
-        versions: found.versions.iter().map(VersionBody::new).collect(),
-        next: found.next.map(Revision::get),
-        compact_revision: found.compact_revision.get(),
-        revision: found.revision.get(),
-    };
+    let answer = HistoryAnswer::new(&found);
     ok(answer, found.revision)
 }

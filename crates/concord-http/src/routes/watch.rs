@@ -9,7 +9,7 @@
 //! The `id` of an event is a position in the change log that is valid on every node. A client that reconnects with
 //! its last `id` misses no event and receives none twice.
 
-mod body;
+pub(crate) mod body;
 mod events;
 pub(crate) mod subscriptions;
 
@@ -158,13 +158,14 @@ fn narrowed<'a>(watch: Watch<'a>, params: &WatchParams) -> ApiResult<Watch<'a>> 
     }
 }
 
-fn kinds_of(list: &str) -> ApiResult<Vec<ChangeKind>> {
+/// Reads the kinds of change from their names, separated by commas.
+pub fn kinds_of(list: &str) -> Result<Vec<ChangeKind>, concord_kv::Error> {
     list.split(',')
         .map(|name| match name {
             "put" => Ok(ChangeKind::Put),
             "delete" => Ok(ChangeKind::Delete),
             "expire" => Ok(ChangeKind::Expire),
-            other => Err(ApiError::invalid_request(format!(
+            other => Err(concord_kv::Error::invalid_request(format!(
                 "query parameter `events` must be some of put, delete, expire, not `{other:.40}`"
             ))
             .with("parameter", "events".to_owned())),

@@ -55,7 +55,7 @@ pub(crate) struct IssuedBody<'a> {
 
 /// A token, without its secret.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct TokenBody {
+pub struct TokenBody {
     /// The id of the token. It is not secret.
     pub(super) id: String,
     /// The name of the token, if it has one.
@@ -96,25 +96,25 @@ pub(crate) struct TokensBody {
 
 /// A role.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct RoleBody {
+pub struct RoleBody {
     /// The name of the role.
-    pub(super) role: String,
+    pub role: String,
     /// The permissions of the role. ACLs can only narrow them.
-    pub(super) permissions: Vec<&'static str>,
+    pub permissions: Vec<&'static str>,
     /// The ACLs of the role. If there are any, the role applies only to keys that match one of them.
-    pub(super) acls: Vec<AclBody>,
+    pub acls: Vec<AclBody>,
     /// Whether the role is built in. Built-in roles cannot be changed or deleted, but `editor` and `viewer` can
     /// have ACLs.
-    pub(super) builtin: bool,
+    pub builtin: bool,
 }
 
 /// An ACL of a role.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct AclBody {
+pub struct AclBody {
     /// The pattern of the keys. `*` stands for any characters; all other characters stand for themselves.
-    pub(super) pattern: String,
+    pub pattern: String,
     /// The maximum permissions for these keys.
-    pub(super) permissions: Vec<&'static str>,
+    pub permissions: Vec<&'static str>,
 }
 
 /// A page of roles.
@@ -248,15 +248,15 @@ pub(crate) struct NarrowedBody {
 
 /// The caller of the request.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct WhoamiBody {
+pub struct WhoamiBody {
     /// A description of the caller, as text.
-    pub(super) principal: String,
+    pub principal: String,
     /// The token of the caller, if the request has one.
-    pub(super) token: Option<TokenBody>,
+    pub token: Option<TokenBody>,
     /// The tenant that the caller belongs to, if any.
-    pub(super) tenant: Option<String>,
+    pub tenant: Option<String>,
     /// The permissions of the caller for every key and for the cluster.
-    pub(super) everywhere: Vec<&'static str>,
+    pub everywhere: Vec<&'static str>,
 }
 
 /// The result of a permission check.
@@ -268,23 +268,23 @@ pub(crate) struct CanIBody {
 
 /// The permissions of a token for a key, with their sources.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct AccessBody {
+pub struct AccessBody {
     /// The permissions for the key.
-    pub(super) permissions: Vec<&'static str>,
+    pub permissions: Vec<&'static str>,
     /// The sources that were checked, also those that grant nothing for this key.
-    pub(super) because: Vec<BecauseBody>,
+    pub because: Vec<BecauseBody>,
 }
 
 /// One source of permissions.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct BecauseBody {
+pub struct BecauseBody {
     /// `token`: the token itself. `role`: a role without ACLs. `acl`: a matching ACL of a role. `no_acl`: a role with
     /// ACLs, none of which matches. `removed`: a role that no longer exists.
-    pub(super) source: &'static str,
+    pub source: &'static str,
     /// The role. Null for `token`.
-    pub(super) role: Option<String>,
+    pub role: Option<String>,
     /// The pattern of the matching ACL.
-    pub(super) pattern: Option<String>,
+    pub pattern: Option<String>,
     /// The permissions that this source grants for the key.
-    pub(super) permissions: Vec<&'static str>,
+    pub permissions: Vec<&'static str>,
 }

@@ -14,7 +14,7 @@ pub(crate) struct ProgressBody {
 }
 
 /// Returns an event as JSON.
-pub(super) fn event_body(event: &WatchEvent) -> EventBody<'_> {
+pub fn event_body(event: &WatchEvent) -> EventBody<'_> {
     let previous = event
         .previous
         .as_ref()

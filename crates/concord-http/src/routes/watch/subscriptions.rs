@@ -211,7 +211,7 @@ pub(crate) async fn reset(
 /// A subscription.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(as = Subscription)]
-pub(crate) struct SubscriptionBody {
+pub struct SubscriptionBody {
     /// The name of the subscription.
     name: String,
     /// The selected keys, as text.
