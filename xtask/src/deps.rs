@@ -2,14 +2,16 @@
 //!
 //! The rules limit which workspace crates may depend on each other, which of them may use certain external
 //! crates, and which crates the pure crates and the embedded build must not contain. For every package in the
-//! lock file, they also check licence, source, pinned versions and duplicates.
+//! lock file, they also check licence, source, pinned versions and duplicates. No crate may get a new cycle of modules.
 
+mod cycles;
 mod graph;
 mod licence;
 mod rules;
 
 use graph::Graph;
 
+use crate::tidy::source::Tree;
 use crate::{Failure, shell};
 
 /// The `deps` command.
@@ -18,6 +20,7 @@ pub(crate) fn run() -> Result<(), Failure> {
     let mut findings = rules::findings(&graph);
     findings.extend(licence::findings(&graph));
     findings.extend(trees()?);
+    findings.extend(cycles::findings(&Tree::load(&shell::root())?));
     for finding in &findings {
         shell::say(&format!("deps: {finding}"));
     }

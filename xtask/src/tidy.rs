@@ -8,7 +8,7 @@ mod documents;
 mod formats;
 mod invariants;
 mod lines;
-mod source;
+pub(crate) mod source;
 mod structure;
 
 pub(crate) use formats::renew_hashes;

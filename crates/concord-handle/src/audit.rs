@@ -28,11 +28,14 @@ pub struct AuditLog<'a> {
     concord: &'a Concord,
 }
 
-impl<'a> AuditLog<'a> {
-    pub(crate) const fn new(concord: &'a Concord) -> Self {
-        Self { concord }
+impl Concord {
+    /// Returns the audit log of this node: each request with its caller and its outcome.
+    pub fn audit(&self) -> AuditLog<'_> {
+        AuditLog { concord: self }
     }
+}
 
+impl<'a> AuditLog<'a> {
     /// Returns the status of the log, without waiting.
     ///
     /// # Errors

@@ -89,6 +89,7 @@ const OURS: [(&str, &[&str]); 26] = [
             "concord-api",
             "concord-value",
             "concord-remote",
+            "concord-http",
             "concord-input",
             "concord-core",
             "concord-auth",

@@ -1,4 +1,4 @@
-//! What concerns the node in this process: its start, addresses, status, backups and audit log.
+//! What concerns the node in this process: its start, addresses, status and backups.
 //!
 //! On a remote handle these methods fail with `unsupported`, or return nothing. The hidden ones serve interfaces, which
 //! get their handle from a node.
@@ -24,7 +24,6 @@ use concord_raft::NodeStatus;
 
 use super::local::Local;
 use super::{Backend, Concord, access};
-use crate::audit::AuditLog;
 use crate::error::Error;
 
 impl From<LocalNode> for Concord {
@@ -158,11 +157,6 @@ impl Concord {
         let node = self.node()?;
         let seen = node.service().view_now(node.caller(), &Read::Status)?;
         Ok(seen.view().statistics())
-    }
-
-    /// Returns the audit log of this node: each request with its caller and its outcome.
-    pub fn audit(&self) -> AuditLog<'_> {
-        AuditLog::new(self)
     }
 
     /// Returns the service through which interfaces send their requests.
