@@ -18,6 +18,7 @@
 //!   descriptions. The client does not enable it.
 //! - The requests and responses of routes that the client does not use are in `concord-http`, beside their handlers.
 
+pub mod calls;
 mod error;
 pub mod header;
 mod ok;
@@ -38,10 +39,7 @@ mod txn;
 mod watch;
 
 pub use self::error::{ErrorBody, ErrorDetails, ErrorPart};
-pub use self::kv::{
-    DeleteAnswer, DeleteParams, GetParams, IncrementAnswer, IncrementBody, PutAnswer, PutBody, PutParams,
-    TouchAnswer, TouchBody,
-};
+pub use self::kv::*;
 pub use self::lease::{GrantBody, LeaseBody};
 pub use self::lock::{AcquireBody, HeldBody};
 pub use self::ok::OkBody;
@@ -49,7 +47,7 @@ pub use self::params::{ConditionParams, Consistency, Order, ReadParams};
 pub use self::record::{InvalidRecord, KeyBody, RecordBody, TtlBody};
 pub use self::scan::{ScanAnswer, ScanParams};
 #[cfg(feature = "schema")]
-pub use self::schema::DurationBody;
+pub use self::schema::*;
 pub use self::txn::{
     CompareBody, DeleteStep, GetStep, OperationBody, OperatorBody, PutStep, ResultBody, TouchStep,
     TouchedBody, TxnAnswer, TxnBody,

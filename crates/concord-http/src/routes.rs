@@ -64,6 +64,7 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(ttl::history))
         .routes(routes!(scan::scan))
         .routes(routes!(txn::txn))
+        .routes(routes!(calls::calls))
         .routes(routes!(queries::query))
         .routes(routes!(index::create, index::list))
         .routes(routes!(index::show, index::drop_index))
@@ -152,7 +153,6 @@ pub(crate) fn build(common: Shared, config: &HttpConfig) -> Result<(Router, Tabl
     // For the methods that the bulk routes do not use, `bulk` is a normal key.
     let mut router = router
         .route("/api/v1/kv/bulk", put(kv::put).get(kv::get).delete(kv::delete))
-        .route("/api/v1/calls", axum::routing::post(calls::answer))
         .with_state(common)
         .merge(docs::routes(config.docs))
         .merge(welcome::routes(config)?);

@@ -276,6 +276,11 @@ pub fn unsampled<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
     SCOPE.scope(Scope::Unsampled, work)
 }
 
+/// Keeps the sampling decision of the current request for work that continues in another task.
+pub fn carried<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
+    SCOPE.scope(SCOPE.try_with(|scope| *scope).unwrap_or(Scope::Unsampled), work)
+}
+
 /// Runs `work` with a span of the program as the parent of all spans that the node creates for it, if that span is
 /// sampled. It has the same effect as the header `traceparent` over HTTP.
 ///

@@ -1,16 +1,27 @@
-//! Sends the encoded calls of a handle, one for each HTTP request.
+//! Sends the encoded calls of a handle, and repeats them as their effect allows.
+//!
+//! This code uses only the clock of Tokio and its [`Link`], so a simulator runs it deterministically.
 
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::Bytes;
 use concord_core::Revision;
 use concord_core::error::{Error, ErrorKind};
-use concord_core::wire::Wire as _;
+use concord_core::options::{REQUEST_TIMEOUT, REQUEST_TIMEOUT_MAX};
+use futures::stream::{BoxStream, StreamExt as _};
+use tokio::sync::Notify;
+use tokio::time::Instant;
 
-use crate::RemoteConfig;
-use crate::http::{Client, ClientError, Download, Request};
+use crate::endpoint_order::EndpointOrder;
+use crate::failover::{Failover, Failure, WAY_MAX, node_timeout};
+use crate::http::{Client, ClientError, HttpLink, TIMEOUT_MAX};
+use crate::{Attempt, Delivery, Link, RemoteConfig};
 
 /// What a call does, which decides whether it may be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,20 +35,30 @@ pub enum Effect {
 }
 
 /// The way to the servers of one cluster. Clones share it.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Calls {
-    client: Client,
-    config: Option<Arc<RemoteConfig>>,
-    revision: Arc<AtomicU64>,
-    is_closed: Arc<AtomicBool>,
+    shared: Arc<Shared>,
+    token: Option<Arc<str>>,
+}
+
+struct Shared {
+    link: Arc<dyn Link>,
+    endpoints: Vec<String>,
+    order: Arc<EndpointOrder>,
+    timeout: Duration,
+    revision: AtomicU64,
+    is_closed: AtomicBool,
+    closing: Notify,
 }
 
 /// The further answers of a call that has opened a watch.
-#[derive(Debug)]
 pub struct Answers {
-    download: Download,
-    buffer: BytesMut,
+    shared: Arc<Shared>,
+    endpoint: usize,
+    deliveries: Deliveries,
 }
+
+type Deliveries = BoxStream<'static, Result<Delivery, ClientError>>;
 
 /// A failure that no node has reported has the fact `client`, with the code of the [`ClientError`].
 impl From<ClientError> for Error {
@@ -54,68 +75,88 @@ impl From<ClientError> for Error {
 impl Calls {
     /// Uses the endpoints, the credentials and the timeout of a client.
     pub fn new(client: Client) -> Self {
-        Self {
-            client,
-            config: None,
-            revision: Arc::default(),
-            is_closed: Arc::default(),
-        }
+        let (endpoints, timeout, order) = (client.endpoints().to_vec(), client.timeout(), client.order());
+        Self::assemble(Arc::new(HttpLink::new(client)), endpoints, order, timeout)
     }
 
-    /// Checks the settings. Does not connect yet.
+    /// Checks the settings. Does not connect yet, and needs no runtime.
     ///
     /// # Errors
     ///
     /// If an endpoint, a certificate or the token is unusable.
     pub fn connect(config: RemoteConfig) -> Result<Self, Error> {
-        let client = Client::secured(
-            &config.endpoints,
-            config.timeout,
-            &config.tls,
-            config.token.as_deref(),
-        )?;
-        Ok(Self {
-            config: Some(Arc::new(config)),
-            ..Self::new(client)
-        })
+        let RemoteConfig {
+            endpoints,
+            token,
+            tls,
+            timeout,
+        } = config;
+        Ok(Self::new(Client::secured(
+            endpoints,
+            timeout,
+            &tls,
+            token.as_deref(),
+        )?))
     }
 
-    /// Returns the way to the same servers for another token.
+    /// Sends the calls over another link than HTTP. The endpoints are only names for errors.
+    pub fn over(link: Arc<dyn Link>, endpoints: Vec<String>, timeout: Duration) -> Self {
+        let order = Arc::new(EndpointOrder::of(endpoints.len()));
+        Self::assemble(link, endpoints, order, timeout)
+    }
+
+    fn assemble(
+        link: Arc<dyn Link>,
+        endpoints: Vec<String>,
+        order: Arc<EndpointOrder>,
+        timeout: Duration,
+    ) -> Self {
+        let shared = Arc::new(Shared {
+            link,
+            endpoints,
+            order,
+            timeout,
+            revision: AtomicU64::default(),
+            is_closed: AtomicBool::default(),
+            closing: Notify::new(),
+        });
+        Self { shared, token: None }
+    }
+
+    /// Returns the same connections for another token. If the token is invalid, each call fails with `unauthorized`.
     #[must_use]
     pub fn with_token(&self, token: &str) -> Self {
-        let config = self
-            .config
-            .as_deref()
-            .cloned()
-            .unwrap_or_else(|| RemoteConfig::new(self.endpoints()));
-        let other =
-            Self::connect(config.clone().token(token)).or_else(|_| Self::connect(config.token("invalid")));
-        other.expect("the settings were accepted before")
+        Self {
+            shared: Arc::clone(&self.shared),
+            token: Some(token.into()),
+        }
     }
 
     /// Returns the endpoints.
     pub fn endpoints(&self) -> &[String] {
-        self.client.endpoints()
+        &self.shared.endpoints
     }
 
     /// Returns the default timeout of a call.
     pub fn timeout(&self) -> Duration {
-        self.client.timeout()
+        self.shared.timeout
     }
 
     /// Returns the newest revision that a server has reported.
     pub fn revision(&self) -> Revision {
-        Revision::new(self.revision.load(Ordering::Relaxed))
+        Revision::new(self.shared.revision.load(Ordering::Relaxed))
     }
 
-    /// Ends all calls. Later ones fail with `shutting_down`.
+    /// Ends all calls and watches with `shutting_down`, also later ones and those of other tokens. A write that was
+    /// sent ends with `outcome_unknown`.
     pub fn close(&self) {
-        self.is_closed.store(true, Ordering::Relaxed);
+        self.shared.is_closed.store(true, Ordering::SeqCst);
+        self.shared.closing.notify_waiters();
     }
 
     /// Returns whether [`Calls::close`] was called.
     pub fn is_closed(&self) -> bool {
-        self.is_closed.load(Ordering::Relaxed)
+        self.shared.is_closed.load(Ordering::SeqCst)
     }
 
     /// Returns random bytes for an id.
@@ -125,37 +166,22 @@ impl Calls {
     /// `unsupported` if the system has none.
     pub fn random<const SIZE: usize>(&self) -> Result<[u8; SIZE], Error> {
         let mut bytes = [0; SIZE];
-        getrandom::fill(&mut bytes)
-            .map_err(|_| Error::new(ErrorKind::Unsupported, "the system provides no random bytes"))?;
-        Ok(bytes)
+        self.shared.link.random(&mut bytes).map(|()| bytes)
     }
 
-    fn request(&self, call: Bytes, effect: Effect) -> Result<Request, Error> {
-        if self.is_closed() {
-            return Err(Error::new(ErrorKind::ShuttingDown, "the handle was shut down"));
-        }
-        let request = match effect {
-            Effect::Reads => Request::fetch(PATH),
-            Effect::WritesOnce => Request::post(PATH).harmless(),
-            Effect::Writes => Request::post(PATH),
-        };
-        Ok(request.timed().body("application/octet-stream", call))
-    }
-
-    /// Sends a call, and returns its answer.
+    /// Sends a call, and returns its answer. While the cluster is unavailable, it tries again until the timeout.
     ///
     /// # Errors
     ///
     /// The error of the node, or why none has answered. Only `outcome_unknown` may have written.
     pub async fn call(&self, call: Bytes, effect: Effect, timeout: Duration) -> Result<Bytes, Error> {
-        let answer = self
-            .client
-            .with_timeout(timeout)
-            .send(&self.request(call, effect)?)
-            .await?;
-        self.revision
-            .fetch_max(answer.revision().get(), Ordering::Relaxed);
-        frame(&answer.body.slice(answer.body.len().min(4)..))
+        let began = Instant::now();
+        if effect == Effect::Writes && self.endpoints().len() > 1 && !self.shared.order.is_known() {
+            // A call that goes to only one node must not go to a silent one. It reports any failure itself.
+            let _ = Box::pin(self.send(Bytes::new(), Effect::Reads, timeout / 2, false)).await;
+        }
+        let left = timeout.saturating_sub(began.elapsed());
+        Ok(self.send(call, effect, left, false).await?.0)
     }
 
     /// Sends a call that opens a watch, and returns its first answer and the further ones.
@@ -164,16 +190,116 @@ impl Calls {
     ///
     /// Those of [`Calls::call`].
     pub async fn open(&self, call: Bytes, timeout: Duration) -> Result<(Bytes, Answers), Error> {
-        let download = self
-            .client
-            .with_timeout(timeout)
-            .download(&self.request(call, Effect::Reads)?)
-            .await?;
-        let mut answers = Answers {
-            download,
-            buffer: BytesMut::new(),
+        let (first, endpoint, deliveries) = self.send(call, Effect::Reads, timeout, true).await?;
+        let shared = Arc::clone(&self.shared);
+        Ok((
+            first,
+            Answers {
+                shared,
+                endpoint,
+                deliveries,
+            },
+        ))
+    }
+
+    async fn send(
+        &self,
+        call: Bytes,
+        effect: Effect,
+        timeout: Duration,
+        is_watch: bool,
+    ) -> Result<(Bytes, usize, Deliveries), Error> {
+        let failover = &Failover {
+            is_write: effect != Effect::Reads,
+            is_repeatable: effect != Effect::Writes,
+            outlasts: !call.is_empty(),
+            waits: Duration::ZERO,
+            body_bytes: call.len(),
+            timeout,
+            deadline: Instant::now() + timeout.min(TIMEOUT_MAX),
         };
-        Ok((answers.next(timeout).await?, answers))
+        // The attempts that may have been applied.
+        let (open, call) = (&AtomicUsize::new(0), &call);
+        let attempt = |endpoint| async move {
+            // A write is cheap to repeat, so it leaves a dead connection early. Other calls may need all their time.
+            let longest = match effect {
+                Effect::WritesOnce => REQUEST_TIMEOUT + failover.sending(),
+                Effect::Reads | Effect::Writes => REQUEST_TIMEOUT_MAX,
+            };
+            let patience = failover.left().min(longest + WAY_MAX);
+            let (token, call, timeout) = (self.token.clone(), call.clone(), node_timeout(patience));
+            open.fetch_add(1, Ordering::Relaxed);
+            let mut deliveries = self.shared.link.send(Attempt {
+                endpoint,
+                token,
+                call,
+                timeout,
+                is_write: failover.is_write,
+                is_watch,
+            });
+            let answer = self
+                .shared
+                .next(endpoint, &mut deliveries, patience, failover.is_write)
+                .await;
+            if answer
+                .as_ref()
+                .is_err_and(|failure| !failure.error.may_have_happened())
+            {
+                open.fetch_sub(1, Ordering::Relaxed);
+            }
+            Ok((answer?, endpoint, deliveries))
+        };
+        tokio::select! {
+            biased;
+            closed = self.shared.closed() => Err(match failover.is_write && open.load(Ordering::Relaxed) > 0 {
+                true => Error::new(ErrorKind::OutcomeUnknown, "the handle was shut down, the write may have been applied"),
+                false => closed,
+            }),
+            outcome = failover.run(&self.shared.order, attempt) => {
+                outcome.map_err(|failure| failure.reported.unwrap_or_else(|| failure.error.into()))
+            }
+        }
+    }
+}
+
+impl Shared {
+    /// Completes when the handle is closed.
+    async fn closed(&self) -> Error {
+        let closing = self.closing.notified();
+        if !self.is_closed.load(Ordering::SeqCst) {
+            closing.await;
+        }
+        Error::new(ErrorKind::ShuttingDown, "the handle was shut down")
+    }
+
+    /// Waits for the next answer of an attempt.
+    async fn next(
+        &self,
+        at: usize,
+        deliveries: &mut Deliveries,
+        patience: Duration,
+        is_write: bool,
+    ) -> Result<Bytes, Failure> {
+        let endpoint = || self.endpoints.get(at).cloned().unwrap_or_default();
+        let reason = match tokio::time::timeout(patience, deliveries.next()).await {
+            Ok(Some(Ok(Delivery { revision, answer }))) => {
+                self.revision.fetch_max(revision.get(), Ordering::Relaxed);
+                return answer.map_err(|reported| Failure {
+                    error: ClientError::reported(endpoint(), &reported),
+                    reported: Some(reported),
+                });
+            }
+            Ok(Some(Err(ClientError::Unknown { reason, .. }))) => reason,
+            Ok(Some(Err(error))) => {
+                return Err(Failure {
+                    reported: error.as_reported(),
+                    error,
+                });
+            }
+            Ok(None) => "the connection was closed".to_owned(),
+            Err(_) => "timed out".to_owned(),
+        };
+        Err(ClientError::lost(&endpoint(), reason, is_write).into())
     }
 }
 
@@ -184,28 +310,33 @@ impl Answers {
     ///
     /// The error that has ended the watch; `not_ready` if the connection has ended or was silent for `silence`.
     pub async fn next(&mut self, silence: Duration) -> Result<Bytes, Error> {
-        loop {
-            if let Some(length) = self
-                .buffer
-                .first_chunk()
-                .map(|length| u32::from_le_bytes(*length) as usize)
-                && self.buffer.len() >= 4 + length
-            {
-                self.buffer.advance(4);
-                return frame(&self.buffer.split_to(length).freeze());
-            }
-            match tokio::time::timeout(silence, self.download.chunk()).await {
-                Ok(Ok(Some(chunk))) => self.buffer.extend_from_slice(&chunk),
-                Ok(Ok(None) | Err(_)) | Err(_) => {
-                    return Err(Error::new(ErrorKind::NotReady, "the server has stopped sending"));
-                }
-            }
+        let failure = tokio::select! {
+            biased;
+            closed = self.shared.closed() => return Err(closed),
+            answer = self.shared.next(self.endpoint, &mut self.deliveries, silence, false) => match answer {
+                Ok(answer) => return Ok(answer),
+                Err(failure) => failure,
+            },
+        };
+        if failure.error.leaves_open() {
+            self.shared.order.fell_silent(self.endpoint);
         }
+        let stopped = || Error::new(ErrorKind::NotReady, failure.error.to_string());
+        Err(failure.reported.unwrap_or_else(stopped))
     }
 }
 
-const PATH: &str = "/api/v1/calls";
+/// Does not show the token.
+impl fmt::Debug for Calls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Calls")
+            .field("endpoints", &self.endpoints())
+            .finish_non_exhaustive()
+    }
+}
 
-fn frame(bytes: &Bytes) -> Result<Bytes, Error> {
-    Result::from_wire(bytes).map_err(|error| Error::new(ErrorKind::OutcomeUnknown, error.to_string()))?
+impl fmt::Debug for Answers {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Answers").finish_non_exhaustive()
+    }
 }

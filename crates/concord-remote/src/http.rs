@@ -12,10 +12,11 @@
 //! reports this. An answer that does not come from a Concord node says nothing about the request. The routes are in
 //! `docs/reference/http-api.md`.
 
+mod batches;
 mod download;
 mod endpoint;
-mod endpoint_order;
 mod error;
+mod exchange;
 mod follow;
 mod json;
 mod request;
@@ -25,6 +26,7 @@ mod tests;
 mod tls;
 mod upload;
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,12 +36,13 @@ use concord_api::header::REVISION;
 use concord_core::ids::Revision;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 
+pub(crate) use self::batches::HttpLink;
 pub use self::download::Download;
-use self::endpoint_order::EndpointOrder;
 pub use self::error::ClientError;
 pub use self::follow::{Event, Follow};
 pub use self::request::{Effect, Request, encode, key_path};
 pub use self::tls::ClientTls;
+use crate::endpoint_order::EndpointOrder;
 
 /// The connection timeout, after which the client tries the next node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,8 +50,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// The longest timeout. A longer one counts as this one, so that its deadline exists.
 pub const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
-/// The default timeout within a node.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The default interval of progress notifications on a stream.
 const WATCH_PROGRESS: Duration = Duration::from_secs(10);
 /// Idle connections are closed after this time, earlier than by the node (`http.idle_timeout`). A request therefore
@@ -56,9 +57,11 @@ const WATCH_PROGRESS: Duration = Duration::from_secs(10);
 const IDLE_MAX: Duration = Duration::from_secs(5);
 
 /// An HTTP client of the nodes of one cluster. Cheap to clone.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Client {
     http: reqwest::Client,
+    /// Creates another `http` with the same settings.
+    build: Arc<dyn Fn() -> reqwest::Result<reqwest::Client> + Send + Sync>,
     endpoints: Vec<String>,
     timeout: Duration,
     endpoint_order: Arc<EndpointOrder>,
@@ -115,20 +118,20 @@ impl Client {
             return Err(ClientError::no_endpoint());
         }
         let is_secure = endpoints.iter().any(|endpoint| endpoint::is_secure(endpoint));
+        let (tls, headers) = (tls.configure(is_secure)?, headers_of(token)?);
         // The addresses of nodes are explicit, so requests bypass proxies.
-        let http = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls.configure(is_secure)?)
-            .no_proxy()
-            .connect_timeout(CONNECT_TIMEOUT.min(timeout))
-            .pool_idle_timeout(IDLE_MAX)
-            .default_headers(headers_of(token)?)
-            .build()
-            .map_err(|e| ClientError::BadEndpoint {
-                endpoint: String::new(),
-                reason: e.to_string(),
-            })?;
+        let build = Arc::new(move || {
+            reqwest::Client::builder()
+                .tls_backend_preconfigured(tls.clone())
+                .no_proxy()
+                .connect_timeout(CONNECT_TIMEOUT.min(timeout))
+                .pool_idle_timeout(IDLE_MAX)
+                .default_headers(headers.clone())
+                .build()
+        });
         Ok(Self {
-            http,
+            http: build().map_err(unbuilt)?,
+            build,
             endpoint_order: Arc::new(EndpointOrder::of(endpoints.len())),
             endpoints,
             timeout: timeout.min(TIMEOUT_MAX),
@@ -167,6 +170,16 @@ impl Client {
         self.endpoints.iter().map(one).collect()
     }
 
+    /// Returns a client that shares no connection with this one.
+    fn with_own_connections(&self) -> Result<Self, ClientError> {
+        let http = (self.build)().map_err(unbuilt)?;
+        Ok(Self { http, ..self.clone() })
+    }
+
+    pub(crate) fn order(&self) -> Arc<EndpointOrder> {
+        Arc::clone(&self.endpoint_order)
+    }
+
     /// Returns the endpoints in the order in which to try them.
     fn in_order(&self) -> impl Iterator<Item = &str> {
         let places = self.endpoint_order.in_order().into_iter();
@@ -179,6 +192,15 @@ impl Client {
             endpoints,
             ..self.clone()
         }
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut text = f.debug_struct("Client");
+        text.field("endpoints", &self.endpoints)
+            .field("timeout", &self.timeout);
+        text.finish_non_exhaustive()
     }
 }
 
@@ -217,6 +239,13 @@ impl Answer {
     pub fn media_type(&self) -> &str {
         let full = self.header(CONTENT_TYPE.as_str()).unwrap_or_default();
         full.split(';').next().unwrap_or_default().trim()
+    }
+}
+
+fn unbuilt(error: reqwest::Error) -> ClientError {
+    ClientError::BadEndpoint {
+        endpoint: String::new(),
+        reason: error.to_string(),
     }
 }
 

@@ -4,7 +4,11 @@
 
 mod calls;
 mod config;
+mod endpoint_order;
+mod failover;
 pub mod http;
+mod link;
 
 pub use self::calls::{Answers, Calls, Effect};
 pub use self::config::RemoteConfig;
+pub use self::link::{Attempt, Delivery, Link};

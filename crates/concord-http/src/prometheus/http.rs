@@ -76,6 +76,7 @@ impl HttpStats {
             }
             numbers.push(own);
         }
+        series.push((concord_api::calls::PATH.to_owned(), "CALL"));
         let shard = || Shard {
             answers: (0..=series.len()).map(|_| Answers::default()).collect(),
             arrived: Counter::default(),
@@ -104,12 +105,21 @@ impl HttpStats {
         let methods = route.and_then(|route| self.numbers.get(route));
         let place = METHODS.iter().position(|known| *known == method.as_str());
         let series = methods.zip(place).and_then(|(all, place)| *all.get(place)?);
+        self.begin(series.unwrap_or(self.series.len()))
+    }
+
+    /// Records the start of one call of a remote handle. Calls have the last series, with the method `CALL`.
+    pub(crate) fn call_arrived(self: &Arc<Self>) -> Underway {
+        self.begin(self.series.len() - 1)
+    }
+
+    fn begin(self: &Arc<Self>, series: usize) -> Underway {
         if let Some(shard) = self.shard() {
             shard.arrived.add(1);
         }
         Underway {
             stats: Arc::clone(self),
-            series: series.unwrap_or(self.series.len()),
+            series,
             began: Instant::now(),
             end: GONE,
         }

@@ -1,30 +1,218 @@
-//! The route of remote handles.
+//! The route of remote handles: a batch of calls, answered as they complete. `concord_api::calls` has the format.
+//!
+//! The request has passed the pipeline like any other. The service authorizes, limits and audits each call.
+
+mod outbox;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::Body;
-use axum::response::IntoResponse as _;
+use axum::http::HeaderValue;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::Response;
 use bytes::Bytes;
+use concord_api::calls::{BATCH_BYTES_MAX, CALL_HEAD_BYTES, Call, FrameHead, MEDIA_TYPE};
 use concord_core::wire::Wire as _;
-use concord_kv::Error;
-use concord_kv::interface::answer_call;
-use futures::stream::{self, StreamExt as _};
+use concord_kv::interface::room::{self, Seat};
+use concord_kv::interface::{Answered, LocalNode, answer_call};
+use concord_kv::limits::ANSWER_SMALL_BYTES;
+use concord_kv::{Concord, Error, ErrorKind};
+use futures::stream::{self, BoxStream, StreamExt as _};
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
+use self::outbox::Outbox;
 use crate::extract::app::App;
-use crate::respond::error::ApiResult;
+use crate::extract::body::{self, Declared, MediaType};
+use crate::extract::params::NoQuery;
+use crate::prometheus::HttpStats;
+use crate::respond::error::{ApiError, ApiResult, status_of};
+use crate::respond::sse;
 
-/// Answers a call of a remote handle.
-pub(crate) async fn answer(app: App, body: Body) -> ApiResult {
-    let call = crate::extract::body::read(body, app.body_bytes_max).await?;
-    let (first, more) = match answer_call(app.concord.node()?.clone(), call).await {
-        Ok(answered) => (Ok(answered.first), answered.more),
-        Err(error) if error.kind().is_retryable() || error.may_have_written() => return Err(error.into()),
-        Err(error) => (Err(error), None),
-    };
-    let frames = stream::once(async { first }).chain(stream::iter(more).flatten());
-    Ok(Body::from_stream(frames.map(|answer| Ok::<_, Error>(frame(&answer)))).into_response())
+/// The calls of this process that run beside the first one of their batch. Beyond this limit, a batch runs one call at
+/// a time, as a connection of HTTP/1 does.
+static BESIDE: Semaphore = Semaphore::const_new(16_384);
+
+/// Answers the calls of the Rust handle.
+///
+/// The bodies are binary, and meant only for `Concord::connect`. Programs in other languages use the other routes.
+#[utoipa::path(
+    post, path = "/api/v1/calls", tag = "kv",
+    request_body(content = Vec<u8>, content_type = "application/octet-stream", description = "A batch of calls"),
+    responses(
+        (status = 200, description = "A frame for each answer or error, as the calls complete",
+            content((Vec<u8> = "application/octet-stream"))),
+        (status = "4XX", description = "The batch was rejected. No call has run.", body = concord_api::ErrorBody),
+        (status = "5XX", description = "The node cannot take the batch. No call has run.", body = concord_api::ErrorBody)))]
+pub(crate) async fn calls(app: App, _: NoQuery, declared: Declared, body: Body) -> ApiResult {
+    if declared.media_type()? != MediaType::Binary {
+        return Err(ApiError::invalid_request(format!(
+            "content type of calls must be {MEDIA_TYPE}"
+        )));
+    }
+    let limit = app.body_bytes_max.saturating_add(1 + CALL_HEAD_BYTES);
+    let body = body::read(body, limit.max(BATCH_BYTES_MAX)).await?;
+    let calls = Call::read_all(&body)?;
+    let calls: Vec<_> = calls
+        .iter()
+        .map(|call| (call.id, call.timeout, body.slice_ref(call.bytes)))
+        .collect();
+    let batch = Arc::new(Batch {
+        node: app.concord.node()?.clone(),
+        concord: app.concord,
+        stats: app.stats,
+        call_bytes_max: app.body_bytes_max,
+        arrived: Instant::now(),
+    });
+    // The request keeps the memory for a large body until this handler returns, so a lone call ends here.
+    if let [(id, timeout, call)] = calls.as_slice() {
+        return Ok(response(batch.alone(*id, *timeout, call.clone()).await));
+    }
+    let count = calls.len();
+    let beside = BESIDE
+        .try_acquire_many(u32::try_from(count - 1).unwrap_or(u32::MAX))
+        .ok();
+    let width = if beside.is_some() { count } else { 1 };
+    let frames = stream::iter(calls).map(move |(id, timeout, call)| {
+        let (batch, _held) = (Arc::clone(&batch), &beside);
+        async move { batch.run(id, timeout, call, false).await.0 }
+    });
+    Ok(response(
+        Outbox::body(frames.buffer_unordered(width).boxed(), count).await,
+    ))
 }
 
-fn frame(answer: &Result<Bytes, Error>) -> Bytes {
-    let bytes = answer.to_wire();
-    let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-    [&length.to_le_bytes()[..], &bytes].concat().into()
+fn response(body: Body) -> Response {
+    // The headers of a stream keep a proxy from buffering the frames.
+    let mut response = sse::response(body);
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+    response
+}
+
+/// What the calls of a request share.
+struct Batch {
+    concord: Concord,
+    node: LocalNode,
+    stats: Option<Arc<HttpStats>>,
+    call_bytes_max: usize,
+    arrived: Instant,
+}
+
+/// An answer that is ready to be sent.
+struct Frame {
+    head: FrameHead,
+    bytes: Bytes,
+}
+
+type More = BoxStream<'static, Result<Bytes, Error>>;
+
+impl Batch {
+    /// Answers the only call of a request, which may be a watch.
+    async fn alone(self: Arc<Self>, id: u32, timeout: Duration, call: Bytes) -> Body {
+        let (first, more) = self.run(id, timeout, call, true).await;
+        if more.is_none() && !first.is_large() {
+            return Body::from(first.into_parts().0);
+        }
+        let more = stream::unfold(more, |more| async move {
+            let mut more = more?;
+            let answer = more.next().await?;
+            let more = answer.is_ok().then_some(more);
+            Some((answer, more))
+        });
+        let frames = stream::iter([first]).chain(more.map(move |answer| self.frame(id, answer)));
+        let parts = frames
+            .map(Frame::into_parts)
+            .flat_map(|(head, rest)| stream::iter([head].into_iter().chain(rest)));
+        Body::from_stream(parts.map(Ok::<_, Infallible>))
+    }
+
+    /// Runs a call with its own share of the memory for answers, and counts it as a request.
+    async fn run(&self, id: u32, timeout: Duration, call: Bytes, is_alone: bool) -> (Frame, Option<More>) {
+        let underway = self.stats.as_ref().map(HttpStats::call_arrived);
+        let (answered, seat) = room::scope(self.answer(timeout, call, is_alone)).await;
+        let (answer, more) = match answered {
+            Ok(Answered { first, more }) => (Ok(first), more),
+            Err(error) => (Err(error), None),
+        };
+        if let Some(underway) = underway {
+            underway.answered(
+                answer
+                    .as_ref()
+                    .err()
+                    .map(|error| status_of(error.kind()))
+                    .unwrap_or_default(),
+            );
+        }
+        let mut frame = self.frame(id, answer);
+        if frame.is_large()
+            && let Some(seat) = Seat::fit(seat, frame.bytes.len())
+        {
+            frame.bytes = seat.hold(frame.bytes);
+        }
+        (frame, more)
+    }
+
+    async fn answer(&self, timeout: Duration, call: Bytes, is_alone: bool) -> Result<Answered, Error> {
+        if call.is_empty() {
+            return Ok(Answered {
+                first: call,
+                more: None,
+            });
+        }
+        if call.len() > self.call_bytes_max {
+            let message = format!("the call is over {} bytes", self.call_bytes_max);
+            return Err(Error::new(ErrorKind::ValueTooLarge, message));
+        }
+        let Some(left) = timeout.checked_sub(self.arrived.elapsed()) else {
+            return Err(Error::new(
+                ErrorKind::Timeout,
+                "the time of the call ended before it began",
+            ));
+        };
+        let answered = answer_call(self.node.clone().with_timeout(left), call).await?;
+        if answered.more.is_some() && !is_alone {
+            return Err(Error::invalid_request(
+                "a watch must be the only call of its request",
+            ));
+        }
+        Ok(answered)
+    }
+
+    fn frame(&self, id: u32, answer: Result<Bytes, Error>) -> Frame {
+        let is_error = answer.is_err();
+        let bytes = answer.unwrap_or_else(|error| error.to_wire());
+        let head = FrameHead {
+            id,
+            is_error,
+            revision: self.concord.revision(),
+            length: bytes.len(),
+        };
+        Frame { head, bytes }
+    }
+}
+
+impl Frame {
+    fn is_large(&self) -> bool {
+        self.bytes.len() > ANSWER_SMALL_BYTES
+    }
+
+    /// Appends the frame. A large answer is returned instead, because its memory is reserved and a copy's is not.
+    fn write(self, out: &mut Vec<u8>) -> Option<Bytes> {
+        self.head.write(out);
+        if self.is_large() {
+            return Some(self.bytes);
+        }
+        out.extend_from_slice(&self.bytes);
+        None
+    }
+
+    fn into_parts(self) -> (Bytes, Option<Bytes>) {
+        let mut out = Vec::new();
+        let rest = self.write(&mut out);
+        (out.into(), rest)
+    }
 }

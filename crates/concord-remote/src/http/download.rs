@@ -1,9 +1,10 @@
 //! Downloads of any size, read in chunks.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use concord_api::header::REVISION;
+use tokio::time::Instant;
 
 use super::error::ClientError;
 use super::request::{Effect, Request};

@@ -12,14 +12,12 @@ use serde::de::DeserializeOwned;
 use super::error::ClientError;
 use super::request::{Effect, Request};
 use super::{ANSWER_BYTES_MAX, Answer, Client, WATCH_PROGRESS, refusal};
+use crate::failover::{PAUSE_FIRST, PAUSE_LAST};
 
 /// How late a progress notification may be before the stream counts as broken.
 const DELAY_MAX: Duration = Duration::from_secs(3);
 /// The interval of progress notifications that the client requests where the route supports this.
 const PROGRESS: Duration = Duration::from_secs(2);
-/// The first pause before all endpoints are tried again. Each further pause is twice as long, up to the limit.
-const PAUSE_FIRST: Duration = Duration::from_millis(50);
-const PAUSE_LAST: Duration = Duration::from_secs(1);
 
 /// An event of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,18 +6,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_api::header::IDEMPOTENCY_KEY;
+use concord_core::options::REQUEST_TIMEOUT;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Method;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::REQUEST_TIMEOUT;
 use super::error::ClientError;
-
-/// The part of an attempt's timeout that is reserved for the transfer of the answer: one in this many.
-const WAY_PART: u32 = 5;
-const WAY_MAX: Duration = Duration::from_millis(500);
+use crate::failover::node_timeout;
 
 /// All characters except those without a special meaning in a URL.
 const PATH_SEGMENT: &AsciiSet = &NON_ALPHANUMERIC
@@ -282,10 +279,7 @@ impl Request {
 /// Returns the timeout for the node if the attempt may take `left`: the default, or less if the remaining time is
 /// shorter.
 fn timeout_text(left: Duration) -> String {
-    let length = left
-        .saturating_sub((left / WAY_PART).min(WAY_MAX))
-        .min(REQUEST_TIMEOUT);
-    format!("{}ms", length.as_millis().max(1))
+    format!("{}ms", node_timeout(left).min(REQUEST_TIMEOUT).as_millis())
 }
 
 /// Returns a random idempotency key. Without a source of randomness there is none, and the request is sent only once.

@@ -23,7 +23,10 @@ impl ClientTls {
     }
 
     /// Returns the configuration for the HTTP library. `is_secure` means that at least one endpoint uses TLS.
-    pub(super) fn configure(&self, is_secure: bool) -> Result<impl std::any::Any + use<>, ClientError> {
+    pub(super) fn configure(
+        &self,
+        is_secure: bool,
+    ) -> Result<impl std::any::Any + Clone + Send + Sync + use<>, ClientError> {
         let trust = match &self.ca_cert {
             Some(path) => Trust::File(path),
             None if is_secure => Trust::Authorities(rustls_native_certs::load_native_certs().certs),

@@ -1,9 +1,10 @@
 //! Uploads of bodies that are too large for memory.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use reqwest::Body;
 use reqwest::header::CONTENT_TYPE;
+use tokio::time::Instant;
 
 use super::error::ClientError;
 use super::request::{Effect, Request};

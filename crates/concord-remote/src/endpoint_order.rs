@@ -8,7 +8,7 @@ const NONE_YET: usize = usize::MAX;
 /// The state of the endpoints, shared by all clones of a client. It only affects the order of attempts, so stale values
 /// do no harm.
 #[derive(Debug)]
-pub(super) struct EndpointOrder {
+pub(crate) struct EndpointOrder {
     /// The index of the endpoint that has answered last.
     preferred: AtomicUsize,
     /// The endpoints that did not answer in time.
@@ -16,7 +16,7 @@ pub(super) struct EndpointOrder {
 }
 
 impl EndpointOrder {
-    pub(super) fn of(endpoints: usize) -> Self {
+    pub(crate) fn of(endpoints: usize) -> Self {
         Self {
             preferred: AtomicUsize::new(NONE_YET),
             silent: (0..endpoints).map(|_| AtomicBool::default()).collect(),
@@ -24,12 +24,12 @@ impl EndpointOrder {
     }
 
     /// Whether any endpoint has answered.
-    pub(super) fn is_known(&self) -> bool {
+    pub(crate) fn is_known(&self) -> bool {
         self.preferred.load(Ordering::Relaxed) != NONE_YET
     }
 
     /// Returns the indexes of the endpoints in the order in which to try them.
-    pub(super) fn in_order(&self) -> Vec<usize> {
+    pub(crate) fn in_order(&self) -> Vec<usize> {
         let count = self.silent.len();
         let first = self.preferred.load(Ordering::Relaxed);
         let first = if first == NONE_YET { 0 } else { first };
@@ -44,13 +44,13 @@ impl EndpointOrder {
     }
 
     /// Records that this endpoint has answered a request.
-    pub(super) fn answered(&self, at: usize) {
+    pub(crate) fn answered(&self, at: usize) {
         self.preferred.store(at, Ordering::Relaxed);
         self.mark(at, false);
     }
 
     /// Records that this endpoint was silent for so long that the client tried another one.
-    pub(super) fn fell_silent(&self, at: usize) {
+    pub(crate) fn fell_silent(&self, at: usize) {
         self.mark(at, true);
     }
 
