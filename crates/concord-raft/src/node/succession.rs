@@ -5,9 +5,9 @@
 //! ```
 //!
 //! By itself, openraft starts the election one more election timeout later. No leader can be elected before the lease has
-//! ended, because until then the old one may serve reads (I6). The voters start their elections in turn, so that they do
-//! not split the votes. Each election begins with a pre-vote. A pre-vote that fails changes no term, so it does not
-//! disturb the cluster. If all of them fail, openraft's own timeout remains.
+//! ended, because until then the voters reject other candidates. The voters start their elections in turn,
+//! so that they do not split the votes. Each election begins with a pre-vote. A pre-vote that fails changes no term, so
+//! it does not disturb the cluster. If all of them fail, openraft's own timeout remains.
 
 use std::sync::Arc;
 use std::time::Duration;
