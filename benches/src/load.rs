@@ -12,7 +12,6 @@
 mod engine;
 mod keys;
 mod options;
-pub(crate) mod ports;
 mod report;
 mod wire;
 

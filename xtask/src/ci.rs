@@ -117,6 +117,8 @@ fn package() -> Result<(), Failure> {
         "--exclude",
         "concord-checks",
         "--exclude",
+        "concord-launch",
+        "--exclude",
         "base2histogram",
         "--no-verify",
         "--allow-dirty",

@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use concord_launch::Signal;
 use node::Node;
 use plan::Plan;
 
@@ -53,7 +54,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
         interrupted,
     };
     for seat in plan.seats() {
-        match Node::start(&binary, &plan, seat) {
+        match Node::start(&binary, seat) {
             Ok(node) => cluster.nodes.push(node),
             Err(failure) => {
                 cluster.stop();
@@ -157,7 +158,7 @@ impl Cluster {
             if let Some(node) = self
                 .nodes
                 .iter_mut()
-                .find_map(|node| node.exited().map(|how| (node.id(), how)))
+                .find_map(|node| node.process.ended().map(|how| (node.seat.id, how)))
             {
                 return Err(format!(
                     "node {} ended before the cluster was ready: {}",
@@ -180,22 +181,19 @@ impl Cluster {
             if self.restart {
                 say(&format!(
                     "xtask: node {} ended: {how}; starting it again",
-                    node.id()
+                    node.seat.id
                 ));
                 node.start_again()?;
             } else {
                 say(&format!(
                     "xtask: node {} ended: {how}. The other nodes continue. Start it again with\n  {}",
-                    node.id(),
+                    node.seat.id,
                     node.command_line()
                 ));
             }
         }
         // A node that the user started again by hand is not our child, but still serves.
-        let is_any_alive = self
-            .nodes
-            .iter()
-            .any(|node| !node.has_exited() || node.is_ready());
+        let is_any_alive = self.nodes.iter().any(|node| !node.has_exited || node.is_ready());
         if is_any_alive {
             Ok(())
         } else {
@@ -214,15 +212,15 @@ impl Cluster {
     /// Asks every node to stop and waits; asked twice, or too slow, they are killed.
     fn stop(&mut self) {
         self.interrupted.store(false, Ordering::Relaxed);
-        for node in &mut self.nodes {
-            node.terminate();
+        for node in &self.nodes {
+            node.process.signal(Signal::TERM);
         }
         let deadline = Instant::now() + STOP_WITHIN;
-        while self.nodes.iter_mut().any(|node| node.exited().is_none()) {
+        while self.nodes.iter_mut().any(|node| node.process.ended().is_none()) {
             if self.is_interrupted() || Instant::now() > deadline {
                 say("xtask: killing the nodes that have not stopped");
                 for node in &mut self.nodes {
-                    node.kill();
+                    node.process.kill();
                 }
                 return;
             }

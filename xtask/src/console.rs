@@ -7,9 +7,10 @@ mod browser;
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 
 use browser::Browser;
+use concord_launch::Process;
 
 use crate::args::Args;
 use crate::shell::say;
@@ -56,10 +57,10 @@ fn in_directory(dir: &Path, binary: &Path, chromium: &Path, pictures: Option<&Pa
     let token_file = dir.join("root");
     let as_failure = |e: std::io::Error| e.to_string();
     std::fs::create_dir_all(dir).map_err(as_failure)?;
-    private(&token_file, ROOT).map_err(as_failure)?;
-    let node = Node::start(binary, dir, &token_file)?;
+    concord_launch::write_private(&token_file, ROOT.as_bytes()).map_err(as_failure)?;
+    let (_node, address) = start_node(binary, dir, &token_file)?;
     let mut browser = Browser::start(chromium, &dir.join("browser"))?;
-    browser.open(&format!("http://{}/console/", node.address))?;
+    browser.open(&format!("http://{address}/console/"))?;
     browser.evaluate(WALK)?;
     for (number, step) in STEPS.iter().enumerate() {
         let expression = format!("walk[{step:?}]({ROOT:?})");
@@ -84,53 +85,20 @@ fn picture(browser: &mut Browser, dir: &Path, number: usize) -> Result<(), Failu
         .map_err(|e| format!("{}: {e}", dir.display()))
 }
 
-fn private(path: &Path, text: &str) -> std::io::Result<()> {
-    use std::io::Write as _;
-    use std::os::unix::fs::OpenOptionsExt as _;
-    let mut options = std::fs::OpenOptions::new();
-    let mut file = options.create_new(true).write(true).mode(0o600).open(path)?;
-    file.write_all(text.as_bytes())
-}
-
-/// A node, killed when this is dropped.
-#[derive(Debug)]
-struct Node {
-    child: Child,
-    address: String,
-}
-
-impl Node {
-    fn start(binary: &Path, dir: &Path, token_file: &Path) -> Result<Self, Failure> {
-        let mut child = Command::new(binary)
-            .args(["start", "--http", "127.0.0.1:0", "--data-dir"])
-            .arg(dir.join("data"))
-            .env("CONCORD_AUTH_MODE", "on")
-            .env("CONCORD_AUTH_ROOT_TOKEN_FILE", token_file)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .map_err(|e| format!("cannot run {}: {e}", binary.display()))?;
-        let output = child.stdout.take().ok_or("the node has no output")?;
-        let mut lines = BufReader::new(output).lines().map_while(Result::ok);
-        let address = lines.find_map(|line| line.strip_prefix("http listening on ").map(str::to_owned));
-        let node = Self {
-            child,
-            address: address.unwrap_or_default(),
-        };
-        if node.address.is_empty() {
-            return Err("the node ended before it accepted connections".to_owned());
-        }
-        // Reads and drops further output, so that the node does not block on a full pipe.
-        std::thread::spawn(move || lines.for_each(drop));
-        Ok(node)
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // An error means that the node has already ended.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
+/// Starts a node, and returns it with its address.
+fn start_node(binary: &Path, dir: &Path, token_file: &Path) -> Result<(Process, String), Failure> {
+    let mut command = concord_launch::isolated(binary);
+    command
+        .args(["start", "--http", "127.0.0.1:0", "--data-dir"])
+        .arg(dir.join("data"))
+        .env("CONCORD_AUTH_MODE", "on")
+        .env("CONCORD_AUTH_ROOT_TOKEN_FILE", token_file);
+    let mut node = Process::spawn(&mut command, Stdio::piped(), Stdio::null()).map_err(|e| e.to_string())?;
+    let output = node.take_output().0.ok_or("the node has no output")?;
+    let mut lines = BufReader::new(output).lines().map_while(Result::ok);
+    let address = lines.find_map(|line| line.strip_prefix("http listening on ").map(str::to_owned));
+    let address = address.ok_or("the node ended before it accepted connections")?;
+    // Reads and drops further output, so that the node does not block on a full pipe.
+    std::thread::spawn(move || lines.for_each(drop));
+    Ok((node, address))
 }

@@ -1,18 +1,17 @@
 //! The nodes of a store as child processes, with their data in a temporary directory.
 
-use std::fs::{self, File};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs;
+use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use concord_launch::{Form, Process, SECRET_FILE, Seat, Signal, free_address};
 use tempfile::TempDir;
 
 use super::options::StoreKind;
 use super::program::Program;
-use crate::load::ports;
 
 /// The time until a new store must serve.
 const READY_WITHIN: Duration = Duration::from_secs(30);
@@ -20,8 +19,9 @@ const READY_WITHIN: Duration = Duration::from_secs(30);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 /// The time in which nodes may stop by themselves.
 const STOP_WITHIN: Duration = Duration::from_secs(10);
-/// The bytes of the log that an error shows.
-const LOG_BYTES_SHOWN: usize = 1_000;
+/// The lines of the log that an error shows.
+const LOG_LINES_SHOWN: usize = 10;
+const SECRET: &[u8] = b"a benchmark has no secrets to keep\n";
 
 /// A running store. Dropping it ends the nodes and removes their data.
 #[derive(Debug)]
@@ -37,18 +37,8 @@ pub(super) struct Cluster {
 
 #[derive(Debug)]
 struct Node {
-    child: Child,
+    process: Process,
     log: PathBuf,
-}
-
-/// Where a node listens and has its data.
-struct Seat<'a> {
-    number: usize,
-    directory: &'a Path,
-    client: &'a str,
-    http: &'a str,
-    /// The addresses of all nodes for each other; empty for a single node.
-    peers: &'a [String],
 }
 
 impl Cluster {
@@ -58,35 +48,59 @@ impl Cluster {
     ///
     /// When a process does not start.
     pub(super) fn start(program: &Program, count: usize, directory: &Path) -> Result<Self, String> {
-        let io = |error: std::io::Error| error.to_string();
         let directory = tempfile::Builder::new()
             .prefix("concord-bench-")
             .tempdir_in(directory)
             .map_err(|error| format!("{}: {error}", directory.display()))?;
-        let addresses = ports::free(3 * count).map_err(io)?;
-        let (clients, rest) = addresses.split_at(count);
-        let (http, peers) = rest.split_at(count);
         let mut cluster = Self {
             nodes: Vec::new(),
-            clients: clients.to_vec(),
-            http: http.to_vec(),
+            clients: Vec::new(),
+            http: Vec::new(),
             directory,
         };
-        let path = cluster.directory.path().to_owned();
-        for (number, (client, http)) in (1..).zip(clients.iter().zip(http)) {
-            let directory = path.join(number.to_string());
-            fs::create_dir(&directory).map_err(io)?;
-            let seat = Seat {
-                number,
-                directory: &directory,
-                client,
-                http,
-                peers: if count == 1 { &[] } else { peers },
-            };
-            let node = Node::start(command(program, &seat)?, path.join(format!("{number}.log")))?;
-            cluster.nodes.push(node);
-        }
+        cluster
+            .add_nodes(program, count)
+            .map_err(|error| error.to_string())?;
         Ok(cluster)
+    }
+
+    fn add_nodes(&mut self, program: &Program, count: usize) -> io::Result<()> {
+        let root = self.directory.path();
+        concord_launch::write_private(&root.join(SECRET_FILE), SECRET)?;
+        let peers = (0..count)
+            .map(|_| free_address())
+            .collect::<io::Result<Vec<_>>>()?;
+        let form = if count == 1 {
+            Form::Alone
+        } else {
+            Form::Seeds(peers.clone())
+        };
+        for (id, peer) in (1..).zip(peers.iter().copied()) {
+            let (root, form, http, client) =
+                (root.to_owned(), form.clone(), free_address()?, free_address()?);
+            let seat = Seat {
+                root,
+                id,
+                http,
+                peer,
+                form,
+            };
+            fs::create_dir(seat.dir())?;
+            let mut command = concord_launch::isolated(&program.path);
+            match program.kind {
+                StoreKind::Concord => {
+                    command = seat.start(command);
+                    command.args(["--etcd", &client.to_string()]);
+                }
+                StoreKind::Etcd => etcd(&mut command, &seat, client, &peers),
+                StoreKind::Redis => redis(&mut command, &seat, client),
+            }
+            self.nodes
+                .push(Node::start(command, seat.dir().with_extension("log"))?);
+            self.clients.push(client.to_string());
+            self.http.push(http.to_string());
+        }
+        Ok(())
     }
 
     /// Repeats an attempt until it succeeds.
@@ -119,10 +133,8 @@ impl Cluster {
     /// Lets the nodes stop by themselves, for a limited time. A program that counts for a profile-guided build writes its
     /// counts only then.
     pub(super) async fn stop(mut self) {
-        self.nodes.retain_mut(|node| node.check().is_ok());
         for node in &self.nodes {
-            // This fails only if the process has ended.
-            let _ = kill_process(Pid::from_child(&node.child), Signal::TERM);
+            node.process.signal(Signal::TERM);
         }
         let deadline = Instant::now() + STOP_WITHIN;
         while Instant::now() < deadline && self.nodes.iter_mut().any(|node| node.check().is_ok()) {
@@ -132,115 +144,46 @@ impl Cluster {
 }
 
 impl Node {
-    fn start(mut command: Command, log: PathBuf) -> Result<Self, String> {
-        let named = |error: std::io::Error| format!("{}: {error}", log.display());
-        let output = File::create(&log).map_err(named)?;
-        let errors = output.try_clone().map_err(named)?;
-        // Settings of the user's other nodes do not belong here.
-        for (name, _) in std::env::vars_os() {
-            let text = name.to_string_lossy();
-            if text.starts_with("CONCORD_") || text.starts_with("ETCD_") {
-                command.env_remove(&name);
-            }
-        }
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(output)
-            .stderr(errors)
-            .spawn()
-            .map_err(|error| format!("cannot run {}: {error}", command.get_program().display()))?;
-        Ok(Self { child, log })
+    fn start(mut command: Command, log: PathBuf) -> io::Result<Self> {
+        let process = Process::spawn_logged(&mut command, &log)?;
+        Ok(Self { process, log })
     }
 
     /// Fails if the process has ended, with the end of its log.
     fn check(&mut self) -> Result<(), String> {
-        let Some(status) = self.child.try_wait().map_err(|error| error.to_string())? else {
+        let Some(status) = self.process.ended() else {
             return Ok(());
         };
-        let log = fs::read(&self.log).unwrap_or_default();
-        let shown = log.get(log.len().saturating_sub(LOG_BYTES_SHOWN)..);
-        let text = String::from_utf8_lossy(shown.unwrap_or_default());
-        Err(format!("a node ended with {status}: {}", text.trim()))
+        let end = concord_launch::end_of_log(&self.log, LOG_LINES_SHOWN);
+        Err(format!("a node ended with {status}: {end}"))
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        // Without a graceful stop, because nobody needs the data. Both can only fail if the process has ended.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-fn command(program: &Program, seat: &Seat<'_>) -> Result<Command, String> {
-    let mut command = Command::new(&program.path);
-    match program.kind {
-        StoreKind::Concord => concord(&mut command, seat)?,
-        StoreKind::Etcd => etcd(&mut command, seat),
-        StoreKind::Redis => redis(&mut command, seat),
-    }
-    Ok(command)
-}
-
-fn concord(command: &mut Command, seat: &Seat<'_>) -> Result<(), String> {
-    command
-        .args(["start", "--data-dir"])
-        .arg(seat.directory)
-        .args(["--node-id", &seat.number.to_string()])
-        .args(["--http", seat.http, "--etcd", seat.client]);
-    if let Some(own) = seat.peers.get(seat.number - 1) {
-        // Its data directory must be empty at the first start.
-        let secret = seat.directory.with_extension("secret");
-        fs::OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&secret)
-            .and_then(|mut file| file.write_all(b"a benchmark has no secrets to keep\n"))
-            .map_err(|error| format!("{}: {error}", secret.display()))?;
-        command
-            .args(["--peer", own, "--seeds", &seat.peers.join(",")])
-            .arg("--cluster-secret-file")
-            .arg(secret);
-    }
-    Ok(())
-}
-
-fn etcd(command: &mut Command, seat: &Seat<'_>) {
-    let client = format!("http://{}", seat.client);
-    command
-        .args(["--name", &format!("node{}", seat.number), "--data-dir"])
-        .arg(seat.directory)
-        .args(["--log-level", "warn"])
-        .args([
-            "--listen-client-urls",
-            &client,
-            "--advertise-client-urls",
-            &client,
-        ]);
-    // A single node listens for peers, too. It uses the free port that is meant for HTTP.
-    let own = seat.peers.get(seat.number - 1).map_or(seat.http, String::as_str);
-    let own = format!("http://{own}");
+fn etcd(command: &mut Command, seat: &Seat, client: SocketAddr, peers: &[SocketAddr]) {
+    let (client, own) = (format!("http://{client}"), format!("http://{}", seat.peer));
     let members = (1..)
-        .zip(seat.peers)
-        .map(|(number, peer)| format!("node{number}=http://{peer}"))
-        .collect::<Vec<_>>()
-        .join(",");
-    let members = if members.is_empty() {
-        format!("node1={own}")
-    } else {
-        members
-    };
+        .zip(peers)
+        .map(|(id, peer)| format!("node{id}=http://{peer}"));
     command
+        .args(["--name", &format!("node{}", seat.id), "--data-dir"])
+        .arg(seat.dir())
+        .args(["--log-level", "warn"])
+        .args(["--listen-client-urls", &client])
+        .args(["--advertise-client-urls", &client])
         .args(["--listen-peer-urls", &own, "--initial-advertise-peer-urls", &own])
-        .args(["--initial-cluster", &members]);
+        .args(["--initial-cluster", &members.collect::<Vec<_>>().join(",")]);
 }
 
-fn redis(command: &mut Command, seat: &Seat<'_>) {
-    let port = seat.client.rsplit(':').next().unwrap_or_default();
+fn redis(command: &mut Command, seat: &Seat, client: SocketAddr) {
     command
-        .args(["--bind", "127.0.0.1", "--port", port, "--dir"])
-        .arg(seat.directory)
+        .args([
+            "--bind",
+            "127.0.0.1",
+            "--port",
+            &client.port().to_string(),
+            "--dir",
+        ])
+        .arg(seat.dir())
         .args(["--appendonly", "yes", "--appendfsync", "always"])
         // Copies of all data in the background would take processor time from the short measurement.
         .args(["--save", "", "--auto-aof-rewrite-percentage", "0"]);

@@ -10,7 +10,6 @@ use tempfile::TempDir;
 use super::driver::{Driver, Session};
 use super::keys::KeySpace;
 use super::options::Consistency;
-use super::ports;
 
 /// How long nodes may take until they serve.
 const START_PATIENCE: Duration = Duration::from_secs(30);
@@ -93,7 +92,8 @@ fn configs(count: usize, directory: &Path) -> Result<Vec<Config>, String> {
         return Ok(vec![Config::at(node_dir(1))]);
     }
     // Every seed must be known before any node starts.
-    let addresses = ports::free(count).map_err(text)?;
+    let addresses = (0..count).map(|_| concord_launch::free_address().map(|address| address.to_string()));
+    let addresses = addresses.collect::<Result<Vec<_>, _>>().map_err(text)?;
     let node = |(number, address): (u64, &String)| {
         let secret = Secret::new("a benchmark has no secrets to keep");
         let peers = PeerConfig::new(address.clone(), secret).seeds(addresses.clone());

@@ -144,7 +144,7 @@ async fn store_that_refuses_has_no_rate() {
 #[tokio::test]
 async fn store_that_is_not_there_has_no_rate() {
     let put = options(Workload::Put);
-    let nowhere = ports::free(1).unwrap();
+    let nowhere = vec![concord_launch::free_address().unwrap().to_string()];
     fails(Http::new(nowhere.clone(), Consistency::Leader), &put, "connect:").await;
     fails(Redis::new(nowhere.clone()), &put, "connect:").await;
     fails(Grpc::new(nowhere, Consistency::Leader), &put, "connect:").await;

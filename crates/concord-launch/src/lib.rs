@@ -57,7 +57,12 @@ impl Seat {
             Form::Seeds(seeds) => ("--seeds", seeds.iter().map(ToString::to_string).collect()),
             Form::Join(member) => ("--join", vec![member.to_string()]),
         };
-        command.args(["--node-id", &self.id.to_string(), "--peer", &self.peer.to_string()]);
+        command.args([
+            "--node-id",
+            &self.id.to_string(),
+            "--peer",
+            &self.peer.to_string(),
+        ]);
         command.args([option, &addresses.join(","), "--cluster-secret-file"]);
         command.arg(self.root.join(SECRET_FILE));
         command
@@ -77,7 +82,11 @@ impl Process {
     /// # Errors
     ///
     /// Returns an error that names the program.
-    pub fn spawn(command: &mut Command, stdout: impl Into<Stdio>, stderr: impl Into<Stdio>) -> io::Result<Self> {
+    pub fn spawn(
+        command: &mut Command,
+        stdout: impl Into<Stdio>,
+        stderr: impl Into<Stdio>,
+    ) -> io::Result<Self> {
         let child = command.stdin(Stdio::null()).stdout(stdout).stderr(stderr).spawn();
         let child = child.map_err(|error| named(command.get_program(), &error))?;
         Ok(Self { child, exit: None })
@@ -166,7 +175,12 @@ pub fn end_of_log(path: &Path, lines: usize) -> String {
 ///
 /// Returns an error that names the file.
 pub fn write_private(path: &Path, content: &[u8]) -> io::Result<()> {
-    let file = File::options().create(true).write(true).truncate(true).mode(0o600).open(path);
+    let file = File::options()
+        .create(true)
+        .write(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path);
     let written = file.and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()));
     written.map_err(|error| named(path.as_os_str(), &error))
 }

@@ -2,11 +2,12 @@
 //! in `cluster.json`, so that the same directory means the same cluster next time.
 
 use std::fs;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use concord_launch::{Form, SECRET_FILE, Seat};
 use serde::{Deserialize, Serialize};
 
 use crate::Failure;
@@ -30,16 +31,6 @@ pub(super) struct Plan {
 struct Shape {
     nodes: u16,
     base_port: u16,
-}
-
-/// One node's place in the plan.
-#[derive(Clone, Debug)]
-pub(super) struct Seat {
-    /// From 1.
-    pub(super) id: u64,
-    pub(super) http: SocketAddr,
-    pub(super) peer: SocketAddr,
-    pub(super) data_dir: PathBuf,
 }
 
 impl Plan {
@@ -75,29 +66,22 @@ impl Plan {
     }
 
     /// The file with the secret that the nodes share.
-    pub(super) fn secret_file(&self) -> PathBuf {
-        self.dir.join("secret")
+    fn secret_file(&self) -> PathBuf {
+        self.dir.join(SECRET_FILE)
     }
 
     /// The nodes, in order.
     pub(super) fn seats(&self) -> Vec<Seat> {
-        (1..=self.shape.nodes)
-            .map(|id| Seat {
-                id: u64::from(id),
-                http: local(self.shape.base_port + id - 1),
-                peer: local(self.shape.base_port + PEER_OFFSET + id),
-                data_dir: self.dir.join(format!("node-{id}")),
-            })
-            .collect()
-    }
-
-    /// The peer addresses that form the cluster.
-    pub(super) fn seeds(&self) -> String {
-        self.seats()
-            .iter()
-            .map(|seat| seat.peer.to_string())
-            .collect::<Vec<_>>()
-            .join(",")
+        let ids = 1..=self.shape.nodes;
+        let peer = |id| local(self.shape.base_port + PEER_OFFSET + id);
+        let seat = |id| Seat {
+            root: self.dir.clone(),
+            id: u64::from(id),
+            http: local(self.shape.base_port + id - 1),
+            peer: peer(id),
+            form: Form::Seeds(ids.clone().map(peer).collect()),
+        };
+        ids.clone().map(seat).collect()
     }
 
     /// Refuses before anything is started if a port is taken.
@@ -151,15 +135,11 @@ impl Plan {
 
     fn write_secret(&self) -> Result<(), Failure> {
         let path = self.secret_file();
-        let mut options = fs::OpenOptions::new();
-        match options.write(true).create_new(true).mode(0o600).open(&path) {
-            Ok(mut file) => file
-                .write_all(format!("{}\n", hex(&random(SECRET_BYTES)?)).as_bytes())
-                .and_then(|()| file.sync_all())
-                .map_err(|e| format!("{}: {e}", path.display())),
-            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            Err(e) => Err(format!("{}: {e}", path.display())),
+        if path.exists() {
+            return Ok(());
         }
+        let secret = format!("{}\n", hex(&random(SECRET_BYTES)?));
+        concord_launch::write_private(&path, secret.as_bytes()).map_err(|e| e.to_string())
     }
 }
 
@@ -256,7 +236,7 @@ mod tests {
         assert_eq!(fs::metadata(&dir).unwrap().permissions().mode() & 0o777, 0o700);
 
         let again = Plan::prepare(Some(dir.clone()), None, None).unwrap();
-        assert_eq!(again.seeds(), first.seeds());
+        assert_eq!(again.shape, first.shape);
         assert_eq!(fs::read(again.secret_file()).unwrap(), secret);
         assert!(
             Plan::prepare(Some(dir.clone()), Some(3), None).is_err(),
