@@ -134,16 +134,7 @@ async fn a_disk_that_takes_no_more_turns_writes_away_and_loses_nothing() {
     cluster.node(1).kill();
 
     let node = cluster.node(1);
-    let whole = node.command();
-    let words = std::iter::once(whole.get_program()).chain(whole.get_args());
-    let mut limited = std::process::Command::new("sh");
-    limited
-        .args([
-            "-c",
-            &format!("trap '' XFSZ; ulimit -f {BLOCKS}; exec \"$@\""),
-            "sh",
-        ])
-        .args(words);
+    let limited = node.command_limited(&format!("trap '' XFSZ; ulimit -f {BLOCKS}"));
     node.start_as(limited);
     cluster.ready().await;
 

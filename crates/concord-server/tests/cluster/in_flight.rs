@@ -6,7 +6,6 @@
 mod http2;
 
 use std::net::SocketAddr;
-use std::process::Command;
 use std::sync::Arc;
 
 use futures::future::join_all;
@@ -37,9 +36,7 @@ impl Server {
         let (mut cluster, etcd) = (Cluster::of(1), free_address());
         let node = cluster.node(1);
         node.settings(settings);
-        let (plain, mut limited) = (node.command(), Command::new("sh"));
-        limited.args(["-c", r#"ulimit -d 524288 && exec "$0" "$@""#]);
-        limited.arg(plain.get_program()).args(plain.get_args());
+        let mut limited = node.command_limited("ulimit -d 524288");
         limited.args(["--etcd", &etcd.to_string()]).env_clear();
         limited.envs([("CONCORD_AUTH_MODE", "on"), ("CONCORD_ROOT_TOKEN", ROOT)]);
         node.start_as(limited);

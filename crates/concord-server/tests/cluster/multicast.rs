@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use crate::process::{Cluster, concord, eventually};
+use crate::process::{Cluster, concord, eventually, retry, succeeded};
 
 /// A network namespace. It ends with this value, or with the test.
 struct Namespace(Child);
@@ -30,7 +30,7 @@ impl Namespace {
     }
 
     fn enter(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
-        let mut command = Command::new("nsenter");
+        let mut command = concord_launch::isolated("nsenter");
         command.args(["--preserve-credentials", "--user", "--net", "--target"]);
         command.arg(self.0.id().to_string()).arg(program);
         command
@@ -42,14 +42,8 @@ impl Namespace {
     }
 
     fn concord(&self) -> Command {
-        let plain = concord();
-        let mut command = self.enter(plain.get_program());
-        for (name, value) in plain.get_envs() {
-            match value {
-                Some(value) => command.env(name, value),
-                None => command.env_remove(name),
-            };
-        }
+        let mut command = self.enter(concord().get_program());
+        command.env("CONCORD_CONTEXTS", "");
         command
     }
 }
@@ -120,18 +114,16 @@ impl Network {
 
     /// Waits until a node knows a leader and this number of voters. Returns the id of its cluster.
     async fn cluster_of(&self, id: u64, voters: usize) -> String {
-        eventually(&format!("node {id} has {voters} voters"), async || {
-            let output = self
-                .machine(id)
-                .concord()
-                .args(["status", "-o", "json"])
-                .output()
-                .unwrap();
-            let status: Value = serde_json::from_slice(&output.stdout).ok()?;
-            let members = status["members"].as_array()?.iter();
+        retry(&format!("node {id} has {voters} voters"), async || {
+            let output = self.machine(id).concord().args(["status", "-o", "json"]).output();
+            let printed = succeeded(output.unwrap()).map_err(|output| format!("{output:?}"))?;
+            let status: Value = serde_json::from_str(&printed).unwrap();
+            let members = status["members"].as_array().into_iter().flatten();
             let found = members.filter(|member| member["voter"] == true).count();
-            status["leader"].as_u64().filter(|_| found == voters)?;
-            Some(status["cluster_id"].as_str()?.to_owned())
+            let cluster_id = status["cluster_id"].as_str().map(str::to_owned);
+            cluster_id
+                .filter(|_| found == voters && status["leader"].is_u64())
+                .ok_or(printed)
         })
         .await
     }

@@ -9,36 +9,41 @@ use std::process::Command;
 
 use self::shipped::{Shipped, Source};
 use crate::alone;
-use crate::process::{Cluster, concord, eventually, free_address, ready, run};
+use crate::process::{Cluster, concord, eventually, free_address, ready, retry, run, succeeded};
 
 fn files(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).unwrap();
     entries.map(|entry| entry.unwrap().path()).collect()
 }
 
+/// Returns the first segment of the log that has a value, its content, and the place of the value.
+fn find(data_dir: &Path, value: &str) -> Option<(PathBuf, Vec<u8>, usize)> {
+    files(&data_dir.join("log")).into_iter().find_map(|segment| {
+        let content = fs::read(&segment).ok()?;
+        let place = content
+            .windows(value.len())
+            .position(|part| part == value.as_bytes())?;
+        Some((segment, content, place))
+    })
+}
+
 /// Flips one bit of a value in the log.
 fn flip(data_dir: &Path, value: &str) {
-    for segment in files(&data_dir.join("log")) {
-        let mut content = fs::read(&segment).unwrap();
-        if let Some(place) = content
-            .windows(value.len())
-            .position(|part| part == value.as_bytes())
-        {
-            content[place] ^= 1;
-            return fs::write(segment, content).unwrap();
-        }
-    }
-    panic!("the log does not have {value:?}");
+    let (segment, mut content, place) = find(data_dir, value).unwrap();
+    content[place] ^= 1;
+    fs::write(segment, content).unwrap();
 }
 
 impl Shipped {
-    /// Writes a value as the key of the same name, and one more, and waits until all nodes have both.
+    /// Writes a value as the key of the same name, and then another one. All nodes have applied both afterwards, and have
+    /// them in separate frames of their logs: damage in the last frame would look like an unfinished write.
     async fn write(&self, value: &str) {
-        for key in [value, "later"] {
-            self.ask(1, &["put", key, value]).await;
-        }
-        for id in 1..=3 {
-            assert_eq!(self.ask(id, &["get", "later"]).await.trim(), value);
+        for value in [value, &value.to_uppercase()] {
+            self.ask(1, &["put", value, value]).await;
+            for node in &self.cluster.nodes {
+                assert_eq!(self.ask(node.id, &["get", value]).await.trim(), value);
+                eventually("the value is in the log", async || find(node.data_dir(), value)).await;
+            }
         }
     }
 
@@ -210,17 +215,13 @@ async fn an_older_copy_returns_and_a_second_process_does_not() {
 async fn the_only_member_keeps_its_data_in_place() {
     let _alone = alone().await;
     let mut cluster = Cluster::start(2).await;
-    let succeeds =
-        |cluster: &mut Cluster, words: &[&str]| run(cluster.node(2), words).status.success().then_some(());
-    eventually("node 1 is removed", async || {
-        succeeds(&mut cluster, &["cluster", "remove", "1"])
-    })
-    .await;
-    ready(cluster.node(2)).await;
-    for value in ["the-value", "later"] {
-        succeeds(&mut cluster, &["put", "key", value]).unwrap();
-    }
     let node = cluster.node(2);
+    let ask = async |words: &[&str]| retry(words[0], async || succeeded(run(node, words))).await;
+    ask(&["cluster", "remove", "1"]).await;
+    ready(node).await;
+    for value in ["the-value", "later"] {
+        ask(&["put", "key", value]).await;
+    }
     node.kill();
     flip(node.data_dir(), "the-value");
     node.start();

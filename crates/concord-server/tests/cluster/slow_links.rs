@@ -12,7 +12,10 @@ use tokio::time::MissedTickBehavior;
 
 use self::link::Link;
 use crate::alone;
-use crate::process::{self, Cluster, Node, eventually, free_address};
+use crate::process::{self, Cluster, Node, eventually, free_address, retry};
+
+/// A new leader would send everything again, so a pause of a busy machine must not cause an election.
+const TIMING: &str = "[timing]\nelection_min = \"1s\"\nelection_max = \"2s\"\n";
 
 /// Starts three nodes like those of the README, each behind a link.
 async fn start(settings: &str) -> (Cluster, Vec<Link>) {
@@ -21,7 +24,7 @@ async fn start(settings: &str) -> (Cluster, Vec<Link>) {
     let seeds: Vec<SocketAddr> = links.iter().map(|link| link.address).collect();
     let mut cluster = Cluster::with_seeds(&peers, &seeds);
     for (node, seed) in cluster.nodes.iter().zip(seeds) {
-        node.settings(&format!("[peers]\nadvertise = \"{seed}\"\n{settings}"));
+        node.settings(&format!("[peers]\nadvertise = \"{seed}\"\n{TIMING}{settings}"));
     }
     cluster.start_all();
     cluster.ready().await;
@@ -45,18 +48,20 @@ fn put(key: &str, size_bytes: usize) -> Request {
 /// Sends a write until it is acknowledged.
 async fn write(cluster: &Cluster, request: &Request) {
     let client = cluster.client();
-    eventually("a write is acknowledged", async || {
-        client.send(request).await.ok()
-    })
-    .await;
+    retry("a write is acknowledged", async || client.send(request).await).await;
 }
 
 /// Waits until a node is not ready, for a reason that contains this text.
 async fn unready(node: &Node, text: &str) {
     let client = node.client();
-    eventually(&format!("node {} is not ready: {text}", node.id), async || {
-        let error = client.send(&Request::get("/ready")).await.err()?;
-        error.details()["reason"].as_str()?.contains(text).then_some(())
+    retry(&format!("node {} is not ready: {text}", node.id), async || {
+        let error = client
+            .send(&Request::get("/ready"))
+            .await
+            .err()
+            .ok_or("it is ready")?;
+        let reason = error.details()["reason"].to_string();
+        reason.contains(text).then_some(()).ok_or(reason)
     })
     .await;
 }

@@ -2,14 +2,14 @@
 
 #![cfg(target_os = "linux")]
 
-use std::process::Command;
 use std::time::Duration;
 
 use bytes::Bytes;
 use concord_server::client::{Client, ClientError, Request};
 use serde_json::{Value, json};
 
-use crate::process::{Cluster, Node, PATIENCE, eventually, run, status};
+use crate::alone;
+use crate::process::{Cluster, Node, PATIENCE, eventually, retry, run, status, succeeded};
 
 const MIB: u64 = 1 << 20;
 const MEMORY: u64 = 224 * MIB;
@@ -19,12 +19,7 @@ const VALUE_BYTES: usize = 250_000;
 
 /// Starts a node with little memory.
 fn start(node: &mut Node) {
-    let whole = node.command();
-    let mut limited = Command::new("sh");
-    let script = format!("ulimit -d {}; exec \"$@\"", MEMORY >> 10);
-    limited.args(["-c", &script, "sh"]);
-    limited.arg(whole.get_program()).args(whole.get_args());
-    node.start_as(limited);
+    node.start_as(node.command_limited(&format!("ulimit -d {}", MEMORY >> 10)));
 }
 
 /// Starts three nodes. The first `roomy` ones have all memory of the machine.
@@ -83,13 +78,12 @@ async fn delete(client: &Client, keys: &[String]) {
 }
 
 fn printed(node: &Node, words: &[&str]) -> String {
-    let output = run(node, words);
-    assert!(output.status.success(), "{words:?}: {output:?}");
-    String::from_utf8(output.stdout).unwrap()
+    succeeded(run(node, words)).unwrap()
 }
 
 #[tokio::test]
 async fn a_full_cluster_restarts_makes_a_backup_and_accepts_data_after_deletes() {
+    let _alone = alone().await;
     let (mut cluster, client) = three_nodes(0).await;
     let numbers: Vec<u32> = (0..1_000).collect();
     for n in 0..20 {
@@ -121,13 +115,17 @@ async fn a_full_cluster_restarts_makes_a_backup_and_accepts_data_after_deletes()
 /// The operator has raised the limit so far that the follower cannot hold the store twice.
 #[tokio::test]
 async fn a_follower_installs_a_snapshot_that_does_not_fit_beside_its_state() {
+    let _alone = alone().await;
     let (mut cluster, client) = three_nodes(2).await;
     let raised = printed(&cluster.nodes[0], &["cluster", "limit", "96MiB"]);
     assert!(raised.contains("an operator"), "{raised}");
     let keys = fill(&client, "a").await;
     let has = async |client: &Client, count: usize| {
-        eventually("the follower has caught up", async || {
-            (status(client).await.ok()?["storage"]["keys"] == count).then_some(())
+        retry("the follower has caught up", async || {
+            let found = status(client).await.map_err(|error| error.to_string())?;
+            (found["storage"]["keys"] == count)
+                .then_some(())
+                .ok_or(found.to_string())
         })
         .await;
     };
@@ -152,5 +150,12 @@ async fn a_follower_installs_a_snapshot_that_does_not_fit_beside_its_state() {
     start(&mut cluster.nodes[2]);
     has(&follower, keys.len() - 3).await;
     assert!(cluster.nodes[2].log().contains("releasing the current state"));
-    assert_eq!(size(&follower).await, size(&client).await);
+    // A compaction may be applied between the two requests.
+    retry("both nodes have the same size", async || {
+        let sizes = (size(&follower).await, size(&client).await);
+        (sizes.0.is_some() && sizes.0 == sizes.1)
+            .then_some(())
+            .ok_or(sizes)
+    })
+    .await;
 }

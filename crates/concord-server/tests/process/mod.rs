@@ -4,16 +4,15 @@
 //! which is printed when a test fails. Ports must be known before the nodes start, and stay
 //! theirs when they are restarted: see [`free_address`].
 
+use std::fmt::Debug;
 use std::fs::{self, File};
-use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::Mutex;
+use std::process::{Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use concord_launch::{Form, Pid, Process, SECRET_FILE, Seat, Signal};
 use concord_server::client::{Client, ClientError, Request};
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -27,78 +26,75 @@ const SECRET: &str = "a secret for tests only";
 /// Returns the program under test: the one of this build, or that in `CONCORD_TEST_PROGRAM`, such as a release.
 pub(crate) fn concord() -> Command {
     let other = std::env::var_os("CONCORD_TEST_PROGRAM");
-    let mut command = Command::new(other.unwrap_or_else(|| env!("CARGO_BIN_EXE_concord").into()));
-    // Whatever the developer has set for themselves must not reach the tests.
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("CONCORD_")) {
-        command.env_remove(name);
-    }
+    let mut command = concord_launch::isolated(other.unwrap_or_else(|| env!("CARGO_BIN_EXE_concord").into()));
     command.env("CONCORD_CONTEXTS", "");
     command.stdin(Stdio::null());
     command
 }
 
-/// Returns a loopback address for the caller until this process ends. It has no listener, and no other test gets it.
-///
-/// Its port is below those that the system assigns to outgoing connections, so that none of them uses it while a node is
-/// stopped. It is claimed by a listener on the same port of another loopback address, which keeps it from other
-/// processes too: one test runs in each.
+/// See [`concord_launch::free_address`].
 pub(crate) fn free_address() -> SocketAddr {
-    const PORTS: std::ops::Range<u16> = 16_384..32_768;
-    static CLAIMED: Mutex<Vec<Option<TcpListener>>> = Mutex::new(Vec::new());
-    let claimed = &mut *CLAIMED.lock().unwrap();
-    let first = usize::try_from(std::process::id()).unwrap() * 101 + claimed.len();
-    for port in PORTS.cycle().skip(first % PORTS.len()).take(PORTS.len()) {
-        let claim = match TcpListener::bind(SocketAddr::from(([127, 77, 0, 1], port))) {
-            Err(error) if error.kind() == ErrorKind::AddrInUse => continue,
-            // Systems that have only one loopback address go without.
-            claim => claim.ok(),
-        };
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
-        if TcpListener::bind(address).is_ok() {
-            claimed.push(claim);
-            return address;
-        }
-    }
-    panic!("no port is free");
+    concord_launch::free_address().unwrap()
 }
 
-/// Looks until `found` finds something; the one place that pauses.
-pub(crate) async fn eventually<T>(what: &str, mut found: impl AsyncFnMut() -> Option<T>) -> T {
+/// Repeats an attempt until it succeeds; the one place that pauses. Panics with the last failure when time is up.
+pub(crate) async fn retry<T, E: Debug>(what: &str, mut attempt: impl AsyncFnMut() -> Result<T, E>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        if let Some(value) = found().await {
-            return value;
+        match attempt().await {
+            Ok(value) => return value,
+            Err(last) => assert!(
+                Instant::now() < deadline,
+                "not within {PATIENCE:?}: {what}; last: {last:?}"
+            ),
         }
-        assert!(Instant::now() < deadline, "not within {PATIENCE:?}: {what}");
         // tidy-allow(sleep): another process is watched, and it sends no event.
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 
+/// Looks until `found` finds something. Prefer [`retry`] if a failure has a reason.
+pub(crate) async fn eventually<T>(what: &str, mut found: impl AsyncFnMut() -> Option<T>) -> T {
+    retry(what, async move || found().await.ok_or("not found")).await
+}
+
+/// Returns the standard output of a command that has succeeded, or else all of its output.
+pub(crate) fn succeeded(output: Output) -> Result<String, Output> {
+    if !output.status.success() {
+        return Err(output);
+    }
+    Ok(String::from_utf8(output.stdout).unwrap())
+}
+
 /// A node, running or not.
 #[derive(Debug)]
 pub(crate) struct Node {
-    pub(crate) id: u64,
-    pub(crate) peer: SocketAddr,
-    /// Where it serves HTTP; the same after a restart.
-    pub(crate) http: SocketAddr,
+    seat: Seat,
     dir: PathBuf,
-    /// What brings it into a cluster: `--seeds` or `--join` with its value, or nothing.
-    start: Vec<String>,
-    child: Option<Child>,
+    process: Option<Process>,
+}
+
+/// For the id and the addresses.
+impl std::ops::Deref for Node {
+    type Target = Seat;
+
+    fn deref(&self) -> &Seat {
+        &self.seat
+    }
 }
 
 impl Node {
-    fn new(root: &Path, id: u64, start: Vec<String>, peer: SocketAddr) -> Self {
-        let dir = root.join(format!("node-{id}"));
-        let node = Self {
+    fn new(root: &Path, id: u64, form: Form, peer: SocketAddr) -> Self {
+        let (root, http) = (root.to_owned(), free_address());
+        let seat = Seat {
+            root,
             id,
+            http,
             peer,
-            http: free_address(),
-            dir,
-            start,
-            child: None,
+            form,
         };
+        let (dir, process) = (seat.dir(), None);
+        let node = Self { seat, dir, process };
         node.settings("");
         node
     }
@@ -108,7 +104,7 @@ impl Node {
     }
 
     pub(crate) fn is_running(&self) -> bool {
-        self.child.is_some()
+        self.process.is_some()
     }
 
     /// Further settings for its next starts.
@@ -122,27 +118,17 @@ impl Node {
 
     /// The command line of this node.
     pub(crate) fn command(&self) -> Command {
-        let root = self.dir.parent().unwrap();
-        let mut command = concord();
-        command
-            .arg("start")
-            .arg("--data-dir")
-            .arg(&self.dir)
-            .args(["--http", &self.http.to_string()]);
-        if !self.start.is_empty() {
-            command.args([
-                "--node-id",
-                &self.id.to_string(),
-                "--peer",
-                &self.peer.to_string(),
-            ]);
-            command
-                .args(&self.start)
-                .arg("--cluster-secret-file")
-                .arg(root.join("secret"));
-        }
+        let mut command = self.seat.start(concord());
         command.arg("--config").arg(self.settings_path());
         command
+    }
+
+    /// The same in a shell that first runs a script, which sets limits.
+    pub(crate) fn command_limited(&self, script: &str) -> Command {
+        let (plain, mut shell) = (self.command(), concord_launch::isolated("sh"));
+        shell.args(["-c", &format!(r#"{script} && exec "$0" "$@""#)]);
+        shell.arg(plain.get_program()).args(plain.get_args());
+        shell
     }
 
     /// Starts it; it may not be ready yet.
@@ -153,8 +139,7 @@ impl Node {
 
     /// Starts it by another command line, such as one of a shell with limits.
     pub(crate) fn start_as(&mut self, command: Command) {
-        let log = self.log_file();
-        self.start_with_output(command, log.try_clone().unwrap(), log);
+        self.start_with_output(command, self.log_file(), self.log_file());
     }
 
     /// The same with other places for its output.
@@ -164,22 +149,18 @@ impl Node {
         stdout: impl Into<Stdio>,
         stderr: impl Into<Stdio>,
     ) {
-        assert!(self.child.is_none(), "node {} runs already", self.id);
-        command.stdout(stdout).stderr(stderr).stdin(Stdio::null());
-        self.child = Some(command.spawn().unwrap());
+        assert!(!self.is_running(), "node {} runs already", self.id);
+        self.process = Some(Process::spawn(&mut command, stdout, stderr).unwrap());
     }
 
     /// Opens the file for its output.
     pub(crate) fn log_file(&self) -> File {
-        let path = self.log_path();
-        File::options().create(true).append(true).open(path).unwrap()
+        concord_launch::open_log(&self.log_path()).unwrap()
     }
 
     /// SIGKILL.
     pub(crate) fn kill(&mut self) {
-        let mut child = self.child.take().unwrap();
-        child.kill().unwrap();
-        child.wait().unwrap();
+        self.process.take().unwrap().kill();
     }
 
     /// SIGTERM, without waiting.
@@ -189,29 +170,29 @@ impl Node {
 
     /// Sends a signal.
     pub(crate) fn signal(&self, signal: Signal) {
-        kill_process(self.pid(), signal).unwrap();
+        self.process.as_ref().unwrap().signal(signal);
     }
 
     pub(crate) fn pid(&self) -> Pid {
-        Pid::from_child(self.child.as_ref().unwrap())
+        self.process.as_ref().unwrap().pid()
     }
 
     /// Returns how it ended, if it has ended since it was started.
     pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
-        let exit = self.child.as_mut()?.try_wait().unwrap()?;
-        self.child = None;
+        let exit = self.process.as_mut()?.ended()?;
+        self.process = None;
         Some(exit)
     }
 
     /// Waits for its end.
     pub(crate) async fn exited(&mut self) -> ExitStatus {
-        let mut child = self.child.take().unwrap();
-        eventually("the node ends", async || child.try_wait().unwrap()).await
+        let mut process = self.process.take().unwrap();
+        eventually("the node ends", async move || process.ended()).await
     }
 
     /// Forgets everything that it has stored.
     pub(crate) fn wipe(&self) {
-        assert!(self.child.is_none());
+        assert!(!self.is_running());
         fs::remove_dir_all(&self.dir).unwrap();
     }
 
@@ -251,15 +232,15 @@ impl Cluster {
 
     /// Nodes that listen for peers at some addresses, and form a cluster from others. Not started.
     pub(crate) fn with_seeds(peers: &[SocketAddr], seeds: &[SocketAddr]) -> Self {
-        let seeds: Vec<String> = seeds.iter().map(ToString::to_string).collect();
-        let root = new_root();
-        let start = match peers {
-            [_] => Vec::new(),
-            _ => vec!["--seeds".to_owned(), seeds.join(",")],
+        let root = tempfile::tempdir().unwrap();
+        concord_launch::write_private(&root.path().join(SECRET_FILE), SECRET.as_bytes()).unwrap();
+        let form = match peers {
+            [_] => Form::Alone,
+            _ => Form::Seeds(seeds.to_vec()),
         };
         let nodes = (1..)
             .zip(peers.iter().copied())
-            .map(|(id, peer)| Node::new(root.path(), id, start.clone(), peer))
+            .map(|(id, peer)| Node::new(root.path(), id, form.clone(), peer))
             .collect();
         Self { nodes, root }
     }
@@ -274,10 +255,9 @@ impl Cluster {
 
     /// Adds a node that will join, not started.
     pub(crate) fn add_joining(&mut self, id: u64) -> &mut Node {
-        let member = self.nodes.first().unwrap().peer.to_string();
-        let start = vec!["--join".to_owned(), member];
+        let form = Form::Join(self.nodes.first().unwrap().peer);
         self.nodes
-            .push(Node::new(self.root.path(), id, start, free_address()));
+            .push(Node::new(self.root.path(), id, form, free_address()));
         self.nodes.last_mut().unwrap()
     }
 
@@ -330,19 +310,11 @@ impl Cluster {
     }
 }
 
-fn new_root() -> TempDir {
-    let root = tempfile::tempdir().unwrap();
-    fs::write(root.path().join("secret"), SECRET).unwrap();
-    root
-}
-
 /// Waits until a node has a leader and has caught up.
 pub(crate) async fn ready(node: &Node) {
     let client = node.client();
-    eventually(&format!("node {} is ready", node.id), async || {
-        client.send(&Request::get("/ready")).await.ok()
-    })
-    .await;
+    let ask = async || client.send(&Request::get("/ready")).await;
+    retry(&format!("node {} is ready", node.id), ask).await;
 }
 
 /// What a node says of itself.
@@ -353,33 +325,13 @@ pub(crate) async fn status(client: &Client) -> Result<Value, ClientError> {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for node in &mut self.nodes {
-            if let Some(mut child) = node.child.take() {
-                // It may have ended by itself: then there is nothing to kill.
-                let _ = child.kill();
-                let _ = child.wait();
-            }
+            node.process = None;
         }
-        if std::thread::panicking() {
-            for node in &self.nodes {
-                print_end(node);
-            }
+        for node in self.nodes.iter().filter(|_| std::thread::panicking()) {
+            let end = concord_launch::end_of_log(&node.log_path(), 60);
+            eprintln!("--- end of the log of node {}\n{end}\n", node.id);
         }
     }
-}
-
-fn print_end(node: &Node) {
-    let log = node.log();
-    let from = log
-        .char_indices()
-        .rev()
-        .filter(|(_, c)| *c == '\n')
-        .nth(60)
-        .map_or(0, |(at, _)| at);
-    eprintln!(
-        "--- end of the log of node {}\n{}",
-        node.id,
-        log.get(from..).unwrap_or_default()
-    );
 }
 
 /// Runs the command line as a client of one node.

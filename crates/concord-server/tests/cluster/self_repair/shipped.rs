@@ -1,14 +1,13 @@
 //! Three nodes with the settings that the README or a file in `deploy/` gives them. Only addresses and directories are
-//! replaced by those of the test.
+//! replaced by those of the test, and the segments of the log are small.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::process::{Cluster, concord, eventually};
+use crate::process::{Cluster, concord, retry, succeeded};
 
 const README: &str = include_str!("../../../../../README.md");
 const UNIT: &str = include_str!("../../../../../deploy/systemd/concord.service");
@@ -56,9 +55,7 @@ fn variables<'a>(items: impl Iterator<Item = &'a str>, separator: &str) -> Vec<(
 }
 
 fn succeed(command: &mut Command) -> Vec<u8> {
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    output.stdout
+    succeeded(command.output().unwrap()).unwrap().into_bytes()
 }
 
 impl Shipped {
@@ -119,6 +116,7 @@ impl Shipped {
                 .iter()
                 .map(|(name, value)| (name, self.here(id, value))),
         );
+        command.env("CONCORD_LOG_SEGMENT_BYTES", "1MiB");
         self.cluster.node(id).start_as(command);
     }
 
@@ -219,14 +217,8 @@ impl Shipped {
 
     /// Repeats a command until it succeeds, and returns its output.
     pub(super) async fn ask(&self, id: u64, words: &[&str]) -> String {
-        eventually(&format!("node {id} answers {words:?}"), async || {
-            let output = self.run(id, words);
-            output
-                .status
-                .success()
-                .then(|| String::from_utf8(output.stdout).unwrap())
-        })
-        .await
+        let ask = async || succeeded(self.run(id, words));
+        retry(&format!("node {id} answers {words:?}"), ask).await
     }
 
     pub(super) async fn json(&self, id: u64, command: &str) -> Value {
@@ -236,6 +228,5 @@ impl Shipped {
 
 fn write_private(path: PathBuf, content: &[u8]) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
-    fs::write(&path, content).unwrap();
-    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).unwrap();
+    concord_launch::write_private(&path, content).unwrap();
 }
