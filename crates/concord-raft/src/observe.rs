@@ -9,6 +9,7 @@
 //! Without an observer, nothing is recorded. With one, the facts of an entry are collected where it is applied, so
 //! that its bytes are read only once. Entries that are replayed at a start are not reported.
 
+use std::any::Any;
 use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Arc;
@@ -37,6 +38,9 @@ pub trait Observer: Debug + Send + Sync + 'static {
 
     /// Reports that the node's role, term or leader has changed.
     fn standing(&self, standing: Standing);
+
+    /// Shows the state machine directly after it has applied a batch, so that a test can check its invariants.
+    fn machine(&self, _machine: &dyn Any) {}
 }
 
 /// An applied log entry.

@@ -316,6 +316,9 @@ impl<M: Machine> StateMachine<M> {
                 if let Some(needs) = versions::newer(machine, self.files.known) {
                     return Err(self.files.too_old(log_id.index, needs));
                 }
+                if let Some(watching) = &self.files.watching {
+                    watching.observer.machine(machine);
+                }
                 replies
             }
         };
