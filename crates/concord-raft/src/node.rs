@@ -203,6 +203,11 @@ impl<M: Machine> Node<M> {
         self.inner.server.proposer.propose(request, deadline).await
     }
 
+    /// Returns whether the cluster has this machine version. Waits briefly if it is about to get it.
+    pub async fn supports(&self, version: MachineVersion, deadline: Instant) -> bool {
+        self.inner.check_version(version, deadline).await.is_ok()
+    }
+
     /// Returns a view that is as fresh as `request` requires.
     ///
     /// # Errors
