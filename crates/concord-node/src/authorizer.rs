@@ -20,7 +20,7 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use concord_auth::{
     LoggedIn, Name, Policy, Principal, Request, Secret, SharedRights, ShownLogin, TokenHash, authorize,
@@ -28,6 +28,8 @@ use concord_auth::{
 use concord_core::ids::{Millis, Timestamp};
 use concord_core::view::{KeyFilter, ReadView};
 use concord_raft::Views;
+use concord_raft::os::OsClock;
+use concord_raft::ports::Clock;
 use parking_lot::RwLock;
 
 use self::uses::{LastUsed, Uses};
@@ -225,12 +227,13 @@ pub(crate) struct Authorizer {
     views: Views<ReadView>,
     /// The replicated clock at the start of this node.
     recovered: Timestamp,
+    clock: Arc<dyn Clock>,
     kept: RwLock<Kept>,
     uses: Arc<Uses>,
 }
 
 impl Authorizer {
-    pub(crate) fn new(views: Views<ReadView>, mode: AuthMode) -> Self {
+    pub(crate) fn new(views: Views<ReadView>, mode: AuthMode, clock: Arc<dyn Clock>) -> Self {
         Self {
             embedder: Arc::new(Principal::embedder()),
             anonymous: Arc::new(Principal::anonymous()),
@@ -239,7 +242,8 @@ impl Authorizer {
             recovered: views.peek(|latest| latest.view.now()),
             views,
             kept: RwLock::default(),
-            uses: Arc::new(Uses::new()),
+            uses: Arc::new(Uses::new(Arc::clone(&clock))),
+            clock,
         }
     }
 
@@ -249,10 +253,14 @@ impl Authorizer {
     pub(crate) fn present(&self, view: &ReadView) -> Timestamp {
         let shown = self.views.peek(|latest| latest.view.now());
         if shown == self.recovered {
-            return present(view);
+            return view.now().max(self.wall_clock());
         }
         let age = u64::try_from(self.views.clock_age().as_millis()).unwrap_or(u64::MAX);
         view.now().max(shown.plus(Millis::new(age)))
+    }
+
+    pub(crate) fn wall_clock(&self) -> Timestamp {
+        self.clock.now()
     }
 
     pub(crate) fn uses(&self) -> Arc<Uses> {
@@ -395,12 +403,7 @@ pub fn later(now: Timestamp, by: Duration) -> Timestamp {
 /// Returns the later of the replicated clock and this node's wall clock, for display. Decisions use
 /// [`Authorizer::present`], which ignores the wall clock once the replicated clock has moved.
 pub fn present(view: &ReadView) -> Timestamp {
-    view.now().max(wall_clock())
-}
-
-pub(crate) fn wall_clock() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::new(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    view.now().max(OsClock.now())
 }
 
 /// Returns the same error for every failed authentication. It does not say why.

@@ -3,7 +3,7 @@
 //! ```text
 //!   Config ─▶ Addresses ─▶ DataDirectory (lock, identity)
 //!                  ├─▶ TcpTransport ─┐   (and Gossip, if there is any)
-//!                  └─▶ Node::start ◀─┘ disk, clock, entropy
+//!                  └─▶ Node::start ◀─┘ Surroundings
 //!                          ├─▶ peer listener ─▶ Node::form
 //!                          └─▶ Concord ─▶ interfaces
 //! ```
@@ -25,8 +25,8 @@ use concord_core::ids::NodeId;
 use concord_net::gossip::Gossip;
 use concord_net::tls::Tls;
 use concord_net::{IdentitySource, Listener, NetConfig, Serving, TcpTransport};
-use concord_raft::os::{OsClock, OsDisk, OsEntropy};
-use concord_raft::ports::{Disk, Ports, Transport};
+use concord_raft::log::Host;
+use concord_raft::ports::{Ports, Transport};
 use concord_raft::{
     DataDirectory, LogConfig, Node, NodeConfig, Observer, SnapshotConfig, StartError, StartMode, StopReason,
     StorageError, Timing,
@@ -48,6 +48,7 @@ use crate::local::LocalNode;
 use crate::local::running::{Leave, Running};
 use crate::open_error::{OpenError, OpenErrorKind};
 use crate::service::{Service, ServiceConfig};
+use crate::surroundings::{Step, Surroundings, System};
 use crate::telemetry::{NodeObserver, Telemetry};
 use crate::trace::Traces;
 use concord_audit::Recorder;
@@ -60,50 +61,61 @@ struct Peers {
     gossip: Option<Gossip>,
 }
 
-/// Opens a node.
+/// Opens a node on this machine.
+pub fn open(config: Config) -> BoxFuture<'static, Result<LocalNode, OpenError>> {
+    open_with(config, Arc::new(System))
+}
+
+/// Opens a node in the surroundings of a test or of the simulator.
 ///
 /// An async function is compiled in the crates that await it. This one boxes its future and is not async itself, so that
 /// the engine is compiled only in this crate, not again in each program and test that opens a node.
 #[inline(never)]
-pub fn open(config: Config) -> BoxFuture<'static, Result<LocalNode, OpenError>> {
+pub fn open_with(
+    config: Config,
+    around: Arc<dyn Surroundings>,
+) -> BoxFuture<'static, Result<LocalNode, OpenError>> {
     async move {
+        tokio::runtime::Handle::try_current().map_err(|_| OpenError::NoRuntime)?;
         // Panics with a clear message in a runtime without timers. Otherwise one background task after the other would
         // panic.
         drop(tokio::time::sleep(Duration::ZERO));
         config.validate()?;
         warn(&config);
-        repair::open(&config).await
+        repair::open(&config, &around).await
     }
     .boxed()
 }
 
-async fn open_node(config: &Config) -> Result<LocalNode, OpenError> {
-    let mut addresses = Addresses::take(config).await?;
+async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<LocalNode, OpenError> {
+    let mut addresses = Addresses::take(config, around.has_sockets()).await?;
     let root = Root::settle(config)?;
-    let directory = open_directory(config).await?;
+    let directory = open_directory(config, around).await?;
     let node_id = directory.identity().current().node_id;
-    let audit = open_audit(config, node_id).await?;
-    let certificates = open_certificates(config, node_id).await?;
+    let audit = open_audit(config, around, node_id).await?;
+    let certificates = open_certificates(config, around, node_id).await?;
     let peers = match (&config.peers, addresses.peers.take()) {
         (Some(peers), Some(socket)) => {
             Some(open_peers(peers, socket, certificates.peers.clone(), &directory).await?)
         }
         _ => None,
     };
-    let ports = ports(peers.as_ref());
-    #[cfg(feature = "testing")]
-    let ports = ports_of_test(config, ports);
+    let ports = ports(peers.as_ref(), around);
     let (traces, telemetry) = observers(config, node_id)?;
     let backups = BackupPlace::open(&config.data_dir, &config.backup)?;
-    let peer_address = peers.as_ref().map(|peers| peers.address.clone());
+    let peer_address = match &peers {
+        Some(peers) => Some(peers.address.clone()),
+        None => config.peers.as_ref().map(|peers| peers.listen.clone()),
+    };
     let node_observer = node_observer(node_id, &traces, &telemetry);
-    let settings = node_config(config, peer_address.clone(), node_observer);
+    let settings = node_config(config, around, peer_address.clone(), node_observer);
     let node = Node::<Store>::start(settings, directory, ports).boxed().await?;
     let members = node.status().members.len();
-    if peers.is_none() && members > 1 {
+    if config.peers.is_none() && members > 1 {
         node.shutdown().boxed().await;
         return Err(OpenError::PeersMissing { members });
     }
+    around.reached(Step::Started(node.inbound()));
     let (transport, serving, gossip) = serve_peers(peers, &node);
     let running = Running {
         node_id,
@@ -126,9 +138,15 @@ async fn open_node(config: &Config) -> Result<LocalNode, OpenError> {
         stopped: OnceCell::new(),
         temporary: config.temporary.clone(),
     };
-    let service = Service::new(node, &service_config(config), audit, (traces, telemetry), backups);
+    let service = Service::new(
+        node,
+        &service_config(config, around),
+        audit,
+        (traces, telemetry),
+        backups,
+    );
     let concord = LocalNode::assemble(service, running, config.request_timeout);
-    match finish(&concord, config, addresses).await {
+    match finish(&concord, config, around, addresses).await {
         Ok(()) => {
             if let Some(root) = root {
                 make_root(&concord, root);
@@ -158,44 +176,31 @@ fn serve_peers(
     }
 }
 
-/// Returns the ports of a node: the operating system, and the transport to other nodes if there can be any.
-fn ports(peers: Option<&Peers>) -> Ports {
+fn ports(peers: Option<&Peers>, around: &Arc<dyn Surroundings>) -> Ports {
     let transport: Arc<dyn Transport> = match peers {
         Some(peers) => Arc::<TcpTransport>::clone(&peers.transport),
         None => Arc::new(NoTransport),
     };
     Ports {
-        disk: Arc::new(OsDisk),
-        transport,
-        clock: Arc::new(OsClock),
-        entropy: Arc::new(OsEntropy),
+        disk: around.disk(),
+        transport: around.transport(transport),
+        clock: around.clock(),
+        entropy: around.entropy(),
     }
 }
 
-/// Returns the disk of a node.
-#[cfg(not(feature = "testing"))]
-fn disk(_: &Config) -> Arc<dyn Disk> {
-    Arc::new(OsDisk)
-}
-
-/// Returns the disk of a node, or of a node in a test.
-#[cfg(feature = "testing")]
-fn disk(config: &Config) -> Arc<dyn Disk> {
-    match &config.world {
-        Some(world) => Arc::new(world.disk.clone()),
-        None => Arc::new(OsDisk),
+/// Runs blocking work of the start. Fails if the runtime is shutting down: the node then counts as not started.
+async fn blocking<T: Send + 'static>(
+    around: &Arc<dyn Surroundings>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, StartError> {
+    match around.host() {
+        Host::Task => Ok(work()),
+        Host::Thread => {
+            let done = tokio::task::spawn_blocking(work).await;
+            done.map_err(|_| StartError::Stopped(StopReason::Shutdown))
+        }
     }
-}
-
-/// A test controls the disk, the network and the clock of its nodes.
-#[cfg(feature = "testing")]
-fn ports_of_test(config: &Config, mut ports: Ports) -> Ports {
-    if let Some(world) = &config.world {
-        ports.disk = disk(config);
-        ports.transport = world.link.around(ports.transport);
-        ports.clock = Arc::<crate::testing::TestClock>::clone(&world.clock);
-    }
-    ports
 }
 
 /// Returns the senders of the node's spans and events.
@@ -237,7 +242,12 @@ fn make_root(concord: &LocalNode, root: Root) {
 }
 
 /// Forms or joins a cluster, and starts the interfaces.
-async fn finish(concord: &LocalNode, config: &Config, addresses: Addresses) -> Result<(), OpenError> {
+async fn finish(
+    concord: &LocalNode,
+    config: &Config,
+    around: &Arc<dyn Surroundings>,
+    addresses: Addresses,
+) -> Result<(), OpenError> {
     crate::backup::schedule(concord, &config.backup);
     crate::dead_members::watch(concord, config.remove_dead_after);
     let stopped = concord.service().node().stopped();
@@ -250,15 +260,17 @@ async fn finish(concord: &LocalNode, config: &Config, addresses: Addresses) -> R
     let running = concord.running();
     match config.peers.as_ref().map_or(&Start::Alone, |peers| &peers.start) {
         // It knows the addresses of its cluster from its lost data.
-        Start::Alone | Start::Wait if node.has_returned() => form_later(running, node, StartMode::Alone),
-        Start::Alone => node.form(StartMode::Alone).boxed().await?,
-        Start::Seeds(seeds) => form_later(running, node, StartMode::Seeds(seeds.clone())),
-        Start::Join(member) => form_later(running, node, StartMode::Join(member.clone())),
+        Start::Alone | Start::Wait if node.has_returned() => {
+            form_later(running, around, node, StartMode::Alone)
+        }
+        Start::Alone => form(around, &node, StartMode::Alone).await?,
+        Start::Seeds(seeds) => form_later(running, around, node, StartMode::Seeds(seeds.clone())),
+        Start::Join(member) => form_later(running, around, node, StartMode::Join(member.clone())),
         // An administrator will add this node to a cluster. Until then, it only listens.
         Start::Wait => {}
         Start::Discover => {
             if let Some(gossip) = &running.gossip {
-                form_later(running, node, StartMode::Discover(gossip.discovery()));
+                form_later(running, around, node, StartMode::Discover(gossip.discovery()));
             }
         }
     }
@@ -271,16 +283,22 @@ async fn finish(concord: &LocalNode, config: &Config, addresses: Addresses) -> R
     Ok(())
 }
 
+async fn form(around: &Arc<dyn Surroundings>, node: &Node<Store>, mode: StartMode) -> Result<(), StartError> {
+    let formed = node.form(mode).boxed().await;
+    around.reached(Step::Formed(formed.as_ref().copied()));
+    formed
+}
+
 /// How long a node waits after a rejection before it tries again.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 
 /// Waits for peers in the background, because they may start after this node. A rejection may also be temporary:
 /// another node may release its id or address, or the cluster may be upgraded.
-fn form_later(running: &Running, node: Node<Store>, mode: StartMode) {
-    let trouble = Arc::clone(&running.trouble);
+fn form_later(running: &Running, around: &Arc<dyn Surroundings>, node: Node<Store>, mode: StartMode) {
+    let (trouble, around) = (Arc::clone(&running.trouble), Arc::clone(around));
     let task = tokio::spawn(async move {
         loop {
-            let formed = node.form(mode.clone()).boxed().await;
+            let formed = form(&around, &node, mode.clone()).await;
             *trouble.lock() = formed.as_ref().err().map(ToString::to_string);
             match formed {
                 Ok(()) => return,
@@ -302,44 +320,45 @@ fn form_later(running: &Running, node: Node<Store>, mode: StartMode) {
 const DIRECTORY_PATIENCE: Duration = Duration::from_secs(1);
 const DIRECTORY_PAUSE: Duration = Duration::from_millis(20);
 
-async fn open_directory(config: &Config) -> Result<DataDirectory, OpenError> {
+async fn open_directory(config: &Config, around: &Arc<dyn Surroundings>) -> Result<DataDirectory, OpenError> {
     let began = Instant::now();
     loop {
-        let (root, node_id, disk) = (config.data_dir.clone(), config.node_id, disk(config));
-        let opening =
-            tokio::task::spawn_blocking(move || DataDirectory::open(&root, node_id, disk, &OsEntropy));
-        match opening.await {
+        let (root, node_id) = (config.data_dir.clone(), config.node_id);
+        let (disk, entropy) = (around.disk(), around.entropy());
+        match blocking(around, move || {
+            DataDirectory::open(&root, node_id, disk, &*entropy)
+        })
+        .await?
+        {
             // A node that stops in the background needs a moment to write its log.
-            Ok(Err(StorageError::Locked { .. })) if began.elapsed() < DIRECTORY_PATIENCE => {
+            Err(StorageError::Locked { .. }) if began.elapsed() < DIRECTORY_PATIENCE => {
                 tokio::time::sleep(DIRECTORY_PAUSE).await;
             }
-            Ok(opened) => return Ok(opened?.returning(config.replace_damaged)),
-            // The runtime is shutting down, so the node counts as not started.
-            Err(_) => return Err(StartError::Stopped(StopReason::Shutdown).into()),
+            opened => return Ok(opened?.returning(config.replace_damaged)),
         }
     }
 }
 
 /// Opens the audit log, before the first action that it could record.
-async fn open_audit(config: &Config, node_id: NodeId) -> Result<Recorder, OpenError> {
+async fn open_audit(
+    config: &Config,
+    around: &Arc<dyn Surroundings>,
+    node_id: NodeId,
+) -> Result<Recorder, OpenError> {
     let Some(audit) = config.audit.clone() else {
         return Ok(Recorder::off());
     };
     let data_dir = config.data_dir.clone();
-    match tokio::task::spawn_blocking(move || Recorder::open(&audit, &data_dir, node_id)).await {
-        Ok(opened) => Ok(opened?),
-        Err(_) => Err(StartError::Stopped(StopReason::Shutdown).into()),
-    }
+    Ok(blocking(around, move || Recorder::open(&audit, &data_dir, node_id)).await??)
 }
 
-async fn open_certificates(config: &Config, node_id: NodeId) -> Result<Arc<Certificates>, OpenError> {
+async fn open_certificates(
+    config: &Config,
+    around: &Arc<dyn Surroundings>,
+    node_id: NodeId,
+) -> Result<Arc<Certificates>, OpenError> {
     let config = config.clone();
-    let opening = tokio::task::spawn_blocking(move || certificates::open(&config));
-    let certificates = match opening.await {
-        Ok(certificates) => certificates?,
-        // The runtime is shutting down, so the node counts as not started.
-        Err(_) => return Err(StartError::Stopped(StopReason::Shutdown).into()),
-    };
+    let certificates = blocking(around, move || certificates::open(&config)).await??;
     certificates.check_owner(node_id)?;
     Ok(Arc::new(certificates))
 }
@@ -384,6 +403,7 @@ async fn open_peers(
 
 fn node_config(
     config: &Config,
+    around: &Arc<dyn Surroundings>,
     peer_address: Option<String>,
     observer: Option<Arc<dyn Observer>>,
 ) -> NodeConfig {
@@ -405,15 +425,18 @@ fn node_config(
         log_entries_kept: config.snapshot.log_entries_kept,
         log_bytes_kept: config.snapshot.log_bytes_kept,
     };
+    node.host = around.host();
+    around.adjust(&mut node);
     node
 }
 
-const fn service_config(config: &Config) -> ServiceConfig {
+fn service_config(config: &Config, around: &Arc<dyn Surroundings>) -> ServiceConfig {
     ServiceConfig {
         auth: config.auth,
         value_bytes_max: config.value_bytes_max,
         watches_max: config.watches_max,
         compression: config.compression,
         slow_request: config.slow_request,
+        surroundings: Arc::clone(around),
     }
 }

@@ -148,10 +148,6 @@ pub struct Config {
     pub interfaces: Vec<Arc<dyn Interface>>,
     /// Removes the data directory after the node has stopped.
     pub(crate) temporary: Option<Arc<Temporary>>,
-    /// The network and the clock of a test.
-    #[cfg(feature = "testing")]
-    #[doc(hidden)]
-    pub world: Option<crate::testing::World>,
 }
 
 /// The peer listener and how to find other nodes.
@@ -269,8 +265,6 @@ impl Config {
             on_event: None,
             interfaces: Vec::new(),
             temporary: None,
-            #[cfg(feature = "testing")]
-            world: None,
         }
     }
 

@@ -47,6 +47,11 @@ pub enum OpenError {
         /// The missing feature.
         what: &'static str,
     },
+    /// The caller does not run in a Tokio runtime.
+    #[error(
+        "`Concord::open` needs a Tokio runtime: in a program without one, use `concord_kv::blocking::Concord::open`"
+    )]
+    NoRuntime,
 }
 
 /// The kind of a start error. Stable, unlike the message text.
@@ -73,7 +78,9 @@ impl OpenError {
     /// Returns the kind of this error.
     pub fn kind(&self) -> OpenErrorKind {
         match self {
-            Self::Config(_) | Self::Unsupported { .. } | Self::PeersMissing { .. } => OpenErrorKind::Config,
+            Self::Config(_) | Self::Unsupported { .. } | Self::PeersMissing { .. } | Self::NoRuntime => {
+                OpenErrorKind::Config
+            }
             Self::Listen { .. } => OpenErrorKind::Address,
             Self::Audit(_) => OpenErrorKind::StorageFailed,
             Self::Storage(error) => storage_kind(error),

@@ -8,13 +8,15 @@
 //! once by each node that receives it within the same two seconds. A node that stops loses the uses that it has not
 //! written yet.
 
-use std::collections::HashSet;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use concord_auth::Principal;
 use concord_auth::policy::TOKENS_MAX;
 use concord_auth::token::TokenId;
+use concord_raft::ports::Clock;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -23,9 +25,10 @@ const DAY_SECONDS: u64 = 86_400;
 /// Tokens that were used for the first time on a day.
 #[derive(Debug)]
 pub(crate) struct Uses {
+    clock: Arc<dyn Clock>,
     /// Days since the Unix epoch. [`run`] updates it, so that no request has to read the clock.
     pub(crate) today: AtomicU32,
-    pub(crate) seen: Mutex<HashSet<TokenId>>,
+    pub(crate) seen: Mutex<BTreeSet<TokenId>>,
     pub(crate) news: Notify,
 }
 
@@ -34,9 +37,10 @@ pub(crate) struct Uses {
 pub(crate) struct LastUsed(AtomicU32);
 
 impl Uses {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self {
-            today: AtomicU32::new(since_epoch().0),
+            today: AtomicU32::new(since_epoch(&*clock).0),
+            clock,
             seen: Mutex::default(),
             news: Notify::new(),
         }
@@ -69,18 +73,15 @@ impl Uses {
 
     /// Updates the current day. Returns the time until it ends.
     pub(crate) fn turn(&self) -> Duration {
-        let (day, left) = since_epoch();
+        let (day, left) = since_epoch(&*self.clock);
         self.today.store(day, Ordering::Relaxed);
         left
     }
 }
 
 /// Returns the days since the Unix epoch, and the time until the current day ends.
-fn since_epoch() -> (u32, Duration) {
-    let seconds = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_secs();
+fn since_epoch(clock: &dyn Clock) -> (u32, Duration) {
+    let seconds = clock.now().get() / 1_000;
     let day = u32::try_from(seconds / DAY_SECONDS).unwrap_or(u32::MAX);
     (day, Duration::from_secs(DAY_SECONDS - seconds % DAY_SECONDS))
 }

@@ -34,7 +34,7 @@ pub(crate) async fn run(node: WeakNode, uses: Arc<Uses>, mut stopped: watch::Rec
             let Some(concord) = node.upgrade() else { return };
             uses.turn();
             let day = uses.today.load(Ordering::Relaxed);
-            let seen: Vec<TokenId> = uses.seen.lock().drain().collect();
+            let seen: Vec<TokenId> = std::mem::take(&mut *uses.seen.lock()).into_iter().collect();
             match concord.service().write_down(&seen, day).await {
                 Ok(()) => break,
                 Err(error) => {

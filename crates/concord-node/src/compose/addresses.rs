@@ -27,12 +27,12 @@ pub(super) struct PeerSocket {
 }
 
 impl Addresses {
-    pub(super) async fn take(config: &Config) -> Result<Self, OpenError> {
+    pub(super) async fn take(config: &Config, has_sockets: bool) -> Result<Self, OpenError> {
         let mut interfaces = Vec::new();
         for interface in &config.interfaces {
             interfaces.push(interface.bind().await?);
         }
-        let peers = match &config.peers {
+        let peers = match config.peers.as_ref().filter(|_| has_sockets) {
             Some(peers) => Some(PeerSocket::take(peers).await?),
             None => None,
         };

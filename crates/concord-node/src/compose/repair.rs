@@ -1,23 +1,25 @@
 //! Repairs a data directory that keeps its node from starting (see [`concord_raft::repair`]), or says what it has lost.
 
+use std::sync::Arc;
+
 use concord_core::Store;
-use concord_raft::os::OsEntropy;
 use concord_raft::repair::{self, RepairError, Settings};
 use concord_raft::{StartError, StorageError, offline};
 use futures::FutureExt as _;
 
-use super::{OpenError, OpenErrorKind, disk, open_node};
+use super::{OpenError, OpenErrorKind, blocking, open_node};
 use crate::config::{Config, Start};
 use crate::local::LocalNode;
+use crate::surroundings::{Step, Surroundings};
 
 /// Opens a node. If its data is damaged or outdated, repairs the directory first.
-pub(super) async fn open(config: &Config) -> Result<LocalNode, OpenError> {
-    let mut opened = open_node(config).boxed().await;
+pub(super) async fn open(config: &Config, around: &Arc<dyn Surroundings>) -> Result<LocalNode, OpenError> {
+    let mut opened = open_node(config, around).boxed().await;
     if let Err(damage) = &opened
         && may_repair(config, damage)
-        && rewrite(config, damage).await
+        && rewrite(config, around, damage).await
     {
-        opened = open_node(config).boxed().await;
+        opened = open_node(config, around).boxed().await;
     }
     let damage = match opened {
         Ok(concord) => return Ok(concord),
@@ -25,16 +27,19 @@ pub(super) async fn open(config: &Config) -> Result<LocalNode, OpenError> {
     };
     let mut may_be_only_copy = !knows_others(config);
     if may_repair(config, &damage) && config.peers.is_some() {
-        match set_aside(config, &damage).await {
-            Some(Ok(())) => return open_node(config).boxed().await,
+        match set_aside(config, around, &damage).await {
+            Some(Ok(())) => return open_node(config, around).boxed().await,
             Some(Err(RepairError::Storage(StorageError::Locked { .. }))) | None => return Err(damage),
             Some(Err(error)) => {
                 tracing::error!(%error, "this node cannot replace its data by that of its cluster");
-                may_be_only_copy |= matches!(error, RepairError::OnlyCopy { .. });
+                if matches!(error, RepairError::OnlyCopy { .. }) {
+                    around.reached(Step::KeptOnlyCopy);
+                    may_be_only_copy = true;
+                }
             }
         }
     }
-    Err(with_loss(config, damage, may_be_only_copy).await)
+    Err(with_loss(config, around, damage, may_be_only_copy).await)
 }
 
 fn may_repair(config: &Config, error: &OpenError) -> bool {
@@ -57,14 +62,16 @@ fn knows_others(config: &Config) -> bool {
 }
 
 /// Rewrites the damaged files if they have lost nothing. Returns whether the node may start now.
-async fn rewrite(config: &Config, damage: &OpenError) -> bool {
-    let (root, disk) = (config.data_dir.clone(), disk(config));
-    match tokio::task::spawn_blocking(move || repair::rewrite(&root, &disk)).await {
+async fn rewrite(config: &Config, around: &Arc<dyn Surroundings>, damage: &OpenError) -> bool {
+    let (root, disk) = (config.data_dir.clone(), around.disk());
+    around.reached(Step::FoundDamage(damage));
+    match blocking(around, move || repair::rewrite(&root, &disk)).await {
         Ok(Ok(true)) => {
             tracing::error!(
                 ?damage,
                 "this node found damage, but its files have lost nothing: it starts again with rewritten files. Check the disk"
             );
+            around.reached(Step::Rewritten);
             true
         }
         Ok(Err(error)) => {
@@ -76,14 +83,20 @@ async fn rewrite(config: &Config, damage: &OpenError) -> bool {
 }
 
 /// Sets the data aside. Returns `None` if the runtime is shutting down.
-async fn set_aside(config: &Config, damage: &OpenError) -> Option<Result<(), RepairError>> {
-    let (root, disk) = (config.data_dir.clone(), disk(config));
+async fn set_aside(
+    config: &Config,
+    around: &Arc<dyn Surroundings>,
+    damage: &OpenError,
+) -> Option<Result<(), RepairError>> {
+    around.reached(Step::SetsAside);
+    let (root, disk, entropy) = (config.data_dir.clone(), around.disk(), around.entropy());
     let settings = Settings {
         node_id: config.node_id,
         knows_others: knows_others(config),
     };
-    let moving =
-        tokio::task::spawn_blocking(move || repair::set_aside_with(settings, &root, &disk, &OsEntropy));
+    let moving = blocking(around, move || {
+        repair::set_aside_with(settings, &root, &disk, &*entropy)
+    });
     Some(moving.await.ok()?.map(|saved| {
         tracing::error!(
             ?damage,
@@ -94,15 +107,20 @@ async fn set_aside(config: &Config, damage: &OpenError) -> Option<Result<(), Rep
 }
 
 /// Adds what is lost, and what to do, to an error that reports damage.
-async fn with_loss(config: &Config, mut damage: OpenError, may_be_only_copy: bool) -> OpenError {
+async fn with_loss(
+    config: &Config,
+    around: &Arc<dyn Surroundings>,
+    mut damage: OpenError,
+    may_be_only_copy: bool,
+) -> OpenError {
     let (OpenError::Storage(StorageError::Corrupt { what: text, .. })
     | OpenError::Start(StartError::Corrupt { reason: text })) = &mut damage
     else {
         return damage;
     };
-    let (root, disk) = (config.data_dir.clone(), disk(config));
+    let (root, disk) = (config.data_dir.clone(), around.disk());
     // The error names the damage even if the rest of the directory cannot be read.
-    if let Ok(Ok(loss)) = tokio::task::spawn_blocking(move || offline::loss::<Store>(&root, disk)).await {
+    if let Ok(Ok(loss)) = blocking(around, move || offline::loss::<Store>(&root, disk)).await {
         let remedy = match (may_be_only_copy, loss.intact) {
             (false, _) => {
                 "The other members may have all data: see docs/operations/cluster.md, \"Damaged data\""

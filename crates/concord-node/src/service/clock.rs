@@ -1,7 +1,6 @@
 //! The difference between this node's wall clock and the replicated clock.
 
 use super::Service;
-use crate::authorizer::wall_clock;
 
 /// The difference from which Concord warns, in milliseconds.
 const FAR_MS: i64 = 1_000;
@@ -9,7 +8,7 @@ const FAR_MS: i64 = 1_000;
 impl Service {
     fn clock_ahead_ms(&self) -> i64 {
         let view = &self.views.load().view;
-        let (present, wall) = (self.authorizer.present(view), wall_clock());
+        let (present, wall) = (self.authorizer.present(view), self.authorizer.wall_clock());
         let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
         signed(wall.since(present).get()) - signed(present.since(wall).get())
     }
