@@ -178,7 +178,7 @@ impl Concord {
 
     /// Returns random bytes for an id.
     pub(crate) fn random<const SIZE: usize>(&self) -> Result<[u8; SIZE], Error> {
-        by_backend!(self, _ => concord_node::service::random().map(|bytes| *bytes), remote => remote.calls.random())
+        by_backend!(self, local => Ok(*local.service().random()), remote => remote.calls.random())
     }
 
     /// Returns the create revision of a key, and the revision that shows it, as far as this process knows it without

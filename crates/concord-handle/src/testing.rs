@@ -56,14 +56,14 @@ pub struct Cluster {
 struct Member {
     /// The configuration, with the data directory and the first peer address of the node.
     config: Config,
+    disk: TestDisk,
     /// `None`: the node was killed.
     node: Option<Concord>,
 }
 
 impl Member {
     fn is_stalled(&self) -> bool {
-        let world = self.config.world.as_ref();
-        world.is_some_and(|world| world.disk.is_stalled())
+        self.disk.is_stalled()
     }
 }
 
@@ -129,18 +129,20 @@ impl Cluster {
         config.timing.heartbeat = Duration::from_millis(20);
         config.timing.election_min = Duration::from_millis(100);
         config.timing.election_max = Duration::from_millis(200);
-        config.world = Some(World {
+        let disk = TestDisk::default();
+        let world = World {
             clock: Arc::clone(&self.clock),
             link: Link::new(number, &self.network),
-            disk: TestDisk::default(),
-        });
-        let node = Concord::open(config.clone()).await?;
+            disk: disk.clone(),
+        };
+        let node = Concord::from(concord_node::open_with(config.clone(), Arc::new(world)).await?);
         if let (Some(peers), Some(address)) = (&mut config.peers, node.peer_address()) {
             self.network.add(number, &address);
             peers.listen = address;
         }
         Ok(Member {
             config,
+            disk,
             node: Some(node),
         })
     }
@@ -263,8 +265,8 @@ impl Cluster {
 
     fn set_stalled(&self, number: usize, is_stalled: bool) {
         let member = self.nodes.get(number);
-        if let Some(world) = member.and_then(|member| member.config.world.as_ref()) {
-            world.disk.stall(is_stalled);
+        if let Some(member) = member {
+            member.disk.stall(is_stalled);
         }
     }
 

@@ -8,6 +8,7 @@ mod error;
 pub mod limits;
 mod open_error;
 mod settings;
+pub mod surroundings;
 
 mod backup_place;
 pub mod certificates;
@@ -38,6 +39,6 @@ mod local;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use compose::open;
+pub use compose::{open, open_with};
 pub use local::{LocalNode, Readiness, WeakNode};
 pub use open_error::{OpenError, OpenErrorKind};

@@ -29,6 +29,7 @@ use concord_core::reply::{Rejection, Reply};
 use concord_core::view::ReadView;
 use concord_core::{Machine as _, PolicyChange, Store};
 use concord_raft::node::Node;
+use concord_raft::ports::Entropy;
 use concord_raft::{NodeStatus, Published, ReadConsistency, ReadRequest, Views};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -46,6 +47,7 @@ use crate::metrics::{Requests, TenantRequests};
 use crate::rates::ReadRates;
 use crate::settings::{AuthMode, CompressionConfig};
 use crate::slow::SlowLog;
+use crate::surroundings::Surroundings;
 use crate::telemetry::Telemetry;
 use crate::trace::{self, Traces};
 use crate::watch::{self, Hub, WatchAccess, Watcher, WatcherStatus};
@@ -62,6 +64,7 @@ pub(crate) struct ServiceConfig {
     pub(crate) watches_max: usize,
     pub(crate) compression: CompressionConfig,
     pub(crate) slow_request: Option<Duration>,
+    pub(crate) surroundings: Arc<dyn Surroundings>,
 }
 
 /// One node behind authentication and authorization.
@@ -82,6 +85,7 @@ pub struct Service {
     reserve: Reserve,
     slow: SlowLog,
     authorizer: Arc<Authorizer>,
+    entropy: Arc<dyn Entropy>,
     passwords: Passwords,
     rates: ReadRates,
     tenants: TenantRequests,
@@ -105,7 +109,7 @@ impl Service {
         (traces, telemetry): (Traces, Telemetry),
         backups: BackupPlace,
     ) -> Self {
-        tokio::spawn(size::report(node.clone()));
+        tokio::spawn(size::report(node.clone(), Arc::clone(&config.surroundings)));
         let views = node.views();
         let watches = Hub::new(
             views.clone(),
@@ -115,7 +119,12 @@ impl Service {
         );
         Self {
             node,
-            authorizer: Arc::new(Authorizer::new(views.clone(), config.auth)),
+            authorizer: Arc::new(Authorizer::new(
+                views.clone(),
+                config.auth,
+                config.surroundings.clock(),
+            )),
+            entropy: config.surroundings.entropy(),
             passwords: Passwords::new(),
             views,
             value_bytes_max: config.value_bytes_max,
@@ -139,6 +148,13 @@ impl Service {
     /// Returns the members that this node has removed automatically.
     pub const fn removals(&self) -> &Removals {
         &self.removals
+    }
+
+    /// Returns random bytes for an id or a secret.
+    pub fn random<const SIZE: usize>(&self) -> Zeroizing<[u8; SIZE]> {
+        let mut bytes = Zeroizing::new([0; SIZE]);
+        self.entropy.fill(bytes.as_mut_slice());
+        bytes
     }
 
     /// Returns the log of slow requests.
@@ -455,7 +471,9 @@ impl Service {
         let policy = Policy::of(view);
         let (mut change, outcome) = change(&policy, self.authorizer.present(view))?;
         if !change.edits.is_empty() {
-            change.edits.extend(policy.add_seal_key(&SealKey::new(random()?)));
+            change
+                .edits
+                .extend(policy.add_seal_key(&SealKey::new(self.random())));
         }
         Ok((principal, change, outcome))
     }

@@ -6,6 +6,7 @@
 //!
 //! Not here: counting the size and rejecting requests, which apply does.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -18,7 +19,6 @@ use concord_core::view::{ReadView, StoreSize};
 use concord_core::{Command, MachineVersion, Store};
 use concord_raft::NodeStatus;
 use concord_raft::node::Node;
-use concord_raft::os::usable_memory_bytes;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::observe::Kind;
@@ -27,6 +27,7 @@ use crate::authorizer::Caller;
 use crate::error::Error;
 use crate::limits::REQUEST_TIMEOUT;
 use crate::metrics::Operation;
+use crate::surroundings::Surroundings;
 
 const MIB: u64 = 1 << 20;
 /// The memory of a node without data: stacks, buffers, the tail of the log, and remembered replies.
@@ -55,20 +56,20 @@ fn capacity() -> Option<u64> {
 }
 
 /// Keeps the capacities in the state up to date and logs warnings, until the node stops.
-pub(super) async fn report(node: Node<Store>) {
+pub(super) async fn report(node: Node<Store>, around: Arc<dyn Surroundings>) {
     let mut stopped = node.stopped();
     tokio::select! {
         biased;
         _ = stopped.wait_for(Option::is_some) => {}
-        () = keep_reporting(&node) => {}
+        () = keep_reporting(&node, &*around) => {}
     }
 }
 
-async fn keep_reporting(node: &Node<Store>) {
+async fn keep_reporting(node: &Node<Store>, around: &dyn Surroundings) {
     let (mut views, mut measured, mut level) = (node.views(), None::<Instant>, Level::Low);
     loop {
         if measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY) {
-            CAPACITY.store(usable_memory_bytes().map_or(0, capacity_of), Ordering::Relaxed);
+            CAPACITY.store(around.memory_bytes().map_or(0, capacity_of), Ordering::Relaxed);
             measured = Some(Instant::now());
         }
         let (is_supported, change) = {

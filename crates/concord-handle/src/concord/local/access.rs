@@ -12,7 +12,7 @@ use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::view::ReadView;
 use concord_core::{MachineVersion, PolicyChange};
 use concord_node::authorizer::{later, present};
-use concord_node::service::{AuthorizedView, random};
+use concord_node::service::AuthorizedView;
 
 use super::Local;
 use super::once::Outcome;
@@ -64,7 +64,7 @@ impl Local {
         token: &str,
         grace: Duration,
     ) -> Result<IssuedToken, Error> {
-        let secret = Secret::from_entropy(&random::<ENTROPY_BYTES>()?);
+        let secret = Secret::from_entropy(&self.service().random::<ENTROPY_BYTES>());
         let hash = secret.hash();
         let rotated = self.change_with(|policy, now| {
             let old = policy.find_token(token)?;
@@ -244,7 +244,7 @@ impl Local {
                 "the ttl of a token must be 1 ms or more",
             ));
         }
-        let secret = Secret::from_entropy(&random::<ENTROPY_BYTES>()?);
+        let secret = Secret::from_entropy(&self.service().random::<ENTROPY_BYTES>());
         let hash = secret.hash();
         let name = request.name.as_deref().map(name_of).transpose()?;
         let roles = request.roles.iter().map(|role| name_of(role));
