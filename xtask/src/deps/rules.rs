@@ -188,9 +188,9 @@ pub(super) const PURE: [&str; 3] = ["concord-core", "concord-auth", "concord-que
 /// The only external crates that pure crates may use.
 const OUTSIDE_OF_PURE: [&str; 4] = ["bytes", "spin", "thiserror", "zstd-safe"];
 
-/// Further external crates for one of them: `concord-auth` hashes secrets, compares hashes, seals cursors and writes
-/// records.
-const OUTSIDE_OF_ONE: [(&str, &[&str]); 1] = [(
+/// Further external crates for one of them. Programs store and send the ids of `concord-core`. `concord-auth` hashes
+/// secrets, compares hashes, seals cursors and writes records.
+const OUTSIDE_OF_ONE: [(&str, &[&str]); 2] = [("concord-core", &["serde"]), (
     "concord-auth",
     &[
         "argon2",
