@@ -29,9 +29,11 @@ impl InvalidRecord {
 pub struct RecordBody<'a> {
     /// The key. Missing if it is not UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub key: Option<Cow<'a, str>>,
     /// The key in Base64, if it is not UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub key_base64: Option<String>,
     /// The value: a document as JSON, text as a string, and binary values as a Base64 string.
     #[serde(
@@ -57,6 +59,7 @@ pub struct RecordBody<'a> {
     pub version: u64,
     /// The lease that the key is attached to, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub lease: Option<u64>,
     #[expect(missing_docs, reason = "the OpenAPI document shows its fields instead of it")]
     #[serde(flatten)]
@@ -95,9 +98,11 @@ impl TtlBody {
 pub struct KeyBody<'a> {
     /// The key. Missing if it is not UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub key: Option<Cow<'a, str>>,
     /// The key in Base64, if it is not UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub key_base64: Option<String>,
 }
 

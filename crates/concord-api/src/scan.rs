@@ -45,6 +45,7 @@ pub struct ScanParams {
 pub struct ScanAnswer<'a> {
     /// The records in the requested order. Missing with `count_only`.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub items: Option<Vec<RecordBody<'a>>>,
     /// The number of records on this page, or with `count_only` in the whole range.
     #[serde(default)]

@@ -245,5 +245,5 @@ async fn no_such_method(method: Method) -> ApiError {
 ///
 /// Never in practice, because the document contains only text.
 pub fn openapi_json() -> Result<String, serde_json::Error> {
-    documented().1.to_pretty_json()
+    serde_json::to_string_pretty(&docs::published()?)
 }

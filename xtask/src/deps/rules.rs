@@ -190,20 +190,23 @@ const OUTSIDE_OF_PURE: [&str; 4] = ["bytes", "spin", "thiserror", "zstd-safe"];
 
 /// Further external crates for one of them. Programs store and send the ids of `concord-core`. `concord-auth` hashes
 /// secrets, compares hashes, seals cursors and writes records.
-const OUTSIDE_OF_ONE: [(&str, &[&str]); 2] = [("concord-core", &["serde"]), (
-    "concord-auth",
-    &[
-        "argon2",
-        "base64",
-        "hmac",
-        "rmp-serde",
-        "serde",
-        "serde_bytes",
-        "sha2",
-        "subtle",
-        "zeroize",
-    ],
-)];
+const OUTSIDE_OF_ONE: [(&str, &[&str]); 2] = [
+    ("concord-core", &["serde"]),
+    (
+        "concord-auth",
+        &[
+            "argon2",
+            "base64",
+            "hmac",
+            "rmp-serde",
+            "serde",
+            "serde_bytes",
+            "sha2",
+            "subtle",
+            "zeroize",
+        ],
+    ),
+];
 
 /// Crates for clocks, randomness, threads and I/O. Pure crates must not depend on them, not even indirectly.
 pub(super) const NOT_IN_PURE: [&str; 8] = [

@@ -330,11 +330,12 @@ pub(crate) fn length(name: &str, raw: &RawValue) -> ApiResult<Duration> {
     let written = raw.get();
     let length = match serde_json::from_str::<&str>(written) {
         Ok(text) => duration::parse(text),
-        Err(_) => written
-            .bytes()
-            .all(|byte| byte.is_ascii_digit())
-            .then(|| duration::parse(written))
-            .flatten(),
+        Err(_) => {
+            // Python writes whole seconds as 30.0.
+            let whole = written.strip_suffix(".0").unwrap_or(written);
+            let is_number = whole.bytes().all(|byte| byte.is_ascii_digit());
+            is_number.then(|| duration::parse(whole)).flatten()
+        }
     };
     Ok(check_length(name, length, written)?)
 }

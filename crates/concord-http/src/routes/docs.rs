@@ -1,5 +1,7 @@
 //! The OpenAPI document, and the pages that show it. Both work without internet access.
 
+mod generators;
+
 use std::sync::LazyLock;
 
 use axum::Router;
@@ -156,9 +158,16 @@ fn declare_bytes(content: Option<&mut RefOr<Content>>) {
     }
 }
 
+/// Returns the document as clients get it.
+pub(crate) fn published() -> Result<serde_json::Value, serde_json::Error> {
+    let mut document = serde_json::to_value(documented().1)?;
+    generators::simplify(&mut document);
+    Ok(document)
+}
+
 /// The document as JSON. It is written for the first request, because it would take a third of the start of a node.
 static JSON: LazyLock<Result<Bytes, serde_json::Error>> =
-    LazyLock::new(|| serde_json::to_vec(&documented().1).map(Bytes::from));
+    LazyLock::new(|| serde_json::to_vec(&published()?).map(Bytes::from));
 
 async fn document() -> Response {
     let Ok(json) = &*JSON else {

@@ -323,7 +323,41 @@ async fn requests_and_answers_fit_the_document() {
     cluster.stop().await;
 }
 
-/// A generated client asks only for the types that the document lists.
+/// `clients/generated/run` runs the generators themselves.
+#[test]
+fn the_document_has_no_form_that_generators_of_clients_misread() {
+    fn check(value: &Json, place: &str) {
+        let inner: Vec<(String, &Json)> = match value {
+            Json::Object(fields) => fields.iter().map(|(name, inner)| (name.clone(), inner)).collect(),
+            other => other
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(|inner| (String::new(), inner))
+                .collect(),
+        };
+        let variants = value["oneOf"].as_array().into_iter().flatten();
+        let unnamed = variants
+            .filter(|variant| variant["properties"].is_object())
+            .count();
+        assert!(value["allOf"].is_null() && unnamed < 2, "{place}");
+        for (name, inner) in inner {
+            assert!(
+                !(place.ends_with("/properties") && inner.get("default").is_some()),
+                "{place}/{name}"
+            );
+            check(inner, &format!("{place}/{name}"));
+        }
+    }
+    let document = document();
+    check(&document, "");
+    let schemas = &document["components"]["schemas"];
+    assert_eq!(schemas["EventPut"]["properties"]["key"]["type"], "string");
+    assert_eq!(schemas["ResultTxn"]["required"][0], "txn");
+    let watch = &document["paths"]["/api/v1/watch"]["get"]["responses"]["200"];
+    assert_eq!(watch["content"].as_object().unwrap().len(), 1);
+}
+
 #[tokio::test]
 async fn answers_that_are_not_json_have_documented_types() {
     let cluster = Cluster::start(1).await;
@@ -344,8 +378,9 @@ async fn answers_that_are_not_json_have_documented_types() {
         let found = reply.header("content-type").unwrap().split(';').next();
         assert_eq!((reply.status, found), (200, Some(media_type)), "{target}");
         let response = &document["paths"][path]["get"]["responses"]["200"];
+        let content = response.get("x-other-content").unwrap_or(&response["content"]);
         assert_eq!(
-            response["content"][media_type]["schema"]["type"], "string",
+            content[media_type]["schema"]["type"], "string",
             "{target}: {response}"
         );
     }
