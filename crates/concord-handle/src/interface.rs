@@ -29,4 +29,6 @@ pub mod recipes {
     pub use crate::recipes::claim::Application;
     pub use crate::recipes::guard::within;
     pub use crate::recipes::name::{Home, Kind, Place};
+    pub use crate::recipes::queue::{Standing, wait_for_turn};
+    pub use crate::recipes::retry::detached;
 }

@@ -47,7 +47,18 @@ impl Concord {
     pub async fn lease(&self, ttl: Duration) -> Result<HeldLease, Error> {
         let asked = Instant::now();
         let granted = self.lease_grant(ttl).await?;
-        Ok(HeldLease::hold(self.clone(), granted.id, ttl, asked))
+        Ok(HeldLease::hold(self.clone(), granted, asked))
+    }
+
+    /// Renews an existing lease now, and then in the background until the returned value is dropped.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::lease_keep_alive`].
+    pub async fn hold_lease(&self, id: LeaseId) -> Result<HeldLease, Error> {
+        let asked = Instant::now();
+        let renewed = self.lease_keep_alive(id).await?;
+        Ok(HeldLease::hold(self.clone(), renewed, asked))
     }
 
     /// Grants a lease, which expires if no client renews it within `ttl`. Concord then deletes all of its keys.
@@ -343,15 +354,34 @@ pub struct HeldLease {
     concord: Concord,
     id: LeaseId,
     keeper: JoinHandle<()>,
+    held: watch::Receiver<Renewal>,
+}
+
+/// What the renewals of a lease have shown.
+#[derive(Debug)]
+struct Renewal {
     /// The time until which the lease is certainly alive, by this process's clock, or `None` if it has expired.
-    held: watch::Receiver<Option<Instant>>,
+    until: Option<Instant>,
+    /// The last answer, other than one that only asks for a retry.
+    last: Result<Leased, Error>,
+}
+
+impl Renewal {
+    /// The holder relies on the lease for a little less than its time to live, because clocks differ.
+    fn new(lease: Leased, asked: Instant) -> Self {
+        Self {
+            until: Some(asked + (lease.ttl - lease.ttl / limits::LEASE_MARGIN)),
+            last: Ok(lease),
+        }
+    }
 }
 
 impl HeldLease {
     /// Holds a lease that was requested at `asked`. The grant can take most of the time to live, for example while the
     /// cluster elects a leader. The first renewal is then due at once.
-    fn hold(concord: Concord, id: LeaseId, ttl: Duration, asked: Instant) -> Self {
-        let (sender, held) = watch::channel(Some(asked + certain(ttl)));
+    fn hold(concord: Concord, lease: Leased, asked: Instant) -> Self {
+        let Leased { id, ttl, .. } = lease;
+        let (sender, held) = watch::channel(Renewal::new(lease, asked));
         let keeper = tokio::spawn(keep(concord.clone(), id, ttl, asked, sender));
         Self {
             concord,
@@ -372,14 +402,17 @@ impl HeldLease {
     /// last successful renewal was sent. A process that has lost its connection therefore notices this by itself,
     /// before the cluster ends the lease.
     pub fn is_alive(&self) -> bool {
-        self.held.borrow().is_some_and(|until| Instant::now() < until)
+        self.held
+            .borrow()
+            .until
+            .is_some_and(|until| Instant::now() < until)
     }
 
     /// Waits until the lease is no longer certainly alive.
     pub async fn lost(&self) {
         let mut held = self.held.clone();
         loop {
-            let until = *held.borrow_and_update();
+            let until = held.borrow_and_update().until;
             match until {
                 Some(until) if Instant::now() < until => {
                     tokio::select! {
@@ -394,6 +427,29 @@ impl HeldLease {
                 Some(_) | None => return,
             }
         }
+    }
+
+    /// Returns the lease as its last renewal has left it.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`HeldLease::renewed`].
+    pub fn last_renewal(&self) -> Result<Leased, Error> {
+        self.held.borrow().last.clone()
+    }
+
+    /// Waits for the next renewal, also while the cluster cannot be reached.
+    ///
+    /// # Errors
+    ///
+    /// `lease_not_found` if the lease has ended, and `shutting_down`. After any other error, such as `forbidden`, the
+    /// renewals continue.
+    pub async fn renewed(&self) -> Result<Leased, Error> {
+        let mut held = self.held.clone();
+        if held.borrow_and_update().until.is_some() && held.changed().await.is_err() {
+            return Err(stopped());
+        }
+        self.last_renewal()
     }
 
     /// Revokes the lease and deletes its keys.
@@ -413,47 +469,47 @@ impl Drop for HeldLease {
     }
 }
 
-/// Returns how long after a renewal the holder relies on the lease. The margin allows for differences between clocks.
-fn certain(ttl: Duration) -> Duration {
-    ttl - ttl / limits::LEASE_MARGIN
+fn stopped() -> Error {
+    Error::new(
+        ErrorKind::ShuttingDown,
+        "the lease is no longer renewed: the handle was shut down",
+    )
 }
 
 /// Renews the lease three times within its time to live, until the lease has expired.
-async fn keep(
-    concord: Concord,
-    id: LeaseId,
-    ttl: Duration,
-    asked: Instant,
-    held: watch::Sender<Option<Instant>>,
-) {
+async fn keep(concord: Concord, id: LeaseId, ttl: Duration, asked: Instant, held: watch::Sender<Renewal>) {
     let pause = ttl / 3;
     let mut next = asked + pause;
-    loop {
+    let ended = loop {
         tokio::time::sleep_until(next).await;
         let asked = Instant::now();
-        // After this time, a new attempt is better than waiting for the answer.
+        // After this time, a new attempt is better than waiting for the answer. A remote handle tries its other
+        // servers within it.
         let patience = pause.max(limits::LEASE_PATIENCE_MIN);
         match concord.lease_keep_alive(id).timeout(patience).await {
-            Ok(_) => {
-                held.send_replace(Some(asked + certain(ttl)));
+            Ok(lease) => {
+                held.send_replace(Renewal::new(lease, asked));
                 next = asked + pause;
             }
-            Err(error) if error.kind() == ErrorKind::LeaseNotFound => {
-                held.send_replace(None);
-                return;
-            }
-            // The cluster does not answer. The lease may still be alive for the rest of its time, and a cluster
-            // without a leader lets no lease expire.
+            Err(error) if error.kind() == ErrorKind::LeaseNotFound => break error,
+            // The lease may still be alive for the rest of its time, and a cluster without a leader lets no lease
+            // expire. An attempt that has timed out is repeated at once.
             Err(error) => {
                 tracing::debug!(%error, lease = id.get(), "cannot renew the lease now, trying again");
-                next = Instant::now() + pause / 4;
+                if !concord.is_passing(&error) {
+                    held.send_modify(|renewal| renewal.last = Err(error));
+                }
+                next = asked + pause / 4;
             }
         }
         if concord.is_stopped() {
-            held.send_replace(None);
-            return;
+            break stopped();
         }
-    }
+    };
+    held.send_replace(Renewal {
+        until: None,
+        last: Err(ended),
+    });
 }
 
 concord_core::wire_structs! {
@@ -495,12 +551,11 @@ mod tests {
         let granted = db.lease_grant(ttl).await.unwrap();
         // Four seconds before the holder stops to rely on it.
         let asked = Instant::now().checked_sub(ttl * 5 / 6).unwrap();
-        let held = HeldLease::hold(db.clone(), granted.id, ttl, asked);
-        let mut renewals = held.held.clone();
+        let held = HeldLease::hold(db.clone(), granted, asked);
         tokio::select! {
             biased;
             () = held.lost() => panic!("the lease was not renewed"),
-            renewed = renewals.changed() => renewed.unwrap(),
+            renewed = held.renewed() => assert_eq!(renewed.unwrap().ttl, ttl),
         }
         assert!(held.is_alive());
         held.revoke().await.unwrap();

@@ -6,9 +6,9 @@ use std::time::Duration;
 use concord_core::ids::Revision;
 use concord_core::view::ChangeKind;
 
-use super::claim::{Application, Claim, is_passing, patiently};
+use super::claim::{Application, Claim};
 use super::guard::{Guard, applies, within};
-use super::line::{Freshness, Holder, Line, end, watch_end};
+use super::line::{Freshness, Holder, Line, end_of};
 use super::name::{Kind, Place};
 use crate::concord::Concord;
 use crate::error::{Error, ErrorKind};
@@ -117,15 +117,14 @@ impl Barrier {
     pub async fn wait(&self) -> Result<(), Error> {
         let key = self.place.clone()?.shared();
         loop {
-            let closed = patiently(|| async { self.concord.exists(&key).await }).await?;
+            let closed = self
+                .concord
+                .patiently(|| self.concord.exists(&key).into_future())
+                .await?;
             if !closed.data {
                 return Ok(());
             }
-            let from = closed.revision.next();
-            let watcher = patiently(|| watch_end(self.concord.watch().key(&key), from)).await?;
-            if let Some(mut watcher) = watcher {
-                end(&mut watcher).await?;
-            }
+            end_of(&self.concord, key.as_bytes(), closed.revision).await?;
         }
     }
 
@@ -195,10 +194,18 @@ impl DoubleBarrier {
     /// late or the first one has already left.
     async fn gather(&self, claim: &Claim) -> Result<Vec<Revision>, Error> {
         let (concord, place) = (claim.concord(), claim.place());
-        let line = Line::read(concord, place, Freshness::At(claim.token())).await?;
+        let begin = || async move {
+            let line = Line::read(concord, place, Freshness::At(claim.token())).await?;
+            let watch = concord.watch().prefix(place.prefix());
+            Ok((line, watch.from_revision(claim.token().next()).await?))
+        };
+        let (line, mut watcher) = tokio::select! {
+            biased;
+            // The loss of the lease has priority.
+            () = claim.lease_lost() => return Err(claim.lost_error()),
+            begun = concord.through_outages(begin) => begun?,
+        };
         let mut present: Vec<(_, Revision)> = line.holders.into_iter().map(known).collect();
-        let watch = concord.watch().prefix(place.prefix());
-        let mut watcher = watch.from_revision(claim.token().next()).await?;
         while present.len() < self.count {
             let batch = tokio::select! {
                 biased;
@@ -245,20 +252,18 @@ impl Arrived {
         let concord = self.guard.concord().clone();
         match self.guard.release().await {
             // The lease expires after its time to live. The loop below waits for that too.
-            Err(error) if is_passing(&error) => {}
+            Err(error) if concord.is_passing(&error) => {}
             released => released?,
         }
         loop {
-            let line = patiently(|| Line::read(&concord, &self.place, Freshness::Now)).await?;
+            let line = concord
+                .patiently(|| Line::read(&concord, &self.place, Freshness::Now))
+                .await?;
             let mut others = line.holders.iter();
             let Some(other) = others.find(|holder| self.all.contains(&holder.token)) else {
                 return Ok(());
             };
-            let from = line.revision.next();
-            let watcher = patiently(|| watch_end(concord.watch().key(&other.key), from)).await?;
-            if let Some(mut watcher) = watcher {
-                end(&mut watcher).await?;
-            }
+            end_of(&concord, other.key.as_bytes(), line.revision).await?;
         }
     }
 }

@@ -4,7 +4,6 @@
 //! that fails, the lease expires. If the client's token was revoked in the meantime, the client may no longer revoke
 //! the lease, so the node does it.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use concord_auth::{Permission, Permissions};
@@ -12,15 +11,17 @@ use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
 use concord_core::value::Value;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
 
-use super::line::{Freshness, Holder, Line, check_rights, check_sight, end, watch_end};
+use super::guard::within;
+use super::line::{Freshness, Holder, Line, check_rights, check_sight};
 use super::name::Place;
+use super::own_key::OwnKey;
+use super::queue::{Standing, wait_for_turn};
+use super::retry::detached;
 use crate::concord::{Concord, HeldLease, carried};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT};
 use crate::txn::{When, key, prefix};
-use crate::watch::Watcher;
 
 /// A request for a place in a queue, before it is sent.
 #[derive(Clone, Debug)]
@@ -38,25 +39,14 @@ pub struct Application {
     pub lease: Option<LeaseId>,
 }
 
-/// What a client in the queue is waiting for.
-#[derive(Debug)]
-pub(crate) enum Blocker<'a> {
-    /// The end of this holder.
-    One(&'a Holder),
-    /// The end of enough of these holders to release this many permits. The map contains the permits of each one.
-    Some(HashMap<&'a Key, u64>, u64),
-}
-
 /// The permissions that a holder needs for its key: to take its place, to check that it still has it, and to leave.
 const HOLD: Permissions = Permissions::of(&[Permission::Read, Permission::Write, Permission::Delete]);
 
 /// A place in a queue.
 #[derive(Debug)]
 pub struct Claim {
-    concord: Concord,
+    pub(super) own: OwnKey,
     place: Place,
-    key: Key,
-    token: Revision,
     lease: Lease,
 }
 
@@ -82,21 +72,17 @@ impl OwnLease {
     /// Grants a lease in a task of its own, so that the lease is revoked even if the caller no longer waits for the
     /// answer.
     pub(super) async fn take(concord: &Concord, ttl: Duration) -> Result<Self, Error> {
-        let asking = concord.clone();
-        let (sender, receiver) = oneshot::channel();
-        tokio::spawn(carried(async move {
-            let held = asking.lease(ttl).await;
-            let own = held.map(|held| Self {
-                concord: asking,
+        let concord = concord.clone();
+        let granted = detached(async move {
+            let held = concord.lease(ttl).await?;
+            Ok(Self {
+                concord,
                 id: held.id(),
                 held: Some(held),
                 runtime: Handle::current(),
-            });
-            // If the receiver is gone, the lease is dropped here, and this revokes it.
-            drop(sender.send(own));
-        }));
-        let gone = |_| Error::new(ErrorKind::ShuttingDown, "the runtime is shutting down");
-        receiver.await.map_err(gone)?
+            })
+        });
+        granted.await?
     }
 
     pub(super) const fn id(&self) -> LeaseId {
@@ -208,13 +194,14 @@ impl Application {
             None => Lease::Ours(OwnLease::take(&self.concord, self.ttl).await?),
         };
         let key = Key::copy_of(place.key(&self.role, lease.id()).as_bytes())?;
-        let mut claim = Claim {
+        let own = OwnKey {
             concord: self.concord.clone(),
-            place,
             key,
             token: Revision::EMPTY,
-            lease,
+            seen: Revision::EMPTY,
+            ttl: self.ttl,
         };
+        let mut claim = Claim { own, place, lease };
         Ok(claim.put(&conditions, &value).await?.then_some(claim))
     }
 }
@@ -223,7 +210,39 @@ impl Application {
 impl Application {
     /// Waits until this client is the first in the queue.
     pub async fn wait_alone(&self) -> Result<Claim, Error> {
-        wait_in_line(|| self.enter(), |earlier| earlier.last().map(Blocker::One)).await
+        wait_in_line(|| self.enter(), |earlier| behind(earlier.last())).await
+    }
+
+    /// Takes the place if the queue is empty, however long the requests for that take. Otherwise waits up to this time.
+    ///
+    /// # Errors
+    ///
+    /// That of [`Application::held_by_another`], and those of [`Lock::acquire`](super::Lock::acquire).
+    pub async fn take_alone(&self, patience: Duration) -> Result<Claim, Error> {
+        let mut claim = self.try_alone().await?;
+        if claim.is_none() && !patience.is_zero() {
+            claim = within(patience, self.wait_alone()).await?;
+        }
+        match claim {
+            Some(claim) => Ok(claim),
+            None => Err(self.held_by_another().await),
+        }
+    }
+
+    /// Returns the error for a client that has not got the name: `condition_failed` with the holder, or the error of
+    /// reading the queue.
+    pub async fn held_by_another(&self) -> Error {
+        let refusal = async {
+            let message = format!("`{}` is held by another client", self.place.clone()?.name());
+            let error = Error::new(ErrorKind::ConditionFailed, message);
+            Ok(match self.line().await?.into_first() {
+                Some(first) => error
+                    .with("holder", first.lease.get())
+                    .with("token", first.token.get()),
+                None => error,
+            })
+        };
+        refusal.await.unwrap_or_else(|error| error)
     }
 
     /// Takes the place if the queue is empty.
@@ -252,15 +271,15 @@ impl Claim {
     /// Puts the key once, with as many attempts as necessary to know the outcome.
     async fn put(&mut self, conditions: &[When], value: &Value) -> Result<bool, Error> {
         loop {
-            let absent = self.concord.txn().when(key(&self.key).is_absent());
+            let absent = self.own.concord.txn().when(key(&self.own.key).is_absent());
             let put = conditions
                 .iter()
                 .fold(absent, |txn, condition| txn.when(condition.clone()))
-                .then(key(&self.key).put(value.clone()).lease(self.lease()))
-                .otherwise(key(&self.key).get());
+                .then(key(&self.own.key).put(value.clone()).lease(self.lease()))
+                .otherwise(key(&self.own.key).get());
             match put.await {
                 Ok(done) if done.succeeded => {
-                    self.token = done.revision;
+                    (self.own.token, self.own.seen) = (done.revision, done.revision);
                     return Ok(true);
                 }
                 // The key exists already. Either an earlier attempt wrote it and its answer was lost, or the owner of
@@ -268,11 +287,12 @@ impl Claim {
                 Ok(done) => {
                     let found = done.records(0).first();
                     let mine = found.filter(|record| record.lease == Some(self.lease()));
-                    self.token = mine.map_or(self.token, |record| record.create_revision);
+                    self.own.token = mine.map_or(self.own.token, |record| record.create_revision);
+                    self.own.seen = done.revision;
                     return Ok(mine.is_some());
                 }
-                Err(error) if is_passing(&error) && self.is_alive() => {
-                    tracing::debug!(%error, key = %self.key, "cannot join the queue now, trying again");
+                Err(error) if self.concord().is_passing(&error) && self.is_alive() => {
+                    tracing::debug!(%error, key = %self.own.key, "cannot join the queue now, trying again");
                     tokio::time::sleep(RECIPE_RETRY_PAUSE).await;
                 }
                 Err(error) => return Err(error),
@@ -280,30 +300,20 @@ impl Claim {
         }
     }
 
-    /// Waits until `blocker` finds no reason to wait among the earlier clients, which it receives in order.
-    pub(crate) async fn wait(&self, blocker: impl Fn(&[Holder]) -> Option<Blocker<'_>>) -> Result<(), Error> {
-        loop {
-            let fresh = Freshness::Since(self.token);
-            let line = Line::read(&self.concord, &self.place, fresh).await?;
-            let Some(blocker) = blocker(self.before(&line)?) else {
-                return Ok(());
-            };
-            let next = line.revision.next();
-            let watched = match blocker {
-                Blocker::One(holder) => self.watch(Some(&holder.key), next).await?,
-                Blocker::Some(..) => self.watch(None, next).await?,
-            };
-            let Some((mut own, mut others)) = watched else {
-                continue;
-            };
-            tokio::select! {
-                biased;
-                // The loss of the place has priority over progress in the queue.
-                () = self.lease_lost() => return Err(self.lost_error()),
-                ended = end(&mut own) => ended?,
-                ended = freed(&mut others, blocker) => ended?,
-            }
-        }
+    /// Waits until `standing` finds no reason to wait among the earlier clients, which it receives in order.
+    async fn wait(&self, standing: &(impl Fn(&[Holder]) -> Standing + Sync)) -> Result<Revision, Error> {
+        let concord = self.concord();
+        let look = |since| async move {
+            let line = Line::read(concord, &self.place, Freshness::Since(since)).await?;
+            Ok((self.before(&line).map_or(Standing::Lost, standing), line.revision))
+        };
+        let turn = tokio::select! {
+            biased;
+            // The loss of the place has priority over progress in the queue.
+            () = self.lease_lost() => None,
+            turn = concord.through_outages(|| wait_for_turn(concord, self.key(), self.token(), look)) => turn?,
+        };
+        turn.ok_or_else(|| self.lost_error())
     }
 
     /// Returns the clients that came earlier and are still in the queue.
@@ -312,41 +322,30 @@ impl Claim {
     ///
     /// `lease_not_found` if this client is no longer in the queue.
     pub(crate) async fn earlier(&self) -> Result<Vec<Holder>, Error> {
-        let fresh = Freshness::Since(self.token);
-        let line = Line::read(&self.concord, &self.place, fresh).await?;
+        let fresh = Freshness::Since(self.own.token);
+        let line = Line::read(&self.own.concord, &self.place, fresh).await?;
         self.before(&line).map(<[Holder]>::to_vec)
     }
 
     /// Returns the clients of a queue that came before this one, if this one is still in it.
     fn before<'a>(&self, line: &'a Line) -> Result<&'a [Holder], Error> {
-        let mine = |holder: &Holder| holder.key == self.key && holder.token == self.token;
+        let mine = |holder: &Holder| holder.key == self.own.key && holder.token == self.own.token;
         // The lease is checked after the view was read: a place in the queue is worth nothing without it.
         let place = line.holders.iter().position(mine).filter(|_| self.is_alive());
         let before = place.and_then(|place| line.holders.get(..place));
         before.ok_or_else(|| self.lost_error())
     }
 
-    /// Watches for the end of this client's own key, which an operator may delete, and of another key or all keys of
-    /// the name. Returns `None` if the history since `from` is compacted: the queue must then be read again.
-    async fn watch(&self, other: Option<&Key>, from: Revision) -> Result<Option<(Watcher, Watcher)>, Error> {
-        let own = watch_end(self.concord.watch().key(&self.key), from).await?;
-        let others = match other {
-            Some(key) => self.concord.watch().key(key),
-            None => self.concord.watch().prefix(self.place.prefix()),
-        };
-        Ok(own.zip(watch_end(others, from).await?))
-    }
-
     pub(crate) fn key(&self) -> &Key {
-        &self.key
+        &self.own.key
     }
 
     pub fn token(&self) -> Revision {
-        self.token
+        self.own.token
     }
 
     pub(crate) fn concord(&self) -> &Concord {
-        &self.concord
+        &self.own.concord
     }
 
     pub(crate) fn place(&self) -> &Place {
@@ -358,7 +357,7 @@ impl Claim {
     }
 
     /// Returns whether the lease is alive, as far as this process knows.
-    fn is_alive(&self) -> bool {
+    pub(super) fn is_alive(&self) -> bool {
         match &self.lease {
             Lease::Ours(own) => own.held.as_ref().is_some_and(HeldLease::is_alive),
             Lease::Theirs(_) => true,
@@ -370,49 +369,11 @@ impl Claim {
         matches!(self.lease, Lease::Ours(_)) && !self.is_alive()
     }
 
-    /// Returns whether the place is certainly held: the lease is alive by this process's clock, and this node knows
-    /// of no deletion of the key.
-    pub(crate) fn is_held(&self) -> bool {
-        self.is_alive() && self.is_in_view().is_none_or(|(is_there, _)| is_there)
-    }
-
-    /// Returns whether the key exists, and the revision that shows it. Returns `None` if this node has not applied
-    /// the revision at which the key was created.
-    fn is_in_view(&self) -> Option<(bool, Revision)> {
-        let (created, revision) = self.concord.own_key(self.key.as_bytes());
-        (revision >= self.token).then_some((created == Some(self.token), revision))
-    }
-
     pub(crate) async fn lease_lost(&self) {
         match &self.lease {
             Lease::Ours(OwnLease { held: Some(held), .. }) => held.lost().await,
             Lease::Ours(_) => {}
             Lease::Theirs(_) => std::future::pending().await,
-        }
-    }
-
-    /// Waits until the place is no longer certainly held.
-    pub(crate) async fn lost(&self) {
-        loop {
-            let from = match self.is_in_view() {
-                Some((false, _)) => return,
-                Some((true, revision)) => revision.next(),
-                None => self.token.next(),
-            };
-            match watch_end(self.concord.watch().key(&self.key), from).await {
-                Ok(None) => {}
-                Ok(Some(mut watcher)) => tokio::select! {
-                    biased;
-                    // The loss of the lease has priority.
-                    () = self.lease_lost() => return,
-                    ended = end(&mut watcher) => if ended.is_err() {
-                        return;
-                    },
-                },
-                // The node has too many watches. The task that renews the lease notices the loss too.
-                Err(error) if error.kind() == ErrorKind::Overloaded => return self.lease_lost().await,
-                Err(_) => return,
-            }
         }
     }
 
@@ -438,77 +399,41 @@ impl Claim {
     }
 }
 
-/// Takes a place in a queue, and waits until `blocker` finds no reason to wait among the earlier clients.
+/// Takes a place in a queue, and waits until `standing` finds no reason to wait among the earlier clients.
 ///
 /// If the cluster cannot renew the lease of the place in time, for example because it has no leader, the place is lost.
 /// The client then takes a new one at the end of the queue.
 pub(super) async fn wait_in_line<E>(
     mut enter: impl FnMut() -> E,
-    blocker: impl Fn(&[Holder]) -> Option<Blocker<'_>>,
+    standing: impl Fn(&[Holder]) -> Standing + Sync,
 ) -> Result<Claim, Error>
 where
     E: Future<Output = Result<Claim, Error>>,
 {
     let mut claim = enter().await?;
     loop {
-        match claim.wait(&blocker).await {
-            Ok(()) => return Ok(claim),
+        match claim.wait(&standing).await {
+            Ok(seen) => {
+                claim.own.seen = seen;
+                return Ok(claim);
+            }
             Err(error) if error.kind() == ErrorKind::LeaseNotFound && claim.has_lost_own_lease() => {
-                tracing::debug!(%error, key = %claim.key, "lost the place in the queue, taking a new one");
-                claim = patiently(&mut enter).await?;
+                tracing::debug!(%error, key = %claim.key(), "lost the place in the queue, taking a new one");
+                let next = claim.concord().patiently(&mut enter).await?;
+                claim = next;
             }
             Err(error) => return Err(error),
         }
     }
 }
 
-/// Waits until the watched holders have ended, or the queue must be read again.
-async fn freed(watcher: &mut Watcher, blocker: Blocker<'_>) -> Result<(), Error> {
-    let Blocker::Some(mut held, mut missing) = blocker else {
-        return end(watcher).await;
-    };
-    while missing > 0 {
-        match watcher.next().await {
-            Some(Ok(batch)) => {
-                for event in batch.events {
-                    let given_back = held.remove(&event.key).unwrap_or_default();
-                    missing = missing.saturating_sub(given_back);
-                }
-            }
-            Some(Err(error)) if error.kind() != ErrorKind::Compacted => return Err(error),
-            Some(Err(_)) | None => return Ok(()),
-        }
-    }
-    Ok(())
-}
-
-/// Repeats a read until it succeeds: a waiting client continues to wait while the cluster has no leader.
-pub(super) async fn patiently<T, L>(mut look: impl FnMut() -> L) -> Result<T, Error>
-where
-    // With an async closure, the compiler cannot prove that the whole future is `Send`.
-    L: Future<Output = Result<T, Error>>,
-{
-    loop {
-        match look().await {
-            Err(error) if is_passing(&error) => {
-                tracing::debug!(%error, "cannot read the keys of the recipe now, trying again");
-                tokio::time::sleep(RECIPE_RETRY_PAUSE).await;
-            }
-            answer => return answer,
-        }
-    }
-}
-
-/// Returns whether a retry may succeed. A retry is safe for a put that recognizes its own earlier attempts.
-pub(super) fn is_passing(error: &Error) -> bool {
-    error.kind() == ErrorKind::OutcomeUnknown
-        || (error.kind().is_retryable() && error.kind() != ErrorKind::ShuttingDown)
+/// Returns the standing of a client that has to wait for this one, if there is one.
+pub(super) fn behind(earlier: Option<&Holder>) -> Standing {
+    earlier.map_or(Standing::First, |holder| Standing::Behind(holder.key.clone()))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
-
     use futures::FutureExt as _;
 
     use super::*;
@@ -523,19 +448,5 @@ mod tests {
         let next = lock.acquire_within(Duration::from_secs(5)).await.unwrap();
         next.expect("the lock is still held").release().await.unwrap();
         db.shutdown().await.unwrap();
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn one_who_waits_looks_again_until_there_is_an_answer() {
-        let fails_with = [ErrorKind::NoQuorum, ErrorKind::Timeout];
-        let mut looks = 0;
-        let looked = patiently(|| {
-            let error = fails_with.get(looks).map(|kind| Error::new(*kind, "not now"));
-            looks += 1;
-            ready(error.map_or(Ok(looks), Err))
-        });
-        assert_eq!(looked.await.unwrap(), 3);
-        let refused = patiently(|| ready(Err::<(), _>(Error::new(ErrorKind::Forbidden, "never"))));
-        assert_eq!(refused.await.unwrap_err().kind(), ErrorKind::Forbidden);
     }
 }

@@ -1,29 +1,41 @@
 //! The guard of a holder: it keeps the lease alive, and fences writes.
 
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::claim::Claim;
-use crate::concord::{Concord, IntoValue, Write};
+use super::own_key::Lookout;
+use crate::concord::{Concord, IntoValue, Operation, Write};
 use crate::error::{Error, ErrorKind};
-use crate::txn::{self, Transaction, When};
+use crate::txn::{self, PutStep, Transacted, Transaction, When};
 
 /// Something that this process holds: a lock, permits of a semaphore, or a leadership.
 ///
 /// A background task renews the lease of the guard, also while the cluster changes its leader. If you drop the guard,
 /// it is released in the background. [`Guard::release`] releases it immediately. While the guard exists, the node
-/// keeps running, as with any other handle.
+/// keeps running, as with any other handle. The guard of a remote handle also keeps one watch open.
 #[derive(Debug)]
 #[must_use = "dropping the guard releases it"]
 pub struct Guard {
     claim: Claim,
+    lookout: Lookout,
+}
+
+impl From<Claim> for Guard {
+    fn from(claim: Claim) -> Self {
+        Self::new(claim)
+    }
 }
 
 impl Guard {
     pub(super) fn new(claim: Claim) -> Self {
-        Self { claim }
+        let lookout = Lookout::new(claim.own.clone());
+        Self { claim, lookout }
     }
 
     pub(super) fn concord(&self) -> &Concord {
@@ -55,16 +67,22 @@ impl Guard {
     /// Returns whether this process certainly holds it. In case of doubt the answer is `false`: a process that loses
     /// its connection to the cluster gets `false` before the cluster ends its lease.
     ///
-    /// The answer can be outdated immediately afterwards. If a write must not happen after the loss,
-    /// [fence](Guard::txn) it.
+    /// If another client deletes the key or revokes the lease, the answer changes when that change reaches this
+    /// process. If a write must not happen after the loss, [fence](Guard::txn) it.
     pub fn is_held(&self) -> bool {
-        self.claim.is_held()
+        self.claim.is_alive() && !self.lookout.is_gone()
     }
 
     /// Waits until this process no longer certainly holds it. The lease may have expired, another client may have
-    /// deleted the key, or the node may have stopped. You can drop the future at any time.
+    /// deleted the key, or the handle may have been shut down. A change of the leader or of the server is no loss.
+    /// You can drop the future at any time.
     pub async fn lost(&self) {
-        self.claim.lost().await;
+        tokio::select! {
+            biased;
+            // The lease needs no request, so it is checked first.
+            () = self.claim.lease_lost() => {}
+            () = self.lookout.gone() => {}
+        }
     }
 
     /// Returns the condition that this guard is held, for transactions in this or another process.
@@ -97,18 +115,17 @@ impl Guard {
         self.concord().txn().fenced(self.fence())
     }
 
-    /// Stores a value only if this guard is still held when Concord applies the put.
+    /// Stores a value only if this guard is still held when Concord applies the put. Returns the revision of the put.
     ///
     /// # Errors
     ///
     /// `condition_failed` if the guard is no longer held; otherwise those of [`Concord::put`].
-    pub async fn put(&self, key: impl AsRef<[u8]>, value: impl IntoValue) -> Result<Revision, Error> {
-        let done = self.txn().then(txn::key(key).put(value)).await?;
-        if done.succeeded {
-            return Ok(done.revision);
+    pub fn put(&self, key: impl AsRef<[u8]>, value: impl IntoValue) -> FencedPut<'_> {
+        FencedPut {
+            guard: self,
+            step: txn::key(key).put(value),
+            running: None,
         }
-        let message = format!("{} is no longer held; nothing was written", self.name());
-        Err(Error::new(ErrorKind::ConditionFailed, message).with("token", self.token().get()))
     }
 
     /// Releases the guard immediately.
@@ -122,15 +139,84 @@ impl Guard {
     }
 }
 
+/// A put of a holder, which runs when awaited: see [`Guard::put`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct FencedPut<'a> {
+    guard: &'a Guard,
+    step: PutStep,
+    running: Option<Operation<'a, Result<Transacted, Error>>>,
+}
+
+impl FencedPut<'_> {
+    /// Sets the time to live of the key.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.step = self.step.ttl(ttl);
+        self
+    }
+
+    /// Attaches the key to a lease, such as [`Guard::lease`].
+    pub fn lease(mut self, lease: LeaseId) -> Self {
+        self.step = self.step.lease(lease);
+        self
+    }
+}
+
+// A future itself, unlike other builders, because programs pass the result of `Guard::put` to functions that need one.
+impl Future for FencedPut<'_> {
+    type Output = Result<Revision, Error>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let Self { guard, step, running } = self.get_mut();
+        let running = running.get_or_insert_with(|| guard.txn().then(step.clone()).into_future());
+        let done = ready!(Pin::new(running).poll(context))?;
+        if done.succeeded {
+            return Poll::Ready(Ok(done.revision));
+        }
+        let message = format!("{} is no longer held; nothing was written", guard.name());
+        Poll::Ready(Err(
+            Error::new(ErrorKind::ConditionFailed, message).with("token", guard.token().get())
+        ))
+    }
+}
+
 /// The condition that a guard is still held: see [`Guard::fence`]. Use it in a transaction, also in another process
 /// that has received the key and the token. There it is a compare like any other: if it is false, the steps of
 /// `otherwise` run.
+///
+/// With serde, a fence has the form `{"key":"lock:ledger#000e3c9f1b27a450","token":42}`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fence {
     /// The key of the holder.
     pub key: Key,
     /// The fencing token of the holder.
     pub token: Revision,
+}
+
+/// The serialized form of a fence. The keys of all recipes are text.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Fence")]
+struct FenceText {
+    key: String,
+    token: u64,
+}
+
+impl Serialize for Fence {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let key = String::from_utf8(self.key.as_bytes().to_vec()).map_err(ser::Error::custom)?;
+        let token = self.token.get();
+        FenceText { key, token }.serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Fence {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let FenceText { key, token } = FenceText::deserialize(deserializer)?;
+        Ok(Self {
+            key: Key::new(key).map_err(de::Error::custom)?,
+            token: Revision::new(token),
+        })
+    }
 }
 
 impl From<Fence> for When {

@@ -93,7 +93,7 @@ pub struct Line {
 pub(crate) enum Freshness {
     /// The current state.
     Now,
-    /// The state that this node has applied, at this revision or a later one.
+    /// The state that a node has applied, at this revision or a later one.
     Since(Revision),
     /// The state at this revision.
     At(Revision),
@@ -133,21 +133,23 @@ impl Line {
     }
 }
 
-/// Watches for deleted or expired keys after a revision. Returns `None` if the history since then is compacted.
-pub(crate) async fn watch_end(watch: Watch<'_>, from: Revision) -> Result<Option<Watcher>, Error> {
+/// Watches for keys that are deleted or expire after a revision.
+pub(super) async fn ends(watch: Watch<'_>, since: Revision) -> Result<Watcher, Error> {
     let watch = watch.kinds(&[ChangeKind::Delete, ChangeKind::Expire]);
-    match watch.from_revision(from).await {
-        Ok(watcher) => Ok(Some(watcher)),
-        Err(error) if error.kind() == ErrorKind::Compacted => Ok(None),
-        Err(error) => Err(error),
-    }
+    watch.from_revision(since.next()).await
 }
 
-/// Waits until a watch reports that a key has ended, or that the queue must be read again.
-pub(crate) async fn end(watcher: &mut Watcher) -> Result<(), Error> {
-    match watcher.next().await {
-        Some(Err(error)) if error.kind() != ErrorKind::Compacted => Err(error),
-        Some(_) | None => Ok(()),
+/// Waits until a key ends after a revision, or until it must be read again because the history is compacted.
+pub(super) async fn end_of(concord: &Concord, key: &[u8], since: Revision) -> Result<(), Error> {
+    let ended = async {
+        let mut watcher = concord
+            .patiently(|| ends(concord.watch().key(key), since))
+            .await?;
+        watcher.next().await.transpose()
+    };
+    match ended.await {
+        Err(error) if error.kind() != ErrorKind::Compacted => Err(error),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 
@@ -183,7 +185,12 @@ impl<T: Clone + PartialEq> Observer<T> {
     async fn next(&mut self) -> Result<T, Error> {
         loop {
             match &mut self.following {
-                None => self.following = begin(&self.concord, &self.place).await?,
+                None if self.reported.is_none() => self.following = begin(&self.concord, &self.place).await?,
+                // A stream that has started outlasts an outage, as its watch does.
+                None => {
+                    let (concord, place) = (&self.concord, &self.place);
+                    self.following = concord.through_outages(|| begin(concord, place)).await?;
+                }
                 Some((line, watcher)) => match watcher.next().await {
                     Some(Ok(batch)) => {
                         for event in batch.events {

@@ -68,6 +68,16 @@ impl Lock {
         within(patience, self.acquire()).await
     }
 
+    /// Acquires a free lock even if `patience` is zero or the network is slow, and waits for a held one up to this time.
+    ///
+    /// # Errors
+    ///
+    /// `condition_failed` if the lock was not free in time, with the lease of its holder in the detail `holder` and
+    /// its token in `token`; otherwise those of [`Lock::acquire`].
+    pub async fn acquire_or_fail(&self, patience: Duration) -> Result<Guard, Error> {
+        self.application.take_alone(patience).await.map(Guard::new)
+    }
+
     /// Acquires the lock if no other client holds it or waits for it. Errors are those of [`Lock::acquire`].
     pub async fn try_acquire(&self) -> Result<Option<Guard>, Error> {
         Ok(self.application.try_alone().await?.map(Guard::new))

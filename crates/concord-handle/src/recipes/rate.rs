@@ -21,7 +21,6 @@ use std::time::Duration;
 use concord_core::ids::{Revision, Timestamp};
 use tokio::time::Instant;
 
-use super::claim::is_passing;
 use super::name::{Kind, Place};
 use crate::concord::Concord;
 use crate::error::{Error, ErrorKind};
@@ -152,8 +151,8 @@ enum Attempt {
 }
 
 impl RateLimiter {
-    /// Takes `permits` permits, or none. A grant usually needs one round of consensus. A denial needs none: this node
-    /// decides from the state that it has applied.
+    /// Takes `permits` permits, or none. A grant usually needs one round of consensus. A denial needs none: an
+    /// embedded node decides from the state that it has applied, and a remote handle from one read.
     ///
     /// # Errors
     ///
@@ -176,7 +175,11 @@ impl RateLimiter {
             }
             match self.attempt(&name, bucket, missing).await? {
                 Attempt::Taken { from, at } => {
-                    let fresh = self.look(&name, Some(at)).await?;
+                    let fresh = self.look(&name, Some(at)).await.map_err(|error| {
+                        let message =
+                            format!("the permits were taken, but the grant is not confirmed: {error}");
+                        Error::new(ErrorKind::OutcomeUnknown, message)
+                    })?;
                     // While no key or lease can expire, the clock stands still until the next write. A decision based
                     // on such a clock has taken permits that the bucket would have regained since then.
                     let idle = self.rate.tick(fresh.now).saturating_sub(from);
@@ -209,7 +212,7 @@ impl RateLimiter {
                 Ok(Decision::Denied { retry_after }) => {
                     tokio::time::sleep(retry_after.max(Duration::from_millis(1))).await;
                 }
-                Err(error) if is_passing(&error) && !error.may_have_written() => {
+                Err(error) if self.concord.is_passing(&error) && !error.may_have_written() => {
                     tokio::time::sleep(RECIPE_RETRY_PAUSE).await;
                 }
                 Err(error) => return Err(error),
@@ -228,10 +231,12 @@ impl RateLimiter {
     }
 
     async fn look(&self, name: &str, since: Option<Revision>) -> Result<Bucket, Error> {
-        let get = self.concord.get(name).eventual();
+        let get = self.concord.get(name);
         let found = match since {
-            Some(revision) => get.min_revision(revision).await?,
-            None => get.await?,
+            Some(revision) => get.eventual().min_revision(revision).await?,
+            // The clock of a server that is cut off stands still. It would deny permits that the others can grant.
+            None if self.concord.is_remote() => get.await?,
+            None => get.eventual().await?,
         };
         let full_at = match found.as_ref() {
             None => Some(0),

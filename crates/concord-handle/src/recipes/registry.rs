@@ -17,13 +17,13 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::claim::{OwnLease, abandon, is_passing, patiently};
+use super::claim::{OwnLease, abandon};
 use super::guard::Fence;
 use super::line::{self, Holder, Line};
 use super::name::{Home, Kind, Place, check_name};
 use crate::concord::{Concord, HeldLease, IntoValue};
 use crate::error::{Error, ErrorKind};
-use crate::limits::{RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT};
+use crate::limits::{RECIPE_LOOK_PAUSE, RECIPE_TTL_DEFAULT};
 use crate::txn::{Transacted, key};
 
 impl Concord {
@@ -210,9 +210,6 @@ impl Registry {
     }
 }
 
-/// The pause between two looks at an entry while the node has no free watch.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
-
 /// The permissions that an instance needs for its key, if it does not replace an existing one.
 const REGISTER: Permissions = Permissions::of(&[Permission::Read, Permission::Write]);
 
@@ -311,7 +308,7 @@ impl Entry {
                         Some(_) => from = found.revision.next(),
                     }
                     if error.kind() == ErrorKind::Overloaded {
-                        tokio::time::sleep(LOOK_PAUSE).await;
+                        tokio::time::sleep(RECIPE_LOOK_PAUSE).await;
                     }
                     continue;
                 }
@@ -416,6 +413,14 @@ impl Registration {
         })
     }
 
+    /// Returns the lease that keeps the instance registered, or `None` while it is not registered.
+    pub fn lease(&self) -> Option<LeaseId> {
+        match *self.state.borrow() {
+            RegistrationState::Registered { lease, .. } => Some(lease),
+            RegistrationState::Expired | RegistrationState::Ended => None,
+        }
+    }
+
     /// Changes the value that others see for the instance.
     ///
     /// # Errors
@@ -446,7 +451,7 @@ impl Registration {
     }
 
     /// Waits until the registration has ended permanently: another client has removed or replaced the instance, or
-    /// this node has stopped.
+    /// the handle was shut down.
     pub async fn ended(&self) {
         let mut state = self.state.clone();
         // An error means that the background task has ended.
@@ -505,7 +510,7 @@ async fn keep(
 ) {
     loop {
         // While the cluster does not answer, the registration has not ended.
-        let ended = patiently(|| entry.ended(&held, token)).await;
+        let ended = entry.concord.patiently(|| entry.ended(&held, token)).await;
         let has_expired = ended.unwrap_or_default();
         // The lease has no key any more. Revoking it avoids an unused lease until it expires.
         held.revoke().await.ok();
@@ -514,21 +519,13 @@ async fn keep(
             return;
         }
         state.send_replace(RegistrationState::Expired);
-        (held, token) = loop {
-            let value = value.lock().clone();
-            match entry.renew(&value).await {
-                Ok(Some(renewed)) => break renewed,
-                Err(error) if is_passing(&error) => {
-                    tracing::debug!(%error, key = %entry.key, "cannot register again now, trying again");
-                    tokio::time::sleep(RECIPE_RETRY_PAUSE).await;
-                }
-                // Another process has registered the instance, or no registration is possible any more.
-                Ok(None) | Err(_) => {
-                    state.send_replace(RegistrationState::Ended);
-                    return;
-                }
-            }
+        let value = value.lock().clone();
+        // Otherwise another process has registered the instance, or no registration is possible any more.
+        let Ok(Some(renewed)) = entry.concord.patiently(|| entry.renew(&value)).await else {
+            state.send_replace(RegistrationState::Ended);
+            return;
         };
+        (held, token) = renewed;
         let lease = held.id();
         state.send_replace(RegistrationState::Registered { lease, token });
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::claim::{Application, Blocker, wait_in_line};
+use super::claim::{Application, behind, wait_in_line};
 use super::guard::{Guard, applies, within};
 use super::line::Holder;
 use super::name::{Kind, Place};
@@ -57,13 +57,9 @@ impl RwLock {
     /// Those of [`Lock::acquire`](super::Lock::acquire).
     pub async fn read(&self) -> Result<Guard, Error> {
         let application = self.in_role(READER);
-        let last_writer = |earlier: &[Holder]| earlier.iter().rposition(is_writer);
         let claim = wait_in_line(
             || application.enter(),
-            |earlier| {
-                let writer = earlier.get(last_writer(earlier)?)?;
-                Some(Blocker::One(writer))
-            },
+            |earlier| behind(earlier.iter().rfind(|holder| is_writer(holder))),
         );
         claim.await.map(Guard::new)
     }

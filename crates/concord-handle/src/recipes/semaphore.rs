@@ -1,12 +1,12 @@
 //! The semaphore: a fixed number of permits, granted in the order of requests.
 
-use std::collections::HashMap;
 use std::time::Duration;
 
-use super::claim::{Application, Blocker, Claim, wait_in_line};
+use super::claim::{Application, Claim, wait_in_line};
 use super::guard::{Guard, applies, within};
 use super::line::Holder;
 use super::name::{Kind, Place};
+use super::queue::Standing;
 use crate::concord::Concord;
 use crate::error::{Error, ErrorKind};
 use crate::txn::key;
@@ -57,8 +57,20 @@ impl Semaphore {
     /// has another number of permits, which is in the detail `permits`; otherwise those of
     /// [`Lock::acquire`](super::Lock::acquire).
     pub async fn acquire(&self, count: u64) -> Result<Guard, Error> {
-        let claim = wait_in_line(|| self.enter(count), |earlier| self.blocker(earlier, count));
-        claim.await.map(Guard::new)
+        self.check(count)?;
+        let prefix = self.application.place.clone()?.prefix();
+        let standing = |earlier: &[Holder]| match self.missing(earlier, count) {
+            0 => Standing::First,
+            missing => Standing::Short {
+                prefix: prefix.clone(),
+                held: earlier
+                    .iter()
+                    .map(|one| (one.key.clone(), permits_of(one)))
+                    .collect(),
+                missing,
+            },
+        };
+        wait_in_line(|| self.enter(count), standing).await.map(Guard::new)
     }
 
     /// Does the same as [`Semaphore::acquire`] for up to this time. Returns `None` if the permits were not free in
@@ -78,13 +90,13 @@ impl Semaphore {
     /// Those of [`Semaphore::acquire`].
     pub async fn try_acquire(&self, count: u64) -> Result<Option<Guard>, Error> {
         // Reading the queue costs less than a place in it that is given up again.
-        if self.blocker(&self.line().await?, count).is_some() {
+        if self.missing(&self.line().await?, count) > 0 {
             self.check(count)?;
             return Ok(None);
         }
         let claim = self.enter(count).await?;
         let earlier = claim.earlier().await?;
-        if self.blocker(&earlier, count).is_some() {
+        if self.missing(&earlier, count) > 0 {
             claim.release().await?;
             return Ok(None);
         }
@@ -141,16 +153,9 @@ impl Semaphore {
     }
 
     /// Returns how many permits earlier clients must release until `count` are free.
-    fn blocker<'a>(&self, earlier: &'a [Holder], count: u64) -> Option<Blocker<'a>> {
-        let held: HashMap<_, _> = earlier
-            .iter()
-            .map(|holder| (&holder.key, permits_of(holder)))
-            .collect();
-        let taken = held
-            .values()
-            .fold(count, |sum, permits| sum.saturating_add(*permits));
-        let missing = taken.saturating_sub(self.permits);
-        (missing > 0).then_some(Blocker::Some(held, missing))
+    fn missing(&self, earlier: &[Holder], count: u64) -> u64 {
+        let taken = earlier.iter().map(permits_of).fold(count, u64::saturating_add);
+        taken.saturating_sub(self.permits)
     }
 }
 
