@@ -9,13 +9,12 @@ use concord_auth::Read;
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::view::Direction;
 use concord_core::{Key, KeyRange, ReadView, Record, Value};
+use concord_kv::interface::recipes::{Standing, detached, wait_for_turn};
 use concord_kv::interface::{AuthorizedView, ReadPlan, blocking};
 use concord_kv::read::ReadConsistency;
 use concord_kv::txn::{Transaction, key as one, prefix};
-use concord_kv::watch::ChangeKind;
-use concord_kv::{Concord, Error, ErrorKind, Watcher};
+use concord_kv::{Concord, Error};
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
 use crate::error::status;
@@ -41,17 +40,6 @@ pub(crate) struct Turn {
     is_kept: bool,
 }
 
-/// The state of a queue for one of its keys.
-#[derive(Debug, PartialEq, Eq)]
-enum Line {
-    /// The key was created first.
-    First,
-    /// The key follows this one.
-    After(Key),
-    /// The key does not exist any more.
-    Lost,
-}
-
 impl Turn {
     /// Adds a key with this value to the queue for `name`, or finds the one that the lease already has there.
     ///
@@ -62,13 +50,8 @@ impl Turn {
         lease: i64,
         value: Value,
     ) -> Result<Self, Status> {
-        let (sender, receiver) = oneshot::channel();
-        tokio::spawn(carried(async move {
-            // If the receiver is gone, this drops the key.
-            drop(sender.send(enter(concord, &name, lease, value).await));
-        }));
-        let gone = |_| Status::unavailable("the runtime is shutting down");
-        receiver.await.map_err(gone)?
+        let entered = detached(async move { enter(concord, &name, lease, value).await });
+        entered.await.map_err(|error| status(&error))?
     }
 
     /// Waits until this key has its turn. Returns a revision at which it has, or `None` if the key was lost.
@@ -76,47 +59,24 @@ impl Turn {
         if self.has_turn.is_some() {
             return Ok(self.has_turn);
         }
-        loop {
-            let seen = look(&self.concord, &self.keys)
-                .await
-                .map_err(|error| status(&error))?;
-            let revision = seen.view().revision();
+        let stand = |_| async move {
+            let seen = look(&self.concord, &self.keys).await?;
             let (keys, key, created) = (self.keys.clone(), self.key.clone(), self.created);
-            let line = blocking(move || Line::of(seen.view(), &keys, &key, created)).await;
-            match line.map_err(|error| status(&error))? {
-                Line::First => return Ok(Some(revision)),
-                Line::Lost => return Ok(None),
-                Line::After(earlier) => self
-                    .end_of(&earlier, revision)
-                    .await
-                    .map_err(|error| status(&error))?,
-            }
-        }
+            blocking(move || {
+                (
+                    standing(seen.view(), &keys, &key, created),
+                    seen.view().revision(),
+                )
+            })
+            .await
+        };
+        let turn = wait_for_turn(&self.concord, &self.key, self.created, stand).await;
+        turn.map_err(|error| status(&error))
     }
 
     /// Leaves the key in the queue. The client is responsible for it from now on.
     pub(crate) fn keep(&mut self) {
         self.is_kept = true;
-    }
-
-    /// Waits for the end of an earlier key, or of this one.
-    async fn end_of(&self, earlier: &Key, since: Revision) -> Result<(), Error> {
-        let ended = async {
-            let mut own = ends(&self.concord, &self.key, since).await?;
-            let mut earlier = ends(&self.concord, earlier, since).await?;
-            let ended = tokio::select! {
-                biased;
-                // Without its own key, the client does not need to wait for the others.
-                ended = own.next() => ended,
-                ended = earlier.next() => ended,
-            };
-            ended.transpose()
-        };
-        match ended.await {
-            Err(error) if error.kind() != ErrorKind::Compacted => Err(error),
-            // After a compaction, the queue is read again.
-            Ok(_) | Err(_) => Ok(()),
-        }
     }
 }
 
@@ -139,23 +99,19 @@ impl Drop for Turn {
     }
 }
 
-impl Line {
-    /// Returns the place of `key`, which was created at `created`.
-    fn of(view: &ReadView, keys: &KeyRange, key: &Key, created: Revision) -> Self {
-        if view
-            .get(key.as_bytes())
-            .is_none_or(|own| own.create_revision() != created)
-        {
-            return Self::Lost;
-        }
-        let earlier = view.records(keys, Direction::Ascending);
-        let earlier = earlier.filter(|record| record.create_revision() < created);
-        let last = earlier.max_by_key(|record| record.create_revision());
-        match last.and_then(|last| Key::copy_of(last.key()).ok()) {
-            Some(last) => Self::After(last),
-            None => Self::First,
-        }
+/// Returns the place of `key`, which was created at `created`.
+fn standing(view: &ReadView, keys: &KeyRange, key: &Key, created: Revision) -> Standing {
+    if view
+        .get(key.as_bytes())
+        .is_none_or(|own| own.create_revision() != created)
+    {
+        return Standing::Lost;
     }
+    let earlier = view.records(keys, Direction::Ascending);
+    let earlier = earlier.filter(|record| record.create_revision() < created);
+    let last = earlier.max_by_key(|record| record.create_revision());
+    let last = last.and_then(|last| Key::copy_of(last.key()).ok());
+    last.map_or(Standing::First, Standing::Behind)
 }
 
 /// Returns the range of the keys for a name.
@@ -224,13 +180,4 @@ async fn enter(concord: Concord, name: &[u8], lease: i64, value: Value) -> Resul
         has_turn: done.succeeded.then_some(done.revision),
         is_kept: false,
     })
-}
-
-/// Watches for the end of a key after a revision.
-async fn ends(concord: &Concord, key: &Key, since: Revision) -> Result<Watcher, Error> {
-    let watch = concord
-        .watch()
-        .key(key)
-        .kinds(&[ChangeKind::Delete, ChangeKind::Expire]);
-    watch.from_revision(since.next()).whole().eventual().await
 }

@@ -197,7 +197,7 @@ pub(crate) async fn take(app: &App, kind: Kind, name: String, wish: Wish) -> Api
     // With a lease, a retry gets the same answer anyway.
     if let Some(key) = wish.idempotency.0.filter(|_| application.lease.is_none()) {
         let Some((lease, token)) = named::take(&app.concord, application.clone(), &key, wait).await? else {
-            return Err(held_by_another(&application, &name).await?.into());
+            return Err(application.held_by_another().await.into());
         };
         return granted(app, &application, &name, (lease, token), !wait.is_zero()).await;
     }
@@ -207,7 +207,7 @@ pub(crate) async fn take(app: &App, kind: Kind, name: String, wish: Wish) -> Api
         within(wait, application.wait_alone()).await?
     };
     let Some(claim) = claim else {
-        return Err(held_by_another(&application, &name).await?.into());
+        return Err(application.held_by_another().await.into());
     };
     let renews = application.lease.is_none() && !wait.is_zero();
     // If this fails, the claim leaves the queue, because the caller does not learn that it holds the name.
@@ -231,17 +231,6 @@ async fn granted(
         leased = app.concord.lease_keep_alive(lease).await?;
     }
     ok(held_body(name, &holder, leased), token)
-}
-
-async fn held_by_another(application: &Application, name: &str) -> Result<Error, Error> {
-    let message = format!("`{name}` is held by another client");
-    let error = Error::new(ErrorKind::ConditionFailed, message);
-    Ok(match application.line().await?.into_first() {
-        Some(holder) => error
-            .with("holder", holder.lease.get())
-            .with("token", holder.token.get()),
-        None => error,
-    })
 }
 
 /// Returns the holder or waiting client with this lease, and the state of the lease.

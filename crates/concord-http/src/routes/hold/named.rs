@@ -11,13 +11,10 @@ use std::time::Duration;
 use axum::http::HeaderValue;
 use concord_core::ids::{LeaseId, Revision};
 use concord_kv::interface::recipes::{Application, within};
-use concord_kv::limits::LEASE_PATIENCE_MIN;
+use concord_kv::lease::HeldLease;
 use concord_kv::txn::key;
 use concord_kv::{Concord, Error, ErrorKind};
 use sha2::{Digest as _, Sha256};
-
-/// The number of renewals in the time to live of a lease.
-const RENEWALS: u32 = 3;
 
 /// Returns the lease and the fencing token if the request holds the name within `wait`.
 pub(super) async fn take(
@@ -79,14 +76,14 @@ async fn acquire(
     wait: Duration,
 ) -> Result<Option<Revision>, Error> {
     // An earlier copy may have granted the lease a while ago.
-    concord.lease_keep_alive(lease).await?;
+    let held = concord.hold_lease(lease).await?;
     if wait.is_zero() {
         return Ok(application.try_alone().await?.map(|claim| claim.token()));
     }
     let claim = tokio::select! {
         biased; // an acquired name counts, also if the lease is lost at the same moment
         claim = within(wait, application.wait_alone()) => claim?,
-        ended = renew(concord, lease, application.ttl) => return Err(ended),
+        ended = ended(&held) => return Err(ended),
     };
     match claim {
         Some(claim) => Ok(Some(claim.token())),
@@ -94,14 +91,11 @@ async fn acquire(
     }
 }
 
-/// Renews the lease until it has ended.
-async fn renew(concord: &Concord, lease: LeaseId, ttl: Duration) -> Error {
+/// Waits until the lease has ended, or the node no longer renews it.
+async fn ended(lease: &HeldLease) -> Error {
     loop {
-        tokio::time::sleep((ttl / RENEWALS).max(LEASE_PATIENCE_MIN)).await;
-        match concord.lease_keep_alive(lease).await {
-            Err(error) if error.kind() == ErrorKind::LeaseNotFound => return error,
-            // After any other error, the next renewal may succeed.
-            Ok(_) | Err(_) => {}
+        if let Err(error) = lease.renewed().await {
+            return error;
         }
     }
 }
