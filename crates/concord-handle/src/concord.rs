@@ -176,6 +176,11 @@ impl Concord {
         by_backend!(self, local => local.running().is_stopped(), remote => remote.calls.is_closed())
     }
 
+    /// Returns whether the handle uses remote servers.
+    pub(crate) fn is_remote(&self) -> bool {
+        by_backend!(self, _ => false, _ => true)
+    }
+
     /// Returns random bytes for an id.
     pub(crate) fn random<const SIZE: usize>(&self) -> Result<[u8; SIZE], Error> {
         by_backend!(self, _ => concord_node::service::random().map(|bytes| *bytes), remote => remote.calls.random())

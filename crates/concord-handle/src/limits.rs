@@ -24,6 +24,9 @@ pub const RECIPE_TTL_DEFAULT: Duration = Duration::from_secs(10);
 /// The pause before a recipe retries a request.
 pub const RECIPE_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
+/// The pause between two reads of a key that a recipe cannot watch, for example because the node has too many watches.
+pub const RECIPE_LOOK_PAUSE: Duration = Duration::from_secs(1);
+
 /// The number of possible states of a rate limiter's bucket for which one attempt is prepared.
 pub const RATE_STEPS_MAX: u64 = 100;
 

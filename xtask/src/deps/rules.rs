@@ -47,6 +47,7 @@ const OURS: [(&str, &[&str]); 26] = [
         &[
             "concord-api",
             "concord-core",
+            "concord-query",
             "concord-value",
             "concord-handle",
             "concord-remote",
