@@ -18,33 +18,21 @@ pub(crate) fn fmt() -> Result<(), Failure> {
     shell::run(&mut shell::cargo(&["fmt", "--all", "--check"]))
 }
 
-/// Checks that there are no warnings: in the whole workspace with the feature `s3`, then in the embedded build without it.
+/// Checks that there are no warnings: in the whole workspace with the feature `s3`, in the build that is only embedded,
+/// and in the one that is only remote.
 pub(crate) fn clippy() -> Result<(), Failure> {
     if !is_available("clippy", "clippy")? {
         return Ok(());
     }
-    shell::run(&mut shell::cargo(&[
-        "clippy",
-        "--locked",
-        "--workspace",
-        "--all-targets",
-        "--features=concord-server/s3",
-        "--quiet",
-        "--",
-        "--deny",
-        "warnings",
-    ]))?;
-    shell::run(&mut shell::cargo(&[
-        "clippy",
-        "--locked",
-        "--package",
-        "concord-server",
-        "--no-default-features",
-        "--quiet",
-        "--",
-        "--deny",
-        "warnings",
-    ]))
+    let builds: [&[&str]; 3] = [
+        &["--workspace", "--all-targets", "--features=concord-server/s3"],
+        &["--package=concord-server", "--no-default-features"],
+        &["--package=concord-handle"],
+    ];
+    builds.into_iter().try_for_each(|build| {
+        let mut clippy = shell::cargo(&["clippy", "--locked", "--quiet"]);
+        shell::run(clippy.args(build).args(["--", "--deny", "warnings"]))
+    })
 }
 
 /// Returns whether a cargo component is installed. A missing one is an error only in CI, so that new developers can

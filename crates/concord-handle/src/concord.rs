@@ -54,11 +54,9 @@ use std::time::Duration;
 use concord_core::ids::Revision;
 
 pub use self::bulk::{DeleteMany, GetMany, Item, PutMany, TouchMany};
-#[cfg(feature = "embedded")]
 pub use self::condition::predicate;
 pub use self::condition::{Conditional, Only};
 pub use self::convert::IntoValue;
-#[cfg(feature = "embedded")]
 pub use self::convert::ttl_millis;
 pub use self::index::{
     CreateIndex, DropIndex, GetIndex, IndexValue, ListIndexes, Lookup, LookupPage, Reindex,

@@ -5,25 +5,28 @@
 //!                                                 shutdown: drain ─▶ Server::shutdown ─▶ the node stops
 //! ```
 //!
-//! An interface sends requests to a node on behalf of a [`Caller`]: see `Concord::on_behalf_of`. Names in this module
+//! An interface sends requests to a node on behalf of a `Caller`: see `Concord::on_behalf_of`. Names in this module
 //! may change in any release.
 
 pub use concord_core::error::RETRY_AFTER_MS;
 pub use concord_core::options::ReadPlan;
-pub use concord_node::authorizer::{Caller, unauthorized};
-pub use concord_node::backup::in_words as storage_in_words;
-pub use concord_node::compression::blocking;
-pub use concord_node::interface::{
-    Bound, Interface, Running, Server, certificate_warnings, check_root_token,
-};
-pub use concord_node::metrics::{
-    Largest, OTHERS, Operation, Process, Requests, TenantRequests, counting_place,
-};
-pub use concord_node::not_found::key_not_found;
-pub use concord_node::service::{AuthorizedView, Service, batch_too_large, random};
-pub use concord_node::{LocalNode, WeakNode as WeakConcord, room};
 
-pub use crate::concord::{Answered, answer_call, predicate, ttl_millis};
+#[cfg(feature = "embedded")]
+pub use concord_node::{
+    LocalNode, WeakNode as WeakConcord,
+    authorizer::{Caller, unauthorized},
+    backup::in_words as storage_in_words,
+    compression::blocking,
+    interface::{Bound, Interface, Running, Server, certificate_warnings, check_root_token},
+    metrics::{Largest, OTHERS, Operation, Process, Requests, TenantRequests, counting_place},
+    not_found::key_not_found,
+    room,
+    service::{AuthorizedView, Service, batch_too_large, random},
+};
+
+#[cfg(feature = "embedded")]
+pub use crate::concord::{Answered, answer_call};
+pub use crate::concord::{predicate, ttl_millis};
 
 /// The parts of recipes that interfaces use.
 pub mod recipes {

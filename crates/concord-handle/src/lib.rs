@@ -32,7 +32,6 @@ pub mod recipes;
 pub mod audit;
 #[cfg(feature = "embedded")]
 pub mod backup;
-#[cfg(feature = "embedded")]
 pub mod interface;
 #[cfg(feature = "testing")]
 pub mod testing;
