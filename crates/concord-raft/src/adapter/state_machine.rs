@@ -371,6 +371,7 @@ impl<M: Machine> StateMachine<M> {
         let Some(bare) = M::without_data(&published.view) else {
             return;
         };
+        self.builders.release().await;
         tracing::info!(
             "releasing the current state to make room for a snapshot: reads wait until it is loaded"
         );
@@ -414,7 +415,7 @@ impl<M: Machine> StateMachine<M> {
         (burst.entries, burst.bytes) = (0, 0);
         if !self.builders.is_empty() {
             let cut = self.cut();
-            self.builders.update(&cut);
+            self.builders.update(Some(&cut));
         }
     }
 

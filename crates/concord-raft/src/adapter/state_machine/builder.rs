@@ -7,6 +7,7 @@ use std::time::Duration;
 use concord_core::machine::Machine;
 use openraft::RaftSnapshotBuilder;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{Built, Files, RETRY, with_meta};
@@ -29,34 +30,51 @@ pub(super) struct Cut<V> {
     pub(super) covers: u64,
 }
 
+/// The newest state, as a builder has it. `None` while a snapshot from the leader replaces it.
+type Newest<V> = Mutex<Option<Cut<V>>>;
+
 /// The builders that exist. Each gets the newest state, in case it must start again.
-pub(super) struct Builders<V>(Vec<Weak<Mutex<Cut<V>>>>);
+pub(super) struct Builders<V> {
+    all: Vec<Weak<Newest<V>>>,
+    /// Has a receiver for each attempt that has not ended.
+    attempts: watch::Sender<()>,
+}
 
 impl<V: Clone> Builders<V> {
-    pub(super) const fn new() -> Self {
-        Self(Vec::new())
+    pub(super) fn new() -> Self {
+        Self {
+            all: Vec::new(),
+            attempts: watch::Sender::new(()),
+        }
     }
 
     pub(super) const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all.is_empty()
     }
 
     /// Passes the newest state to the builders, and forgets those that have ended.
-    pub(super) fn update(&mut self, cut: &Cut<V>) {
-        self.0.retain(|newest| {
+    pub(super) fn update(&mut self, cut: Option<&Cut<V>>) {
+        self.all.retain(|newest| {
             let newest = newest.upgrade();
-            newest.map(|newest| *newest.lock() = cut.clone()).is_some()
+            newest.map(|newest| *newest.lock() = cut.cloned()).is_some()
         });
+    }
+
+    /// Waits until no builder keeps the state in memory. No further attempt begins before the next update.
+    pub(super) async fn release(&mut self) {
+        self.update(None);
+        self.attempts.closed().await;
     }
 }
 
 /// Writes a snapshot. It does not keep the view that it writes, so the state machine can release the written part.
 pub(crate) struct SnapshotBuilder<M: Machine> {
     /// The state for the first attempt.
-    first: Option<Cut<M::View>>,
+    first: Option<(Cut<M::View>, watch::Receiver<()>)>,
     /// The state for a later attempt. The data that did not fit may have been deleted meanwhile, which is how space
     /// becomes available.
-    newest: Arc<Mutex<Cut<M::View>>>,
+    newest: Arc<Newest<M::View>>,
+    attempts: watch::Sender<()>,
     backlog: Arc<Backlog>,
     files: Files,
 }
@@ -67,7 +85,7 @@ impl<M: Machine> RaftSnapshotBuilder<TypeConfig<M>> for SnapshotBuilder<M> {
     async fn build_snapshot(&mut self) -> Result<Built, io::Error> {
         loop {
             let began = Instant::now();
-            let Cut { view, meta, covers } = self.first.take().unwrap_or_else(|| self.newest.lock().clone());
+            let (Cut { view, meta, covers }, attempt) = self.next_attempt().await?;
             let header = SnapshotHeader {
                 cluster_id: self.files.cluster_id(),
                 last_log_id: meta.last_log_id,
@@ -75,7 +93,9 @@ impl<M: Machine> RaftSnapshotBuilder<TypeConfig<M>> for SnapshotBuilder<M> {
             };
             let store = self.files.store.clone();
             let work = move || build::<M>(&store, header, view);
-            match self.files.blocking.run_standing_back(work).await {
+            let built = self.files.blocking.run_standing_back(work).await;
+            drop(attempt);
+            match built {
                 Ok(file) => {
                     self.note(&file, meta.last_log_id, covers, began.elapsed());
                     return Ok(with_meta(file));
@@ -98,14 +118,32 @@ impl<M: Machine> SnapshotBuilder<M> {
         backlog: Arc<Backlog>,
         files: Files,
     ) -> Self {
-        let newest = Arc::new(Mutex::new(cut.clone()));
-        builders.0.retain(|other| other.strong_count() > 0);
-        builders.0.push(Arc::downgrade(&newest));
+        let newest = Arc::new(Mutex::new(Some(cut.clone())));
+        builders.all.retain(|other| other.strong_count() > 0);
+        builders.all.push(Arc::downgrade(&newest));
         Self {
-            first: Some(cut),
+            first: Some((cut, builders.attempts.subscribe())),
             newest,
+            attempts: builders.attempts.clone(),
             backlog,
             files,
+        }
+    }
+
+    /// Returns the state for an attempt, and the receiver that shows the attempt to [`Builders::release`].
+    async fn next_attempt(&mut self) -> Result<(Cut<M::View>, watch::Receiver<()>), io::Error> {
+        if let Some(first) = self.first.take() {
+            return Ok(first);
+        }
+        loop {
+            let attempt = self.attempts.subscribe();
+            if let Some(cut) = self.newest.lock().clone() {
+                return Ok((cut, attempt));
+            }
+            drop(attempt);
+            if let Ok(reason) = tokio::time::timeout(RETRY, self.files.stop.stopped()).await {
+                return Err(io::Error::other(reason.to_string()));
+            }
         }
     }
 

@@ -249,6 +249,25 @@ async fn a_machine_that_was_read_before_is_installed_at_once() {
     assert_eq!(two.views.load().applied, LogIndex::new(1));
 }
 
+/// The builder keeps the state in memory, so the snapshot from the leader would not fit beside it.
+#[tokio::test]
+async fn the_state_is_released_after_its_snapshot_is_written() {
+    let Bench {
+        mut machine, views, ..
+    } = bench();
+    apply(&mut machine, vec![membership(0, &[1]), opening(1)])
+        .await
+        .unwrap();
+    let mut builder = machine.builder();
+    let mut releasing = std::pin::pin!(machine.release_state());
+    assert!(futures::FutureExt::now_or_never(&mut releasing).is_none());
+    assert!(Store::has_data(&views.load().view));
+    let built = builder.build_snapshot().await.unwrap();
+    assert_eq!(built.meta.last_log_id.map(|last| last.index), Some(1));
+    releasing.await;
+    assert!(!Store::has_data(&views.load().view));
+}
+
 #[tokio::test]
 async fn removed_members_are_recorded() {
     let mut bench = bench();
