@@ -231,6 +231,14 @@ pub(crate) enum UnderCluster {
     Status(ClientArgs),
     /// List the members of the cluster.
     Members(ClientArgs),
+    /// Remove all members permanently, except those at these peer addresses. Run it before you stop their nodes.
+    Keep {
+        /// The peer addresses of the members that stay, as `concord members` shows them.
+        #[arg(required = true)]
+        addresses: Vec<String>,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     #[command(flatten)]
     Change(ClusterCommand),
     #[command(flatten)]

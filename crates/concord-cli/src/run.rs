@@ -211,6 +211,7 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
         Command::Whoami(_) => access::whoami(s).await,
         Command::CanI(args) => access::can_i(s, &args).await,
         Command::ExplainAccess(args) => access::explain(s, &args).await,
+        Command::Cluster(UnderCluster::Keep { addresses, .. }) => change::keep(s, &addresses).await,
         Command::Cluster(UnderCluster::Change(command)) => change::run(s, &command).await,
         Command::Backup(command) => backup::run(s, &command).await,
         Command::Start(_)
@@ -290,6 +291,7 @@ impl Command {
             Self::Registry(command) => Some(command.client_args()),
             Self::Subscription(command) => Some(command.client_args()),
             Self::Audit(command) => Some(command.client_args()),
+            Self::Cluster(UnderCluster::Keep { client, .. }) => Some(client),
             Self::Cluster(UnderCluster::Change(command)) => Some(command.client_args()),
         }
     }

@@ -1,7 +1,7 @@
 //! Liveness and readiness, for probes and load balancers.
 
 use axum::http::header::ACCESS_CONTROL_REQUEST_METHOD;
-use axum::http::{Method, Request};
+use axum::http::{Method, Request, Uri};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -56,28 +56,40 @@ pub(crate) async fn api_health(app: App) -> ApiResult {
 /// A node is ready if it has a leader with a majority, has caught up and has space on its disk. With authentication,
 /// the first token must exist too.
 #[utoipa::path(get, path = "/ready", tag = "health",
+    params(("voter" = Option<bool>, Query, description = "With `true`, a learner is not ready")),
     responses(
         (status = 200, description = "Ready", body = crate::respond::answer::Ok<ReadyAnswer>),
         (status = 503, description = "Not ready, with the reason", body = concord_api::ErrorBody)))]
-pub(crate) async fn ready(app: App) -> ApiResult {
-    readiness(&app)
+pub(crate) async fn ready(app: App, uri: Uri) -> ApiResult {
+    readiness(&app, &uri)
 }
 
 /// The same as `/ready`.
 #[utoipa::path(get, path = "/api/v1/ready", tag = "health",
+    params(("voter" = Option<bool>, Query, description = "With `true`, a learner is not ready")),
     responses(
         (status = 200, description = "Ready", body = crate::respond::answer::Ok<ReadyAnswer>),
         (status = 503, description = "Not ready, with the reason", body = concord_api::ErrorBody)))]
-pub(crate) async fn api_ready(app: App) -> ApiResult {
-    readiness(&app)
+pub(crate) async fn api_ready(app: App, uri: Uri) -> ApiResult {
+    readiness(&app, &uri)
 }
 
 fn alive(app: &App) -> ApiResult {
     ok(HealthAnswer { health: "alive" }, app.concord.revision())
 }
 
-fn readiness(app: &App) -> ApiResult {
-    match app.concord.readiness().reason() {
+/// Other parameters are ignored, because probes add their own.
+fn readiness(app: &App, uri: &Uri) -> ApiResult {
+    let status = app.concord.service().node().status();
+    let must_vote = uri
+        .query()
+        .is_some_and(|query| query.split('&').any(|part| part == "voter=true"));
+    let votes = status
+        .members
+        .iter()
+        .any(|member| member.node_id == status.node_id && member.voter);
+    let is_learner = (must_vote && !votes).then(|| "this node is not a voter yet".to_owned());
+    match app.concord.readiness_of(&status).reason().or(is_learner) {
         None => ok(ReadyAnswer { ready: true }, app.concord.revision()),
         Some(reason) => {
             Err(ApiError::new(ErrorKind::NotReady, format!("not ready: {reason}")).with("reason", reason))

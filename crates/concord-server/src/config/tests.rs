@@ -599,7 +599,9 @@ fn the_files_of_a_deployment_name_settings_that_exist() {
     let files = [
         include_str!("../../../../deploy/docker/Dockerfile"),
         include_str!("../../../../deploy/compose/compose.yaml"),
-        include_str!("../../../../deploy/kubernetes/concord.yaml"),
+        include_str!("../../../../deploy/helm/concord/templates/_settings.tpl"),
+        include_str!("../../../../deploy/helm/concord/templates/statefulset.yaml"),
+        include_str!("../../../../deploy/helm/concord/templates/scale-down.yaml"),
     ];
     let is_name = |c: char| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_';
     let words = files.iter().flat_map(|file| file.split(|c| !is_name(c)));

@@ -75,6 +75,34 @@ async fn a_member_that_lost_its_disk_is_refused_and_rejoins_as_a_fresh_one() {
     ledger.check(&cluster.node(4).client()).await;
 }
 
+/// The Helm chart runs this command before it deletes pods.
+#[tokio::test]
+async fn a_cluster_keeps_only_the_members_at_the_given_addresses() {
+    let _alone = alone().await;
+    let mut cluster = Cluster::start(3).await;
+    let id = cluster.leader().await % 3 + 1;
+    let address = cluster.node(id).peer.to_string();
+    let misspelled = run(cluster.node(id), &["cluster", "keep", &address, "nowhere:4100"]);
+    assert_eq!(misspelled.status.code(), Some(2));
+    assert_eq!(members(&cluster).await.len(), 3);
+    let keep = async || {
+        run(cluster.node(id), &["cluster", "keep", &address])
+            .status
+            .success()
+            .then_some(())
+    };
+    eventually("two members are removed", keep).await;
+    let (client, is_voter) = (
+        cluster.node(id).client(),
+        Request::get("/ready").query("voter", Some(true)),
+    );
+    eventually("the last member is ready as the only voter", async || {
+        client.send(&is_voter).await.ok()?;
+        (status(&client).await.ok()?["members"].as_array()?.len() == 1).then_some(())
+    })
+    .await;
+}
+
 /// Claim: a follower whose entries were purged meanwhile catches up by snapshot, under load.
 /// Method: stop it, write until snapshots have taken the place of what it lacks, start it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

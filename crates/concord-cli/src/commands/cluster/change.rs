@@ -11,6 +11,7 @@ use crate::output::plain;
 use crate::session::Session;
 use concord_client::http::Request;
 
+const MEMBERS: &str = "/api/v1/cluster/members";
 const SETTINGS: &str = "/api/v1/cluster/settings";
 const LIMIT: &str = "/api/v1/cluster/limit";
 
@@ -61,6 +62,52 @@ pub(crate) async fn run(session: &mut Session, command: &ClusterCommand) -> Resu
         }
     };
     session.out.line(done)
+}
+
+/// `concord cluster keep ADDRESS...`. An address without a member is no error, so the same command serves while a
+/// cluster grows. But then no member is removed, because the address may be misspelled.
+pub(crate) async fn keep(session: &mut Session, addresses: &[String]) -> Result<(), CliError> {
+    #[derive(serde::Deserialize)]
+    struct Members {
+        members: Vec<Member>,
+    }
+    #[derive(serde::Deserialize)]
+    struct Member {
+        node_id: u64,
+        address: String,
+        leader: bool,
+    }
+    let Members { members } = session.client.send(&Request::get(MEMBERS)).await?.data()?;
+    let (kept, mut leaving): (Vec<_>, Vec<_>) = members
+        .iter()
+        .partition(|member| addresses.contains(&member.address));
+    let unknown = addresses
+        .iter()
+        .find(|address| kept.iter().all(|member| member.address != **address));
+    if let (Some(address), false) = (unknown, leaving.is_empty()) {
+        return Err(CliError::Usage(format!(
+            "no member has the peer address {address}, so none was removed: see `concord members`"
+        )));
+    }
+    // The leader goes last, so that leadership moves only once.
+    leaving.sort_by_key(|member| member.leader);
+    for member in &leaving {
+        session
+            .client
+            .send(&Request::delete(format!("{MEMBERS}/{}", member.node_id)))
+            .await?;
+        if !session.out.is_json() {
+            session.out.line(format!(
+                "node {} at {} was removed from the cluster",
+                member.node_id, member.address
+            ))?;
+        }
+    }
+    let removed: Vec<u64> = leaving.iter().map(|member| member.node_id).collect();
+    match session.out.is_json() {
+        true => session.out.json(&json!({ "removed": removed })),
+        false => session.out.line(format!("members that stay: {}", kept.len())),
+    }
 }
 
 /// Returns the settings with the changes from `args`. A concurrent change between the read and the write
@@ -122,7 +169,6 @@ fn size(answer: &Value) -> [(&'static str, String); 6] {
 }
 
 fn request(command: &ClusterCommand) -> Request {
-    const MEMBERS: &str = "/api/v1/cluster/members";
     match command {
         ClusterCommand::Add { address, .. } => Request::post(MEMBERS).json(&json!({ "address": address })),
         ClusterCommand::Promote(member) => Request::post(format!("{MEMBERS}/{}/promote", member.node_id)),

@@ -14,7 +14,8 @@ const UNIT: &str = include_str!("../../../../../deploy/systemd/concord.service")
 const SETTINGS: &str = include_str!("../../../../../deploy/concord.toml");
 const COMPOSE: &str = include_str!("../../../../../deploy/compose/compose.yaml");
 const DOCKERFILE: &str = include_str!("../../../../../deploy/docker/Dockerfile");
-const KUBERNETES: &str = include_str!("../../../../../deploy/kubernetes/concord.yaml");
+/// The manifest that came before the chart. It has fixed node ids, and installations still use it.
+const KUBERNETES: &str = include_str!("../../testdata/kubernetes.yaml");
 const SECRET: &[u8] = b"a secret of the shipped deployments";
 
 /// The source of the settings.
