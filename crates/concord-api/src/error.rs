@@ -2,7 +2,11 @@
 
 use std::borrow::Cow;
 
-use serde::{Deserialize, Serialize};
+use concord_core::error::{Detail, Error, ErrorKind};
+use serde::ser::SerializeMap as _;
+use serde::{Deserialize, Serialize, Serializer};
+
+use crate::record::RecordBody;
 
 /// An error.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,5 +54,85 @@ impl<'a, D> ErrorBody<'a, D> {
             status: Cow::Borrowed(Self::STATUS),
             error,
         }
+    }
+}
+
+impl ErrorDetails {
+    /// Returns all details of an error: those of this type, and its further fields.
+    pub fn of(error: &Error, advice: &'static str) -> impl Serialize {
+        let common = Self {
+            may_have_written: error.may_have_written(),
+            retryable: error.kind().is_retryable(),
+            advice: advice.into(),
+        };
+        let further = Further(error);
+        AllDetails { common, further }
+    }
+
+    /// Returns the usual advice for an error. A request that has stopped early can continue.
+    pub fn advice(error: &Error) -> &'static str {
+        match error.details().any(|(name, _)| name == "cursor") {
+            true => "send the request again with this cursor to continue, or narrow it",
+            false => error.kind().advice(),
+        }
+    }
+
+    /// Returns the HTTP status of an error code.
+    pub fn http_status(kind: ErrorKind) -> u16 {
+        match kind {
+            ErrorKind::InvalidKey
+            | ErrorKind::InvalidTtl
+            | ErrorKind::InvalidRequest
+            | ErrorKind::Unsupported => 400,
+            ErrorKind::Unauthorized => 401,
+            ErrorKind::Forbidden => 403,
+            ErrorKind::NotFound | ErrorKind::LeaseNotFound => 404,
+            ErrorKind::AlreadyExists
+            | ErrorKind::UniqueViolation
+            | ErrorKind::IdempotencyConflict
+            | ErrorKind::Compacted
+            | ErrorKind::FutureRevision => 409,
+            ErrorKind::ConditionFailed => 412,
+            ErrorKind::ValueTooLarge | ErrorKind::BatchTooLarge => 413,
+            ErrorKind::InvalidValue => 422,
+            ErrorKind::RateLimited => 429,
+            ErrorKind::Timeout
+            | ErrorKind::NoQuorum
+            | ErrorKind::NotReady
+            | ErrorKind::Overloaded
+            | ErrorKind::ShuttingDown
+            | ErrorKind::StorageFailed => 503,
+            // Never 408: browsers repeat such a request automatically, even if it writes.
+            ErrorKind::OutcomeUnknown => 504,
+            ErrorKind::QuotaExceeded => 507,
+            ErrorKind::Corrupt | ErrorKind::BackupFailed | ErrorKind::AuditFailed | _ => 500,
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct AllDetails<'a> {
+    #[serde(flatten)]
+    common: ErrorDetails,
+    #[serde(flatten)]
+    further: Further<'a>,
+}
+
+struct Further<'a>(&'a Error);
+
+impl Serialize for Further<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(None)?;
+        for (name, detail) in self.0.details() {
+            match detail {
+                Detail::Number(number) => map.serialize_entry(name, number)?,
+                Detail::Text(text) => map.serialize_entry(name, text)?,
+                _ => map.serialize_entry(name, &detail.to_string())?,
+            }
+        }
+        if self.0.kind() == ErrorKind::ConditionFailed {
+            map.serialize_entry("current", &self.0.current_record().map(RecordBody::new))?;
+        }
+        map.end()
     }
 }

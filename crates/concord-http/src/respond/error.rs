@@ -4,11 +4,9 @@ use axum::body::Body;
 use axum::http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use concord_api::{ErrorBody, ErrorDetails, ErrorPart, RecordBody};
+use concord_api::{ErrorBody, ErrorDetails, ErrorPart};
 use concord_core::ids::Revision;
 use concord_core::reply::RequestPart;
-use serde::ser::SerializeMap as _;
-use serde::{Serialize, Serializer};
 
 use crate::respond::answer::at_revision;
 use concord_kv::error::Detail;
@@ -17,9 +15,6 @@ use concord_kv::{Error, ErrorKind};
 
 /// The default of `Retry-After`, in seconds.
 const RETRY_SECONDS: HeaderValue = HeaderValue::from_static("1");
-
-/// The advice for a request that has stopped early and can continue. It replaces advice not to repeat the request.
-const CONTINUE: &str = "send the request again with this cursor to continue, or narrow it";
 
 /// An error for an HTTP client. The status follows from the error code, unless HTTP has a more specific one.
 #[derive(Debug)]
@@ -79,10 +74,7 @@ pub(crate) struct Shown(pub(crate) Revision);
 impl From<Error> for ApiError {
     fn from(error: Error) -> Self {
         let status = status_of(error.kind());
-        let advice = match error.details().any(|(name, _)| name == "cursor") {
-            true => CONTINUE,
-            false => error.kind().advice(),
-        };
+        let advice = ErrorDetails::advice(&error);
         Self {
             error,
             status,
@@ -93,36 +85,7 @@ impl From<Error> for ApiError {
 
 /// Returns the HTTP status of an error code.
 pub(crate) fn status_of(kind: ErrorKind) -> StatusCode {
-    match kind {
-        ErrorKind::InvalidKey
-        | ErrorKind::InvalidTtl
-        | ErrorKind::InvalidRequest
-        | ErrorKind::Unsupported => StatusCode::BAD_REQUEST,
-        ErrorKind::Unauthorized => StatusCode::UNAUTHORIZED,
-        ErrorKind::Forbidden => StatusCode::FORBIDDEN,
-        ErrorKind::NotFound | ErrorKind::LeaseNotFound => StatusCode::NOT_FOUND,
-        // Never 408: browsers repeat such a request automatically, even if it writes.
-        ErrorKind::OutcomeUnknown => StatusCode::GATEWAY_TIMEOUT,
-        ErrorKind::AlreadyExists
-        | ErrorKind::UniqueViolation
-        | ErrorKind::IdempotencyConflict
-        | ErrorKind::Compacted
-        | ErrorKind::FutureRevision => StatusCode::CONFLICT,
-        ErrorKind::ConditionFailed => StatusCode::PRECONDITION_FAILED,
-        ErrorKind::ValueTooLarge | ErrorKind::BatchTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-        ErrorKind::InvalidValue => StatusCode::UNPROCESSABLE_ENTITY,
-        ErrorKind::Timeout
-        | ErrorKind::NoQuorum
-        | ErrorKind::NotReady
-        | ErrorKind::Overloaded
-        | ErrorKind::ShuttingDown
-        | ErrorKind::StorageFailed => StatusCode::SERVICE_UNAVAILABLE,
-        ErrorKind::QuotaExceeded => StatusCode::INSUFFICIENT_STORAGE,
-        ErrorKind::RateLimited => StatusCode::TOO_MANY_REQUESTS,
-        ErrorKind::Corrupt | ErrorKind::BackupFailed | ErrorKind::AuditFailed | _ => {
-            StatusCode::INTERNAL_SERVER_ERROR
-        }
-    }
+    StatusCode::from_u16(ErrorDetails::http_status(kind)).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
 
 impl IntoResponse for ApiError {
@@ -164,7 +127,7 @@ pub(crate) fn body_of(error: &ApiError) -> Vec<u8> {
     let body = ErrorBody::new(ErrorPart {
         code: error.error.code().into(),
         message: error.error.message().into(),
-        details: Details::new(error),
+        details: ErrorDetails::of(&error.error, error.advice),
     });
     // Cannot fail, because the error contains only text and numbers.
     serde_json::to_vec(&body).unwrap_or_default()
@@ -172,47 +135,7 @@ pub(crate) fn body_of(error: &ApiError) -> Vec<u8> {
 
 /// Returns the `details` of an error.
 pub fn details_of(error: Error) -> serde_json::Value {
-    serde_json::to_value(Details::new(&error.into())).unwrap_or_default()
-}
-
-/// The details that all errors have, and those of this error.
-#[derive(Serialize)]
-struct Details<'a> {
-    #[serde(flatten)]
-    common: ErrorDetails,
-    #[serde(flatten)]
-    further: Further<'a>,
-}
-
-impl<'a> Details<'a> {
-    fn new(ApiError { error, advice, .. }: &'a ApiError) -> Self {
-        let common = ErrorDetails {
-            may_have_written: error.may_have_written(),
-            retryable: error.kind().is_retryable(),
-            advice: (*advice).into(),
-        };
-        let further = Further(error);
-        Self { common, further }
-    }
-}
-
-struct Further<'a>(&'a Error);
-
-impl Serialize for Further<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut map = serializer.serialize_map(None)?;
-        for (name, detail) in self.0.details() {
-            match detail {
-                Detail::Number(number) => map.serialize_entry(name, number)?,
-                Detail::Text(text) => map.serialize_entry(name, text)?,
-                _ => map.serialize_entry(name, &detail.to_string())?,
-            }
-        }
-        if self.0.kind() == ErrorKind::ConditionFailed {
-            map.serialize_entry("current", &self.0.current_record().map(RecordBody::new))?;
-        }
-        map.end()
-    }
+    serde_json::to_value(ErrorDetails::of(&error, ErrorDetails::advice(&error))).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -223,7 +146,7 @@ mod tests {
     fn a_request_that_can_continue_is_not_advised_against() {
         let stopped = || Error::new(ErrorKind::BatchTooLarge, "stopped after 5 records");
         let advice = |error: Error| ApiError::from(error).advice;
-        assert_eq!(advice(stopped().with("cursor", "x".to_owned())), CONTINUE);
+        assert!(advice(stopped().with("cursor", "x".to_owned())).contains("to continue"));
         assert!(advice(stopped()).contains("it will fail again"));
     }
 
