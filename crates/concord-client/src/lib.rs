@@ -1,7 +1,8 @@
 //! A client of a running Concord server.
 //!
-//! [`Concord`] has the same methods as the embedded store (`concord-kv`), so a program can move its data to a server
-//! and keep its code:
+//! **New programs use `concord_kv::Concord`, or `concord_handle::Concord` if they embed no node.** That type has all
+//! operations and recipes, and is the same for an embedded node and for servers. This crate keeps the smaller API of
+//! release 0.2.0 as adapters of it. [`Concord::handle`] leads from here to there.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -17,12 +18,9 @@
 //! # }
 //! ```
 //!
-//! If a node does not answer, the client sends the request to the next one. Writes carry an idempotency key, so the
-//! cluster applies a repeated write only once. For all other functions of the server, [`http`] sends requests with
-//! JSON.
+//! If a node does not answer, the client sends the request to the next one, and the cluster applies a repeated write
+//! only once. The servers must run release 0.3.0 or a later one. [`http`] sends requests with JSON to any release.
 
-mod answer;
-mod body;
 mod concord;
 mod error;
 mod lease;
@@ -37,15 +35,15 @@ pub use concord_core::ids::{LeaseId, Revision, Timestamp};
 pub use concord_core::key::Key;
 pub use concord_core::record::Record;
 pub use concord_core::value::Value;
+pub use concord_handle as handle;
 pub use concord_remote::http;
 pub use concord_value::{Doc, IntoValue, ToDoc};
 
-pub use self::answer::{Answer, Deleted, Incremented, Touched, Written};
 pub use self::concord::Concord;
 pub use self::error::{Error, ErrorKind};
 pub use self::lease::{HeldLease, keep_alive_timeout};
 pub use self::lock::{Lock, LockGuard};
-pub use self::read::Get;
+pub use self::read::{Answer, Get};
 pub use self::scan::{Page, Scan};
 pub use self::watch::{Change, ChangeKind, Watch, Watcher};
-pub use self::write::Write;
+pub use self::write::*;

@@ -1,53 +1,33 @@
-//! Locks, based on a lease that this process renews.
+//! Locks. They are those of the handle, with the same keys and guarantees.
 
+use std::marker::PhantomData;
 use std::time::Duration;
 
-use concord_api::{AcquireBody, HeldBody};
-use tokio::time::Instant;
+use concord_handle::recipes::{self, Guard};
 
-use crate::body::with_body;
-use crate::concord::length;
-use crate::error::{Error, ErrorKind};
-use crate::http::{Client, Request, TIMEOUT_MAX, encode};
-use crate::lease::HeldLease;
+use crate::concord::Concord;
+use crate::error::Error;
 
-/// The default TTL: how long other clients wait after a holder has failed.
-const TTL: Duration = Duration::from_secs(10);
-
-/// How long one request waits for the lock. The next request may go to another node, if this one has become silent.
-const WAIT: Duration = Duration::from_secs(5);
-
-/// The pause before a request that no node could process is sent again.
-const PAUSE: Duration = Duration::from_millis(200);
+impl Concord {
+    /// Returns the lock of this name.
+    pub fn lock(&self, name: impl AsRef<str>) -> Lock<'_> {
+        Lock(self.handle().lock(name.as_ref()), PhantomData)
+    }
+}
 
 /// A lock that can be acquired.
 #[derive(Clone, Debug)]
-pub struct Lock<'a> {
-    client: &'a Client,
-    path: String,
-    ttl: Duration,
-}
+pub struct Lock<'a>(recipes::Lock, PhantomData<&'a Concord>);
 
-/// A held lock. It is free after [`LockGuard::release`], or after its TTL if the process ends.
+/// A held lock. It is free after [`LockGuard::release`], soon after a drop, or after its TTL if the process ends.
 #[derive(Debug)]
-pub struct LockGuard {
-    lease: HeldLease,
-    fence: u64,
-}
+pub struct LockGuard(Guard);
 
-impl<'a> Lock<'a> {
-    pub(crate) fn new(client: &'a Client, name: &str) -> Self {
-        Self {
-            client,
-            path: format!("/api/v1/locks/{}", encode(name)),
-            ttl: TTL,
-        }
-    }
-
+impl Lock<'_> {
     /// Sets the TTL: how long other clients wait if the holder fails without releasing the lock. The default is 10 s.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.ttl = ttl;
+        self.0 = self.0.ttl(ttl);
         self
     }
 
@@ -57,51 +37,7 @@ impl<'a> Lock<'a> {
     ///
     /// `condition_failed` if another client still holds the lock after `wait`, or those of a write.
     pub async fn acquire_within(&self, wait: Duration) -> Result<LockGuard, Error> {
-        let deadline = Instant::now() + wait.min(TIMEOUT_MAX);
-        let lease = HeldLease::grant(self.client, self.ttl).await?;
-        let taken = tokio::select! {
-            biased;
-            // Without its lease, the request has lost its place in the queue.
-            () = lease.lost() => Err(Error::new(ErrorKind::LeaseNotFound, "the lease ended before the lock was free")),
-            taken = self.take(&lease, deadline) => taken,
-        };
-        match taken {
-            Ok(fence) => Ok(LockGuard { lease, fence }),
-            Err(error) => {
-                // The request leaves the queue with its lease: now, or after the TTL.
-                let _ = lease.revoke().await;
-                Err(error)
-            }
-        }
-    }
-
-    async fn take(&self, lease: &HeldLease, deadline: Instant) -> Result<u64, Error> {
-        loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let wait = left.min(WAIT);
-            let body = AcquireBody {
-                lease: Some(lease.id().get()),
-                wait: Some(length(wait.max(Duration::from_millis(1)))),
-                ..AcquireBody::default()
-            };
-            // The lease identifies the request in the queue, so a repeated request continues there and needs no
-            // idempotency key.
-            let request = with_body(Request::post(&self.path), &body)?
-                .harmless()
-                .waiting(wait);
-            let client = self.client.with_timeout(self.client.timeout() + wait);
-            let error = match client.send(&request).await {
-                Ok(answer) => return Ok(answer.data::<HeldBody>()?.token),
-                Err(error) => Error::from(error),
-            };
-            let is_passing = error.kind().is_retryable() || error.may_have_written();
-            if is_passing && Instant::now() + PAUSE < deadline {
-                // A node may accept the request after the pause, for example when the cluster has a new leader.
-                tokio::time::sleep(PAUSE).await;
-            } else if error.kind() != ErrorKind::ConditionFailed || left <= wait {
-                return Err(error);
-            }
-        }
+        Ok(LockGuard(self.0.acquire_or_fail(wait).await?))
     }
 }
 
@@ -109,12 +45,17 @@ impl LockGuard {
     /// Returns the fencing token. It is greater than that of every earlier holder. A resource that remembers the
     /// greatest token it has seen can reject a holder that has lost the lock without noticing.
     pub fn fence(&self) -> u64 {
-        self.fence
+        self.0.token().get()
     }
 
-    /// Waits until the lock may be lost.
+    /// Returns the guard of the handle, which can fence writes.
+    pub fn guard(&self) -> &Guard {
+        &self.0
+    }
+
+    /// Waits until the lock may be lost: its lease may have expired, or another client has deleted its key.
     pub async fn lost(&self) {
-        self.lease.lost().await;
+        self.0.lost().await;
     }
 
     /// Releases the lock.
@@ -123,6 +64,6 @@ impl LockGuard {
     ///
     /// Those of a write. The lock is then free after its TTL.
     pub async fn release(self) -> Result<(), Error> {
-        self.lease.revoke().await
+        Ok(self.0.release().await?)
     }
 }

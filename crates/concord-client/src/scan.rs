@@ -2,23 +2,38 @@
 
 use std::future::IntoFuture;
 
-use concord_api::{Consistency, Order, ReadParams, ScanAnswer, ScanParams};
 use concord_core::ids::Revision;
 use concord_core::record::Record;
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 
-use crate::body::record_of;
+use crate::concord::Concord;
 use crate::error::Error;
-use crate::http::{Client, Request};
+
+impl Concord {
+    /// Lists keys.
+    pub fn scan(&self) -> Scan<'_> {
+        Scan {
+            scan: self.handle().scan(),
+            prefix: None,
+            start: None,
+            end: None,
+            revision: None,
+            cursor: None,
+        }
+    }
+}
 
 /// A scan of keys. Await it for one page, or use [`Scan::all`] for all pages.
 #[derive(Clone, Debug)]
 #[must_use = "nothing is read until it is awaited"]
 pub struct Scan<'a> {
-    client: &'a Client,
-    params: ScanParams,
-    common: ReadParams,
+    scan: concord_handle::read::Scan<'a>,
+    prefix: Option<String>,
+    start: Option<String>,
+    end: Option<String>,
+    revision: Option<Revision>,
+    cursor: Option<String>,
 }
 
 /// A page of records.
@@ -34,62 +49,51 @@ pub struct Page {
 }
 
 impl<'a> Scan<'a> {
-    pub(crate) fn new(client: &'a Client) -> Self {
-        Self {
-            client,
-            params: ScanParams {
-                with_ttl: true,
-                ..ScanParams::default()
-            },
-            common: ReadParams::default(),
-        }
-    }
-
     /// Selects keys with this prefix.
     pub fn prefix(mut self, prefix: impl AsRef<str>) -> Self {
-        self.params.prefix = Some(prefix.as_ref().to_owned());
+        self.prefix = Some(prefix.as_ref().to_owned());
         self
     }
 
     /// Selects keys from `start` (inclusive) to `end` (exclusive).
     pub fn between(mut self, start: impl AsRef<str>, end: impl AsRef<str>) -> Self {
-        self.params.end = Some(end.as_ref().to_owned());
+        self.end = Some(end.as_ref().to_owned());
         self.from(start)
     }
 
     /// Selects keys from `start` on.
     pub fn from(mut self, start: impl AsRef<str>) -> Self {
-        self.params.start = Some(start.as_ref().to_owned());
+        self.start = Some(start.as_ref().to_owned());
         self
     }
 
     /// Returns keys in descending order.
     pub fn descending(mut self) -> Self {
-        self.params.order = Some(Order::Desc);
+        self.scan = self.scan.descending();
         self
     }
 
     /// Sets the number of records on a page, from 1 to 10,000. The default is 1,000.
     pub fn limit(mut self, limit: usize) -> Self {
-        self.params.limit = Some(u64::try_from(limit).unwrap_or(u64::MAX));
+        self.scan = self.scan.limit(limit);
         self
     }
 
     /// Reads the keys as they were at this revision.
     pub fn revision(mut self, revision: Revision) -> Self {
-        self.params.revision = Some(revision.get());
+        self.revision = Some(revision);
         self
     }
 
     /// Reads the state that the node has applied, which may be stale. By default, the scan is linearizable.
     pub fn eventual(mut self) -> Self {
-        self.common.consistency = Some(Consistency::Eventual);
+        self.scan = self.scan.eventual();
         self
     }
 
     /// Continues after the page with this cursor.
     pub fn cursor(mut self, cursor: impl Into<String>) -> Self {
-        self.params.cursor = Some(cursor.into());
+        self.cursor = Some(cursor.into());
         self
     }
 
@@ -135,21 +139,29 @@ impl<'a> IntoFuture for Scan<'a> {
     type Output = Result<Page, Error>;
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
-    fn into_future(mut self) -> Self::IntoFuture {
-        if self.params.cursor.is_some() {
-            // A cursor contains its own revision.
-            self.params.revision = None;
-        }
+    fn into_future(self) -> Self::IntoFuture {
         async move {
-            let request = Request::get("/api/v1/kv")
-                .params(&self.params)
-                .params(&self.common);
-            let page: ScanAnswer<'_> = self.client.send(&request.timed()).await?.data()?;
-            let items = page.items.unwrap_or_default().into_iter();
+            let scan = match (self.prefix, self.start, self.end) {
+                (Some(prefix), None, _) => self.scan.prefix(prefix),
+                (Some(_), Some(_), _) => {
+                    let message = "prefix cannot be combined with start or end";
+                    return Err(concord_handle::Error::invalid_request(message).into());
+                }
+                (None, Some(start), Some(end)) => self.scan.between(start, end),
+                (None, Some(start), None) => self.scan.from(start),
+                (None, None, _) => self.scan,
+            };
+            let scan = match (self.cursor, self.revision) {
+                // A cursor contains its own revision.
+                (Some(cursor), _) => scan.cursor(cursor.parse().map_err(concord_handle::Error::from)?),
+                (None, Some(revision)) => scan.revision(revision),
+                (None, None) => scan,
+            };
+            let page = scan.await?;
             Ok(Page {
-                records: items.map(record_of).collect::<Result<_, _>>()?,
-                cursor: page.next_cursor,
-                revision: Revision::new(page.revision),
+                records: page.records,
+                cursor: page.cursor.map(|cursor| cursor.to_string()),
+                revision: page.revision,
             })
         }
         .boxed()

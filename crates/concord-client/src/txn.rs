@@ -18,33 +18,53 @@
 use std::future::IntoFuture;
 use std::time::Duration;
 
-use concord_api::{CompareBody, DeleteStep, GetStep, OperationBody, PutStep, RecordBody, TouchStep, TxnBody};
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::record::Record;
+use concord_handle::txn as full;
 use concord_value::IntoValue;
 use futures::future::{BoxFuture, FutureExt as _};
-use serde::Deserialize;
 
-use crate::body::{json_of, raw, record_of, with_body, written};
-use crate::concord::length;
-use crate::error::{Error, ErrorKind};
-use crate::http::{Client, Request};
+use crate::concord::Concord;
+use crate::error::Error;
+
+impl Concord {
+    /// Starts a transaction: it checks conditions, and then performs one of two lists of operations at one revision.
+    pub fn txn(&self) -> Txn<'_> {
+        Txn {
+            concord: self,
+            compares: Vec::new(),
+            success: Vec::new(),
+            failure: Vec::new(),
+        }
+    }
+}
 
 /// A transaction. Await it to send it.
 #[derive(Clone, Debug)]
 #[must_use = "nothing happens until it is awaited"]
 pub struct Txn<'a> {
-    client: &'a Client,
-    body: Result<TxnBody, Error>,
+    concord: &'a Concord,
+    compares: Vec<When>,
+    success: Vec<Step>,
+    failure: Vec<Step>,
 }
 
 /// A condition on a key: see [`OneKey`].
 #[derive(Clone, Debug)]
-pub struct When(Result<CompareBody, Error>);
+pub struct When(full::When);
 
 /// An operation of a transaction: see [`OneKey`].
 #[derive(Clone, Debug)]
-pub struct Step(Result<OperationBody, Error>);
+pub struct Step(Operation);
+
+#[derive(Clone, Debug)]
+enum Operation {
+    Put(full::PutStep),
+    Touch(String, Duration),
+    Other(full::Step),
+    /// It was given this option, which it does not have.
+    Without(&'static str),
+}
 
 /// A key in a transaction, from which conditions and operations are built.
 #[derive(Clone, Debug)]
@@ -58,90 +78,47 @@ pub fn key(key: impl Into<String>) -> OneKey {
 impl OneKey {
     /// Requires that the key exists.
     pub fn exists(self) -> When {
-        When(Ok(CompareBody {
-            exists: Some(true),
-            ..self.compare()
-        }))
+        When(full::key(self.0).exists())
     }
 
     /// Requires that the key does not exist.
     pub fn is_absent(self) -> When {
-        When(Ok(CompareBody {
-            exists: Some(false),
-            ..self.compare()
-        }))
+        When(full::key(self.0).is_absent())
     }
 
     /// Requires that the last write of the key was at this revision.
     pub fn mod_revision_is(self, revision: Revision) -> When {
-        When(Ok(CompareBody {
-            mod_revision: Some(revision.get()),
-            ..self.compare()
-        }))
+        When(full::key(self.0).mod_revision().is(revision))
     }
 
     /// Requires that the key has this value.
     pub fn value_is(self, value: impl IntoValue) -> When {
-        let compare = || {
-            let (value, format) = json_of(&value.into_value()?)?;
-            Ok(CompareBody {
-                format: Some(format),
-                value: Some(value),
-                ..self.compare()
-            })
-        };
-        When(compare())
+        When(full::key(self.0).value().is(value))
     }
 
     /// Requires that this expression is true for the record, such as `value.age >= 30`.
     pub fn holds(self, expression: &str) -> When {
-        When(Ok(CompareBody {
-            only_where: Some(expression.to_owned()),
-            ..self.compare()
-        }))
+        When(full::key(self.0).holds(expression))
     }
 
     /// Reads the key.
     pub fn get(self) -> Step {
-        Step(Ok(OperationBody::Get(GetStep {
-            key: Some(self.0),
-            ..GetStep::default()
-        })))
+        Step(Operation::Other(full::key(self.0).get()))
     }
 
     /// Stores a value.
     pub fn put(self, value: impl IntoValue) -> Step {
-        let put = || {
-            let (value, format) = json_of(&value.into_value()?)?;
-            Ok(OperationBody::Put(PutStep {
-                format: Some(format),
-                key: self.0,
-                value,
-                ..PutStep::default()
-            }))
-        };
-        Step(put())
+        Step(Operation::Put(full::key(self.0).put(value)))
     }
 
     /// Deletes the key.
     pub fn delete(self) -> Step {
-        Step(Ok(OperationBody::Delete(DeleteStep {
-            key: Some(self.0),
-            ..DeleteStep::default()
-        })))
+        Step(Operation::Other(full::key(self.0).delete().into()))
     }
 
     /// Sets the TTL of the key.
     pub fn touch(self, ttl: Duration) -> Step {
-        let touch = |ttl| OperationBody::Touch(TouchStep { key: self.0, ttl });
-        Step(raw(&length(ttl)).map(touch))
-    }
-
-    fn compare(self) -> CompareBody {
-        CompareBody {
-            key: Some(self.0),
-            ..CompareBody::default()
-        }
+        Step(Operation::Touch(self.0, ttl))
     }
 }
 
@@ -149,77 +126,51 @@ impl Step {
     /// Sets the TTL of the stored value.
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
-        self.and_then(|step| {
-            let ttl = raw(&length(ttl))?;
-            match step {
-                OperationBody::Put(put) => put.ttl = Some(ttl),
-                OperationBody::Touch(touch) => touch.ttl = ttl,
-                OperationBody::Get(_) | OperationBody::Delete(_) | OperationBody::Txn(_) => {
-                    return Err(has_no("TTL"));
-                }
-            }
-            Ok(())
+        Self(match self.0 {
+            Operation::Put(put) => Operation::Put(put.ttl(ttl)),
+            Operation::Touch(key, _) => Operation::Touch(key, ttl),
+            Operation::Other(_) | Operation::Without(_) => Operation::Without("TTL"),
         })
     }
 
     /// Attaches the key to a lease. When the lease expires or is revoked, the key is deleted.
     #[must_use]
     pub fn lease(self, lease: LeaseId) -> Self {
-        self.and_then(|step| {
-            let OperationBody::Put(put) = step else {
-                return Err(has_no("lease"));
-            };
-            put.lease = Some(lease.get());
-            Ok(())
+        Self(match self.0 {
+            Operation::Put(put) => Operation::Put(put.lease(lease)),
+            Operation::Touch(..) | Operation::Other(_) | Operation::Without(_) => Operation::Without("lease"),
         })
     }
 
-    fn and_then(mut self, change: impl FnOnce(&mut OperationBody) -> Result<(), Error>) -> Self {
-        if let Ok(step) = &mut self.0
-            && let Err(error) = change(step)
-        {
-            self.0 = Err(error);
+    fn checked(self) -> Result<full::Step, concord_handle::Error> {
+        match self.0 {
+            Operation::Put(put) => Ok(put.into()),
+            Operation::Touch(key, ttl) => Ok(full::key(key).touch(ttl)),
+            Operation::Other(step) => Ok(step),
+            Operation::Without(option) => {
+                let message = format!("an operation that stores no value has no {option}");
+                Err(concord_handle::Error::invalid_request(message))
+            }
         }
-        self
     }
 }
 
-fn has_no(option: &str) -> Error {
-    let message = format!("an operation that stores no value has no {option}");
-    Error::new(ErrorKind::InvalidRequest, message)
-}
-
-impl<'a> Txn<'a> {
-    pub(crate) fn new(client: &'a Client) -> Self {
-        Self {
-            client,
-            body: Ok(TxnBody::default()),
-        }
-    }
-
+impl Txn<'_> {
     /// Adds a condition. All conditions must be true.
-    pub fn when(self, question: When) -> Self {
-        self.with(question.0, |body| &mut body.compare)
+    pub fn when(mut self, question: When) -> Self {
+        self.compares.push(question);
+        self
     }
 
     /// Adds an operation for the case that all conditions are true.
-    pub fn then(self, step: Step) -> Self {
-        self.with(step.0, |body| &mut body.success)
+    pub fn then(mut self, step: Step) -> Self {
+        self.success.push(step);
+        self
     }
 
     /// Adds an operation for the case that a condition is false.
-    pub fn otherwise(self, step: Step) -> Self {
-        self.with(step.0, |body| &mut body.failure)
-    }
-
-    /// Adds a part to a list of the body. The first invalid part is the error of the transaction.
-    fn with<T>(mut self, part: Result<T, Error>, list: impl FnOnce(&mut TxnBody) -> &mut Vec<T>) -> Self {
-        if let Ok(body) = &mut self.body {
-            match part {
-                Ok(part) => list(body).push(part),
-                Err(error) => self.body = Err(error),
-            }
-        }
+    pub fn otherwise(mut self, step: Step) -> Self {
+        self.failure.push(step);
         self
     }
 }
@@ -242,85 +193,31 @@ impl Transacted {
     }
 }
 
-/// The part of a `TxnAnswer` that the client needs. Mock servers may leave out the results of other steps than `get`.
-#[derive(Deserialize)]
-struct TransactedBody {
-    succeeded: bool,
-    revision: u64,
-    results: Vec<StepBody>,
-}
-
-#[derive(Deserialize)]
-struct StepBody {
-    get: Option<GotBody>,
-}
-
-#[derive(Deserialize)]
-struct GotBody {
-    records: Vec<RecordBody<'static>>,
-}
-
-fn records_of(step: StepBody) -> Result<Vec<Record>, Error> {
-    let records = step.get.map_or_else(Vec::new, |got| got.records);
-    records.into_iter().map(record_of).collect()
-}
-
 impl<'a> IntoFuture for Txn<'a> {
     type Output = Result<Transacted, Error>;
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
         async move {
-            let request = with_body(Request::post("/api/v1/txn"), &self.body?)?.idempotent(None);
-            let answer = self.client.send(&request).await?;
-            written(&answer, |answer| {
-                let done: TransactedBody = answer.data()?;
-                Ok(Transacted {
-                    succeeded: done.succeeded,
-                    revision: Revision::new(done.revision),
-                    results: done
-                        .results
-                        .into_iter()
-                        .map(records_of)
-                        .collect::<Result<_, _>>()?,
-                })
+            let mut txn = self.concord.handle().txn();
+            for compare in self.compares {
+                txn = txn.when(compare.0);
+            }
+            for step in self.success {
+                txn = txn.then(step.checked()?);
+            }
+            for step in self.failure {
+                txn = txn.otherwise(step.checked()?);
+            }
+            let done = txn.await?;
+            Ok(Transacted {
+                succeeded: done.succeeded,
+                revision: done.revision,
+                results: (0..done.results.len())
+                    .map(|place| done.records(place).to_vec())
+                    .collect(),
             })
         }
         .boxed()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_step_that_stores_a_value_has_a_lease() {
-        let lease = LeaseId::new(7);
-        let put = key("a").put("x").lease(lease);
-        assert!(matches!(put.0, Ok(OperationBody::Put(put)) if put.lease == Some(7)));
-        for step in [key("a").get(), key("a").delete(), key("a").touch(Duration::ZERO)] {
-            assert_eq!(step.lease(lease).0.unwrap_err().kind(), ErrorKind::InvalidRequest);
-        }
-    }
-
-    #[test]
-    fn only_results_with_records_have_a_required_form() {
-        let get = r#"{"get":{"records":[{"key":"a","value":"x","format":"text","mod_revision":7}]}}"#;
-        let json = format!(r#"{{"succeeded":true,"revision":7,"results":[{{}},{{"put":null}},{get}]}}"#);
-        let done: TransactedBody = serde_json::from_str(&json).unwrap();
-        let records = done.results.into_iter().map(records_of);
-        let counts: Vec<usize> = records.map(|records| records.unwrap().len()).collect();
-        assert_eq!(counts, [0, 0, 1]);
-    }
-
-    #[test]
-    fn a_step_keeps_its_last_ttl() {
-        let ttl = Duration::from_millis(1_500);
-        for step in [key("a").put("x"), key("a").touch(Duration::ZERO)] {
-            let json = serde_json::to_string(&step.ttl(ttl).0.unwrap()).unwrap();
-            assert!(json.contains(r#""ttl":"1500ms""#), "{json}");
-        }
-        assert!(key("a").get().ttl(ttl).0.is_err());
     }
 }

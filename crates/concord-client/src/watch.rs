@@ -1,30 +1,49 @@
 //! Watches: the changes of keys, each once and in order, even if the connection breaks.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
-use concord_api::{ChangesBody, EventBody, WatchParams};
-use concord_core::ids::{Revision, Timestamp};
+use concord_core::ids::Revision;
 use concord_core::key::Key;
 use concord_core::record::Record;
 pub use concord_core::view::ChangeKind;
+use concord_handle::limits::{REMOTE_WATCH_HEARTBEAT, REMOTE_WATCH_SILENCE_MAX};
 
-use crate::body::{garbled, record_of};
+use crate::concord::Concord;
 use crate::error::Error;
-use crate::http::{Client, Follow, Request};
+use crate::http::ClientError;
+
+impl Concord {
+    /// Watches changes of keys.
+    pub fn watch(&self) -> Watch<'_> {
+        Watch {
+            concord: self,
+            key: None,
+            prefix: None,
+            from: None,
+        }
+    }
+}
 
 /// The options of a watch.
 #[derive(Clone, Debug)]
 #[must_use = "nothing is followed until `start`"]
 pub struct Watch<'a> {
-    client: &'a Client,
-    params: WatchParams,
+    concord: &'a Concord,
+    key: Option<String>,
+    prefix: Option<String>,
+    from: Option<Revision>,
 }
 
 /// A stream of changes.
 #[derive(Debug)]
 pub struct Watcher {
-    follow: Follow,
+    watcher: concord_handle::Watcher,
     changes: VecDeque<Change>,
+    /// How long no node may answer. The watcher of the handle would wait without a limit.
+    patience: Duration,
+    /// The error that has ended the watch.
+    failure: Option<Error>,
 }
 
 /// One change of one key.
@@ -41,57 +60,23 @@ pub struct Change {
     pub record: Option<Record>,
 }
 
-fn change_of(event: EventBody<'_>) -> Result<Change, Error> {
-    let (kind, removal) = match event {
-        EventBody::Put {
-            record, expires_at, ..
-        } => {
-            let record = Record {
-                expires_at: expires_at.map(Timestamp::new),
-                ..record_of(*record)?
-            };
-            return Ok(Change {
-                kind: ChangeKind::Put,
-                key: record.key.clone(),
-                revision: record.mod_revision,
-                record: Some(record),
-            });
-        }
-        EventBody::Delete(removal) => (ChangeKind::Delete, removal),
-        EventBody::Expire(removal) => (ChangeKind::Expire, removal),
-    };
-    Ok(Change {
-        kind,
-        key: removal.key.read().map_err(garbled)?,
-        revision: Revision::new(removal.mod_revision),
-        record: None,
-    })
-}
-
-impl<'a> Watch<'a> {
-    pub(crate) fn new(client: &'a Client) -> Self {
-        Self {
-            client,
-            params: WatchParams::default(),
-        }
-    }
-
+impl Watch<'_> {
     /// Watches only this key.
     pub fn key(mut self, key: impl AsRef<str>) -> Self {
-        self.params.key = Some(key.as_ref().to_owned());
+        self.key = Some(key.as_ref().to_owned());
         self
     }
 
     /// Watches only keys with this prefix.
     pub fn prefix(mut self, prefix: impl AsRef<str>) -> Self {
-        self.params.prefix = Some(prefix.as_ref().to_owned());
+        self.prefix = Some(prefix.as_ref().to_owned());
         self
     }
 
     /// Starts with the changes of this revision, instead of with the next change. To continue from a scan without a
     /// gap, use the revision after that of the scan.
     pub fn from_revision(mut self, revision: Revision) -> Self {
-        self.params.from_revision = Some(revision.get());
+        self.from = Some(revision);
         self
     }
 
@@ -101,16 +86,25 @@ impl<'a> Watch<'a> {
     ///
     /// Those of a read, or `compacted` if the history no longer contains all requested changes.
     pub async fn start(self) -> Result<Watcher, Error> {
-        let request = Request::get("/api/v1/watch").accept("text/event-stream");
-        let mut follow = self.client.follow_closely(request.params(&self.params));
-        // The first event contains the start position of the stream.
-        let first = follow.next().await?;
-        let mut watcher = Watcher {
-            follow,
-            changes: VecDeque::new(),
+        let watch = self.concord.handle().watch().progress(REMOTE_WATCH_HEARTBEAT);
+        let mut watch = match (self.key, self.prefix) {
+            (Some(_), Some(_)) => {
+                let message = "a watch can have only one of key and prefix";
+                return Err(concord_handle::Error::invalid_request(message).into());
+            }
+            (Some(key), None) => watch.key(key),
+            (None, Some(prefix)) => watch.prefix(prefix),
+            (None, None) => watch,
         };
-        watcher.take(&first)?;
-        Ok(watcher)
+        if let Some(revision) = self.from {
+            watch = watch.from_revision(revision);
+        }
+        Ok(Watcher {
+            watcher: watch.await?,
+            changes: VecDeque::new(),
+            patience: self.concord.client().timeout() + REMOTE_WATCH_SILENCE_MAX,
+            failure: None,
+        })
     }
 }
 
@@ -121,24 +115,26 @@ impl Watcher {
     /// # Errors
     ///
     /// `compacted` if the watch is so far behind that the history no longer contains its next changes. Start again with
-    /// a scan. Otherwise those of a read, if no node can be reached within the client's timeout.
+    /// a scan. Otherwise those of a read, if no node has answered for the client's timeout plus 7 seconds.
     pub async fn next(&mut self) -> Result<Change, Error> {
         loop {
             if let Some(change) = self.changes.pop_front() {
                 return Ok(change);
             }
-            let event = self.follow.next().await?;
-            self.take(&event)?;
-        }
-    }
-
-    fn take(&mut self, event: &crate::http::Event) -> Result<(), Error> {
-        if event.name == "changes" {
-            let body: ChangesBody<'_> = serde_json::from_str(&event.data).map_err(garbled)?;
-            for change in body.events {
-                self.changes.push_back(change_of(change)?);
+            self.failure.clone().map_or(Ok(()), Err)?;
+            let Ok(Some(batch)) = tokio::time::timeout(self.patience, self.watcher.next()).await else {
+                let tried = vec![format!("the watch was silent for {} s", self.patience.as_secs())];
+                return Err(ClientError::Unreachable { tried }.into());
+            };
+            match batch {
+                Ok(batch) => self.changes.extend(batch.events.into_iter().map(|event| Change {
+                    kind: event.kind,
+                    key: event.key,
+                    revision: event.revision,
+                    record: event.record,
+                })),
+                Err(error) => self.failure = Some(error.into()),
             }
         }
-        Ok(())
     }
 }

@@ -2,11 +2,35 @@
 
 use std::time::Duration;
 
+use concord_client::http::ClientError;
 use concord_client::txn::key;
 use concord_client::{ChangeKind, Concord, Doc, ErrorKind, IntoValue as _, ToDoc as _, Value};
 use futures::TryStreamExt as _;
 
 use crate::cluster::Cluster;
+use crate::patience::PATIENCE;
+
+/// The traits that the types had in release 0.2.0.
+const _: () = {
+    use concord_client::txn::{OneKey, Step, Transacted, Txn, When};
+    use concord_client::{Get, HeldLease, Lock, LockGuard, Scan, Watch, Watcher, Write, Written};
+    use std::panic::{RefUnwindSafe, UnwindSafe};
+
+    const fn shared<T: Send + Sync + Unpin + std::fmt::Debug>() {}
+    const fn builder<T: Send + Sync + Unpin + Clone>() {}
+    const fn data<T: Send + Sync + Clone + UnwindSafe + RefUnwindSafe>() {}
+    shared::<(Watcher, HeldLease, LockGuard)>();
+    builder::<(
+        Concord,
+        Get<'_>,
+        Scan<'_>,
+        Watch<'_>,
+        Lock<'_>,
+        Txn<'_>,
+        Write<'_, Written>,
+    )>();
+    data::<(When, Step, OneKey, Transacted, concord_client::Error)>();
+};
 
 #[derive(Debug, PartialEq, serde::Serialize, serde::Deserialize)]
 struct Job {
@@ -59,6 +83,10 @@ async fn writes_keep_their_conditions_and_say_what_they_replaced() {
     let refused = db.put("k", "b").if_absent().await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::ConditionFailed);
     assert!(!refused.may_have_written());
+    let ClientError::Refused { status, details, .. } = refused.cause() else {
+        panic!("{refused:?}");
+    };
+    assert_eq!((*status, details["current"]["value"].as_str()), (412, Some("a")));
     let second = db
         .put("k", "b")
         .if_mod_revision(first.revision)
@@ -148,10 +176,11 @@ async fn a_transaction_does_one_of_two_lists() {
     let (first, second) = (take().await.unwrap(), take().await.unwrap());
     assert!(first.succeeded && !second.succeeded);
     assert_eq!(second.records(0)[0].value, Value::text("taken"));
+    let wrong = db.txn().then(key("job").get().ttl(Duration::MAX)).await;
+    assert_eq!(wrong.unwrap_err().kind(), ErrorKind::InvalidRequest);
     cluster.stop().await;
 }
 
-/// The server refuses a parameter or a field that it does not know.
 #[tokio::test]
 async fn the_server_knows_every_option_of_the_client() {
     let (cluster, db) = connected().await;
@@ -224,7 +253,24 @@ async fn a_lock_has_one_holder_whose_number_grows() {
     guard.release().await.unwrap();
     let next = next.await.unwrap().unwrap();
     assert!(next.fence() > fence);
-    next.release().await.unwrap();
+    // The embedded handle has the same lock, and can take it away.
+    let lock = cluster.node(0).lock("reports");
+    let holder = lock.holder().await.unwrap().unwrap();
+    assert_eq!(holder.token.get(), next.fence());
+    db.handle().delete(holder.key).await.unwrap();
+    tokio::time::timeout(PATIENCE, next.lost()).await.unwrap();
+    assert!(next.guard().put("late", 1).await.is_err());
+    drop(
+        db.lock("reports")
+            .ttl(PATIENCE * 10)
+            .acquire_within(Duration::ZERO)
+            .await
+            .unwrap(),
+    );
+    assert!(
+        lock.acquire_within(PATIENCE).await.unwrap().is_some(),
+        "a drop releases it"
+    );
     cluster.stop().await;
 }
 
