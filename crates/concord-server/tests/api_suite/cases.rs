@@ -1,476 +1,275 @@
-//! The cases, each on keys of its own.
+//! The cases that hold for every handle, and the three deployments that they run against.
+//!
+//! A case gets two handles of an empty store, which use different nodes if there are several. On an embedded node, each
+//! case is a test of its own. A cluster runs all cases in turn, is emptied between them, and names those that fail.
 
-use std::time::{Duration, Instant};
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
 
-use serde_json::json;
+use concord_server::{Concord, Config, Error, NodeId, PeerConfig, Record, Secret, Value, document_to_json};
+use futures::FutureExt as _;
+use futures::future::LocalBoxFuture;
+use serde_json::{Value as Json, json};
 
-use crate::interface::{Found, Interface, Narrowing};
-use crate::watches;
+use crate::cluster::{Cluster, secret};
+use crate::patience::{PATIENCE, eventually};
 
-/// Runs every case. Those that compact come last: they take the history of all.
-pub(crate) async fn run_all(interface: &Interface) {
-    values_read_back_with_their_metadata(interface).await;
-    deletes_are_idempotent(interface).await;
-    puts_answer_with_what_they_replaced(interface).await;
-    documents_stay_exact(interface).await;
-    any_utf8_key_works(interface).await;
-    every_read_level_sees_an_acknowledged_write(interface).await;
-    keys_expire_on_time_and_not_before(interface).await;
-    touch_resets_and_put_clears_a_ttl(interface).await;
-    numbers_add_up(interface).await;
-    scans_keep_to_their_range_and_order(interface).await;
-    pages_of_a_scan_show_one_revision(interface).await;
-    foreign_cursors_are_refused(interface).await;
-    history_and_past_revisions_can_be_read(interface).await;
-    unreachable_revisions_are_refused(interface).await;
-    invalid_arguments_are_refused(interface).await;
-    watches::a_watch_receives_every_change_and_nothing_else(interface).await;
-    watches::each_watcher_gets_what_its_filter_lets_through(interface).await;
-    watches::a_watch_begins_at_any_revision(interface).await;
-    watches::a_position_that_was_not_reached_is_refused(interface).await;
-    crate::data_plane::run_all(interface).await;
-    crate::txns::run_all(interface).await;
-    crate::leases::run_all(interface).await;
-    crate::indexes::run_all(interface).await;
-    crate::queries::run_all(interface).await;
-    crate::compression::run_all(interface).await;
-    crate::subscriptions::run_all(interface).await;
-    compacted_revisions_are_refused(interface).await;
-    watches::a_compacted_beginning_is_refused(interface).await;
-    crate::subscriptions::a_watch_behind_compaction_receives_the_first_available_revision(interface).await;
-}
+type Case = for<'a> fn(&'a Concord, &'a Concord) -> LocalBoxFuture<'a, ()>;
 
-async fn values_read_back_with_their_metadata(interface: &Interface) {
-    assert_eq!(interface.get("meta").await.unwrap(), None);
-    assert!(!interface.exists("meta").await.unwrap());
-    let first = interface.put("meta", json!("one"), None).await.unwrap();
-    let second = interface.put("meta", json!({"two": 2}), None).await.unwrap();
-    assert_eq!(second, first + 1, "each write is one revision");
-    let expected = Found {
-        value: json!({"two": 2}),
-        format: "document".to_owned(),
-        create_revision: first,
-        mod_revision: second,
-        version: 2,
+macro_rules! cases {
+    ($($($module:ident)::+: [$($case:ident),+ $(,)?])+) => {
+        mod listed {
+            $(pub(super) use crate::$($module)::+::{$($case),+};)+
+        }
+
+        const CASES: &[(&str, Case)] =
+            &[$($((stringify!($case), |db, other| listed::$case(db, other).boxed_local()),)+)+];
+
+        mod on_an_embedded_node {
+            $($(#[tokio::test]
+            async fn $case() {
+                super::run_alone(stringify!($case)).await;
+            })+)+
+        }
     };
-    assert_eq!(interface.get("meta").await.unwrap(), Some(expected));
-    assert!(interface.exists("meta").await.unwrap());
-    interface.delete("meta").await.unwrap();
-    let third = interface.put("meta", json!("three"), None).await.unwrap();
-    let found = interface.get("meta").await.unwrap().unwrap();
-    assert_eq!(
-        (found.create_revision, found.version, found.format.as_str()),
-        (third, 1, "text")
-    );
 }
 
-async fn deletes_are_idempotent(interface: &Interface) {
-    let put = interface.put("gone", json!(1), None).await.unwrap();
-    assert_eq!(interface.delete("gone").await.unwrap(), (true, put + 1));
-    assert_eq!(interface.get("gone").await.unwrap(), None);
-    assert_eq!(
-        interface.delete("gone").await.unwrap(),
-        (false, put + 1),
-        "a delete of nothing is no revision"
-    );
+cases! {
+    keys: [
+        values_read_back_with_their_metadata,
+        deletes_are_idempotent,
+        values_stay_exact,
+        any_key_works,
+        every_read_level_sees_an_acknowledged_write,
+        keys_expire_on_time_and_not_before,
+        touch_resets_and_put_clears_a_ttl,
+        numbers_add_up,
+        a_repeated_write_is_applied_once,
+        scans_keep_to_their_range_and_order,
+        pages_of_a_scan_show_one_revision,
+        history_can_be_read_until_it_is_compacted,
+    ]
+    data_plane: [
+        conditions_decide_whether_a_write_happens,
+        expired_keys_are_absent_to_conditions,
+        a_bulk_request_is_one_revision,
+        one_bad_item_refuses_all_and_is_named,
+    ]
+    txns: [
+        one_branch_is_performed_at_one_revision,
+        every_compare_can_decide,
+        a_transaction_names_the_part_that_is_wrong,
+        money_is_neither_lost_nor_made,
+    ]
+    queries: [
+        filters_and_orders_find_what_they_say,
+        pages_of_a_query_show_one_revision,
+        bounds_of_work_are_errors_with_a_cursor,
+        a_delete_by_filter_is_atomic,
+    ]
+    indexes: [
+        an_index_finds_existing_and_new_records,
+        lookups_by_range_are_in_the_order_of_values,
+        pages_of_a_lookup_show_one_revision,
+        a_unique_index_refuses_the_second_writer,
+        a_faulty_extractor_is_shown_with_its_place,
+        an_index_without_what_was_there_is_completed_by_a_reindex,
+    ]
+    compression: [
+        every_read_gives_back_what_was_put,
+        conditions_and_filters_see_the_content,
+        a_retry_may_be_compressed_another_way,
+    ]
+    leases: [
+        keys_go_with_their_lease,
+        a_lease_that_is_not_kept_alive_ends,
+        a_keep_alive_is_never_answered_from_memory,
+        the_holder_of_a_lease_learns_that_it_has_ended,
+        a_key_has_a_ttl_or_a_lease_and_not_both,
+    ]
+    watches: [
+        a_watch_receives_every_change_and_nothing_else,
+        each_watcher_gets_what_its_filter_lets_through,
+        a_watch_begins_at_any_revision_of_the_history,
+    ]
+    subscriptions: [
+        consumers_go_on_behind_what_is_acknowledged,
+        predicates_let_through_what_they_are_true_of,
+        a_subscription_behind_compaction_can_be_reset,
+    ]
+    recipes::locks: [
+        a_former_holder_cannot_write_under_its_lock,
+        a_cancelled_waiter_leaves_no_keys,
+        a_holder_learns_at_once_that_it_has_lost,
+        a_waiter_that_loses_its_place_gets_an_error,
+        a_lock_is_free_when_the_lease_of_its_holder_ends,
+        one_holds_at_a_time,
+    ]
+    recipes::counted: [
+        readers_share_a_lock_and_a_waiting_writer_is_not_overtaken,
+        no_more_permits_are_held_than_there_are,
+        permits_are_given_back_and_their_number_is_agreed_on,
+        all_waiters_of_a_gate_continue_when_it_opens,
+        a_barrier_opens_only_when_all_have_arrived_or_left,
+        no_number_is_given_out_twice,
+    ]
+    recipes::changes: [whose_lease_has_ended_holds_nothing_and_writes_nothing]
+    recipes::elections: [
+        leaders_follow_each_other_and_every_node_sees_them,
+        a_leader_that_is_deposed_proclaims_nothing,
+        an_observer_behind_compaction_receives_the_current_leader,
+    ]
+    recipes::registry: [
+        instances_are_found_on_every_node_for_as_long_as_they_live,
+        a_replaced_instance_cannot_write_any_more,
+    ]
+    recipes::rates: [no_more_is_granted_than_allowed, permits_come_back_with_time_and_not_faster]
+    administration: [
+        a_token_has_the_rights_of_its_roles,
+        a_rotated_or_revoked_secret_is_refused,
+        a_tenant_is_confined_and_counted,
+        settings_and_the_limit_of_the_store_apply_to_all_nodes,
+    ]
+    refusals: [bad_input_is_refused_and_writes_nothing]
 }
 
-async fn puts_answer_with_what_they_replaced(interface: &Interface) {
-    let (first, nothing) = interface
-        .put_previous("previous", json!([1]), None)
-        .await
-        .unwrap();
-    assert_eq!(nothing, None);
-    let (_, replaced) = interface
-        .put_previous("previous", json!([2]), None)
-        .await
-        .unwrap();
-    let replaced = replaced.unwrap();
-    assert_eq!((replaced.value, replaced.mod_revision), (json!([1]), first));
+async fn run_alone(name: &str) {
+    let db = Concord::open(Config::temporary()).await.unwrap();
+    let (_, case) = CASES.iter().find(|(found, _)| *found == name).unwrap();
+    case(&db, &db).await;
+    db.shutdown().await.unwrap();
 }
 
-async fn documents_stay_exact(interface: &Interface) {
-    let documents = [
-        "null",
-        "true",
-        "18446744073709551615",
-        "-9223372036854775808",
-        "9007199254740993",
-        "0.1",
-        "1.0",
-        "5e-324",
-        "[]",
-        r#"{"":{"a":[null,false,"\u0000é\n"]},"z":-1.5}"#,
-    ];
-    for text in documents {
-        let value: serde_json::Value = serde_json::from_str(text).unwrap();
-        interface.put("exact", value.clone(), None).await.unwrap();
-        assert_eq!(
-            interface.get("exact").await.unwrap().unwrap().value,
-            value,
-            "{text}"
-        );
-    }
-    for text in ["", "plain", "\u{0}\u{7f}é\u{10ffff}\"\\"] {
-        interface.put("exact", json!(text), None).await.unwrap();
-        assert_eq!(
-            interface.get("exact").await.unwrap().unwrap().value,
-            json!(text),
-            "{text:?}"
-        );
-    }
-}
-
-async fn any_utf8_key_works(interface: &Interface) {
-    let longest = "k".repeat(1024);
-    for key in [
-        "a/b",
-        "/",
-        "%2F",
-        "a b+c",
-        "é\u{10ffff}",
-        "\u{0}",
-        "q?x=1#f",
-        "bulk",
-        "a..b",
-        longest.as_str(),
-    ] {
-        interface.put(key, json!(key), None).await.unwrap();
-        assert_eq!(
-            interface.get(key).await.unwrap().unwrap().value,
-            json!(key),
-            "{key:?}"
-        );
-        assert!(interface.delete(key).await.unwrap().0, "{key:?}");
-    }
-}
-
-async fn every_read_level_sees_an_acknowledged_write(interface: &Interface) {
-    for round in 0..10 {
-        let revision = interface
-            .put("level", json!(round), None)
-            .await
-            .unwrap()
-            .to_string();
-        let reads = [
-            vec![("consistency", "leader")],
-            vec![("consistency", "strong")],
-            vec![("consistency", "eventual"), ("min_revision", revision.as_str())],
-        ];
-        for options in reads {
-            let found = interface.get_with("level", &options).await.unwrap().unwrap();
-            assert_eq!(found.value, json!(round), "{options:?}");
+async fn run_all(db: &Concord, other: &Concord) {
+    let (mut failed, began) = (Vec::new(), tokio::time::Instant::now());
+    for (name, case) in CASES {
+        eprintln!("after {:.1?}: {name}", began.elapsed());
+        let ran = AssertUnwindSafe(case(db, other)).catch_unwind();
+        if !matches!(tokio::time::timeout(PATIENCE * 3, ran).await, Ok(Ok(()))) {
+            failed.push(name);
         }
+        empty(db).await;
+        // The other node may lag.
+        other.exists("any").await.unwrap();
     }
+    assert!(failed.is_empty(), "these cases have failed: {failed:#?}");
 }
 
-async fn keys_expire_on_time_and_not_before(interface: &Interface) {
-    let ttl = Duration::from_millis(300);
-    // The clock of the test starts before the request, the key's after it arrived: a key
-    // that is gone earlier than the ttl by the test's clock expired early (I17).
-    let started = Instant::now();
-    interface.put("brief", json!("here"), Some(ttl)).await.unwrap();
-    // On a slow machine it may be gone by now.
-    if let Some(left) = interface.ttl("brief").await.unwrap() {
-        assert!(left.is_some_and(|left| left <= 300), "{left:?} ms left");
+/// Removes what a case has left. Tokens, roles and tenants stay: each case has its own names for them.
+async fn empty(db: &Concord) {
+    for (lease, _) in db.leases().await.unwrap().into_inner() {
+        // A guard that was dropped may be faster.
+        db.lease_revoke(lease.id).await.ok();
     }
-    loop {
-        let is_there = interface.exists("brief").await.unwrap();
-        let elapsed = started.elapsed();
-        if !is_there {
-            assert!(elapsed >= ttl, "gone after {elapsed:?}");
-            break;
-        }
-        assert!(elapsed < Duration::from_secs(20), "still there after {elapsed:?}");
-        // tidy-allow(sleep): polls, because this case tests what reads show when a key expires.
-        tokio::time::sleep(Duration::from_millis(5)).await;
+    for index in db.indexes().await.unwrap().into_inner() {
+        db.drop_index(index.definition.name().to_string()).await.unwrap();
     }
-    assert_eq!(interface.get("brief").await.unwrap(), None);
-    assert_eq!(interface.ttl("brief").await.unwrap(), None);
-    assert_eq!(
-        interface.touch("brief", Some(ttl)).await.unwrap_err().code,
-        "not_found"
-    );
-    assert!(!interface.delete("brief").await.unwrap().0);
-    assert_eq!(interface.scan(&[("prefix", "brief")]).await.unwrap().count, 0);
+    for subscription in db.subscriptions().await.unwrap().into_inner() {
+        db.delete_subscription(subscription.name).await.unwrap();
+    }
+    while db.query().delete_where().await.unwrap().more {}
 }
 
-async fn touch_resets_and_put_clears_a_ttl(interface: &Interface) {
-    let (short, long) = (Duration::from_secs(100), Duration::from_secs(10_000));
-    interface.put("timed", json!(1), Some(short)).await.unwrap();
-    let left = interface.ttl("timed").await.unwrap().unwrap().unwrap();
-    assert!((1..=100_000).contains(&left), "{left}");
-    interface.touch("timed", Some(long)).await.unwrap();
-    let left = interface.ttl("timed").await.unwrap().unwrap().unwrap();
-    assert!((100_001..=10_000_000).contains(&left), "{left}");
-    interface.touch("timed", None).await.unwrap();
-    assert_eq!(interface.ttl("timed").await.unwrap(), Some(None));
-    interface.touch("timed", Some(long)).await.unwrap();
-    interface.put("timed", json!(2), None).await.unwrap();
-    assert_eq!(
-        interface.ttl("timed").await.unwrap(),
-        Some(None),
-        "a put without ttl clears it"
-    );
-    assert_eq!(
-        interface.touch("timeless", Some(long)).await.unwrap_err().code,
-        "not_found"
-    );
-    assert_eq!(interface.ttl("timeless").await.unwrap(), None);
-}
-
-async fn numbers_add_up(interface: &Interface) {
-    assert_eq!(interface.increment("number", 5).await.unwrap(), 5);
-    assert_eq!(interface.increment("number", -7).await.unwrap(), -2);
-    assert_eq!(interface.get("number").await.unwrap().unwrap().value, json!(-2));
-    interface.put("number", json!("41"), None).await.unwrap();
-    assert_eq!(interface.increment("number", 1).await.unwrap(), 42);
-    let found = interface.get("number").await.unwrap().unwrap();
-    assert_eq!(
-        (found.value, found.format.as_str()),
-        (json!("42"), "text"),
-        "text stays text"
-    );
-    for (value, delta) in [
-        (json!("x"), 1),
-        (json!([1]), 1),
-        (json!(1.5), 1),
-        (json!(i64::MAX), 1),
-        (json!(i64::MIN), -1),
-    ] {
-        interface.put("number", value.clone(), None).await.unwrap();
-        assert_eq!(
-            interface.increment("number", delta).await.unwrap_err().code,
-            "invalid_value",
-            "{value}"
-        );
-        assert_eq!(
-            interface.get("number").await.unwrap().unwrap().value,
-            value,
-            "a refusal changes nothing"
-        );
-    }
-}
-
-async fn scans_keep_to_their_range_and_order(interface: &Interface) {
-    for key in ["scan:a", "scan:b", "scan:c", "scan:d", "scan;", "scam"] {
-        interface.put(key, json!(key), None).await.unwrap();
-    }
-    let cases: [(Narrowing<'_>, &[&str]); 6] = [
-        (&[("prefix", "scan:")], &["scan:a", "scan:b", "scan:c", "scan:d"]),
-        (
-            &[("prefix", "scan:"), ("order", "desc")],
-            &["scan:d", "scan:c", "scan:b", "scan:a"],
-        ),
-        (&[("start", "scan:b"), ("end", "scan:d")], &["scan:b", "scan:c"]),
-        (&[("start", "scan:d"), ("end", "scan:b")], &[]),
-        (&[("prefix", "scan:"), ("limit", "2")], &["scan:a", "scan:b"]),
-        (
-            &[("prefix", "scan:"), ("keys_only", "true")],
-            &["scan:a", "scan:b", "scan:c", "scan:d"],
-        ),
-    ];
-    for (narrowing, keys) in cases {
-        assert_eq!(
-            interface.scan(narrowing).await.unwrap().keys,
-            keys,
-            "{narrowing:?}"
-        );
-    }
-    let counted = interface
-        .scan(&[("prefix", "scan:"), ("count_only", "true")])
-        .await
-        .unwrap();
-    assert_eq!((counted.count, counted.keys.len()), (4, 0));
-}
-
-/// A scan is a consistent cut: what is written between its pages does not show.
-async fn pages_of_a_scan_show_one_revision(interface: &Interface) {
-    let key = |number: usize| format!("page:{number:02}");
-    for number in 0..10 {
-        interface.put(&key(number), json!(0), None).await.unwrap();
-    }
-    for order in ["asc", "desc"] {
-        let narrowing = if order == "asc" {
-            vec![("prefix", "page:"), ("limit", "3")]
-        } else {
-            vec![("prefix", "page:"), ("limit", "3"), ("order", "desc")]
+/// Adds a node, lets it vote and lead, and removes it again.
+async fn members_change(db: &Concord, secret: Secret) {
+    let peers = PeerConfig::new("127.0.0.1:0", secret).wait();
+    let new = Concord::open(Config::temporary().peers(peers)).await.unwrap();
+    let voters = async |count: usize| {
+        let is_so = async || {
+            let status = new.status().unwrap();
+            (status.voters().count() == count && !status.changing_members).then_some(())
         };
-        let mut page = interface.scan(&narrowing).await.unwrap();
-        let (mut keys, revision) = (page.keys, page.revision);
-        while let Some(cursor) = page.cursor {
-            interface
-                .put(&format!("page:{order}:new"), json!(1), None)
-                .await
-                .unwrap();
-            interface.delete(&key(5)).await.unwrap();
-            let mut narrowing = narrowing.clone();
-            narrowing.push(("cursor", &cursor));
-            page = interface.scan(&narrowing).await.unwrap();
-            assert_eq!(page.revision, revision);
-            keys.append(&mut page.keys);
-        }
-        let mut expected: Vec<String> = (0..10).map(key).collect();
-        if order == "desc" {
-            expected.reverse();
-        }
-        keys.retain(|key| !key.ends_with(":new"));
-        assert_eq!(keys, expected, "{order}");
-        interface.put(&key(5), json!(0), None).await.unwrap();
-        interface.delete(&format!("page:{order}:new")).await.unwrap();
+        eventually("the change of the members", is_so).await;
+    };
+    // A node under load can miss heartbeats, and each of these may be repeated.
+    let address = new.peer_address().unwrap();
+    let id: NodeId = eventually("a learner", async || db.add_learner(&address).await.ok()).await;
+    assert_eq!(id, new.node_id());
+    eventually("a voter", async || db.promote(id.get()).await.ok()).await;
+    voters(4).await;
+    let leader = async || db.transfer_leadership(Some(id.get())).await.ok();
+    eventually("a new leader", leader).await;
+    put(db, "members", "four").await;
+    assert_eq!(get(&new, "members").await, Some(json!("four")));
+    let is_gone = async || (db.remove_member(id.get()).await.err()?.code() == "not_found").then_some(());
+    eventually("the removal", is_gone).await;
+    new.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_case_holds_for_three_embedded_nodes() {
+    let cluster = Cluster::start_as(3, |config| config.request_timeout(PATIENCE)).await;
+    run_all(cluster.node(1), cluster.node(2)).await;
+    members_change(cluster.node(1), secret()).await;
+    cluster.stop().await;
+}
+
+#[cfg(feature = "cli")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_case_holds_for_three_server_processes() {
+    use crate::cluster::ROOT;
+
+    let mut cluster = crate::process::Cluster::of(3);
+    for node in &mut cluster.nodes {
+        let mut command = node.command();
+        command
+            .env("CONCORD_AUTH_MODE", "on")
+            .env("CONCORD_ROOT_TOKEN", ROOT);
+        node.start_as(command);
+    }
+    cluster.ready().await;
+    let connect = |order: &[usize]| {
+        let endpoints = order.iter().map(|place| cluster.nodes[*place].http.to_string());
+        let config = concord_kv::RemoteConfig::new(endpoints).token(ROOT);
+        Concord::connect_with(config.timeout(PATIENCE)).unwrap()
+    };
+    for place in 0..3 {
+        let node = connect(&[place]);
+        eventually("the first token", async || node.whoami().await.ok()).await;
+    }
+    let (db, other, of_first) = (connect(&[1, 2, 0]), connect(&[2, 0, 1]), connect(&[0, 1, 2]));
+    run_all(&db, &other).await;
+    members_change(&db, Secret::new("a secret for tests only")).await;
+    let kill = async { cluster.nodes[0].kill() };
+    crate::recipes::failover::holders_and_waiters_outlast(&of_first, kill).await;
+}
+
+/// Stores a value, and returns the revision.
+pub(crate) async fn put(
+    db: &Concord,
+    key: &str,
+    value: impl concord_server::IntoValue,
+) -> concord_server::Revision {
+    db.put(key, value).await.unwrap().revision
+}
+
+/// Returns the value of a key.
+pub(crate) async fn get(db: &Concord, key: &str) -> Option<Json> {
+    let found = db.get(key).await.unwrap();
+    found.as_ref().map(|entry| shown(&entry.to_value()))
+}
+
+/// Returns the time to live of a key that exists.
+pub(crate) async fn ttl(db: &Concord, key: &str) -> Option<Duration> {
+    db.ttl(key).await.unwrap().into_inner().unwrap().duration()
+}
+
+/// Returns text as a string of JSON, and a document as it is.
+pub(crate) fn shown(value: &Value) -> Json {
+    match value.as_text() {
+        Some(text) => json!(text),
+        None => serde_json::from_str(&document_to_json(&value.to_document().unwrap())).unwrap(),
     }
 }
 
-async fn foreign_cursors_are_refused(interface: &Interface) {
-    for number in 0..3 {
-        interface
-            .put(&format!("cursor:{number}"), json!(0), None)
-            .await
-            .unwrap();
-    }
-    let page = interface
-        .scan(&[("prefix", "cursor:"), ("limit", "1")])
-        .await
-        .unwrap();
-    let cursor = page.cursor.unwrap();
-    let mut changed = cursor.clone().into_bytes();
-    let last = changed.last_mut().unwrap();
-    *last = if *last == b'0' { b'1' } else { b'0' };
-    let changed = String::from_utf8(changed).unwrap();
-    for (prefix, cursor) in [
-        ("cursor:", changed.as_str()),
-        ("cursor:", "zz"),
-        ("other:", cursor.as_str()),
-    ] {
-        let refusal = interface
-            .scan(&[("prefix", prefix), ("limit", "1"), ("cursor", cursor)])
-            .await
-            .unwrap_err();
-        assert_eq!(refusal.code, "invalid_request", "{prefix} {cursor}");
-    }
+pub(crate) fn keys(records: &[Record]) -> Vec<String> {
+    records.iter().map(|record| record.key.to_string()).collect()
 }
 
-async fn history_and_past_revisions_can_be_read(interface: &Interface) {
-    let first = interface.put("past", json!(1), None).await.unwrap();
-    let second = interface.put("past", json!(2), None).await.unwrap();
-    let (_, deleted) = interface.delete("past").await.unwrap();
-    interface.put("past", json!(3), None).await.unwrap();
-    let history = interface.history("past").await.unwrap();
-    assert_eq!(history, [Some(json!(3)), None, Some(json!(2)), Some(json!(1))]);
-    for (revision, value) in [
-        (first, Some(json!(1))),
-        (second, Some(json!(2))),
-        (deleted, None),
-        (first - 1, None),
-    ] {
-        let found = interface
-            .get_with("past", &[("revision", &revision.to_string())])
-            .await
-            .unwrap();
-        assert_eq!(found.map(|found| found.value), value, "at {revision}");
-    }
-    let page = interface
-        .scan(&[("prefix", "past"), ("revision", &second.to_string())])
-        .await
-        .unwrap();
-    assert_eq!((page.keys, page.revision), (vec!["past".to_owned()], second));
-}
-
-async fn unreachable_revisions_are_refused(interface: &Interface) {
-    let current = interface.put("future", json!(1), None).await.unwrap();
-    let future = (current + 1_000).to_string();
-    let refusal = interface
-        .get_with("future", &[("revision", &future)])
-        .await
-        .unwrap_err();
-    assert_eq!(
-        (refusal.code.as_str(), refusal.may_have_written),
-        ("future_revision", false)
-    );
-    assert!(
-        refusal.revision.is_some_and(|found| found >= current),
-        "{refusal:?}"
-    );
-    let waited = interface
-        .get_with("future", &[("min_revision", &future), ("timeout_ms", "50")])
-        .await
-        .unwrap_err();
-    assert_eq!(
-        (waited.code.as_str(), waited.may_have_written),
-        ("timeout", false)
-    );
-}
-
-async fn invalid_arguments_are_refused(interface: &Interface) {
-    let too_long = "k".repeat(1025);
-    for key in ["", too_long.as_str()] {
-        assert_eq!(interface.get(key).await.unwrap_err().code, "invalid_key");
-        let refusal = interface.put(key, json!(1), None).await.unwrap_err();
-        assert_eq!(
-            (refusal.code.as_str(), refusal.may_have_written),
-            ("invalid_key", false)
-        );
-        assert_eq!(interface.delete(key).await.unwrap_err().code, "invalid_key");
-        assert_eq!(interface.increment(key, 1).await.unwrap_err().code, "invalid_key");
-        assert_eq!(interface.touch(key, None).await.unwrap_err().code, "invalid_key");
-        assert_eq!(interface.history(key).await.unwrap_err().code, "invalid_key");
-    }
-    let too_much = Duration::from_secs(200 * 365 * 24 * 3_600);
-    for ttl in [Duration::ZERO, too_much] {
-        assert_eq!(
-            interface
-                .put("invalid", json!(1), Some(ttl))
-                .await
-                .unwrap_err()
-                .code,
-            "invalid_ttl",
-            "{ttl:?}"
-        );
-    }
-    assert_eq!(
-        interface.get("invalid").await.unwrap(),
-        None,
-        "nothing was written"
-    );
-    for limit in ["0", "10001"] {
-        assert_eq!(
-            interface.scan(&[("limit", limit)]).await.unwrap_err().code,
-            "invalid_request",
-            "{limit}"
-        );
-    }
-}
-
-async fn compacted_revisions_are_refused(interface: &Interface) {
-    let first = interface.put("compact", json!(1), None).await.unwrap();
-    let second = interface.put("compact", json!(2), None).await.unwrap();
-    let third = interface.put("compact", json!(3), None).await.unwrap();
-    assert_eq!(interface.compact(second).await.unwrap(), second);
-    let refusal = interface
-        .get_with("compact", &[("revision", &first.to_string())])
-        .await
-        .unwrap_err();
-    assert_eq!(
-        (refusal.code.as_str(), refusal.revision),
-        ("compacted", Some(second))
-    );
-    let kept = interface
-        .get_with("compact", &[("revision", &second.to_string())])
-        .await
-        .unwrap()
-        .unwrap();
-    assert_eq!(
-        kept.value,
-        json!(2),
-        "the compaction revision itself stays readable"
-    );
-    assert_eq!(
-        interface.history("compact").await.unwrap(),
-        [Some(json!(3)), Some(json!(2))]
-    );
-    assert_eq!(interface.compact(first).await.unwrap_err().code, "compacted");
-    assert_eq!(
-        interface.compact(third + 1_000).await.unwrap_err().code,
-        "future_revision"
-    );
+/// Returns the error of a request that has written nothing.
+#[track_caller]
+pub(crate) fn refusal<T>(outcome: Result<T, Error>) -> Error {
+    let error = outcome.map(drop).unwrap_err();
+    assert!(!error.may_have_written(), "{error}");
+    error
 }

@@ -1,222 +1,90 @@
-//! Compressed values behave like others through every interface.
+//! Compressed values behave like others.
 
 use concord_server::txn::key;
-use reqwest::Method;
+use concord_server::{Concord, IntoValue as _, Value};
 use serde_json::{Value as Json, json};
 
+use crate::cases::{get, keys, refusal, shown};
 use crate::cluster::Cluster;
-use crate::data_plane::Only;
-use crate::interface::{Interface, Outcome, encode, kept, number, of_record};
-use crate::watches::Watching;
+use crate::keys::history;
+use crate::watches::take;
 use crate::wire::send;
 
 /// The `compress` option of a write: not set, on, off.
 const CHOICES: [Option<bool>; 3] = [None, Some(true), Some(false)];
 
-impl Interface {
-    async fn put_compressed(&self, key: &str, value: &Json, compress: Option<bool>) -> Outcome<u64> {
-        match self {
-            Self::Embedded(db) => Ok(db.put(key, kept(value)).compress(compress).await?.revision.get()),
-            Self::Http { .. } => {
-                let query = compress.map_or_else(String::new, |choice| format!("?compress={choice}"));
-                let path = format!("kv/{}{query}", encode(key));
-                let data = self
-                    .send(Method::PUT, &path, Some(json!({"value": value})))
-                    .await?;
-                Ok(number(&data["revision"]))
-            }
-        }
-    }
-
-    /// The values under a prefix, in order of their keys.
-    async fn values(&self, prefix: &str) -> Vec<Json> {
-        match self {
-            Self::Embedded(db) => {
-                let page = db.scan().prefix(prefix).await.unwrap();
-                page.records
-                    .iter()
-                    .map(|record| of_record(record).value)
-                    .collect()
-            }
-            Self::Http { .. } => {
-                let data = self
-                    .fetch(&format!("kv?prefix={}", encode(prefix)))
-                    .await
-                    .unwrap();
-                let items = data["items"].as_array().unwrap().iter();
-                items.map(|item| item["value"].clone()).collect()
-            }
-        }
-    }
-
-    /// What a transaction reads under a key if its value is this one.
-    async fn read_in_txn(&self, name: &str, value: &Json) -> (bool, Json) {
-        match self {
-            Self::Embedded(db) => {
-                let done = db
-                    .txn()
-                    .when(key(name).value().is(kept(value)))
-                    .then(key(name).get())
-                    .await
-                    .unwrap();
-                let found = done.records(0).first().map(|record| of_record(record).value);
-                (done.succeeded, found.unwrap_or_default())
-            }
-            Self::Http { .. } => {
-                let body = json!({
-                    "compare": [{"key": name, "value": value}],
-                    "success": [{"get": {"key": name}}],
-                });
-                let done = self.send(Method::POST, "txn", Some(body)).await.unwrap();
-                let found = done.pointer("/results/0/get/records/0/value").cloned();
-                (done["succeeded"] == true, found.unwrap_or_default())
-            }
-        }
-    }
-}
-
-fn long_text() -> Json {
-    json!("what is said again and again ".repeat(200))
-}
-
-fn long_document() -> Json {
+fn long_document(n: u64) -> Json {
     let lines: Vec<Json> = (0..200).map(|n| json!({"line": n, "text": "the same"})).collect();
-    json!({"n": 7, "lines": lines})
-}
-
-pub(crate) async fn run_all(interface: &Interface) {
-    every_read_gives_back_what_was_put(interface).await;
-    conditions_are_about_the_content(interface).await;
-    filters_see_the_content(interface).await;
-    numbers_are_counted_however_they_are_kept(interface).await;
+    json!({"n": n, "lines": lines})
 }
 
 /// D-DATA-2: no read returns compressed bytes.
-async fn every_read_gives_back_what_was_put(interface: &Interface) {
-    for (place, value) in [long_text(), long_document()].iter().enumerate() {
-        for (nth, compress) in CHOICES.into_iter().enumerate() {
-            let name = format!("packed:{place}:{nth}");
-            let name = name.as_str();
-            let first = interface.put_compressed(name, value, compress).await.unwrap();
-            assert_eq!(&interface.get(name).await.unwrap().unwrap().value, value);
-            let past = interface
-                .get_with(name, &[("revision", &first.to_string())])
-                .await;
-            assert_eq!(&past.unwrap().unwrap().value, value);
-            let many = interface.get_many(&[name, "packed:none", name]).await.unwrap();
-            let many: Vec<_> = many.iter().flatten().map(|found| &found.value).collect();
-            assert_eq!(many, [value, value]);
-            assert_eq!(interface.values(name).await, std::slice::from_ref(value));
-            assert_eq!(interface.read_in_txn(name, value).await, (true, value.clone()));
-            assert!(!interface.read_in_txn(name, &json!("else")).await.0);
-
-            let other = json!("other");
-            let (second, previous) = interface.put_previous(name, other.clone(), None).await.unwrap();
-            assert_eq!(&previous.unwrap().value, value);
-            let past = interface
-                .get_with(name, &[("revision", &first.to_string())])
-                .await;
-            assert_eq!(&past.unwrap().unwrap().value, value, "from the history");
-            let versions = interface.history(name).await.unwrap();
-            assert_eq!(versions, [Some(other.clone()), Some(value.clone())]);
-            let from = first.to_string();
-            let mut watching = Watching::open(interface, &[("key", name), ("from_revision", &from)])
+pub(crate) async fn every_read_gives_back_what_was_put(db: &Concord, other: &Concord) {
+    let text = Value::text("what is said again and again ".repeat(200));
+    for value in [text, long_document(7).into_value().unwrap()] {
+        for compress in CHOICES {
+            let first = db
+                .put("packed", value.clone())
+                .compress(compress)
                 .await
-                .unwrap();
-            let events = watching.take(2).await;
-            assert_eq!((&events[0].value, events[0].revision), (value, first));
-            assert_eq!((&events[1].value, &events[1].previous), (&other, value));
-            assert_eq!(events[1].revision, second);
+                .unwrap()
+                .revision;
+            let read = other
+                .txn()
+                .when(key("packed").value().is(value.clone()))
+                .then(key("packed").get());
+            let many = other.get_many(["none", "packed"]).await.unwrap();
+            let mut found = vec![
+                other.get("packed").await.unwrap().as_ref().unwrap().to_value(),
+                many[1].as_ref().unwrap().to_value(),
+                other.scan().await.unwrap().records.remove(0).value,
+                read.await.unwrap().records(0)[0].value.clone(),
+            ];
+            let replaced = db.put("packed", "other").return_previous().await.unwrap();
+            let past = other.get("packed").revision(first).await.unwrap();
+            let mut watcher = other.watch().from_revision(first).with_previous().await.unwrap();
+            let events = take(&mut watcher, 2).await;
+            let records = [&replaced.previous, &events[0].record, &events[1].previous];
+            found.extend(records.map(|record| record.clone().unwrap().value));
+            found.push(past.as_ref().unwrap().to_value());
+            assert_eq!(
+                found.iter().position(|found| *found != value),
+                None,
+                "{compress:?}"
+            );
+            assert_eq!(history(other, "packed", 2).await[1], Some(shown(&value)));
         }
     }
 }
 
 /// D-DATA-13 for compressed values.
-async fn conditions_are_about_the_content(interface: &Interface) {
-    for compress in CHOICES {
-        let (value, key) = (long_document(), "packed:if");
-        interface.put_compressed(key, &value, compress).await.unwrap();
+pub(crate) async fn conditions_and_filters_see_the_content(db: &Concord, other: &Concord) {
+    let only = "value.n in [2, 4] || value.n == 5 && size(value.lines) == 200";
+    let mut watcher = other.watch().prefix("f:").only_if(only).await.unwrap();
+    for (n, compress) in (0..6).zip(CHOICES.into_iter().cycle()) {
+        let (name, value) = (format!("f:{n}"), long_document(n));
+        let items = [(name.as_str(), value.clone()), ("if", value.clone())];
+        db.put_many(items).compress(compress).await.unwrap();
         let mut almost = value.clone();
         almost["lines"][199]["text"] = json!("the sama");
-        for wrong in [almost, json!(value.to_string()), json!(null)] {
-            let refusal = interface
-                .put_if(key, json!(1), Only::Value(wrong))
-                .await
-                .unwrap_err();
-            assert_eq!(refusal.code, "condition_failed");
-            assert_eq!(refusal.current.unwrap().value, value, "the answer shows it whole");
-        }
-        interface
-            .put_if(key, value.clone(), Only::Value(value.clone()))
-            .await
-            .unwrap();
-        let predicate = "value.n == 7 && size(value.lines) == 200";
-        let is_true = match interface {
-            Interface::Embedded(db) => db.put(key, json!(2)).if_true(predicate).await.is_ok(),
-            Interface::Http { .. } => {
-                let path = format!("kv/{}?where={}", encode(key), encode(predicate));
-                let put = interface
-                    .send(Method::PUT, &path, Some(json!({"value": 2})))
-                    .await;
-                put.is_ok()
-            }
-        };
-        assert!(is_true, "{compress:?}");
+        let refused = refusal(db.put("if", 1).if_value(almost).await);
+        assert_eq!(shown(&refused.current_record().unwrap().value), value);
+        db.put("if", value.clone()).if_value(value).await.unwrap();
+        db.delete("if").if_true("size(value.lines) == 200").await.unwrap();
     }
-}
+    let query = other.query().filter(only).order_by("$.n").descending();
+    assert_eq!(keys(&query.pairs().await.unwrap().records), ["f:5", "f:4", "f:2"]);
+    let events = take(&mut watcher, 3).await.into_iter();
+    let values: Vec<_> = events.map(|event| shown(&event.record.unwrap().value)).collect();
+    assert_eq!(values, [2, 4, 5].map(long_document));
+    assert_eq!(db.query().filter(only).delete_where().await.unwrap().count, 3);
 
-/// Queries, watches with a predicate and deletes by filter, for compressed values.
-async fn filters_see_the_content(interface: &Interface) {
-    let numbered = |n: u64| {
-        let mut document = long_document();
-        document["n"] = json!(n);
-        document
-    };
-    let from = interface
-        .put_compressed("packed:f:0", &numbered(0), Some(true))
+    db.put("count", format!("{:0>2000}", 41))
+        .compress(true)
         .await
         .unwrap();
-    for (n, compress) in (1..6).zip(CHOICES.into_iter().cycle()) {
-        let name = format!("packed:f:{n}");
-        interface
-            .put_compressed(&name, &numbered(n), compress)
-            .await
-            .unwrap();
-    }
-    let only = "value.n in [2, 4] || value.n == 5 && size(value.lines) == 200";
-    let query = json!({"prefix": "packed:f:", "where": only, "order_by": "$.n", "order": "desc"});
-    let found = interface.keys_of_query(query).await;
-    assert_eq!(found, ["packed:f:5", "packed:f:4", "packed:f:2"]);
-    let query = [
-        ("prefix", "packed:f:"),
-        ("where", only),
-        ("from_revision", &from.to_string()),
-    ];
-    let mut watching = Watching::open(interface, &query).await.unwrap();
-    let told: Vec<_> = watching
-        .take(3)
-        .await
-        .into_iter()
-        .map(|event| event.value)
-        .collect();
-    assert_eq!(told, [numbered(2), numbered(4), numbered(5)]);
-    let gone = json!({"verb": "delete_where", "prefix": "packed:f:", "where": only});
-    assert_eq!(interface.deleted_by(&gone).await, 3);
-    let left = interface.keys_of_query(json!({"prefix": "packed:f:"})).await;
-    assert_eq!(left, ["packed:f:0", "packed:f:1", "packed:f:3"]);
-}
-
-async fn numbers_are_counted_however_they_are_kept(interface: &Interface) {
-    let digits = json!(format!("{:0>2000}", 41));
-    interface
-        .put_compressed("packed:count", &digits, Some(true))
-        .await
-        .unwrap();
-    assert_eq!(interface.increment("packed:count", 1).await.unwrap(), 42);
-    assert_eq!(
-        interface.get("packed:count").await.unwrap().unwrap().value,
-        json!("42")
-    );
+    assert_eq!(db.increment("count", 1).await.unwrap().value, 42);
+    assert_eq!(get(other, "count").await, Some(json!("42")));
 }
 
 /// The threshold for compression, the option that overrides it, and the statistics.
@@ -289,10 +157,7 @@ async fn large_values_keep_their_limit_and_their_bytes() {
 }
 
 /// A retry with the same idempotency key is the same request, even if its value is compressed differently.
-#[tokio::test]
-async fn a_retry_may_be_compressed_another_way() {
-    let cluster = Cluster::start(1).await;
-    let db = cluster.node(0);
+pub(crate) async fn a_retry_may_be_compressed_another_way(db: &Concord, _: &Concord) {
     let text = "again ".repeat(500);
     let mut revisions = Vec::new();
     for compress in CHOICES {
@@ -302,5 +167,4 @@ async fn a_retry_may_be_compressed_another_way() {
     assert!(revisions.iter().all(|revision| *revision == revisions[0]));
     let other = db.put("once", text + "!").idempotency_key("the same").await;
     assert_eq!(other.unwrap_err().code(), "idempotency_conflict");
-    cluster.stop().await;
 }

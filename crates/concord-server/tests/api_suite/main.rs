@@ -1,5 +1,5 @@
-//! One suite of API cases against every interface to the store: the embedded handle, one node
-//! over HTTP, and three nodes over HTTP, written through one and read through another.
+//! Tests of the API. The module `cases` runs the same cases against an embedded node, three embedded nodes and three
+//! server processes.
 
 #![expect(
     clippy::unwrap_used,
@@ -8,6 +8,7 @@
 )]
 
 mod access;
+mod administration;
 mod application;
 mod audit;
 mod backups;
@@ -29,7 +30,8 @@ mod fuzz;
 mod gossip;
 mod guidance;
 mod indexes;
-mod interface;
+mod json;
+mod keys;
 mod leases;
 mod lifecycle;
 mod membership;
@@ -38,9 +40,14 @@ mod old_data;
 mod openapi;
 mod parameters;
 mod patience;
+#[cfg(feature = "cli")]
+#[path = "../process/mod.rs"]
+#[expect(dead_code, reason = "made for the tests of the program")]
+mod process;
 mod protocol;
 mod queries;
 mod recipes;
+mod refusals;
 mod refused_bodies;
 mod released_requests;
 mod remote;
@@ -55,30 +62,6 @@ mod traces;
 mod txns;
 mod watches;
 mod wire;
-
-use crate::cluster::Cluster;
-use crate::interface::Interface;
-
-#[tokio::test]
-async fn every_case_holds_for_the_embedded_handle() {
-    let cluster = Cluster::start(1).await;
-    cases::run_all(&Interface::Embedded(cluster.node(0).clone())).await;
-    cluster.stop().await;
-}
-
-#[tokio::test]
-async fn every_case_holds_for_one_node_over_http() {
-    let cluster = Cluster::start(1).await;
-    cases::run_all(&Interface::http(&cluster.url(0), &cluster.url(0))).await;
-    cluster.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_case_holds_for_three_nodes_over_http() {
-    let cluster = Cluster::start(3).await;
-    cases::run_all(&Interface::http(&cluster.url(1), &cluster.url(2))).await;
-    cluster.stop().await;
-}
 
 /// A client for plain HTTP. The library needs a TLS configuration even so.
 fn http_client() -> reqwest::Client {

@@ -1,12 +1,13 @@
 //! Recipes: what several processes agree on by the store.
 
-mod changes;
-mod counted;
-mod elections;
+pub(crate) mod changes;
+pub(crate) mod counted;
+pub(crate) mod elections;
+pub(crate) mod failover;
 mod http;
-mod locks;
-mod rates;
-mod registry;
+pub(crate) mod locks;
+pub(crate) mod rates;
+pub(crate) mod registry;
 
 use std::time::Duration;
 
@@ -28,7 +29,8 @@ async fn open() -> (Concord, TempDir) {
 async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     let looking = async {
         while !is_so().await {
-            tokio::task::yield_now().await;
+            // tidy-allow(sleep): polls a state that sends no event.
+            tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
     soon(what, looking).await;

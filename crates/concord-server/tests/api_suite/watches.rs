@@ -2,386 +2,145 @@
 
 use std::time::Duration;
 
-use concord_server::{ChangeKind, Concord, Config, Position, Record, Revision, WatchEvent, Watcher};
+use concord_server::{ChangeKind, Concord, Config, Position, Revision, WatchEvent, Watcher};
 use serde_json::{Value as Json, json};
 
+use crate::cases::{get, put, refusal, shown};
 use crate::cluster::Cluster;
-use crate::interface::{Interface, Narrowing, Outcome, encode, of_record, refusal};
+use crate::json::Sse;
 use crate::patience::PATIENCE;
 use crate::wire::send;
 
-/// An event, with the fields that both interfaces report.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Seen {
-    pub(crate) revision: u64,
-    pub(crate) kind: String,
-    pub(crate) key: String,
-    pub(crate) value: Json,
-    pub(crate) previous: Json,
+/// Returns the next events, which must end with a revision.
+pub(crate) async fn take(watcher: &mut Watcher, count: usize) -> Vec<WatchEvent> {
+    let mut events = Vec::new();
+    while events.len() < count {
+        let batch = tokio::time::timeout(PATIENCE, watcher.next()).await;
+        let batch = batch.unwrap().unwrap().unwrap();
+        assert!(batch.is_complete());
+        events.extend(batch.events);
+    }
+    assert_eq!(events.len(), count);
+    events
 }
 
-/// A watch through one of the interfaces.
-pub(crate) enum Watching {
-    Embedded(Box<Watcher>),
-    Http(Sse),
-}
-
-/// A stream of server-sent events.
-pub(crate) struct Sse {
-    response: reqwest::Response,
-    text: String,
-    last_id: String,
-}
-
-/// One server-sent event.
-#[derive(Debug)]
-pub(crate) struct Message {
-    name: String,
-    data: Json,
-}
-
-impl Sse {
-    async fn open(base: &str, query: &str, last_id: Option<&str>) -> Outcome<Self> {
-        Self::open_at(base, &format!("watch?{query}"), last_id).await
-    }
-
-    /// Opens the stream of a path.
-    pub(crate) async fn open_at(base: &str, path: &str, last_id: Option<&str>) -> Outcome<Self> {
-        let client = crate::http_client();
-        let mut request = client.get(format!("{base}/api/v1/{path}"));
-        if let Some(id) = last_id {
-            request = request.header("last-event-id", id);
-        }
-        let response = request.send().await.unwrap();
-        if !response.status().is_success() {
-            return Err(refusal(&response.json().await.unwrap()));
-        }
-        assert_eq!(response.headers()["content-type"], "text/event-stream");
-        let mut sse = Self {
-            response,
-            text: String::new(),
-            last_id: String::new(),
-        };
-        let first = sse.message().await.unwrap();
-        assert_eq!(first.name, "progress", "the first event says where it begins");
-        Ok(sse)
-    }
-
-    /// The next message; `None` at the end.
-    async fn message(&mut self) -> Option<Message> {
-        loop {
-            if let Some((message, rest)) = self.text.split_once("\n\n") {
-                let (mut name, mut data) = (String::new(), Json::Null);
-                for line in message.lines() {
-                    match line.split_once(": ").unwrap() {
-                        ("event", text) => text.clone_into(&mut name),
-                        ("id", text) => text.clone_into(&mut self.last_id),
-                        ("data", text) => data = serde_json::from_str(text).unwrap(),
-                        other => panic!("{other:?}"),
-                    }
-                }
-                self.text = rest.to_owned();
-                return Some(Message { name, data });
-            }
-            let chunk = tokio::time::timeout(PATIENCE, self.response.chunk())
-                .await
-                .unwrap()
-                .unwrap()?;
-            self.text.push_str(std::str::from_utf8(&chunk).unwrap());
-        }
-    }
-}
-
-impl Watching {
-    /// Opens a watch by its query parameters, previous values included.
-    pub(crate) async fn open(interface: &Interface, query: &[(&str, &str)]) -> Outcome<Self> {
-        match interface {
-            Interface::Embedded(db) => {
-                let mut watch = db.watch().with_previous();
-                for (name, value) in query {
-                    watch = match *name {
-                        "key" => watch.key(value),
-                        "prefix" => watch.prefix(value),
-                        "start" => {
-                            watch.between(value, query.iter().find(|(name, _)| *name == "end").unwrap().1)
-                        }
-                        "end" => watch,
-                        "glob" => watch.glob(value),
-                        "pattern" => watch.pattern(value),
-                        "where" => watch.only_if(value),
-                        "from_revision" => watch.from_revision(Revision::new(value.parse().unwrap())),
-                        "after" => watch.after(value.parse().unwrap()),
-                        "events" => {
-                            let all = [ChangeKind::Put, ChangeKind::Delete, ChangeKind::Expire];
-                            let kinds = value
-                                .split(',')
-                                .map(|name| all.into_iter().find(|kind| kind.name() == name).unwrap());
-                            watch.kinds(&kinds.collect::<Vec<_>>())
-                        }
-                        other => panic!("no such parameter: {other}"),
-                    };
-                }
-                Ok(Self::Embedded(Box::new(watch.await?)))
-            }
-            Interface::Http { read, .. } => {
-                let query: Vec<String> = query
-                    .iter()
-                    .map(|(name, value)| format!("{name}={}", encode(value)))
-                    .collect();
-                let query = format!("with_previous&{}", query.join("&"));
-                Ok(Self::Http(Sse::open(read, &query, None).await?))
-            }
-        }
-    }
-
-    /// The events of the next revision that has any.
-    pub(crate) async fn next(&mut self) -> Outcome<Vec<Seen>> {
-        match self {
-            Self::Embedded(watcher) => {
-                let batch = tokio::time::timeout(PATIENCE, watcher.next())
-                    .await
-                    .unwrap()
-                    .unwrap()?;
-                assert!(batch.is_complete());
-                Ok(batch.events.iter().map(seen).collect())
-            }
-            Self::Http(sse) => loop {
-                let message = sse.message().await.unwrap();
-                match message.name.as_str() {
-                    "progress" => {}
-                    "changes" => {
-                        assert_eq!(message.data["complete"], true);
-                        let revision = &message.data["revision"];
-                        let events = message.data["events"].as_array().unwrap();
-                        assert!(events.iter().all(|event| &event["mod_revision"] == revision));
-                        return Ok(events.iter().map(seen_json).collect());
-                    }
-                    "error" => return Err(refusal(&message.data)),
-                    other => panic!("{other}"),
-                }
-            },
-        }
-    }
-
-    /// So many events.
-    pub(crate) async fn take(&mut self, count: usize) -> Vec<Seen> {
-        let mut events = Vec::new();
-        while events.len() < count {
-            events.extend(self.next().await.unwrap());
-        }
-        assert_eq!(events.len(), count);
-        events
-    }
-}
-
-fn seen(event: &WatchEvent) -> Seen {
-    let value = |record: &Option<Record>| {
-        record
+/// Returns events as `KIND KEY VALUE was PREVIOUS`.
+pub(crate) fn told(events: &[WatchEvent]) -> Vec<String> {
+    let told = |event: &WatchEvent| {
+        let value = event
+            .record
             .as_ref()
-            .map_or(Json::Null, |record| of_record(record).value)
+            .map(|record| format!(" {}", shown(&record.value)));
+        let previous = event
+            .previous
+            .as_ref()
+            .map(|record| format!(" was {}", shown(&record.value)));
+        let (value, previous) = (value.unwrap_or_default(), previous.unwrap_or_default());
+        format!("{} {}{value}{previous}", event.kind.name(), event.key)
     };
-    Seen {
-        revision: event.revision.get(),
-        kind: event.kind.name().to_owned(),
-        key: event.key.to_string(),
-        value: value(&event.record),
-        previous: value(&event.previous),
-    }
-}
-
-fn seen_json(event: &Json) -> Seen {
-    Seen {
-        revision: event["mod_revision"].as_u64().unwrap(),
-        kind: event["event"].as_str().unwrap().to_owned(),
-        key: event["key"].as_str().unwrap().to_owned(),
-        value: event["value"].clone(),
-        previous: event["previous"]["value"].clone(),
-    }
-}
-
-fn told(revision: u64, kind: &str, key: &str, value: Json, previous: Json) -> Seen {
-    Seen {
-        revision,
-        kind: kind.to_owned(),
-        key: key.to_owned(),
-        value,
-        previous,
-    }
+    events.iter().map(told).collect()
 }
 
 /// D-EVT-1, D-EVT-2, D-EVT-5: a watch reports every committed change, expiry included, with its key, its revision and
 /// both values. It reports no rejected writes and no reads.
-pub(crate) async fn a_watch_receives_every_change_and_nothing_else(interface: &Interface) {
-    let mut watching = Watching::open(interface, &[("prefix", "told:")]).await.unwrap();
-    let first = interface.put("told:a", json!(1), None).await.unwrap();
-    interface.put("elsewhere", json!(0), None).await.unwrap();
-    interface.get("told:a").await.unwrap();
-    let second = interface.increment("told:a", 2).await.unwrap();
-    assert_eq!(second, 3);
-    interface.put("told:text", json!("x"), None).await.unwrap();
-    assert_eq!(
-        interface.increment("told:text", 1).await.unwrap_err().code,
-        "invalid_value"
-    );
-    interface.touch("told:absent", None).await.unwrap_err();
-    assert!(!interface.delete("told:absent").await.unwrap().0);
-    let (_, removed) = interface.delete("told:a").await.unwrap();
-    let brief = interface
-        .put("told:brief", json!([]), Some(Duration::from_millis(50)))
+pub(crate) async fn a_watch_receives_every_change_and_nothing_else(db: &Concord, other: &Concord) {
+    let mut watcher = other.watch().prefix("t:").with_previous().await.unwrap();
+    let first = put(db, "t:a", 1).await.get();
+    put(db, "elsewhere", 0).await;
+    get(db, "t:a").await;
+    db.increment("t:a", 2).await.unwrap();
+    put(db, "t:text", "x").await;
+    assert_eq!(refusal(db.increment("t:text", 1).await).code(), "invalid_value");
+    refusal(db.persist("t:absent").await);
+    db.delete("t:absent").await.unwrap();
+    db.delete("t:a").await.unwrap();
+    db.put("t:brief", json!([]))
+        .ttl(Duration::from_millis(50))
         .await
         .unwrap();
-    let mut events = watching.take(6).await;
-    let expired = events.pop().unwrap();
-    let null = Json::Null;
-    assert_eq!(
-        events,
-        [
-            told(first, "put", "told:a", json!(1), null.clone()),
-            told(first + 2, "put", "told:a", json!(3), json!(1)),
-            told(first + 3, "put", "told:text", json!("x"), null.clone()),
-            told(removed, "delete", "told:a", null.clone(), json!(3)),
-            told(brief, "put", "told:brief", json!([]), null.clone()),
-        ]
-    );
-    assert_eq!(
-        expired,
-        told(expired.revision, "expire", "told:brief", null, json!([]))
-    );
-    assert!(expired.revision > brief);
+    let events = take(&mut watcher, 6).await;
+    let expected = [
+        "put t:a 1",
+        "put t:a 3 was 1",
+        r#"put t:text "x""#,
+        "delete t:a was 3",
+        "put t:brief []",
+        "expire t:brief was []",
+    ];
+    assert_eq!(told(&events), expected);
+    let revisions = events.iter().map(|event| event.revision.get() - first);
+    assert_eq!(revisions.collect::<Vec<_>>(), [0, 2, 3, 4, 5, 6]);
 }
 
 /// D-EVT-3: each watcher receives all events that match its own filter.
-pub(crate) async fn each_watcher_gets_what_its_filter_lets_through(interface: &Interface) {
-    let queries: [(Narrowing<'_>, &[&str]); 9] = [
-        (&[("key", "pick:b")], &["put pick:b", "delete pick:b"]),
-        (
-            &[("prefix", "pick:")],
-            &[
-                "put pick:a",
-                "put pick:b",
-                "put pick:c",
-                "delete pick:b",
-                "put pick:z",
-            ],
-        ),
-        (
-            &[("prefix", "pick:")],
-            &[
-                "put pick:a",
-                "put pick:b",
-                "put pick:c",
-                "delete pick:b",
-                "put pick:z",
-            ],
-        ),
-        (
-            &[("start", "pick:b"), ("end", "pick:d")],
-            &["put pick:b", "put pick:c", "delete pick:b"],
-        ),
-        (
-            &[("glob", "p*:?"), ("events", "put")],
-            &["put pick:a", "put pick:b", "put pick:c", "put pick:z"],
-        ),
-        (&[("glob", "*:c")], &["put pick:c"]),
-        (
-            &[("pattern", "^p.*:[bz]$"), ("events", "put")],
-            &["put pick:b", "put pick:z"],
-        ),
-        (&[("pattern", "k:[^abz]")], &["put pick:c"]),
-        (
-            &[("prefix", "pick:"), ("events", "delete,expire")],
-            &["delete pick:b"],
-        ),
-    ];
-    let mut watching = Vec::new();
-    for (query, _) in queries {
-        watching.push(Watching::open(interface, query).await.unwrap());
-    }
-    for key in ["pick:a", "pick:b", "pick:c"] {
-        interface.put(key, json!(1), None).await.unwrap();
-    }
-    interface.delete("pick:b").await.unwrap();
-    interface.put("pick:z", json!(1), None).await.unwrap();
-    for (watching, (query, expected)) in watching.iter_mut().zip(queries) {
-        let events = watching.take(expected.len()).await;
-        let told: Vec<String> = events
-            .iter()
-            .map(|event| format!("{} {}", event.kind, event.key))
-            .collect();
-        assert_eq!(told, expected, "{query:?}");
-    }
-}
-
-/// A watch reports past and future changes in one stream.
-pub(crate) async fn a_watch_begins_at_any_revision(interface: &Interface) {
-    let first = interface.put("begin", json!(1), None).await.unwrap();
-    interface.put("begin", json!(2), None).await.unwrap();
-    let third = interface.put("begin", json!(3), None).await.unwrap();
-    let mut watching = Vec::new();
-    for (name, number, expected) in [
-        ("from_revision", first, &[1, 2, 3, 4][..]),
-        ("after", first, &[2, 3, 4]),
-        ("from_revision", third, &[3, 4]),
-        ("from_revision", third + 1, &[4]),
+pub(crate) async fn each_watcher_gets_what_its_filter_lets_through(db: &Concord, other: &Concord) {
+    let all = ["put p:a 1", "put p:b 1", "put p:c 1", "delete p:b", "put p:z 1"];
+    let (puts, ends) = ([ChangeKind::Put], [ChangeKind::Delete, ChangeKind::Expire]);
+    let mut watchers = Vec::new();
+    for (watch, places) in [
+        (other.watch().key("p:b"), &[1, 3][..]),
+        (other.watch().prefix("p:"), &[0, 1, 2, 3, 4]),
+        (other.watch().prefix("p:"), &[0, 1, 2, 3, 4]),
+        (other.watch().between("p:b", "p:d"), &[1, 2, 3]),
+        (other.watch().glob("p*:?").kinds(&puts), &[0, 1, 2, 4]),
+        (other.watch().glob("*:c"), &[2]),
+        (other.watch().pattern("^p.*:[bz]$").kinds(&puts), &[1, 4]),
+        (other.watch().pattern(":[^abz]"), &[2]),
+        (other.watch().prefix("p:").kinds(&ends), &[3]),
     ] {
-        let query = [("key", "begin"), (name, &number.to_string())];
-        watching.push((Watching::open(interface, &query).await.unwrap(), expected));
+        watchers.push((watch.await.unwrap(), places));
     }
-    interface.put("begin", json!(4), None).await.unwrap();
-    for (mut watching, expected) in watching {
-        let events = watching.take(expected.len()).await;
-        let values: Vec<u64> = events.iter().map(|event| event.value.as_u64().unwrap()).collect();
-        assert_eq!(values, expected);
+    for key in ["p:a", "p:b", "p:c"] {
+        put(db, key, 1).await;
     }
-}
-
-/// A position ahead of the cluster belongs to another cluster, or to a time before a restore: waiting for it would miss
-/// changes.
-pub(crate) async fn a_position_that_was_not_reached_is_refused(interface: &Interface) {
-    let current = interface.put("ahead", json!(1), None).await.unwrap();
-    for (name, ahead) in [("after", 1), ("from_revision", 2)] {
-        let query = [("key", "ahead"), (name, &(current + ahead).to_string())];
-        let Err(refused) = Watching::open(interface, &query).await else {
-            panic!("{name}: revision {} is still to come", current + ahead);
-        };
+    db.delete("p:b").await.unwrap();
+    put(db, "p:z", 1).await;
+    for (mut watcher, places) in watchers {
+        let expected: Vec<_> = places.iter().map(|place| all[*place]).collect();
         assert_eq!(
-            (refused.code.as_str(), refused.revision),
-            ("future_revision", Some(current)),
-            "{name}"
+            told(&take(&mut watcher, places.len()).await),
+            expected,
+            "{watcher:?}"
         );
     }
-    // The node that serves the watch may lag behind the one that wrote: it catches up.
-    let mut watching = Watching::open(interface, &[("key", "ahead"), ("after", &current.to_string())])
-        .await
-        .unwrap();
-    interface.put("ahead", json!(2), None).await.unwrap();
-    assert_eq!(watching.take(1).await[0].value, json!(2));
 }
 
-/// D-V3-4: a watch from a compacted revision is rejected with the compaction revision.
-pub(crate) async fn a_compacted_beginning_is_refused(interface: &Interface) {
-    let first = interface.put("forgotten", json!(1), None).await.unwrap();
-    let second = interface.put("forgotten", json!(2), None).await.unwrap();
-    interface.put("forgotten", json!(3), None).await.unwrap();
-    interface.compact(second).await.unwrap();
-    // The watch may use another node: wait until it has applied the compaction.
-    interface
-        .get_with("forgotten", &[("consistency", "strong")])
-        .await
-        .unwrap();
-    for from in [first, second] {
-        let query = [("key", "forgotten"), ("from_revision", &from.to_string())];
-        let Err(refused) = Watching::open(interface, &query).await else {
-            panic!("revision {from} is compacted");
-        };
+/// A watch reports past and future changes in one stream. D-V3-4: one from a compacted revision is rejected. A position
+/// ahead of the cluster belongs to another cluster, or to a time before a restore: waiting for it would miss changes.
+pub(crate) async fn a_watch_begins_at_any_revision_of_the_history(db: &Concord, other: &Concord) {
+    let [first, second, third] = [
+        put(db, "k", 1).await,
+        put(db, "k", 2).await,
+        put(db, "k", 3).await,
+    ];
+    let from = |revision| other.watch().key("k").from_revision(revision);
+    let ahead = refusal(from(third.next().next()).await);
+    assert_eq!(
+        (ahead.code(), ahead.current_revision()),
+        ("future_revision", Some(third))
+    );
+    let mut watchers = Vec::new();
+    let after_first = other.watch().after(Position::behind(first));
+    for watch in [from(first), after_first, from(third), from(third.next())] {
+        watchers.push(watch.await.unwrap());
+    }
+    put(db, "k", 4).await;
+    let all = ["put k 1", "put k 2", "put k 3", "put k 4"];
+    for (skipped, watcher) in watchers.iter_mut().enumerate() {
+        assert_eq!(told(&take(watcher, 4 - skipped).await), all[skipped..]);
+    }
+
+    other.compact(second).await.unwrap();
+    other.get("k").await.unwrap();
+    for revision in [first, second] {
+        let refused = refusal(from(revision).await);
         assert_eq!(
-            (refused.code.as_str(), refused.revision),
+            (refused.code(), refused.compact_revision()),
             ("compacted", Some(second))
         );
     }
-    let kept = [("key", "forgotten"), ("from_revision", &(second + 1).to_string())];
-    let events = Watching::open(interface, &kept).await.unwrap().take(1).await;
-    assert_eq!((&events[0].value, &events[0].previous), (&json!(3), &json!(2)));
+    let mut kept = from(third).with_previous().await.unwrap();
+    assert_eq!(told(&take(&mut kept, 1).await), ["put k 3 was 2"]);
 }
 
 /// Counts up a key, some of it while a leader changes; each number is one revision.
@@ -400,13 +159,12 @@ async fn count_up(db: Concord, key: &'static str, from: i64, upto: i64) {
 }
 
 /// Checks that a watcher saw each number of a counted key once and in order.
-fn assert_counted(events: &[Seen], upto: i64) {
-    let numbers: Vec<i64> = events
+fn assert_counted(events: &[WatchEvent], upto: i64) {
+    let numbers = events
         .iter()
-        .map(|event| event.value.as_str().unwrap().parse().unwrap())
-        .collect();
-    assert_eq!(numbers, (1..=upto).collect::<Vec<_>>());
-    assert!(events.windows(2).all(|pair| pair[0].revision < pair[1].revision));
+        .map(|event| event.record.as_ref().unwrap().text().unwrap());
+    assert!(numbers.map(|number| number.parse::<i64>().unwrap()).eq(1..=upto));
+    assert!(events.is_sorted_by(|one, next| one.revision < next.revision));
 }
 
 /// D-EVT-2: watchers of every node see every change, once and in order, across a change of the leader
@@ -417,25 +175,20 @@ async fn every_node_tells_everything_once_across_reconnects_and_a_new_leader() {
     let cluster = Cluster::start(3).await;
     let mut fixed = Vec::new();
     for place in 0..3 {
-        let interface = Interface::Embedded(cluster.node(place).clone());
-        fixed.push(Watching::open(&interface, &[("key", "count")]).await.unwrap());
+        fixed.push(cluster.node(place).watch().key("count").await.unwrap());
     }
     let urls: Vec<String> = (0..3).map(|place| cluster.url(place)).collect();
     let roaming = tokio::spawn(async move {
-        let (mut events, mut last_id) = (Vec::new(), "0".to_owned());
+        let (mut values, mut last_id) = (Vec::<Json>::new(), "0".to_owned());
         // Another node after every seven events, each with the last id of the one before.
         for url in urls.iter().cycle() {
-            let sse = Sse::open(url, "key=count", Some(&last_id)).await.unwrap();
-            let mut watching = Watching::Http(sse);
+            let mut sse = Sse::open(url, "watch?key=count", Some(&last_id)).await;
             for _ in 0..7 {
-                events.extend(watching.next().await.unwrap());
-                if events.len() == usize::try_from(NUMBERS).unwrap() {
-                    return events;
+                values.push(sse.news().await.1["events"][0]["value"].take());
+                if values.len() == usize::try_from(NUMBERS).unwrap() {
+                    return values;
                 }
             }
-            let Watching::Http(sse) = watching else {
-                unreachable!()
-            };
             last_id = sse.last_id;
         }
         unreachable!("the urls are cycled")
@@ -449,9 +202,10 @@ async fn every_node_tells_everything_once_across_reconnects_and_a_new_leader() {
         "another leader was elected"
     );
     for watching in &mut fixed {
-        assert_counted(&watching.take(usize::try_from(NUMBERS).unwrap()).await, NUMBERS);
+        assert_counted(&take(watching, usize::try_from(NUMBERS).unwrap()).await, NUMBERS);
     }
-    assert_counted(&roaming.await.unwrap(), NUMBERS);
+    let all: Vec<String> = (1..=NUMBERS).map(|number| number.to_string()).collect();
+    assert_eq!(roaming.await.unwrap(), all);
     cluster.stop().await;
 }
 
@@ -461,9 +215,7 @@ async fn a_slow_watcher_misses_nothing() {
     const NUMBERS: i64 = 3_000;
     let cluster = Cluster::start(1).await;
     let db = cluster.node(0);
-    let mut slow = Watching::open(&Interface::Embedded(db.clone()), &[("key", "count")])
-        .await
-        .unwrap();
+    let mut slow = db.watch().key("count").await.unwrap();
     for number in 1..=NUMBERS {
         db.put("count", number.to_string()).await.unwrap();
     }
@@ -473,7 +225,7 @@ async fn a_slow_watcher_misses_nothing() {
         (0, 3_000),
         "nothing was taken on its behalf"
     );
-    assert_counted(&slow.take(3_000).await, NUMBERS);
+    assert_counted(&take(&mut slow, 3_000).await, NUMBERS);
     let status = db.watchers().unwrap().pop().unwrap();
     assert_eq!((status.events, status.lag), (3_000, 0));
     assert_eq!(status.revision, db.revision());
@@ -549,7 +301,9 @@ async fn a_watch_goes_on_after_a_restart() {
 #[tokio::test]
 async fn a_stopping_node_ends_its_streams_with_an_error() {
     let cluster = Cluster::start(1).await;
-    let mut sse = Sse::open(&cluster.url(0), "prefix=k", None).await.unwrap();
+    let mut sse = Sse::open(&cluster.url(0), "watch?prefix=k", None).await;
+    let (first, _) = sse.message().await.unwrap();
+    assert_eq!(first, "progress", "the first event says where it begins");
     let polling = tokio::spawn({
         let url = cluster.url(0);
         async move { send(&url, "GET", "/api/v1/watch?prefix=k&wait=10m", "", b"").await }
@@ -559,9 +313,9 @@ async fn a_stopping_node_ends_its_streams_with_an_error() {
         tokio::task::yield_now().await;
     }
     let stopping = tokio::spawn(async move { db.shutdown().await });
-    let last = sse.message().await.unwrap();
+    let (name, last) = sse.message().await.unwrap();
     assert_eq!(
-        (last.name.as_str(), refusal(&last.data).code.as_str()),
+        (name.as_str(), last["error"]["code"].as_str().unwrap()),
         ("error", "shutting_down")
     );
     assert!(sse.message().await.is_none());
@@ -584,7 +338,7 @@ async fn a_stopping_node_ends_its_streams_with_an_error() {
 async fn a_watch_is_closed_when_its_client_is_gone() {
     let cluster = Cluster::start(1).await;
     let db = cluster.node(0);
-    let sse = Sse::open(&cluster.url(0), "prefix=k", None).await.unwrap();
+    let sse = Sse::open(&cluster.url(0), "watch?prefix=k", None).await;
     let listed = send(&cluster.url(0), "GET", "/api/v1/watches", "", b"")
         .await
         .json();

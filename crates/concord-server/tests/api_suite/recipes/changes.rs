@@ -1,7 +1,8 @@
 //! What recipes keep when the leader changes, and what they notice when a lease ends.
 
-use super::{LONG, open, soon, take_away};
+use super::{LONG, soon, take_away};
 use crate::cluster::Cluster;
+use concord_server::Concord;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_the_leader_takes_nothing_away() {
@@ -40,9 +41,7 @@ async fn a_change_of_the_leader_takes_nothing_away() {
 }
 
 /// As of a process that was paused for longer than its lease: others go on, and nothing is written in its name.
-#[tokio::test]
-async fn whose_lease_has_ended_holds_nothing_and_writes_nothing() {
-    let (db, _dir) = open().await;
+pub(crate) async fn whose_lease_has_ended_holds_nothing_and_writes_nothing(db: &Concord, _: &Concord) {
     let lock = db.rw_lock("catalogue").ttl(LONG);
     let semaphore = db.semaphore("exports", 1).ttl(LONG);
     let meeting = db.double_barrier("shuffle", 1).ttl(LONG);
@@ -50,7 +49,7 @@ async fn whose_lease_has_ended_holds_nothing_and_writes_nothing() {
     let permit = semaphore.acquire(1).await.unwrap();
     let arrived = meeting.enter().await.unwrap();
     for guard in [&writer, &permit, &*arrived] {
-        take_away(&db, guard).await;
+        take_away(db, guard).await;
         soon("it is told", guard.lost()).await;
         assert!(!guard.is_held(), "{}", guard.name());
         assert_eq!(
@@ -69,5 +68,4 @@ async fn whose_lease_has_ended_holds_nothing_and_writes_nothing() {
     assert_eq!(arrived.leave().await.unwrap_err().code(), "lease_not_found");
     assert!(db.get("late").await.unwrap().is_none());
     next.release().await.unwrap();
-    db.shutdown().await.unwrap();
 }

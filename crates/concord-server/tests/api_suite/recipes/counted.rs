@@ -1,5 +1,6 @@
 //! What several may hold at once, or must: read-write locks, semaphores, barriers, sequences.
 
+use concord_server::Concord;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,12 +8,9 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 
-use super::{LONG, open, soon, until};
-use crate::cluster::Cluster;
+use super::{LONG, soon, until};
 
-#[tokio::test]
-async fn readers_share_a_lock_and_a_waiting_writer_is_not_overtaken() {
-    let (db, _dir) = open().await;
+pub(crate) async fn readers_share_a_lock_and_a_waiting_writer_is_not_overtaken(db: &Concord, _: &Concord) {
     let lock = db.rw_lock("catalogue").ttl(LONG);
     let first = lock.read().await.unwrap();
     let second = lock.try_read().await.unwrap().expect("readers share");
@@ -45,21 +43,18 @@ async fn readers_share_a_lock_and_a_waiting_writer_is_not_overtaken() {
     third.release().await.unwrap();
     let writer = soon("it is free", lock.write()).await.unwrap();
     writer.release().await.unwrap();
-    assert!(lock.line().await.unwrap().is_empty());
-    db.shutdown().await.unwrap();
+    until("all have left", async || lock.line().await.unwrap().is_empty()).await;
 }
 
 /// Claim: never more permits are held than there are, from wherever they are asked for, and
 /// every one asked for is granted in the end (D-REC-1).
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_more_permits_are_held_than_there_are_on_three_nodes() {
+pub(crate) async fn no_more_permits_are_held_than_there_are(db: &Concord, peer: &Concord) {
     const PERMITS: u64 = 3;
-    let cluster = Cluster::start(3).await;
     let held = Arc::new(AtomicU64::new(0));
     let most = Arc::new(AtomicU64::new(0));
     let mut tasks = Vec::new();
     for (place, count) in [(0, 1), (1, 2), (2, 3), (0, 2), (1, 1), (2, 1)] {
-        let semaphore = cluster.node(place).semaphore("exports", PERMITS).ttl(LONG);
+        let semaphore = [db, peer][place % 2].semaphore("exports", PERMITS).ttl(LONG);
         let (held, most) = (held.clone(), most.clone());
         tasks.push(tokio::spawn(async move {
             for _ in 0..5 {
@@ -77,12 +72,9 @@ async fn no_more_permits_are_held_than_there_are_on_three_nodes() {
         soon("all get their turns", task).await.unwrap();
     }
     assert!(most.load(Ordering::SeqCst) > 1, "several at once");
-    cluster.stop().await;
 }
 
-#[tokio::test]
-async fn permits_are_given_back_and_their_number_is_agreed_on() {
-    let (db, _dir) = open().await;
+pub(crate) async fn permits_are_given_back_and_their_number_is_agreed_on(db: &Concord, _: &Concord) {
     let semaphore = db.semaphore("slots", 2).ttl(LONG);
     let one = semaphore.try_acquire(1).await.unwrap().expect("two are free");
     let other = semaphore.acquire(1).await.unwrap();
@@ -109,41 +101,35 @@ async fn permits_are_given_back_and_their_number_is_agreed_on() {
     let both = soon("both are free", semaphore.acquire(2)).await.unwrap();
     both.release().await.unwrap();
     until("nothing stays", async || db.leases().await.unwrap().is_empty()).await;
-    db.shutdown().await.unwrap();
 }
 
-#[tokio::test]
-async fn all_waiters_of_a_gate_continue_when_it_opens() {
-    let (db, _dir) = open().await;
+pub(crate) async fn all_waiters_of_a_gate_continue_when_it_opens(db: &Concord, _: &Concord) {
     let gate = db.barrier("migration");
     gate.wait().await.unwrap();
     let closed = gate.close().await.unwrap();
     assert_eq!(gate.close().await.unwrap(), closed, "it is closed already");
     assert!(gate.is_closed().await.unwrap());
-    assert!(!gate.wait_within(Duration::from_millis(20)).await.unwrap());
     let waiting: Vec<_> = (0..3)
         .map(|_| {
             let gate = gate.clone();
             tokio::spawn(async move { gate.wait().await })
         })
         .collect();
-    until("they wait", async || db.watchers().unwrap().len() == 3).await;
+    assert!(!gate.wait_within(Duration::from_millis(100)).await.unwrap());
+    assert!(!waiting.iter().any(tokio::task::JoinHandle::is_finished));
     assert!(gate.open().await.unwrap());
     assert!(!gate.open().await.unwrap());
     for one in waiting {
         soon("it is open", one).await.unwrap().unwrap();
     }
-    db.shutdown().await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_barrier_opens_only_when_all_have_arrived_or_left() {
+pub(crate) async fn a_barrier_opens_only_when_all_have_arrived_or_left(db: &Concord, peer: &Concord) {
     const ALL: u64 = 3;
-    let cluster = Cluster::start(3).await;
     let (came, left) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
     let mut tasks = Vec::new();
     for place in 0..3 {
-        let meeting = cluster.node(place).double_barrier("shuffle", 3).ttl(LONG);
+        let meeting = [db, peer][place % 2].double_barrier("shuffle", 3).ttl(LONG);
         let (came, left) = (came.clone(), left.clone());
         tasks.push(tokio::spawn(async move {
             for round in 1..=4 {
@@ -159,7 +145,7 @@ async fn a_barrier_opens_only_when_all_have_arrived_or_left() {
     for task in tasks {
         soon("every round ends", task).await.unwrap();
     }
-    let meeting = cluster.node(0).double_barrier("shuffle", 2);
+    let meeting = db.double_barrier("shuffle", 2).ttl(LONG);
     assert!(
         meeting
             .enter_within(Duration::from_millis(20))
@@ -167,10 +153,7 @@ async fn a_barrier_opens_only_when_all_have_arrived_or_left() {
             .unwrap()
             .is_none()
     );
-    until("nobody has come", async || {
-        meeting.line().await.unwrap().is_empty()
-    })
-    .await;
+    until("nobody has come", async || db.leases().await.unwrap().is_empty()).await;
     let mut waiting = Box::pin(meeting.enter());
     until("it has come", async || {
         assert!(waiting.as_mut().now_or_never().is_none());
@@ -178,18 +161,15 @@ async fn a_barrier_opens_only_when_all_have_arrived_or_left() {
     })
     .await;
     let lost = meeting.line().await.unwrap().remove(0);
-    cluster.node(1).delete(&lost.key).await.unwrap();
+    peer.delete(&lost.key).await.unwrap();
     let told = soon("it is told", waiting).await.unwrap_err();
     assert_eq!(told.code(), "lease_not_found");
-    cluster.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_number_is_given_out_twice() {
-    let cluster = Cluster::start(3).await;
+pub(crate) async fn no_number_is_given_out_twice(db: &Concord, peer: &Concord) {
     let mut tasks = Vec::new();
     for place in 0..3 {
-        let sequence = cluster.node(place).sequence("orders");
+        let sequence = [db, peer][place % 2].sequence("orders");
         tasks.push(tokio::spawn(async move {
             let mut numbers = Vec::new();
             for _ in 0..10 {
@@ -211,7 +191,6 @@ async fn no_number_is_given_out_twice() {
         }
     }
     assert_eq!((all.first(), all.last(), all.len()), (Some(&1), Some(&180), 180));
-    let db = cluster.node(0);
     assert_eq!(
         db.sequence("orders").take(0).await.unwrap_err().code(),
         "invalid_request"
@@ -221,5 +200,4 @@ async fn no_number_is_given_out_twice() {
         db.sequence("other").next().await.unwrap_err().code(),
         "invalid_value"
     );
-    cluster.stop().await;
 }

@@ -5,37 +5,53 @@ use serde_json::{Value as Json, json};
 
 use super::{soon, until};
 use crate::cluster::Cluster;
-use crate::interface::{Interface, Outcome, Refusal, number};
+use crate::json::{Outcome, Refusal, Routes, Sse, number};
 use crate::wire::send;
 
 #[tokio::test]
 async fn recipes_work_over_http_on_one_node() {
     let cluster = Cluster::start(1).await;
-    run_all(&Interface::http(&cluster.url(0), &cluster.url(0))).await;
+    run_all(&Routes {
+        write: cluster.url(0),
+        read: cluster.url(0),
+    })
+    .await;
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recipes_work_over_http_on_three_nodes() {
     let cluster = Cluster::start(3).await;
-    run_all(&Interface::http(&cluster.url(1), &cluster.url(2))).await;
+    run_all(&Routes {
+        write: cluster.url(1),
+        read: cluster.url(2),
+    })
+    .await;
     cluster.stop().await;
 }
 
-async fn run_all(interface: &Interface) {
-    a_lock_is_taken_kept_and_released(interface).await;
-    a_lock_is_waited_for_in_order(interface).await;
-    a_place_in_the_line_belongs_to_its_lease(interface).await;
-    locks_are_listed_page_by_page(interface).await;
-    an_election_is_won_proclaimed_and_resigned(interface).await;
-    instances_are_registered_kept_and_removed(interface).await;
-    what_makes_no_sense_is_refused(interface).await;
+async fn run_all(routes: &Routes) {
+    a_lock_is_taken_kept_and_released(routes).await;
+    a_lock_is_waited_for_in_order(routes).await;
+    a_place_in_the_line_belongs_to_its_lease(routes).await;
+    locks_are_listed_page_by_page(routes).await;
+    an_election_is_won_proclaimed_and_resigned(routes).await;
+    instances_are_registered_kept_and_removed(routes).await;
+    what_makes_no_sense_is_refused(routes).await;
 }
 
-async fn acquire(interface: &Interface, name: &str, body: Json) -> Outcome<Json> {
-    interface
+async fn acquire(routes: &Routes, name: &str, body: Json) -> Outcome<Json> {
+    routes
         .send(Method::POST, &format!("locks/{name}"), Some(body))
         .await
+}
+
+/// Writes a key, and returns the revision.
+async fn put(routes: &Routes, key: &str) -> u64 {
+    let written = routes
+        .send(Method::PUT, &format!("kv/{key}"), Some(json!({"value": 0})))
+        .await;
+    number(&written.unwrap()["revision"])
 }
 
 fn code<T: std::fmt::Debug>(outcome: Outcome<T>) -> String {
@@ -43,32 +59,38 @@ fn code<T: std::fmt::Debug>(outcome: Outcome<T>) -> String {
 }
 
 /// D-REC-1, D-REC-3
-async fn a_lock_is_taken_kept_and_released(interface: &Interface) {
-    let nobody = interface.fetch("locks/job").await.unwrap();
+async fn a_lock_is_taken_kept_and_released(routes: &Routes) {
+    let nobody = routes.fetch("locks/job").await.unwrap();
     assert_eq!(nobody, json!({"name": "job", "holder": null, "waiting": []}));
-    let held = acquire(interface, "job", json!({"ttl": "60s", "owner": "one"}))
+    let held = acquire(routes, "job", json!({"ttl": "60s", "owner": "one"}))
         .await
         .unwrap();
     let (lease, token) = (number(&held["lease"]), number(&held["token"]));
     assert_eq!(held["ttl_ms"], 60_000);
     assert_eq!(held["key"], format!("lock:job#{lease:016x}"));
     let key = held["key"].as_str().unwrap();
-    let found = interface.get(key).await.unwrap().unwrap();
-    assert_eq!((found.value, found.create_revision), (json!("one"), token));
-    let refused = acquire(interface, "job", json!({})).await.unwrap_err();
+    let found = routes
+        .fetch(&format!("kv/{}", key.replace('#', "%23")))
+        .await
+        .unwrap();
+    assert_eq!(
+        (&found["value"], number(&found["create_revision"])),
+        (&json!("one"), token)
+    );
+    let refused = acquire(routes, "job", json!({})).await.unwrap_err();
     assert_eq!(
         (refused.code.as_str(), refused.may_have_written),
         ("condition_failed", false)
     );
     assert_eq!(
-        code(acquire(interface, "job", json!({"wait": "20ms"})).await),
+        code(acquire(routes, "job", json!({"wait": "20ms"})).await),
         "condition_failed"
     );
     until("the request that timed out has left the queue", async || {
-        interface.fetch("locks/job").await.unwrap()["waiting"] == json!([])
+        routes.fetch("locks/job").await.unwrap()["waiting"] == json!([])
     })
     .await;
-    let shown = interface.fetch("locks/job").await.unwrap();
+    let shown = routes.fetch("locks/job").await.unwrap();
     assert_eq!(shown["holder"]["token"], token);
     assert_eq!(shown["holder"]["value"], "one");
 
@@ -77,19 +99,19 @@ async fn a_lock_is_taken_kept_and_released(interface: &Interface) {
         "compare": [{"key": key, "create_revision": token}],
         "success": [{"put": {"key": "fenced", "value": 1}}],
     });
-    let done = interface
+    let done = routes
         .send(Method::POST, "txn", Some(fenced.clone()))
         .await
         .unwrap();
     assert_eq!(done["succeeded"], true);
 
-    a_lock_is_released_by_its_lease_alone(interface, lease, token).await;
-    let done = interface.send(Method::POST, "txn", Some(fenced)).await.unwrap();
+    a_lock_is_released_by_its_lease_alone(routes, lease, token).await;
+    let done = routes.send(Method::POST, "txn", Some(fenced)).await.unwrap();
     assert_eq!(done["succeeded"], false);
 }
 
-async fn a_lock_is_released_by_its_lease_alone(interface: &Interface, lease: u64, token: u64) {
-    let kept = interface.send(
+async fn a_lock_is_released_by_its_lease_alone(routes: &Routes, lease: u64, token: u64) {
+    let kept = routes.send(
         Method::POST,
         "locks/job/keep_alive",
         Some(json!({"lease": lease})),
@@ -97,54 +119,54 @@ async fn a_lock_is_released_by_its_lease_alone(interface: &Interface, lease: u64
     assert_eq!(kept.await.unwrap()["token"], token);
     // Another lease cannot release it.
     let other = number(
-        &interface
+        &routes
             .send(Method::POST, "leases", Some(json!({"ttl": "60s"})))
             .await
             .unwrap()["id"],
     );
-    assert_eq!(code(release(interface, "job", other).await), "lease_not_found");
-    release(interface, "job", lease).await.unwrap();
-    assert_eq!(code(release(interface, "job", lease).await), "lease_not_found");
+    assert_eq!(code(release(routes, "job", other).await), "lease_not_found");
+    release(routes, "job", lease).await.unwrap();
+    assert_eq!(code(release(routes, "job", lease).await), "lease_not_found");
     assert_eq!(
-        code(interface.fetch(&format!("leases/{lease}")).await),
+        code(routes.fetch(&format!("leases/{lease}")).await),
         "lease_not_found",
         "it was made for the lock alone"
     );
-    let kept = interface.send(
+    let kept = routes.send(
         Method::POST,
         "locks/job/keep_alive",
         Some(json!({"lease": lease})),
     );
     assert_eq!(code(kept.await), "lease_not_found");
-    let next = acquire(interface, "job", json!({"lease": other})).await.unwrap();
+    let next = acquire(routes, "job", json!({"lease": other})).await.unwrap();
     assert!(number(&next["token"]) > token);
     assert_eq!(next["lease"], other);
-    let again = acquire(interface, "job", json!({"lease": other})).await.unwrap();
+    let again = acquire(routes, "job", json!({"lease": other})).await.unwrap();
     assert_eq!(
         again["token"], next["token"],
         "a repeated request gets the same answer"
     );
-    release(interface, "job", other).await.unwrap();
+    release(routes, "job", other).await.unwrap();
 }
 
-async fn release(interface: &Interface, name: &str, lease: u64) -> Result<Json, Refusal> {
-    interface
+async fn release(routes: &Routes, name: &str, lease: u64) -> Result<Json, Refusal> {
+    routes
         .send(Method::DELETE, &format!("locks/{name}?lease={lease}"), None)
         .await
 }
 
-async fn a_lock_is_waited_for_in_order(interface: &Interface) {
-    let first = acquire(interface, "line", json!({"ttl": "60s"})).await.unwrap();
-    let waiting = acquire(interface, "line", json!({"ttl": "60s", "wait": "5m"}));
+async fn a_lock_is_waited_for_in_order(routes: &Routes) {
+    let first = acquire(routes, "line", json!({"ttl": "60s"})).await.unwrap();
+    let waiting = acquire(routes, "line", json!({"ttl": "60s", "wait": "5m"}));
     let releasing = async {
         until("it waits", async || {
-            let shown = interface.fetch("locks/line").await.unwrap();
+            let shown = routes.fetch("locks/line").await.unwrap();
             shown["waiting"].as_array().unwrap().len() == 1
         })
         .await;
-        let later = interface.send(Method::POST, "leases", Some(json!({"ttl": "60s"})));
+        let later = routes.send(Method::POST, "leases", Some(json!({"ttl": "60s"})));
         let later = later.await.unwrap();
-        release(interface, "line", number(&first["lease"])).await.unwrap();
+        release(routes, "line", number(&first["lease"])).await.unwrap();
         later
     };
     let (second, later) = soon("its turn", async { tokio::join!(waiting, releasing) }).await;
@@ -155,24 +177,22 @@ async fn a_lock_is_waited_for_in_order(interface: &Interface) {
         "the wait does not shorten its time"
     );
     let path = format!("leases/{}", later["id"]);
-    interface.send(Method::DELETE, &path, None).await.unwrap();
-    release(interface, "line", number(&second["lease"]))
-        .await
-        .unwrap();
+    routes.send(Method::DELETE, &path, None).await.unwrap();
+    release(routes, "line", number(&second["lease"])).await.unwrap();
 }
 
-async fn a_place_in_the_line_belongs_to_its_lease(interface: &Interface) {
-    let first = acquire(interface, "mine", json!({"ttl": "60s"})).await.unwrap();
-    let lease = interface
+async fn a_place_in_the_line_belongs_to_its_lease(routes: &Routes) {
+    let first = acquire(routes, "mine", json!({"ttl": "60s"})).await.unwrap();
+    let lease = routes
         .send(Method::POST, "leases", Some(json!({"ttl": "60s"})))
         .await
         .unwrap();
     let lease = number(&lease["id"]);
-    let ask = async |wait: &str| acquire(interface, "mine", json!({"lease": lease, "wait": wait})).await;
+    let ask = async |wait: &str| acquire(routes, "mine", json!({"lease": lease, "wait": wait})).await;
     let mut shown = json!(null);
     until("it stands in line", async || {
         assert_eq!(code(ask("20ms").await), "condition_failed");
-        shown = interface.fetch("locks/mine").await.unwrap();
+        shown = routes.fetch("locks/mine").await.unwrap();
         shown["waiting"] != json!([])
     })
     .await;
@@ -181,29 +201,26 @@ async fn a_place_in_the_line_belongs_to_its_lease(interface: &Interface) {
         "it stays when the wait is over"
     );
     let token = number(&shown["waiting"][0]["token"]);
-    release(interface, "mine", number(&first["lease"])).await.unwrap();
+    release(routes, "mine", number(&first["lease"])).await.unwrap();
     let held = ask("60s").await.unwrap();
     assert_eq!(number(&held["token"]), token);
     // Revoking the lease releases the lock.
-    interface
+    routes
         .send(Method::DELETE, &format!("leases/{lease}"), None)
         .await
         .unwrap();
-    assert_eq!(
-        interface.fetch("locks/mine").await.unwrap()["holder"],
-        json!(null)
-    );
+    assert_eq!(routes.fetch("locks/mine").await.unwrap()["holder"], json!(null));
 }
 
-async fn locks_are_listed_page_by_page(interface: &Interface) {
+async fn locks_are_listed_page_by_page(routes: &Routes) {
     let mut leases = Vec::new();
     for name in ["list%2Fb", "list%2Fa", "list%2Fa:x", "lis"] {
-        let held = acquire(interface, name, json!({"ttl": "60s"})).await.unwrap();
+        let held = acquire(routes, name, json!({"ttl": "60s"})).await.unwrap();
         leases.push((name, number(&held["lease"])));
     }
     // A key that no lock has written hides none.
-    interface.put("lock:list/a0", json!(1), None).await.unwrap();
-    let page = interface.fetch("locks?prefix=list%2F&limit=2").await.unwrap();
+    put(routes, "lock:list%2Fa0").await;
+    let page = routes.fetch("locks?prefix=list%2F&limit=2").await.unwrap();
     let names = |page: &Json| -> Vec<String> {
         let names = page["names"].as_array().unwrap().iter();
         names
@@ -212,7 +229,7 @@ async fn locks_are_listed_page_by_page(interface: &Interface) {
     };
     assert_eq!(names(&page), ["list/a", "list/a:x"]);
     assert_eq!(page["next"], "list/a:x");
-    let page = interface
+    let page = routes
         .fetch("locks?prefix=list%2F&limit=2&after=list%2Fa:x")
         .await
         .unwrap();
@@ -222,77 +239,68 @@ async fn locks_are_listed_page_by_page(interface: &Interface) {
     );
     assert_eq!(page["names"][0]["lease"], leases[0].1);
     for (name, lease) in leases {
-        release(interface, name, lease).await.unwrap();
+        release(routes, name, lease).await.unwrap();
     }
     let path = "kv/lock:list%2Fa0";
-    interface.send(Method::DELETE, path, None).await.unwrap();
+    routes.send(Method::DELETE, path, None).await.unwrap();
 }
 
-async fn an_election_is_won_proclaimed_and_resigned(interface: &Interface) {
-    let campaign = async |body: Json| interface.send(Method::POST, "elections/head", Some(body)).await;
+async fn an_election_is_won_proclaimed_and_resigned(routes: &Routes) {
+    let campaign = async |body: Json| routes.send(Method::POST, "elections/head", Some(body)).await;
     let won = campaign(json!({"value": {"at": "a"}, "ttl": "60s"}))
         .await
         .unwrap();
     let lease = number(&won["lease"]);
     assert_eq!(code(campaign(json!({"value": "b"})).await), "condition_failed");
-    let shown = interface.fetch("elections/head").await.unwrap();
+    let shown = routes.fetch("elections/head").await.unwrap();
     assert_eq!(shown["holder"]["value"], json!({"at": "a"}));
     let proclaim = async |lease: u64, value: &str| {
         let body = json!({"lease": lease, "value": value});
-        interface.send(Method::PUT, "elections/head", Some(body)).await
+        routes.send(Method::PUT, "elections/head", Some(body)).await
     };
     proclaim(lease, "elsewhere").await.unwrap();
     assert_eq!(code(proclaim(lease + 1_000, "me").await), "condition_failed");
-    let shown = interface.fetch("elections/head").await.unwrap();
+    let shown = routes.fetch("elections/head").await.unwrap();
     assert_eq!(shown["holder"]["value"], "elsewhere");
     assert_eq!(shown["holder"]["token"], won["token"]);
-    let kept = interface.send(
+    let kept = routes.send(
         Method::POST,
         "elections/head/keep_alive",
         Some(json!({"lease": lease})),
     );
     assert_eq!(kept.await.unwrap()["token"], won["token"]);
-    let listed = interface.fetch("elections").await.unwrap();
+    let listed = routes.fetch("elections").await.unwrap();
     assert_eq!(listed["names"][0]["name"], "head");
-    let observed = observe(interface, "elections/head/observe").await;
+    let observed = observe(routes, "elections/head/observe").await;
     assert_eq!(observed["leader"]["value"], "elsewhere");
     let path = format!("elections/head?lease={lease}");
-    interface.send(Method::DELETE, &path, None).await.unwrap();
+    routes.send(Method::DELETE, &path, None).await.unwrap();
     assert_eq!(
-        observe(interface, "elections/head/observe").await,
+        observe(routes, "elections/head/observe").await,
         json!({"leader": null})
     );
     assert_eq!(code(proclaim(lease, "still me").await), "condition_failed");
     // An election is no lock.
-    assert_eq!(
-        interface.fetch("locks/head").await.unwrap()["holder"],
-        json!(null)
-    );
+    assert_eq!(routes.fetch("locks/head").await.unwrap()["holder"], json!(null));
 }
 
 /// The first event of a stream.
-async fn observe(interface: &Interface, path: &str) -> Json {
-    let Interface::Http { client, read, .. } = interface else {
-        unreachable!("only over HTTP")
-    };
-    let mut response = client.get(format!("{read}/api/v1/{path}")).send().await.unwrap();
-    assert_eq!(response.headers()["content-type"], "text/event-stream");
-    let mut text = String::new();
-    while !text.contains("\n\n") {
-        let chunk = soon("an event", response.chunk()).await.unwrap().unwrap();
-        text.push_str(std::str::from_utf8(&chunk).unwrap());
-    }
-    let data = text.lines().find_map(|line| line.strip_prefix("data: ")).unwrap();
-    serde_json::from_str(data).unwrap()
+async fn observe(routes: &Routes, path: &str) -> Json {
+    Sse::open(&routes.read, path, None)
+        .await
+        .message()
+        .await
+        .unwrap()
+        .1
 }
 
-async fn instances_are_registered_kept_and_removed(interface: &Interface) {
+async fn instances_are_registered_kept_and_removed(routes: &Routes) {
     let path = "services/web/instances/one";
-    let register = async |body: Json| interface.send(Method::PUT, path, Some(body)).await;
+    let register = async |body: Json| routes.send(Method::PUT, path, Some(body)).await;
     let first = register(json!({"value": "10.0.0.1:80", "ttl": "60s"}))
         .await
         .unwrap();
-    let instances = async || interface.fetch("services/web").await.unwrap()["instances"].clone();
+    let instances = async || routes.fetch("services/web").await.unwrap()["instances"].clone();
     let found = instances().await;
     assert_eq!(found.as_array().unwrap().len(), 1);
     assert_eq!(
@@ -302,7 +310,7 @@ async fn instances_are_registered_kept_and_removed(interface: &Interface) {
     assert_eq!(found[0]["token"], first["token"]);
     let keep = async |lease: &Json| {
         let body = json!({"lease": lease});
-        interface
+        routes
             .send(Method::POST, &format!("{path}/keep_alive"), Some(body))
             .await
     };
@@ -315,24 +323,24 @@ async fn instances_are_registered_kept_and_removed(interface: &Interface) {
     assert!(number(&second["token"]) > number(&first["token"]));
     assert_eq!(code(keep(&first["lease"]).await), "lease_not_found");
     let remove = async |lease: &Json| {
-        interface
+        routes
             .send(Method::DELETE, &format!("{path}?lease={lease}"), None)
             .await
     };
     assert_eq!(code(remove(&first["lease"]).await), "lease_not_found");
-    let services = interface.fetch("services").await.unwrap();
+    let services = routes.fetch("services").await.unwrap();
     assert_eq!(
         services,
         json!({"services": [{"service": "web", "instances": 1}]})
     );
-    let observed = observe(interface, "services/web/observe").await;
+    let observed = observe(routes, "services/web/observe").await;
     assert_eq!(observed["instances"][0]["value"], json!({"port": 82}));
     remove(&second["lease"]).await.unwrap();
     assert_eq!(instances().await, json!([]));
 }
 
-async fn what_makes_no_sense_is_refused(interface: &Interface) {
-    let before = interface.put("recipes:before", json!(0), None).await.unwrap();
+async fn what_makes_no_sense_is_refused(routes: &Routes) {
+    let before = put(routes, "recipes:before").await;
     for (name, body, expected) in [
         ("lock%23b", json!({}), "invalid_request"),
         ("%zz", json!({}), "invalid_request"),
@@ -345,16 +353,16 @@ async fn what_makes_no_sense_is_refused(interface: &Interface) {
         ("a", json!({"holder": "me"}), "invalid_request"),
     ] {
         assert_eq!(
-            code(acquire(interface, name, body.clone()).await),
+            code(acquire(routes, name, body.clone()).await),
             expected,
             "{name} {body}"
         );
     }
-    let unknown = interface.send(Method::DELETE, "locks/a", None).await;
+    let unknown = routes.send(Method::DELETE, "locks/a", None).await;
     assert_eq!(code(unknown), "invalid_request", "a release names its lease");
-    let without = interface.send(Method::POST, "elections/a", Some(json!({}))).await;
+    let without = routes.send(Method::POST, "elections/a", Some(json!({}))).await;
     assert_eq!(code(without), "invalid_request");
-    let after = interface.put("recipes:after", json!(0), None).await.unwrap();
+    let after = put(routes, "recipes:after").await;
     assert_eq!(after, before + 1, "nothing was written");
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use concord_server::recipes::Guard;
+use concord_server::recipes::Fence;
 use concord_server::txn::key;
 use concord_server::{Concord, Revision};
 use futures::FutureExt as _;
@@ -18,13 +18,30 @@ use crate::cluster::Cluster;
 /// write without any other protection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_holds_at_a_time_and_tokens_grow_on_three_nodes() {
-    const ROUNDS: u64 = 6;
     let cluster = Cluster::start(3).await;
+    let handles = [0, 1, 2].map(|place| cluster.node(place));
+    contend(&handles, async |turns| {
+        for (round, to) in [(1, 1), (2, 2), (3, 0)] {
+            until("some have had it", async || turns() >= round * 6).await;
+            cluster.move_leadership(Some(cluster.node(to).node_id())).await;
+        }
+    })
+    .await;
+    cluster.stop().await;
+}
+
+pub(crate) async fn one_holds_at_a_time(db: &Concord, peer: &Concord) {
+    contend(&[db, peer], async |_| {}).await;
+}
+
+/// Six clients take turns. `meanwhile` can ask how many turns there have been.
+async fn contend(handles: &[&Concord], meanwhile: impl AsyncFnOnce(&dyn Fn() -> usize)) {
+    const ROUNDS: u64 = 6;
     let inside = Arc::new(AtomicU64::new(0));
     let tokens: Arc<Mutex<Vec<Revision>>> = Arc::default();
     let mut tasks = Vec::new();
-    for place in [0, 1, 2, 0, 1, 2] {
-        let (db, inside, tokens) = (cluster.node(place).clone(), inside.clone(), tokens.clone());
+    for db in handles.iter().cycle().take(6) {
+        let (db, inside, tokens) = ((*db).clone(), inside.clone(), tokens.clone());
         tasks.push(tokio::spawn(async move {
             let lock = db.lock("contended").ttl(LONG);
             for _ in 0..ROUNDS {
@@ -39,31 +56,26 @@ async fn one_holds_at_a_time_and_tokens_grow_on_three_nodes() {
             }
         }));
     }
-    for (round, to) in [(1, 1), (2, 2), (3, 0)] {
-        until("some have had it", async || tokens.lock().len() >= round * 6).await;
-        let to = cluster.node(to).node_id();
-        cluster.move_leadership(Some(to)).await;
-    }
+    meanwhile(&|| tokens.lock().len()).await;
     for task in tasks {
         soon("all get their turns", task).await.unwrap();
     }
     let tokens = tokens.lock().clone();
     assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
-    let total = cluster.node(1).get_doc::<u64>("total").await.unwrap();
+    let total = handles[1].get_doc::<u64>("total").await.unwrap();
     assert_eq!(total.into_inner(), Some(6 * ROUNDS), "no update was lost");
-    assert_eq!(cluster.node(0).lock("contended").holder().await.unwrap(), None);
-    cluster.stop().await;
+    assert_eq!(handles[0].lock("contended").holder().await.unwrap(), None);
 }
 
 /// D-REC-3: a former holder cannot write under its lock.
-#[tokio::test]
-async fn a_former_holder_cannot_write_under_its_lock() {
-    let (db, _dir) = open().await;
-    let first = db.lock("account").acquire().await.unwrap();
-    first.put("balance", "100").await.unwrap();
-    take_away(&db, &first).await;
-    let second = db.lock("account").acquire().await.unwrap();
+pub(crate) async fn a_former_holder_cannot_write_under_its_lock(db: &Concord, peer: &Concord) {
+    let first = db.lock("account").ttl(LONG).acquire().await.unwrap();
+    first.put("balance", "100").ttl(LONG).await.unwrap();
+    assert!(crate::cases::ttl(peer, "balance").await.is_some());
+    take_away(db, &first).await;
+    let second = db.lock("account").ttl(LONG).acquire().await.unwrap();
     assert!(second.token() > first.token());
+    soon("it is told", first.lost()).await;
     assert!(!first.is_held() && second.is_held());
 
     let late = first.put("balance", "0").await.unwrap_err();
@@ -74,8 +86,13 @@ async fn a_former_holder_cannot_write_under_its_lock() {
     let late = first.txn().then(key("balance").delete()).await.unwrap();
     assert!(!late.succeeded);
     // The condition can be used in any transaction, also in another process.
-    let fence = second.fence();
-    let done = db
+    let sent = serde_json::json!(second.fence());
+    assert_eq!(
+        sent,
+        serde_json::json!({"key": second.key().to_string(), "token": second.token().get()})
+    );
+    let fence: Fence = serde_json::from_value(sent).unwrap();
+    let done = peer
         .txn()
         .when(&fence)
         .then(key("balance").put("70"))
@@ -99,7 +116,6 @@ async fn a_former_holder_cannot_write_under_its_lock() {
         "the late release is about the first lease alone"
     );
     second.release().await.unwrap();
-    db.shutdown().await.unwrap();
 }
 
 #[tokio::test]
@@ -157,9 +173,7 @@ fn lock_of(db: &Concord) -> concord_server::recipes::Lock {
     db.lock("fair")
 }
 
-#[tokio::test]
-async fn a_cancelled_waiter_leaves_no_keys() {
-    let (db, _dir) = open().await;
+pub(crate) async fn a_cancelled_waiter_leaves_no_keys(db: &Concord, _: &Concord) {
     let lock = db.lock("busy").ttl(LONG);
     let guard = lock.acquire().await.unwrap();
     assert!(lock.try_acquire().await.unwrap().is_none());
@@ -168,6 +182,11 @@ async fn a_cancelled_waiter_leaves_no_keys() {
             .await
             .unwrap()
             .is_none()
+    );
+    let refused = lock.acquire_or_fail(Duration::ZERO).await.unwrap_err();
+    assert_eq!(
+        (refused.code(), refused.number("token")),
+        ("condition_failed", Some(guard.token().get()))
     );
     // Dropped while it waits.
     let mut waiting = Box::pin(lock.acquire());
@@ -197,51 +216,31 @@ async fn a_cancelled_waiter_leaves_no_keys() {
     assert!(guard.is_held());
     drop(guard);
     // Dropping the guard also releases the lock.
-    until_in_line(&lock, 0).await;
-    let guard = lock.try_acquire().await.unwrap().expect("it is free");
+    until("no lease is left", async || db.leases().await.unwrap().is_empty()).await;
+    let guard = lock.acquire_or_fail(Duration::ZERO).await.unwrap();
     guard.release().await.unwrap();
-    db.shutdown().await.unwrap();
 }
 
-#[tokio::test]
-async fn a_holder_learns_at_once_that_it_has_lost() {
-    let (db, _dir) = open().await;
-    let ended = async |end: fn(&Concord, &Guard) -> concord_server::Key| {
-        let guard = db.lock("short").ttl(LONG).acquire().await.unwrap();
-        assert!(guard.lost().now_or_never().is_none());
-        let mut lost = Box::pin(guard.lost());
-        assert!(lost.as_mut().now_or_never().is_none());
-        db.delete(end(&db, &guard)).await.unwrap();
-        soon("it receives the loss", lost).await;
-        assert!(!guard.is_held());
-        soon("and again", guard.lost()).await;
-    };
-    ended(|_, guard| guard.key().clone()).await;
-    // The loss is also detected after the revision of the acquisition was compacted.
+pub(crate) async fn a_holder_learns_at_once_that_it_has_lost(db: &Concord, peer: &Concord) {
+    let guard = db.lock("short").ttl(LONG).acquire().await.unwrap();
+    let mut lost = Box::pin(guard.lost());
+    assert!(lost.as_mut().now_or_never().is_none());
+    peer.delete(guard.key()).await.unwrap();
+    soon("it receives the loss", lost).await;
+    assert!(!guard.is_held());
+    soon("and again", guard.lost()).await;
+    // The loss is also detected after the revision of the acquisition was compacted, and without a call of `lost`.
     let guard = db.lock("short").ttl(LONG).acquire().await.unwrap();
     db.put("other", "x").await.unwrap();
     let last = db.put("other", "y").await.unwrap().revision;
     db.compact(last).await.unwrap();
-    assert!(guard.is_held());
-    let mut lost = Box::pin(guard.lost());
-    assert!(lost.as_mut().now_or_never().is_none());
-    take_away(&db, &guard).await;
-    soon("it receives the loss", &mut lost).await;
-    drop(lost);
-    assert!(!guard.is_held());
-    // A node that stops holds nothing.
-    let guard = db.lock("short").acquire().await.unwrap();
-    let stopping = tokio::spawn({
-        let db = db.clone();
-        async move { db.shutdown().await }
-    });
+    assert!(guard.is_held() && guard.lost().now_or_never().is_none());
+    take_away(peer, &guard).await;
+    until("it is no longer held", async || !guard.is_held()).await;
     soon("it receives the loss", guard.lost()).await;
-    stopping.await.unwrap().unwrap();
 }
 
-#[tokio::test]
-async fn a_waiter_that_loses_its_place_gets_an_error() {
-    let (db, _dir) = open().await;
+pub(crate) async fn a_waiter_that_loses_its_place_gets_an_error(db: &Concord, _: &Concord) {
     let lock = db.lock("line").ttl(LONG);
     let guard = lock.acquire().await.unwrap();
     let waiting = tokio::spawn({
@@ -255,22 +254,21 @@ async fn a_waiter_that_loses_its_place_gets_an_error() {
     assert_eq!(error.code(), "lease_not_found");
     assert!(guard.is_held());
     guard.release().await.unwrap();
-    db.shutdown().await.unwrap();
 }
 
 /// D-V3-2: a lease ends by itself, so a process that is gone frees what it held.
-#[tokio::test]
-async fn a_lock_is_free_when_the_lease_of_its_holder_ends() {
-    let (db, _dir) = open().await;
+pub(crate) async fn a_lock_is_free_when_the_lease_of_its_holder_ends(db: &Concord, _: &Concord) {
     let lease = db.lease_grant(Duration::from_millis(500)).await.unwrap();
     // The state after a crash of the holder: its key, and a lease that is not renewed.
     let dead = format!("lock:gone#{:016x}", lease.id.get());
-    db.put(&dead, "").lease(lease.id).await.unwrap();
-    let guard = soon("its time is over", db.lock("gone").acquire()).await.unwrap();
+    // On a slow machine, the lease may have ended already.
+    db.put(&dead, "").lease(lease.id).await.ok();
+    let guard = soon("its time is over", db.lock("gone").ttl(LONG).acquire())
+        .await
+        .unwrap();
     assert!(db.get(&dead).await.unwrap().is_none());
     assert!(guard.is_held());
     guard.release().await.unwrap();
-    db.shutdown().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -302,17 +300,9 @@ async fn a_guard_survives_a_change_of_the_leader_but_not_the_loss_of_the_cluster
 }
 
 #[tokio::test]
-async fn bad_names_and_times_are_refused() {
+async fn a_node_that_stops_holds_nothing() {
     let (db, _dir) = open().await;
-    let before = db.put("before", "x").await.unwrap().revision;
-    for name in ["", "a#b#c", "lock#b", "a\nb"] {
-        let lock = db.lock(name);
-        assert_eq!(lock.acquire().await.unwrap_err().code(), "invalid_request");
-        assert_eq!(lock.try_acquire().await.unwrap_err().code(), "invalid_request");
-        assert_eq!(lock.holder().await.unwrap_err().code(), "invalid_request");
-    }
-    let never = db.lock("a").ttl(Duration::ZERO).acquire().await.unwrap_err();
-    assert_eq!(never.code(), "invalid_ttl");
-    assert_eq!(db.put("after", "x").await.unwrap().revision, before.next());
-    db.shutdown().await.unwrap();
+    let guard = db.lock("short").ttl(LONG).acquire().await.unwrap();
+    let (stopped, ()) = tokio::join!(db.shutdown(), soon("it receives the loss", guard.lost()));
+    stopped.unwrap();
 }

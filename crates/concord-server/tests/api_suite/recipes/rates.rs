@@ -1,5 +1,6 @@
 //! The rate limiter.
 
+use concord_server::Concord;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -7,7 +8,6 @@ use std::time::{Duration, Instant};
 use concord_server::recipes::{Decision, Rate, RateLimiter};
 
 use super::{open, soon};
-use crate::cluster::Cluster;
 
 async fn is_granted(limiter: &RateLimiter, permits: u32) -> bool {
     matches!(
@@ -18,16 +18,14 @@ async fn is_granted(limiter: &RateLimiter, permits: u32) -> bool {
 
 /// Claim: however many ask on however many nodes, no more is granted than the bucket holds and
 /// gets back meanwhile, and never less (D-REC-1).
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_more_is_granted_than_allowed_on_three_nodes() {
+pub(crate) async fn no_more_is_granted_than_allowed(db: &Concord, peer: &Concord) {
     const BURST: u64 = 20;
     let period = Duration::from_secs(3_600);
-    let cluster = Cluster::start(3).await;
     let rate = Rate::new(1, period).unwrap().burst(20);
     let granted = Arc::new(AtomicU64::new(0));
     let mut tasks = Vec::new();
     for place in [0, 1, 2, 0, 1, 2] {
-        let limiter = cluster.node(place).rate_limiter("api", rate);
+        let limiter = [db, peer][place % 2].rate_limiter("api", rate);
         let granted = granted.clone();
         tasks.push(tokio::spawn(async move {
             let mut tokens = Vec::new();
@@ -46,7 +44,7 @@ async fn no_more_is_granted_than_allowed_on_three_nodes() {
     // One more may have come back, if the hour was full in between.
     let granted = granted.load(Ordering::SeqCst);
     assert!((BURST..=BURST + 1).contains(&granted), "{granted}");
-    let limiter = cluster.node(1).rate_limiter("api", rate);
+    let limiter = peer.rate_limiter("api", rate);
     let Decision::Denied { retry_after } = limiter.try_acquire(2).await.unwrap() else {
         panic!("nothing is left");
     };
@@ -55,15 +53,12 @@ async fn no_more_is_granted_than_allowed_on_three_nodes() {
         "{retry_after:?}"
     );
     // Another name and another rate are other buckets.
-    assert!(is_granted(&cluster.node(2).rate_limiter("api:2", rate), 20).await);
+    assert!(is_granted(&peer.rate_limiter("api:2", rate), 20).await);
     let other = Rate::new(2, period).unwrap();
-    assert!(is_granted(&cluster.node(2).rate_limiter("api", other), 1).await);
-    cluster.stop().await;
+    assert!(is_granted(&peer.rate_limiter("api", other), 1).await);
 }
 
-#[tokio::test]
-async fn permits_come_back_with_time_and_not_faster() {
-    let (db, _dir) = open().await;
+pub(crate) async fn permits_come_back_with_time_and_not_faster(db: &Concord, _: &Concord) {
     let rate = Rate::new(20, Duration::from_secs(1)).unwrap().burst(3);
     let limiter = db.rate_limiter("steady", rate);
     let started = Instant::now();
@@ -85,7 +80,6 @@ async fn permits_come_back_with_time_and_not_faster() {
         page.records.is_empty()
     })
     .await;
-    db.shutdown().await.unwrap();
 }
 
 /// The clock of the cluster stands still while no key can expire. A bucket that is created then must not gain permits for
@@ -111,19 +105,10 @@ async fn a_clock_that_stood_still_gives_nothing_away() {
     db.shutdown().await.unwrap();
 }
 
-#[tokio::test]
-async fn rates_that_make_no_sense_are_refused() {
-    let (db, _dir) = open().await;
+#[test]
+fn rates_that_make_no_sense_are_refused() {
     let second = Duration::from_secs(1);
     for (permits, per) in [(0, second), (1, Duration::ZERO), (2_000_000, second)] {
         assert_eq!(Rate::new(permits, per).unwrap_err().code(), "invalid_request");
     }
-    let limiter = db.rate_limiter("small", Rate::new(2, second).unwrap());
-    for permits in [0, 3] {
-        let refused = limiter.try_acquire(permits).await.unwrap_err();
-        assert_eq!(refused.code(), "invalid_request");
-    }
-    db.put("rate-limiter:small#500000us", "x").await.unwrap();
-    assert_eq!(limiter.try_acquire(1).await.unwrap_err().code(), "invalid_value");
-    db.shutdown().await.unwrap();
 }

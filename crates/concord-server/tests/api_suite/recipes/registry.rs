@@ -5,7 +5,6 @@ use concord_server::recipes::Instance;
 use futures::TryStreamExt as _;
 
 use super::{LONG, open, soon, until};
-use crate::cluster::Cluster;
 
 fn shown(instances: &[Instance]) -> Vec<(&str, &str)> {
     instances
@@ -18,21 +17,19 @@ async fn instances(db: &Concord, service: &str) -> Vec<Instance> {
     db.registry().instances(service).await.unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn instances_are_found_on_every_node_for_as_long_as_they_live() {
-    let cluster = Cluster::start(3).await;
-    let observed = cluster.node(2).registry().observe("web").unwrap();
+pub(crate) async fn instances_are_found_on_every_node_for_as_long_as_they_live(db: &Concord, peer: &Concord) {
+    let observed = peer.registry().observe("web").unwrap();
     let mut observed = Box::pin(observed);
     let mut next = async || soon("news", observed.try_next()).await.unwrap().unwrap();
     assert!(next().await.is_empty());
-    let registry = cluster.node(0).registry().ttl(LONG);
+    let registry = db.registry().ttl(LONG);
     let one = registry.register("web", "one", "10.0.0.1:80").await.unwrap();
     assert_eq!(shown(&next().await), [("one", "10.0.0.1:80")]);
-    let registry = cluster.node(1).registry().ttl(LONG);
+    let registry = peer.registry().ttl(LONG);
     let two = registry.register("web", "two", "10.0.0.2:80").await.unwrap();
     assert_eq!(next().await.len(), 2);
     let other = registry.register("web:admin", "one", "x").await.unwrap();
-    let services = cluster.node(2).registry().services().await.unwrap();
+    let services = peer.registry().services().await.unwrap();
     assert_eq!(services, [("web".to_owned(), 2), ("web:admin".to_owned(), 1)]);
 
     one.update("10.0.0.1:81").await.unwrap();
@@ -44,9 +41,8 @@ async fn instances_are_found_on_every_node_for_as_long_as_they_live() {
     assert_eq!(shown(&next().await), [("one", "10.0.0.1:81")]);
     drop(one);
     assert!(next().await.is_empty());
-    assert_eq!(instances(cluster.node(0), "web:admin").await.len(), 1);
+    assert_eq!(instances(db, "web:admin").await.len(), 1);
     drop(other);
-    cluster.stop().await;
 }
 
 #[tokio::test]
@@ -79,9 +75,7 @@ async fn an_instance_that_expired_against_its_will_is_registered_again() {
 }
 
 /// D-REC-3: the process that was started again is the instance, the one before it is not.
-#[tokio::test]
-async fn a_replaced_instance_cannot_write_any_more() {
-    let (db, _dir) = open().await;
+pub(crate) async fn a_replaced_instance_cannot_write_any_more(db: &Concord, _: &Concord) {
     let registry = db.registry().ttl(LONG);
     let old = registry.register("web", "one", "old").await.unwrap();
     let old_fence = old.fence().unwrap();
@@ -95,14 +89,14 @@ async fn a_replaced_instance_cannot_write_any_more() {
     assert!(!db.txn().when(&old_fence).await.unwrap().succeeded);
     drop(old);
     until("only one lease is left", async || {
-        db.leases().await.unwrap().len() == 1 || instances(&db, "web").await.is_empty()
+        db.leases().await.unwrap().len() == 1 || instances(db, "web").await.is_empty()
     })
     .await;
-    assert_eq!(shown(&instances(&db, "web").await), [("one", "new")]);
+    assert_eq!(shown(&instances(db, "web").await), [("one", "new")]);
     // Removed by hand it stays away.
     db.delete("service:web#one").await.unwrap();
     soon("it is told", new.ended()).await;
-    assert!(instances(&db, "web").await.is_empty());
+    assert!(instances(db, "web").await.is_empty());
     for (service, instance) in [
         ("", "one"),
         ("web", ""),
@@ -113,5 +107,4 @@ async fn a_replaced_instance_cannot_write_any_more() {
         let refused = registry.register(service, instance, "x").await.unwrap_err();
         assert_eq!(refused.code(), "invalid_request");
     }
-    db.shutdown().await.unwrap();
 }
