@@ -71,6 +71,10 @@ impl Deadline {
 
 /// The pause before work is retried that failed because the disk was full or too many files were open.
 const RETRY: Duration = Duration::from_secs(2);
+/// How long the release of the state waits for its readers. A slow reader must not stop the node from catching up.
+const READERS_END_WITHIN: Duration = Duration::from_secs(2);
+/// How often it checks whether they have ended.
+const READERS_LOOK: Duration = Duration::from_millis(5);
 
 type Built = Snapshot<CommittedLeaderId, u64, Peer, SnapshotFile>;
 
@@ -377,6 +381,11 @@ impl<M: Machine> StateMachine<M> {
         );
         let clock = M::clock_of(&bare);
         self.publisher.publish(bare, published.applied, clock);
+        // The last reader of the view frees the memory, and the snapshot must not be loaded before.
+        let deadline = Instant::now() + READERS_END_WITHIN;
+        while Arc::strong_count(&published) > 1 && Instant::now() < deadline {
+            tokio::time::sleep(READERS_LOOK).await;
+        }
         let machine = std::mem::replace(self.machine.get_mut(), M::empty());
         self.files.blocking.run(move || drop((machine, published))).await;
     }

@@ -268,6 +268,23 @@ async fn the_state_is_released_after_its_snapshot_is_written() {
     assert!(!Store::has_data(&views.load().view));
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_release_of_the_state_waits_for_a_reader_for_a_limited_time() {
+    for (reads_for, waited) in [
+        (READERS_LOOK * 3 / 2, READERS_LOOK * 2),
+        (READERS_END_WITHIN * 2, READERS_END_WITHIN),
+    ] {
+        let (mut bench, began) = (bench(), Instant::now());
+        let view = bench.views.load();
+        tokio::spawn(async move {
+            drop(tokio::time::timeout(reads_for, std::future::pending::<()>()).await);
+            drop(view);
+        });
+        bench.machine.release_state().await;
+        assert_eq!(began.elapsed(), waited);
+    }
+}
+
 #[tokio::test]
 async fn removed_members_are_recorded() {
     let mut bench = bench();
