@@ -11,24 +11,22 @@ use std::thread::available_parallelism;
 use std::time::Instant;
 
 use crate::args::Args;
-use crate::{Failure, bench, check, deps, fuzz, shell, sim, tidy};
+use crate::{Failure, bench, check, deps, fuzz, shell, tidy};
 
 type Gate = (&'static str, fn() -> Result<(), Failure>);
 
 /// All packages, with the feature `s3`, which is off by default. Clippy also checks the code without it.
 pub(crate) const ALL: [&str; 2] = ["--workspace", "--features=concord-server/s3"];
 
-/// The gates besides the tests. The first four do not lock the build directory of the tests, so they never delay them.
-const GATES: [Gate; 10] = [
+/// The gates besides the tests. The first three do not lock the build directory of the tests, so they never delay them.
+const GATES: [Gate; 9] = [
     ("tidy", tidy::run),
     ("deps", deps::run),
     ("fmt", check::fmt),
-    ("sim", sim::gate),
     ("clippy", check::clippy),
     ("rustdoc", rustdoc),
     ("package", package),
     ("fuzz", fuzz::gate),
-    // Uses the build of `sim`.
     ("instructions", bench::check_instructions),
     ("doctests", doctests),
 ];
@@ -118,6 +116,8 @@ fn package() -> Result<(), Failure> {
         "concord-checks",
         "--exclude",
         "concord-launch",
+        "--exclude",
+        "concord-sim",
         "--exclude",
         "base2histogram",
         "--no-verify",

@@ -1,7 +1,7 @@
 //! Tests of whole nodes with a network in memory, simulated disks and paused time: formation, failover, snapshots, and all
 //! membership changes.
 //!
-//! Not here: random faults and schedules (`tests/sim`), real sockets (`concord-net`).
+//! Not here: random faults and schedules (`concord-sim`), real sockets (`concord-net`).
 
 #![expect(
     clippy::unwrap_used,

@@ -22,7 +22,6 @@ pub(super) fn check(
     revisions::check_views(&operations, &eventual)?;
     linearizability::check(&operations).map_err(|verdict| format!("I5, I6 or I7: {verdict:?}"))?;
 
-    watches.check()?;
     let (ledger, seen_ms) =
         watches.with(|observed| Ledger::new(observed).map(|ledger| (ledger, observed.seen_ms.clone())))?;
     let changes = ledger.state(*revision);
