@@ -3,8 +3,9 @@
 use crate::Failure;
 
 /// Each parser with its tests. The name of such a test begins with `any_`.
-pub(super) const PARSERS: [(&str, &[&str]); 12] = [
+pub(super) const PARSERS: [(&str, &[&str]); 13] = [
     ("http", &["any_request_is_answered"]),
+    ("calls", &["any_batch_of_calls_is_answered_or_refused"]),
     ("configuration", &["any_configuration_file_is_loaded_or_refused"]),
     ("queries", &["any_query_is_answered_or_refused"]),
     ("expressions", &["any_text_is_an_expression_or_refused"]),

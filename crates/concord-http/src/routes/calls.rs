@@ -26,6 +26,7 @@ use tokio::time::Instant;
 use self::outbox::Outbox;
 use crate::extract::app::App;
 use crate::extract::body::{self, Declared, MediaType};
+use crate::extract::idempotency::AtMostOnce;
 use crate::extract::params::NoQuery;
 use crate::prometheus::HttpStats;
 use crate::respond::error::{ApiError, ApiResult, status_of};
@@ -46,7 +47,7 @@ static BESIDE: Semaphore = Semaphore::const_new(16_384);
             content((Vec<u8> = "application/octet-stream"))),
         (status = "4XX", description = "The batch was rejected. No call has run.", body = concord_api::ErrorBody),
         (status = "5XX", description = "The node cannot take the batch. No call has run.", body = concord_api::ErrorBody)))]
-pub(crate) async fn calls(app: App, _: NoQuery, declared: Declared, body: Body) -> ApiResult {
+pub(crate) async fn calls(app: App, _: NoQuery, _: AtMostOnce, declared: Declared, body: Body) -> ApiResult {
     if declared.media_type()? != MediaType::Binary {
         return Err(ApiError::invalid_request(format!(
             "content type of calls must be {MEDIA_TYPE}"

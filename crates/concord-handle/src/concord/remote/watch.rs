@@ -17,7 +17,9 @@ use super::{Remote, decode};
 use crate::concord::call::WATCH;
 use crate::concord::watcher::{Source, WatchRequest};
 use crate::error::{Error, ErrorKind};
-use crate::limits::{REMOTE_WATCH_HEARTBEAT, REMOTE_WATCH_PAUSE, REMOTE_WATCH_SILENCE_MAX};
+use crate::limits::{
+    REMOTE_WATCH_HEARTBEAT, REMOTE_WATCH_PAUSE, REMOTE_WATCH_SILENCE_MAX, REQUEST_TIMEOUT_MAX,
+};
 
 /// The batches of a watch, without the heartbeats that the caller has not asked for.
 pub(in crate::concord) struct RemoteWatcher {
@@ -86,9 +88,12 @@ impl Following {
 
     /// The position moves only with a batch that is returned, so that no change is missed or repeated.
     async fn next(&mut self) -> Result<WatchBatch, Error> {
+        let mut silence = REMOTE_WATCH_SILENCE_MAX;
+        let mut has_failed = false;
         loop {
+            let began = Instant::now();
             let failure = match &mut self.answers {
-                Some(answers) => match answers.next(REMOTE_WATCH_SILENCE_MAX).await {
+                Some(answers) => match answers.next(silence).await {
                     Ok(answer) => {
                         let batch: WatchBatch = decode(&answer, Effect::Reads)?;
                         self.request.after = Some(batch.position);
@@ -107,7 +112,11 @@ impl Following {
                 return Err(failure);
             }
             tracing::debug!(error = %failure, "a watch has lost its server, and continues on the next one");
-            if self.answers.take().is_none() {
+            // A large batch on a slow network looks like silence. It gets more time, so that it arrives in the end.
+            if self.answers.take().is_some() && began.elapsed() >= silence {
+                silence = (silence * 2).min(REQUEST_TIMEOUT_MAX);
+            }
+            if std::mem::replace(&mut has_failed, true) {
                 tokio::time::sleep(REMOTE_WATCH_PAUSE).await;
             }
         }
