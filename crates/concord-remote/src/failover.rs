@@ -10,11 +10,12 @@
 //! repeatable. Any other request goes to the next node only if it certainly had no effect.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use concord_core::error::{Detail, Error};
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 
 use crate::endpoint_order::EndpointOrder;
@@ -122,10 +123,10 @@ impl Failover {
             due: order.in_order().into(),
             ..Tried::default()
         };
-        let (mut asked, mut pause) = (FuturesUnordered::new(), PAUSE_FIRST);
+        let (mut asked, mut pause) = (Vec::new(), PAUSE_FIRST);
         loop {
             let latest = tried.due.pop_front();
-            asked.extend(latest.map(|at| futures::FutureExt::map(attempt(at), move |outcome| (at, outcome))));
+            asked.extend(latest.map(|at| (at, Box::pin(attempt(at)))));
             let wait = match tried.due.len() {
                 0 => self
                     .tries_again(&tried, order, !asked.is_empty(), pause)
@@ -133,13 +134,9 @@ impl Failover {
                 others => self.is_repeatable.then(|| self.patience(others)),
             };
             let answered = match wait {
-                Some(wait) => tokio::select! {
-                    biased;
-                    Some(answered) = asked.next() => Some(answered),
-                    () = tokio::time::sleep(wait) => None,
-                },
+                Some(wait) => tokio::time::timeout(wait, first_of(&mut asked)).await.ok(),
                 None if asked.is_empty() => break,
-                None => asked.next().await,
+                None => Some(first_of(&mut asked).await),
             };
             match (answered, latest) {
                 (Some((at, Ok(answer))), _) => {
@@ -233,6 +230,20 @@ impl Failover {
     pub(crate) fn left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
+}
+
+/// Removes the first attempt that ends. `FuturesUnordered` would wake the task once more for each call, which also
+/// keeps the calls of a `join_all` from sharing a request.
+async fn first_of<F: Future>(asked: &mut Vec<(usize, Pin<Box<F>>)>) -> (usize, F::Output) {
+    poll_fn(|context| {
+        for (place, (_, attempt)) in asked.iter_mut().enumerate() {
+            if let Poll::Ready(outcome) = attempt.as_mut().poll(context) {
+                return Poll::Ready((asked.remove(place).0, outcome));
+            }
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 fn way(left: Duration) -> Duration {
