@@ -31,6 +31,11 @@ pub const RATE_STEPS_MAX: u64 = 100;
 /// real lag while any key or lease can expire.
 pub const RATE_CLOCK_LAG_MAX: u64 = 300;
 
+/// How long a remote handle uses a position of the log for the ids of its writes. After half of this time, one write
+/// fetches a new position.
+#[cfg(feature = "remote")]
+pub(crate) const WRITE_POSITION_AGE_MAX: Duration = Duration::from_secs(4);
+
 /// The maximum number of items in all lists of one call from a remote handle.
 pub const CALL_ITEMS_MAX: usize = 16_384;
 
