@@ -66,6 +66,8 @@ pub struct ConditionParams {
     #[serde(rename = "where")]
     #[cfg_attr(feature = "schema", param(rename = "where"))]
     pub only_where: Option<String>,
+    /// Values for names in `where`, as a JSON object such as `{"owner":"ada"}`.
+    pub params: Option<String>,
     /// Write only if the stored value is this one, in JSON: a string for text, any other value for a document.
     pub expected: Option<String>,
     /// The format of `expected`, if it differs from the rule for `expected`.

@@ -12,3 +12,9 @@ pub enum DurationBody {
     /// Numbers with units of `w d h m s ms`.
     Text(String),
 }
+
+/// Values for names in expressions, such as `{"owner": "ada"}` for `value.owner == owner`. A value is null, a boolean,
+/// a number, a string or an array of these. Every name must be used.
+#[derive(Clone, Debug, Serialize, utoipa::ToSchema)]
+#[schema(as = ExpressionParams)]
+pub struct ParamsBody(pub std::collections::BTreeMap<String, serde_json::Value>);

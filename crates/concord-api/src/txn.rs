@@ -86,6 +86,10 @@ pub struct CompareBody {
     /// An expression that must be true for the record, such as `value.age >= 30`. Cannot be combined with `op`.
     #[serde(rename = "where", skip_serializing_if = "Option::is_none")]
     pub only_where: Option<String>,
+    /// Values for names in `where`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<crate::schema::ParamsBody>))]
+    pub params: Option<Box<RawValue>>,
 }
 
 /// Does not show the value, which may be secret and large.

@@ -32,6 +32,8 @@ pub struct WatchParams {
     #[serde(rename = "where")]
     #[cfg_attr(feature = "schema", param(rename = "where"))]
     pub only_where: Option<String>,
+    /// Values for names in `where`, as a JSON object such as `{"owner":"ada"}`.
+    pub params: Option<String>,
     /// Add the previous record to each event.
     #[serde(skip_serializing_if = "Not::not")]
     pub with_previous: bool,

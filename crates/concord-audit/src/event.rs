@@ -2,10 +2,9 @@
 
 use bytes::Bytes;
 use concord_auth::{Action, AdminAction, Place, Principal, Read, Request, authorize};
-use concord_core::command::Lifetime;
 use concord_core::ids::Revision;
 use concord_core::reply::Reply;
-use concord_core::{Command, KeyRange, PolicyChange};
+use concord_core::{Command, Idempotency, KeyRange, PolicyChange};
 
 use super::chain::{Keys, NameHash};
 use super::line::Fields;
@@ -124,8 +123,26 @@ pub trait Audited: Request {
 
 impl Audited for Command {
     fn facts(&self) -> Facts {
-        let mut facts = Facts::new();
-        add_facts(self, &mut facts);
+        let mut facts = self.details();
+        if let Self::EditPolicy(change) = self {
+            facts.push(("edits", number(change.edits.len())));
+            facts.push(("changes", changes_of(change).into()));
+            if !change.namespaces.is_empty() {
+                facts.push(("namespaces", namespaces_of(change).into()));
+            }
+        }
+        facts
+    }
+}
+
+/// The guard contains results of the authorization, which the line shows itself.
+impl Audited for concord_core::request::Request {
+    fn facts(&self) -> Facts {
+        let mut facts = Audited::facts(&self.command);
+        if let Some(Idempotency::Key(_)) = self.idempotency {
+            facts.insert(0, ("idempotent", 1.into()));
+        }
+        facts.extend(self.keeps_lifetime.then(|| ("keep_ttl", 1.into())));
         facts
     }
 }
@@ -189,7 +206,7 @@ impl Request for PolicyRequest<'_> {
 
 impl Audited for PolicyRequest<'_> {
     fn facts(&self) -> Facts {
-        let mut facts = self.command.facts();
+        let mut facts = Audited::facts(self.command);
         let more = self.changes.len().saturating_sub(AUDIT_KEYS_SHOWN);
         let shown = self.changes.iter().take(AUDIT_KEYS_SHOWN);
         let mut text = shown.map(String::as_str).collect::<Vec<_>>().join("; ");
@@ -230,72 +247,6 @@ impl Audited for AdminRequest {
     }
 }
 
-/// This match is exhaustive, so that each new command needs a decision about the contents of its line.
-fn add_facts(command: &Command, facts: &mut Facts) {
-    match command {
-        Command::Put {
-            lifetime, condition, ..
-        } => {
-            add_lifetime(*lifetime, facts);
-            add_flag("conditional", condition.is_some(), facts);
-        }
-        Command::Delete { condition, .. } => add_flag("conditional", condition.is_some(), facts),
-        Command::Touch { lifetime, .. } => add_lifetime(*lifetime, facts),
-        Command::Increment { ttl, .. } => add_lifetime((*ttl).into(), facts),
-        Command::Compact { revision } => facts.push(("compact_revision", revision.get().into())),
-        Command::Configure(settings) => {
-            let keep = settings.compaction;
-            facts.push(("value_bytes_max", settings.value_bytes_max.into()));
-            facts.push(("keep_ms", bound(keep.keep_ms.map(|ms| ms.get()))));
-            facts.push(("keep_revisions", bound(keep.keep_revisions)));
-            facts.push(("keep_bytes", bound(keep.keep_bytes)));
-        }
-        Command::CreateIndex { definition, .. } => {
-            facts.push(("index", definition.name().to_string().into()))
-        }
-        Command::DropIndex { name } | Command::Reindex { name } => {
-            facts.push(("index", name.to_string().into()))
-        }
-        Command::CreateSubscription { name, .. } | Command::DeleteSubscription { name } => {
-            facts.push(("subscription", name.to_string().into()));
-        }
-        Command::AckSubscription { name, upto } => {
-            facts.push(("subscription", name.to_string().into()));
-            facts.push(("upto", upto.get().into()));
-        }
-        Command::ResetSubscription { name, after } => {
-            facts.push(("subscription", name.to_string().into()));
-            facts.extend(after.map(|after| ("after", after.get().into())));
-        }
-        Command::LeaseGrant { lease, ttl } => {
-            facts.push(("lease", lease.get().into()));
-            facts.push(("ttl_ms", ttl.get().into()));
-        }
-        Command::LeaseKeepAlive { lease } | Command::LeaseRevoke { lease } => {
-            facts.push(("lease", lease.get().into()));
-        }
-        Command::DeleteWhere { limit, .. } => facts.extend(limit.map(|limit| ("limit", limit.into()))),
-        Command::Txn(txn) => add_flag("conditional", !txn.compares.is_empty(), facts),
-        Command::EditPolicy(change) => {
-            facts.push(("edits", number(change.edits.len())));
-            facts.push(("changes", changes_of(change).into()));
-            if !change.namespaces.is_empty() {
-                facts.push(("namespaces", namespaces_of(change).into()));
-            }
-        }
-        // A restore is recorded as one line, however many steps it takes.
-        Command::Restore { .. } => {}
-        // The guard contains results of the authorization, which the line shows itself.
-        Command::Guarded { command, .. } => add_facts(command, facts),
-        Command::Idempotent { command, .. } => {
-            add_flag("idempotent", true, facts);
-            add_facts(command, facts);
-        }
-        // These are described by their keys.
-        Command::PutMany { .. } | Command::DeleteMany { .. } | Command::TouchMany { .. } => {}
-    }
-}
-
 /// Returns the subjects of the first policy edits by their public names. Never returns a record, because
 /// token records contain hashes of secrets.
 fn changes_of(change: &PolicyChange) -> String {
@@ -321,47 +272,7 @@ fn number(count: usize) -> Detail {
     Detail::Number(u64::try_from(count).unwrap_or(u64::MAX))
 }
 
-fn add_lifetime(lifetime: Lifetime, facts: &mut Facts) {
-    match lifetime {
-        Lifetime::Forever => {}
-        Lifetime::Ttl(ttl) => facts.push(("ttl_ms", ttl.get().into())),
-        Lifetime::Lease(lease) => facts.push(("lease", lease.get().into())),
-    }
-}
-
-fn add_flag(name: &'static str, holds: bool, facts: &mut Facts) {
-    if holds {
-        facts.push((name, 1.into()));
-    }
-}
-
-fn bound(number: Option<u64>) -> Detail {
-    number.map_or_else(|| Detail::Text("none".to_owned()), Detail::Number)
-}
-
 /// Returns the revision in the answer to a write.
 pub fn revision_of(reply: &Reply) -> Option<Revision> {
-    match reply {
-        Reply::Written { revision, .. }
-        | Reply::Deleted { revision, .. }
-        | Reply::Touched { revision, .. }
-        | Reply::Incremented { revision, .. }
-        | Reply::Compacted { revision }
-        | Reply::Configured { revision }
-        | Reply::IndexChanged { revision }
-        | Reply::SubscriptionChanged { revision, .. }
-        | Reply::WrittenMany { revision, .. }
-        | Reply::DeletedMany { revision, .. }
-        | Reply::TouchedMany { revision, .. }
-        | Reply::Txn { revision, .. }
-        | Reply::LeaseGranted { revision, .. }
-        | Reply::LeaseKept { revision, .. }
-        | Reply::DeletedWhere { revision, .. }
-        | Reply::LeaseRevoked { revision, .. } => Some(*revision),
-        Reply::PolicyEdited { revision, .. }
-        | Reply::Restoring { revision, .. }
-        | Reply::RestoreFailed { revision }
-        | Reply::Restored { revision } => Some(*revision),
-        Reply::Rejected(_) => None,
-    }
+    reply.revision()
 }

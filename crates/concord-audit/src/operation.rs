@@ -4,36 +4,9 @@
 use concord_auth::Action;
 
 /// Returns the name of an operation in metrics, traces, events and the log of slow requests.
-///
-/// The match is exhaustive, so that a new operation needs a decision. Use the main name for it.
 #[must_use]
 pub const fn metric_name(operation: Action) -> &'static str {
-    match operation {
-        Action::CreateIndex => "index_create",
-        Action::DropIndex => "index_drop",
-        Action::Reindex => "index_reindex",
-        Action::CreateSubscription => "subscription_create",
-        Action::DeleteSubscription => "subscription_delete",
-        Action::AckSubscription => "subscription_ack",
-        Action::ResetSubscription => "subscription_reset",
-        Action::EditPolicy => "policy_edit",
-        Action::Put
-        | Action::Delete
-        | Action::Touch
-        | Action::Increment
-        | Action::Compact
-        | Action::Configure
-        | Action::PutMany
-        | Action::DeleteMany
-        | Action::DeleteWhere
-        | Action::TouchMany
-        | Action::Txn
-        | Action::LeaseGrant
-        | Action::LeaseKeepAlive
-        | Action::LeaseRevoke
-        | Action::Read(_)
-        | Action::Admin(_) => operation.name(),
-    }
+    operation.metric_name()
 }
 
 /// Returns whether `name` is the main or the second name of the operation with this main name.

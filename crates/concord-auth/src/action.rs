@@ -9,7 +9,7 @@
 mod phrase;
 
 use concord_core::reply::RequestPart;
-use concord_core::{Command, Filter, Key, KeyRange, KeyTest, Keys, Operation, Txn};
+use concord_core::{Command, CommandKind, Filter, Key, KeyRange, KeyTest, Keys, Operation, Txn};
 
 use crate::permission::{Permission, Permissions};
 use crate::rights::Place;
@@ -20,57 +20,90 @@ const WRITE: Permissions = Permissions::of(&[Permission::Write]);
 const DELETE: Permissions = Permissions::of(&[Permission::Delete]);
 const ADMIN: Permissions = Permissions::of(&[Permission::Admin]);
 
-/// The kind of a request. Matches on it are exhaustive on purpose.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Action {
-    /// Stores a value.
-    Put,
-    /// Deletes a key.
-    Delete,
-    /// Resets the TTL of a key.
-    Touch,
-    /// Adds to a number.
-    Increment,
-    /// Compacts history.
-    Compact,
-    /// Changes replicated settings.
-    Configure,
-    /// Creates a secondary index.
-    CreateIndex,
-    /// Deletes a secondary index.
-    DropIndex,
-    /// Rebuilds a secondary index.
-    Reindex,
-    /// Creates a durable subscription: a named position in the change log.
-    CreateSubscription,
-    /// Deletes a durable subscription.
-    DeleteSubscription,
-    /// Moves a durable subscription forward.
-    AckSubscription,
-    /// Sets a durable subscription to a new start position.
-    ResetSubscription,
-    /// Stores several values.
-    PutMany,
-    /// Deletes several keys.
-    DeleteMany,
-    /// Deletes all keys that match a filter.
-    DeleteWhere,
-    /// Resets the TTLs of several keys.
-    TouchMany,
-    /// Compares, then reads and changes keys.
-    Txn,
-    /// Grants a lease.
-    LeaseGrant,
-    /// Renews a lease.
-    LeaseKeepAlive,
-    /// Revokes a lease and deletes its keys.
-    LeaseRevoke,
-    /// Changes tokens, roles, ACLs or tenants.
-    EditPolicy,
-    /// Reads data or status.
-    Read(ReadAction),
-    /// Changes the cluster itself.
-    Admin(AdminAction),
+macro_rules! actions {
+    ($($kind:ident)+) => {
+        /// The kind of a request. Matches on it are exhaustive on purpose.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Action {
+            $(#[doc = concat!("The command of the kind [`CommandKind::", stringify!($kind), "`].")] $kind,)+
+            /// Reads data or status.
+            Read(ReadAction),
+            /// Changes the cluster itself.
+            Admin(AdminAction),
+        }
+
+        impl Action {
+            /// All actions.
+            pub const ALL: [Self; 46] = [
+                $(Self::$kind,)+
+                Self::Read(ReadAction::Get),
+                Self::Read(ReadAction::Scan),
+                Self::Read(ReadAction::Lookup),
+                Self::Read(ReadAction::Query),
+                Self::Read(ReadAction::Explain),
+                Self::Read(ReadAction::ListIndexes),
+                Self::Read(ReadAction::History),
+                Self::Read(ReadAction::Lease),
+                Self::Read(ReadAction::Watch),
+                Self::Read(ReadAction::Subscriptions),
+                Self::Read(ReadAction::ListSubscriptions),
+                Self::Read(ReadAction::ListWatches),
+                Self::Read(ReadAction::Status),
+                Self::Read(ReadAction::Settings),
+                Self::Read(ReadAction::Audit),
+                Self::Read(ReadAction::Policy),
+                Self::Read(ReadAction::Usage),
+                Self::Read(ReadAction::Hold),
+                Self::Read(ReadAction::Whoami),
+                Self::Admin(AdminAction::ChangeMembers),
+                Self::Admin(AdminAction::TransferLeadership),
+                Self::Admin(AdminAction::Snapshot),
+                Self::Admin(AdminAction::Backup),
+                Self::Admin(AdminAction::Restore),
+            ];
+
+            const fn of(kind: CommandKind) -> Self {
+                match kind {
+                    $(CommandKind::$kind => Self::$kind,)+
+                    CommandKind::Restore => Self::Admin(AdminAction::Restore),
+                }
+            }
+
+            /// Returns the stable name of the action in audit lines.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$kind => CommandKind::$kind.name(),)+
+                    Self::Read(read) => read.name(),
+                    Self::Admin(admin) => admin.name(),
+                }
+            }
+
+            /// Returns the stable name of the action in metrics, traces and events.
+            #[must_use]
+            pub const fn metric_name(self) -> &'static str {
+                match self {
+                    $(Self::$kind => CommandKind::$kind.metric_name(),)+
+                    Self::Read(_) | Self::Admin(_) => self.name(),
+                }
+            }
+
+            /// Returns what the action does, as a verb with its object.
+            pub(crate) const fn phrase(self) -> &'static str {
+                match self {
+                    $(Self::$kind => CommandKind::$kind.phrase(),)+
+                    Self::Read(read) => read.phrase(),
+                    Self::Admin(admin) => admin.phrase(),
+                }
+            }
+        }
+    };
+}
+
+actions! {
+    Put Delete Touch Increment Compact Configure CreateIndex DropIndex Reindex CreateSubscription
+    DeleteSubscription AckSubscription ResetSubscription PutMany DeleteMany DeleteWhere TouchMany Txn
+    LeaseGrant LeaseKeepAlive LeaseRevoke EditPolicy
 }
 
 /// The kind of a read. Reads never enter the log.
@@ -130,89 +163,6 @@ pub enum AdminAction {
     Backup,
     /// Replaces all data by the contents of a backup.
     Restore,
-}
-
-impl Action {
-    /// All actions.
-    pub const ALL: [Self; 46] = [
-        Self::Put,
-        Self::Delete,
-        Self::Touch,
-        Self::Increment,
-        Self::Compact,
-        Self::Configure,
-        Self::CreateIndex,
-        Self::DropIndex,
-        Self::Reindex,
-        Self::CreateSubscription,
-        Self::DeleteSubscription,
-        Self::AckSubscription,
-        Self::ResetSubscription,
-        Self::PutMany,
-        Self::DeleteMany,
-        Self::DeleteWhere,
-        Self::TouchMany,
-        Self::Txn,
-        Self::LeaseGrant,
-        Self::LeaseKeepAlive,
-        Self::LeaseRevoke,
-        Self::EditPolicy,
-        Self::Read(ReadAction::Get),
-        Self::Read(ReadAction::Scan),
-        Self::Read(ReadAction::Lookup),
-        Self::Read(ReadAction::Query),
-        Self::Read(ReadAction::Explain),
-        Self::Read(ReadAction::ListIndexes),
-        Self::Read(ReadAction::History),
-        Self::Read(ReadAction::Lease),
-        Self::Read(ReadAction::Watch),
-        Self::Read(ReadAction::Subscriptions),
-        Self::Read(ReadAction::ListSubscriptions),
-        Self::Read(ReadAction::ListWatches),
-        Self::Read(ReadAction::Status),
-        Self::Read(ReadAction::Settings),
-        Self::Read(ReadAction::Audit),
-        Self::Read(ReadAction::Policy),
-        Self::Read(ReadAction::Usage),
-        Self::Read(ReadAction::Hold),
-        Self::Read(ReadAction::Whoami),
-        Self::Admin(AdminAction::ChangeMembers),
-        Self::Admin(AdminAction::TransferLeadership),
-        Self::Admin(AdminAction::Snapshot),
-        Self::Admin(AdminAction::Backup),
-        Self::Admin(AdminAction::Restore),
-    ];
-
-    /// Returns the stable name of the action in audit lines.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Put => "put",
-            Self::Delete => "delete",
-            Self::Touch => "touch",
-            Self::Increment => "increment",
-            Self::Compact => "compact",
-            Self::Configure => "configure",
-            Self::CreateIndex => "create_index",
-            Self::DropIndex => "drop_index",
-            Self::Reindex => "reindex",
-            Self::CreateSubscription => "create_subscription",
-            Self::DeleteSubscription => "delete_subscription",
-            Self::AckSubscription => "ack_subscription",
-            Self::ResetSubscription => "reset_subscription",
-            Self::PutMany => "put_many",
-            Self::DeleteMany => "delete_many",
-            Self::DeleteWhere => "delete_where",
-            Self::TouchMany => "touch_many",
-            Self::Txn => "txn",
-            Self::LeaseGrant => "lease_grant",
-            Self::LeaseKeepAlive => "lease_keep_alive",
-            Self::LeaseRevoke => "lease_revoke",
-            Self::EditPolicy => "edit_policy",
-            Self::Read(read) => read.name(),
-            Self::Admin(admin) => admin.name(),
-        }
-    }
 }
 
 impl ReadAction {
@@ -350,32 +300,7 @@ impl<T: Request> Request for &T {
 
 impl Request for Command {
     fn action(&self) -> Action {
-        match self {
-            Self::Put { .. } => Action::Put,
-            Self::Delete { .. } => Action::Delete,
-            Self::Touch { .. } => Action::Touch,
-            Self::Increment { .. } => Action::Increment,
-            Self::Compact { .. } => Action::Compact,
-            Self::Configure(_) => Action::Configure,
-            Self::CreateIndex { .. } => Action::CreateIndex,
-            Self::DropIndex { .. } => Action::DropIndex,
-            Self::Reindex { .. } => Action::Reindex,
-            Self::CreateSubscription { .. } => Action::CreateSubscription,
-            Self::DeleteSubscription { .. } => Action::DeleteSubscription,
-            Self::AckSubscription { .. } => Action::AckSubscription,
-            Self::ResetSubscription { .. } => Action::ResetSubscription,
-            Self::PutMany { .. } => Action::PutMany,
-            Self::DeleteMany { .. } => Action::DeleteMany,
-            Self::DeleteWhere { .. } => Action::DeleteWhere,
-            Self::TouchMany { .. } => Action::TouchMany,
-            Self::Txn(_) => Action::Txn,
-            Self::LeaseGrant { .. } => Action::LeaseGrant,
-            Self::LeaseKeepAlive { .. } => Action::LeaseKeepAlive,
-            Self::LeaseRevoke { .. } => Action::LeaseRevoke,
-            Self::EditPolicy(_) => Action::EditPolicy,
-            Self::Restore { .. } => Action::Admin(AdminAction::Restore),
-            Self::Idempotent { command, .. } | Self::Guarded { command, .. } => command.action(),
-        }
+        Action::of(self.facts().kind)
     }
 
     fn demands(&self, ask: &mut dyn FnMut(Place<'_>, Permissions)) {
@@ -434,35 +359,32 @@ impl Request for Command {
     }
 
     fn part(&self, asked_before: usize) -> Vec<(RequestPart, usize)> {
-        match self {
-            Self::PutMany { items } if items.is_empty() => Vec::new(),
-            Self::TouchMany { items } if items.is_empty() => Vec::new(),
-            Self::DeleteMany { keys } if keys.is_empty() => Vec::new(),
-            Self::PutMany { .. } | Self::TouchMany { .. } | Self::DeleteMany { .. } => {
-                vec![(RequestPart::Item, asked_before)]
-            }
-            Self::Txn(txn) => part_of(txn, &mut { asked_before }).unwrap_or_default(),
-            Self::Idempotent { command, .. } | Self::Guarded { command, .. } => command.part(asked_before),
-            Self::Put { .. }
-            | Self::Delete { .. }
-            | Self::Touch { .. }
-            | Self::Increment { .. }
-            | Self::DeleteWhere { .. }
-            | Self::LeaseGrant { .. }
-            | Self::LeaseKeepAlive { .. }
-            | Self::LeaseRevoke { .. }
-            | Self::CreateSubscription { .. }
-            | Self::DeleteSubscription { .. }
-            | Self::AckSubscription { .. }
-            | Self::ResetSubscription { .. }
-            | Self::Compact { .. }
-            | Self::Configure(_)
-            | Self::CreateIndex { .. }
-            | Self::DropIndex { .. }
-            | Self::Reindex { .. }
-            | Self::EditPolicy(_)
-            | Self::Restore { .. } => Vec::new(),
+        if let Self::Txn(txn) = self {
+            return part_of(txn, &mut { asked_before }).unwrap_or_default();
         }
+        if let Self::Idempotent { command, .. } | Self::Guarded { command, .. } = self {
+            return command.part(asked_before);
+        }
+        let is_list = matches!(
+            self,
+            Self::PutMany { .. } | Self::TouchMany { .. } | Self::DeleteMany { .. }
+        );
+        Vec::from_iter((is_list && self.facts().shape.items > 0).then_some((RequestPart::Item, asked_before)))
+    }
+}
+
+/// No part of the envelope grants or needs a right.
+impl Request for concord_core::request::Request {
+    fn action(&self) -> Action {
+        self.command.action()
+    }
+
+    fn demands(&self, ask: &mut dyn FnMut(Place<'_>, Permissions)) {
+        self.command.demands(ask);
+    }
+
+    fn part(&self, asked_before: usize) -> Vec<(RequestPart, usize)> {
+        self.command.part(asked_before)
     }
 }
 

@@ -11,6 +11,7 @@ use crate::limits::{
 };
 use crate::policy::PolicyChange;
 use crate::reply::{BatchUnit, InvalidRequestReason, Rejection, RequestPart};
+use crate::request::Request;
 use crate::restore::RestoreStep;
 use crate::txn::{Operation, Txn};
 use crate::value::StoredRef;
@@ -42,23 +43,8 @@ impl Command {
                 check_shape(txn, 1, &mut 0)?;
                 check_operations(txn, value_bytes_max)
             }
-            Self::Idempotent { command, .. } => {
-                if let Self::Idempotent { .. }
-                | Self::Guarded { .. }
-                | Self::EditPolicy(_)
-                | Self::Restore { .. } = command.as_ref()
-                {
-                    let reason = InvalidRequestReason::Malformed;
-                    return Err(Rejection::InvalidRequest { reason });
-                }
-                command.check(value_bytes_max)
-            }
-            Self::Guarded { command, .. } => {
-                if let Self::Guarded { .. } = command.as_ref() {
-                    let reason = InvalidRequestReason::Malformed;
-                    return Err(Rejection::InvalidRequest { reason });
-                }
-                command.check(value_bytes_max)
+            Self::Idempotent { .. } | Self::Guarded { .. } => {
+                Request::from(self.clone()).check(value_bytes_max)
             }
             Self::EditPolicy(change) => check_policy_change(change),
             Self::Restore {

@@ -123,7 +123,8 @@ pub enum Command {
     },
     /// Applies `command` once, however often it arrives under `key`. While the store remembers the key, a
     /// retry gets the first reply, even if that was a rejection. A different request under the same key is a
-    /// conflict. A request that cannot be decoded does not use up the key.
+    /// conflict. A request that cannot be decoded does not use up the key. Another form of
+    /// [`Request::idempotency`](crate::request::Request::idempotency).
     Idempotent {
         /// The idempotency key.
         key: IdempotencyKey,
@@ -183,8 +184,8 @@ pub enum Command {
         step: RestoreStep,
     },
     /// Applies `command` for a principal, provided that the policy by which it was authorized still holds.
-    /// Otherwise nothing changes, and no idempotency key is used up. No interface accepts this command: the
-    /// service creates it from a request that it has authorized.
+    /// Otherwise nothing changes, and no idempotency key is used up. No interface accepts this command. Another
+    /// form of [`Request::guard`](crate::request::Request::guard).
     Guarded {
         /// The principal, and the policy revision by which the request was authorized.
         guard: Guard,
@@ -258,6 +259,7 @@ pub(crate) struct Put<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) value: StoredRef<'a>,
     pub(crate) lifetime: Lifetime,
+    pub(crate) keeps_lifetime: bool,
     pub(crate) condition: Option<Condition>,
     pub(crate) return_previous: bool,
 }

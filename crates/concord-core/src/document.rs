@@ -9,7 +9,7 @@
 //! justifies.
 
 mod decode;
-mod encode;
+pub(crate) mod encode;
 pub(crate) mod packed;
 
 #[cfg(test)]

@@ -155,7 +155,8 @@ impl ErrorKind {
         matches!(self, Self::OutcomeUnknown)
     }
 
-    /// Returns whether the same request may succeed later. A retry is then always safe.
+    /// Returns whether the same request may succeed later. A retry is then always safe. After
+    /// [`ErrorKind::ShuttingDown`] it can succeed only on another node.
     pub const fn is_retryable(self) -> bool {
         matches!(
             self,

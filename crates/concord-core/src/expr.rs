@@ -29,6 +29,7 @@ mod codec;
 mod datum;
 mod display;
 mod eval;
+mod json;
 
 #[cfg(test)]
 mod tests;
@@ -113,6 +114,9 @@ pub enum Variable {
     TtlMs,
     /// The id of the lease that the key is attached to; null without a lease.
     Lease,
+    /// The value as JSON: a document, or the document that a text value contains. For any other value it is missing.
+    /// From machine version 4.
+    Json,
 }
 
 /// Operations on one operand.
@@ -218,6 +222,8 @@ pub struct Scope<'a> {
     value: StoredRef<'a>,
     /// The decompressed value, once it was needed.
     unpacked: OnceCell<Result<Vec<u8>, CorruptValue>>,
+    /// The document in a text value, once it was needed, and the steps that it took.
+    parsed: OnceCell<(Result<Vec<u8>, EvaluationError>, u64)>,
     version: u64,
     create_revision: Revision,
     mod_revision: Revision,
@@ -234,6 +240,7 @@ impl<'a> Scope<'a> {
             key: record.key(),
             value: record.stored(),
             unpacked: OnceCell::new(),
+            parsed: OnceCell::new(),
             version: record.version(),
             create_revision: record.create_revision(),
             mod_revision: record.mod_revision(),
@@ -250,6 +257,7 @@ impl<'a> Scope<'a> {
             key: record.key.as_bytes(),
             value: StoredRef::new(record.value.format(), false, record.value.bytes()),
             unpacked: OnceCell::new(),
+            parsed: OnceCell::new(),
             version: record.version,
             create_revision: record.create_revision,
             mod_revision: record.mod_revision,
@@ -273,6 +281,24 @@ impl<'a> Scope<'a> {
             .unpacked
             .get_or_init(|| self.value.content().map(Cow::into_owned));
         content.as_deref().map_err(|_| EvaluationError::Corrupt)
+    }
+
+    /// Returns the canonical bytes of [`Variable::Json`]. A text is parsed once for all evaluations in this scope.
+    /// Each evaluation pays for it once, so that no result depends on an earlier evaluation.
+    pub(crate) fn json(&self, meter: &mut Meter) -> Result<&[u8], EvaluationError> {
+        match self.format() {
+            ValueFormat::Document => self.content(),
+            ValueFormat::Binary => Err(EvaluationError::Missing),
+            ValueFormat::Text => {
+                let text = self.content()?;
+                let (document, steps) = self.parsed.get_or_init(|| {
+                    let mut own = Meter::new();
+                    (json::document(text, &mut own), own.spent())
+                });
+                meter.charge_parsing(*steps)?;
+                document.as_deref().map_err(|error| *error)
+            }
+        }
     }
 }
 
@@ -332,6 +358,12 @@ impl Expression {
     pub fn reads(&self, variable: Variable) -> bool {
         self.0.reads(variable)
     }
+
+    /// Returns the expression with `json` in place of `value`. Its size and depth stay the same.
+    pub(crate) fn reading_json(mut self) -> Self {
+        self.0.read_json();
+        self
+    }
 }
 
 impl Expr {
@@ -355,6 +387,22 @@ impl Expr {
     #[must_use]
     pub fn with(self, operation: Binary, other: Self) -> Self {
         Self::Binary(operation, Box::new(self), Box::new(other))
+    }
+
+    fn read_json(&mut self) {
+        match self {
+            Self::Variable(variable @ Variable::Value) => *variable = Variable::Json,
+            Self::Variable(_) | Self::Literal(_) => {}
+            Self::List(parts) | Self::All(parts) | Self::Any(parts) => {
+                parts.iter_mut().for_each(Self::read_json)
+            }
+            Self::Index(left, right) | Self::Has(left, right) | Self::Binary(_, left, right) => {
+                left.read_json();
+                right.read_json();
+            }
+            Self::Unary(_, operand) => operand.read_json(),
+            Self::Conditional(parts) => parts.iter_mut().for_each(Self::read_json),
+        }
     }
 
     fn reads(&self, variable: Variable) -> bool {
@@ -389,7 +437,7 @@ impl Literal {
 
 impl Variable {
     /// All variables.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Key,
         Self::Value,
         Self::Version,
@@ -398,6 +446,7 @@ impl Variable {
         Self::Ttl,
         Self::TtlMs,
         Self::Lease,
+        Self::Json,
     ];
 
     /// Returns the name of the variable in expressions.
@@ -412,6 +461,7 @@ impl Variable {
             Self::Ttl => "ttl",
             Self::TtlMs => "ttl_ms",
             Self::Lease => "lease",
+            Self::Json => "json",
         }
     }
 }

@@ -55,6 +55,8 @@ pub enum Extractor {
     Path(Vec<PathStep>),
     /// The result of an expression.
     Expression(Expression),
+    /// A path into the value as JSON: see [`Variable::Json`].
+    JsonPath(Vec<PathStep>),
 }
 
 /// A step of a path.
@@ -171,6 +173,27 @@ impl IndexDefinition {
         })
     }
 
+    /// Returns the definition of an index that also reads text values as JSON. An expression then reads
+    /// [`Variable::Json`] in place of `value`.
+    #[must_use]
+    pub fn reading_json(self) -> Self {
+        let extractor = match self.extractor {
+            Extractor::Path(steps) | Extractor::JsonPath(steps) => Extractor::JsonPath(steps),
+            Extractor::Expression(expression) => Extractor::Expression(expression.reading_json()),
+        };
+        Self { extractor, ..self }
+    }
+
+    /// Returns whether the index reads text values as JSON.
+    #[must_use]
+    pub fn reads_json(&self) -> bool {
+        match &self.extractor {
+            Extractor::Path(_) => false,
+            Extractor::JsonPath(_) => true,
+            Extractor::Expression(expression) => expression.reads(Variable::Json),
+        }
+    }
+
     /// Returns the name.
     #[must_use]
     pub const fn name(&self) -> &IndexName {
@@ -204,13 +227,15 @@ impl Extractor {
     /// If either does not hold.
     pub fn check(&self) -> Result<(), InvalidIndex> {
         match self {
-            Self::Path(steps) if steps.len() > INDEX_PATH_STEPS_MAX => Err(InvalidIndex::Path),
+            Self::Path(steps) | Self::JsonPath(steps) if steps.len() > INDEX_PATH_STEPS_MAX => {
+                Err(InvalidIndex::Path)
+            }
             Self::Expression(expression)
                 if expression.reads(Variable::Ttl) || expression.reads(Variable::TtlMs) =>
             {
                 Err(InvalidIndex::ReadsTime)
             }
-            Self::Path(_) | Self::Expression(_) => Ok(()),
+            Self::Path(_) | Self::JsonPath(_) | Self::Expression(_) => Ok(()),
         }
     }
 }
@@ -219,7 +244,7 @@ impl fmt::Display for Extractor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Expression(expression) => expression.fmt(f),
-            Self::Path(steps) => {
+            Self::Path(steps) | Self::JsonPath(steps) => {
                 f.write_str("$")?;
                 steps.iter().try_for_each(|step| match step {
                     PathStep::Field(name) if is_plain(name) => write!(f, ".{name}"),

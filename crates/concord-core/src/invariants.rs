@@ -24,7 +24,9 @@ use crate::ids::{LeaseId, Revision, SessionId, Timestamp};
 use crate::index::{is_value, scope};
 use crate::key::namespace_of;
 use crate::lease::{LeaseCell, attached, decode_lease_key};
-use crate::limits::{IDEMPOTENCY_BYTES_MAX, IDEMPOTENCY_KEYS_MAX, POLICY_BYTES_MAX, POLICY_RECORDS_MAX};
+use crate::limits::{
+    IDEMPOTENCY_BYTES_MAX, IDEMPOTENCY_KEYS_MAX, POLICY_BYTES_MAX, POLICY_RECORDS_MAX, WRITE_ID_BYTES_MAX,
+};
 use crate::namespace::NamespaceCell;
 use crate::record::RecordRef;
 use crate::record::cell::{self, Place, StoredCell};
@@ -59,6 +61,7 @@ pub fn check(store: &Store) -> Result<(), Violation> {
         leases,
         lease_keys,
         idempotency,
+        write_ids,
         subscriptions,
         policy,
         namespaces,
@@ -78,6 +81,7 @@ pub fn check(store: &Store) -> Result<(), Violation> {
         leases,
         lease_keys,
         idempotency,
+        write_ids,
         subscriptions,
         policy,
         namespaces,
@@ -270,6 +274,8 @@ fn check_idempotency(store: &Store) -> Result<(), Violation> {
     }
     let is_bounded = ages.len() <= IDEMPOTENCY_KEYS_MAX && bytes <= IDEMPOTENCY_BYTES_MAX;
     hold("I21", is_bounded, || "too many idempotency keys".into())?;
+    let is_bounded = length(store.state().write_ids.bytes()) <= WRITE_ID_BYTES_MAX;
+    hold("I21", is_bounded, || "too many write ids".into())?;
     let (by_age, kept) = store.idempotency().totals();
     equal("I21", "bytes of idempotency keys", kept, bytes)?;
     hold("I21", by_age.eq(ages.iter().map(Vec::as_slice)), || {

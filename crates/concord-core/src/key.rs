@@ -61,6 +61,12 @@ impl Key {
         &self.0
     }
 
+    /// Returns the key as text, if it is valid UTF-8.
+    #[must_use]
+    pub fn as_str(&self) -> Option<&str> {
+        core::str::from_utf8(&self.0).ok()
+    }
+
     /// Returns the bytes without copying them.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {

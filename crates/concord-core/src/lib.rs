@@ -60,7 +60,8 @@
 //! - I11: reads of the past are correct.
 //! - I15: views never change.
 //! - I17, I19, I20: expiry, leases and indexes.
-//! - I21: a request applies once under its idempotency key, while the key is remembered.
+//! - I21: a request applies once under its idempotency key, while the key is remembered, and at most once under
+//!   its write id.
 //! - I22: no request applies by a right that no longer exists.
 //! - I23: a restore is visible completely or not at all.
 //! - I24: replicas of all releases apply alike.
@@ -81,6 +82,7 @@ mod crc32c;
 pub mod document;
 pub mod error;
 pub mod expr;
+pub mod facts;
 pub mod filter;
 pub mod glob;
 pub mod idempotency;
@@ -102,6 +104,7 @@ pub mod pattern;
 pub mod policy;
 pub mod record;
 pub mod reply;
+pub mod request;
 pub mod restore;
 pub mod select;
 pub mod settings;
@@ -120,6 +123,7 @@ pub use batch::{Batch, Group};
 pub use command::{Command, Condition, Lifetime, PutItem, TouchItem};
 pub use document::Document;
 pub use expr::Expression;
+pub use facts::CommandKind;
 pub use filter::{Filter, KeyTest};
 pub use idempotency::IdempotencyKey;
 pub use ids::{LeaseId, LogIndex, Millis, NodeId, Revision, SessionId, Term, Timestamp};
@@ -130,6 +134,7 @@ pub use namespace::{NamespaceEdit, NamespaceQuota, NamespaceStatus};
 pub use policy::{Guard, PolicyChange, PolicyEdit, PrincipalId};
 pub use record::{PinnedRecord, Record, RecordRef, StoredRecord};
 pub use reply::{Rejection, Reply};
+pub use request::{Idempotency, WriteId};
 pub use restore::{RestoreId, RestoreStatus, RestoreStep};
 pub use settings::{Compaction, Settings};
 pub use store::Store;

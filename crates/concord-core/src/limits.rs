@@ -73,6 +73,21 @@ pub const IDEMPOTENCY_KEEP_MS: u64 = 24 * 3_600_000;
 /// The maximum number of idempotency keys that one batch forgets because of their age.
 pub const IDEMPOTENCY_FORGOTTEN_PER_BATCH: usize = 64;
 
+/// How long a write id is remembered, by the replicated clock.
+pub const WRITE_ID_KEEP_MS: u64 = 120_000;
+
+/// The maximum bytes of write ids and their replies. Beyond it, the first id is forgotten.
+pub const WRITE_ID_BYTES_MAX: u64 = 32 << 20;
+
+/// The bytes that write ids may take however small the limit of the store is.
+pub const WRITE_ID_BYTES_MIN: u64 = 1 << 20;
+
+/// A longer reply is remembered only while the write ids take at most half of their bytes.
+pub const WRITE_ID_SMALL_REPLY_BYTES: usize = 64;
+
+/// The maximum number of write ids that one batch forgets because of their age, besides two for each new id.
+pub const WRITE_IDS_FORGOTTEN_PER_BATCH: usize = 64;
+
 /// The maximum TTL: one hundred years.
 pub const TTL_MS_MAX: u64 = 100 * 365 * 24 * 3_600_000;
 

@@ -1,23 +1,26 @@
-//! Mutants: bugs that systems like this one have had. The simulator plants them into this crate and into `concord-raft`,
+//! Mutants: bugs that systems like this one have had. The simulator plants them into this crate and those above it,
 //! to prove that its checks find them.
 //!
 //! A mutant is a condition in the code that it breaks: the macro `mutant!` with its name. It can only be true in builds
 //! with `--cfg concord_mutants`, which `cargo xtask sim` makes. In all other builds it is the constant `false`, so neither
 //! the bug nor its name is compiled. This is not a feature, because any crate of a program could switch a feature on.
 //!
-//! `crates/concord-raft/tests/sim/mutants/table.rs` describes each mutant.
+//! `crates/concord-sim/tests/sim/mutants/table.rs` describes each mutant.
 
 #[cfg(all(concord_mutants, not(debug_assertions)))]
 compile_error!("mutants are only for tests: a release must not be built with `--cfg concord_mutants`");
 
 /// Returns whether the simulator has planted the mutant of this name.
 #[cfg(concord_mutants)]
+#[macro_export]
 macro_rules! mutant {
     ($name:literal) => {
         $crate::mutants::is_planted($name)
     };
 }
+/// Returns whether the simulator has planted the mutant of this name.
 #[cfg(not(concord_mutants))]
+#[macro_export]
 macro_rules! mutant {
     ($name:literal) => {
         false

@@ -11,34 +11,16 @@ use crate::txn::{Operation, OperationResult, Txn, TxnOutcome};
 use crate::value::{CorruptValue, StoredValue};
 
 impl Command {
-    /// Calls `visit` for each value that the command stores.
+    /// Calls `visit` for each value that the command stores. Values in a backup keep their stored form.
     pub fn each_value(&mut self, visit: &mut dyn FnMut(&mut StoredValue)) {
-        match self {
-            Self::Put { value, .. } => visit(value),
-            Self::PutMany { items } => items.iter_mut().for_each(|item| visit(&mut item.value)),
-            Self::Txn(txn) => each_value_of(txn, visit),
-            Self::Idempotent { command, .. } | Self::Guarded { command, .. } => command.each_value(visit),
-            Self::Delete { .. }
-            | Self::Touch { .. }
-            | Self::Increment { .. }
-            | Self::Compact { .. }
-            | Self::Configure(_)
-            | Self::CreateIndex { .. }
-            | Self::DropIndex { .. }
-            | Self::Reindex { .. }
-            | Self::CreateSubscription { .. }
-            | Self::DeleteSubscription { .. }
-            | Self::AckSubscription { .. }
-            | Self::ResetSubscription { .. }
-            | Self::DeleteMany { .. }
-            | Self::TouchMany { .. }
-            | Self::LeaseGrant { .. }
-            | Self::LeaseKeepAlive { .. }
-            | Self::DeleteWhere { .. }
-            | Self::LeaseRevoke { .. }
-            | Self::EditPolicy(_)
-            // Values in a backup keep their stored form.
-            | Self::Restore { .. } => {}
+        if let Self::Put { value, .. } = self {
+            visit(value);
+        } else if let Self::PutMany { items } = self {
+            items.iter_mut().for_each(|item| visit(&mut item.value));
+        } else if let Self::Txn(txn) = self {
+            each_value_of(txn, visit);
+        } else if let Self::Idempotent { command, .. } | Self::Guarded { command, .. } = self {
+            command.each_value(visit);
         }
     }
 

@@ -174,41 +174,50 @@ pub enum TouchOutcome {
 }
 
 impl Reply {
+    /// Returns the revision that the reply states. A rejection has none.
+    #[must_use]
+    pub const fn revision(&self) -> Option<Revision> {
+        match self {
+            Self::Written { revision, .. }
+            | Self::Deleted { revision, .. }
+            | Self::Touched { revision, .. }
+            | Self::Incremented { revision, .. }
+            | Self::Compacted { revision }
+            | Self::Configured { revision }
+            | Self::IndexChanged { revision }
+            | Self::SubscriptionChanged { revision, .. }
+            | Self::WrittenMany { revision, .. }
+            | Self::DeletedMany { revision, .. }
+            | Self::TouchedMany { revision, .. }
+            | Self::Txn { revision, .. }
+            | Self::LeaseGranted { revision, .. }
+            | Self::LeaseKept { revision, .. }
+            | Self::DeletedWhere { revision, .. }
+            | Self::LeaseRevoked { revision, .. }
+            | Self::PolicyEdited { revision, .. }
+            | Self::Restoring { revision, .. }
+            | Self::RestoreFailed { revision }
+            | Self::Restored { revision } => Some(*revision),
+            Self::Rejected(_) => None,
+        }
+    }
+
     /// Separates rejections from all other replies.
     ///
     /// # Errors
     ///
     /// If the request was rejected.
     pub fn into_result(self) -> Result<Self, Rejection> {
-        match self {
-            Self::Rejected(rejection) => Err(rejection),
-            Self::Written { .. }
-            | Self::Deleted { .. }
-            | Self::Touched { .. }
-            | Self::Incremented { .. }
-            | Self::Compacted { .. }
-            | Self::Configured { .. }
-            | Self::IndexChanged { .. }
-            | Self::SubscriptionChanged { .. }
-            | Self::WrittenMany { .. }
-            | Self::DeletedMany { .. }
-            | Self::TouchedMany { .. }
-            | Self::Txn { .. }
-            | Self::LeaseGranted { .. }
-            | Self::LeaseKept { .. }
-            | Self::DeletedWhere { .. }
-            | Self::LeaseRevoked { .. }
-            | Self::PolicyEdited { .. }
-            | Self::Restoring { .. }
-            | Self::RestoreFailed { .. }
-            | Self::Restored { .. } => Ok(self),
+        if let Self::Rejected(rejection) = self {
+            return Err(rejection);
         }
+        Ok(self)
     }
 }
 
 /// Why the state machine rejected a request. All replicas reject it alike.
 ///
-/// This attempt wrote nothing. Only after [`Rejection::SessionExpired`] is it unknown whether an earlier
+/// This attempt wrote nothing. Only after a rejection of the kind `outcome_unknown` is it unknown whether an earlier
 /// attempt of the same request was applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
@@ -356,6 +365,12 @@ pub enum Rejection {
     /// may have. The caller must read the data before it retries under a new session.
     #[error("outcome unknown: the session or its reply is no longer stored")]
     SessionExpired,
+    /// The store no longer knows whether it has applied the request with this [`WriteId`](crate::WriteId), or what it
+    /// replied.
+    #[error(
+        "outcome unknown: the write arrived too late, and the cluster no longer remembers its earlier attempts"
+    )]
+    WriteForgotten,
 }
 
 /// What a limit on one request counts.
@@ -578,7 +593,7 @@ impl Rejection {
             Self::Compacted { .. } => ErrorKind::Compacted,
             Self::FutureRevision { .. } => ErrorKind::FutureRevision,
             Self::Unsupported { .. } => ErrorKind::Unsupported,
-            Self::SessionExpired => ErrorKind::OutcomeUnknown,
+            Self::SessionExpired | Self::WriteForgotten => ErrorKind::OutcomeUnknown,
             Self::ConditionFailed { .. } => ErrorKind::ConditionFailed,
             Self::BatchTooLarge { .. } => ErrorKind::BatchTooLarge,
             Self::LeaseNotFound { .. } => ErrorKind::LeaseNotFound,

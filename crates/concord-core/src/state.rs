@@ -9,6 +9,7 @@
 //! | `sessions` | session; session, first sequence | header; remembered replies |
 //! | `leases` | lease | TTL, deadline |
 //! | `idempotency` | scope, idempotency key | time, fingerprint, reply |
+//! | `write_ids` | position, random bytes, principal | time, reply |
 //! | `subscriptions` | name | acknowledged revision, time, filter |
 //! | `lease_keys` | lease; lease, user key | number of keys; nothing |
 //! | `policy` | key of a record | the record |
@@ -51,6 +52,8 @@ pub(crate) struct State {
     pub(crate) session_usage: SessionUsage,
     pub(crate) leases: Tree,
     pub(crate) idempotency: Tree,
+    /// See `store::write_ids`.
+    pub(crate) write_ids: Tree,
     pub(crate) subscriptions: Tree,
     /// The records that `concord-auth` stores here.
     pub(crate) policy: Tree,
@@ -135,6 +138,7 @@ impl State {
             session_usage: SessionUsage::default(),
             leases: Tree::new(),
             idempotency: Tree::new(),
+            write_ids: Tree::new(),
             subscriptions: Tree::new(),
             policy: Tree::new(),
             policy_revision: 0,

@@ -32,6 +32,7 @@ mod subscriptions;
 mod turn_back;
 mod txn;
 mod usage;
+mod write_ids;
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -49,6 +50,7 @@ use crate::machine::{Machine, Meta};
 use crate::mutants::mutant;
 use crate::policy::{Caller, Guard};
 use crate::reply::{InvalidRequestReason, Rejection, Reply};
+use crate::request::{Idempotency, Request};
 use crate::state::State;
 use crate::trace::TraceContext;
 use crate::version::{ClusterVersion, MachineVersion};
@@ -63,6 +65,7 @@ pub(crate) use restore::Staging;
 pub(crate) use sessions::{SessionHeader, SessionTable, decode_replies, session_key_parts};
 use usage::UsageDelta;
 pub(crate) use usage::add as add_usage;
+pub(crate) use write_ids::check_write_id;
 
 /// The replicated key-value store. See the [module](self).
 pub struct Store {
@@ -183,9 +186,12 @@ impl Store {
             return outcome.unwrap_or_else(Reply::Rejected);
         }
         // I24: only what the machine version of the state supports is decoded.
-        let outcome = match Command::decode_at(request, self.state.version.version) {
-            Ok(Command::Idempotent { key, command }) => return self.once(&key, request, *command),
-            Ok(command) => self.command(command),
+        let outcome = match Request::decode_inner(request, self.state.version.version) {
+            Ok(decoded) => Ok(match decoded.idempotency.clone() {
+                None => self.perform(decoded),
+                Some(Idempotency::Key(key)) => self.once(&key, request, decoded),
+                Some(Idempotency::Id(id)) => self.at_most_once(id, decoded),
+            }),
             Err(CommandError::Unsupported { version, code }) => self.other_request(request, version, code),
             Err(error) => Err(error.into()),
         };
@@ -217,7 +223,13 @@ impl Store {
         })
     }
 
-    fn command(&mut self, command: Command) -> Result<Reply, Rejection> {
+    /// Performs the command of a request that is not a retry.
+    fn perform(&mut self, request: Request) -> Reply {
+        let outcome = self.command(request.command, request.keeps_lifetime);
+        outcome.unwrap_or_else(Reply::Rejected)
+    }
+
+    fn command(&mut self, command: Command, keeps_lifetime: bool) -> Result<Reply, Rejection> {
         if let Command::LeaseGrant { .. }
         | Command::CreateIndex { .. }
         | Command::Reindex { .. }
@@ -236,6 +248,7 @@ impl Store {
                 key: key.as_bytes(),
                 value: value.as_ref(),
                 lifetime,
+                keeps_lifetime,
                 condition,
                 return_previous,
             }),
@@ -364,6 +377,7 @@ impl Machine for Store {
         self.mark_time();
         self.forget_idle_sessions();
         self.forget_old_names();
+        self.forget_some_writes();
         self.forget_idle_restore();
         let mut replies = Vec::with_capacity(batch.groups.iter().map(|group| group.requests.len()).sum());
         for group in &batch.groups {

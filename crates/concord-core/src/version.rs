@@ -130,7 +130,8 @@ pub const VERSIONS: [Features; 4] = [
     Features {
         version: MachineVersion::FOURTH,
         release: Release::new(0, 3, 0),
-        what: "the size of the store has a limit, a restore keeps the current leases, and tenants have a quota of leases",
+        what: "the size of the store has a limit, a restore keeps the current leases, tenants have a quota of leases, \
+               remote handles repeat writes safely, a put can keep a lifetime, and expressions read JSON text",
     },
 ];
 

@@ -25,6 +25,9 @@ mod packed;
 #[path = "codec/policy.rs"]
 mod policy;
 #[cfg(test)]
+#[path = "codec/requests.rs"]
+mod requests;
+#[cfg(test)]
 #[path = "codec/restores.rs"]
 mod restores;
 #[cfg(test)]

@@ -40,6 +40,9 @@ mod properties;
 #[path = "store/quotas.rs"]
 mod quotas;
 #[cfg(test)]
+#[path = "store/requests.rs"]
+mod requests;
+#[cfg(test)]
 #[path = "store/restore.rs"]
 mod restore;
 #[cfg(test)]

@@ -2,36 +2,38 @@
 //! compression itself is in [`concord_core::value`].
 
 use bytes::Bytes;
-use concord_core::command::Command;
 pub(crate) use concord_core::options::CompressionMode;
 use concord_core::reply::Reply;
+use concord_core::request::Request;
 use concord_core::value::StoredValue;
 
 use crate::error::{Error, ErrorKind};
 use crate::limits::PACK_INLINE_BYTES;
 use crate::settings::CompressionConfig;
 
-/// Encodes a command and compresses its values as configured. Large values are compressed on a separate thread.
+/// Encodes a request and compresses its values as configured. Large values are compressed on a separate thread.
 pub(crate) async fn encode(
     config: CompressionConfig,
     packing: CompressionMode,
-    mut command: Command,
+    mut request: Request,
 ) -> Result<Bytes, Error> {
     let Some(bytes_min) = threshold(config, packing) else {
-        return Ok(command.to_bytes());
+        return Ok(request.to_bytes());
     };
     let mut work = 0_usize;
-    command.each_value(&mut |value| work = work.saturating_add(work_of(value, bytes_min)));
+    request
+        .command
+        .each_value(&mut |value| work = work.saturating_add(work_of(value, bytes_min)));
     if work == 0 {
-        return Ok(command.to_bytes());
+        return Ok(request.to_bytes());
     }
     let mut pack = move || {
-        command.each_value(&mut |value| {
+        request.command.each_value(&mut |value| {
             if work_of(value, bytes_min) > 0 {
                 value.pack(config.level);
             }
         });
-        command.to_bytes()
+        request.to_bytes()
     };
     if work <= PACK_INLINE_BYTES {
         return Ok(pack());

@@ -3,7 +3,8 @@
 //! The space that is left for the log is a reserve. Commands that free space may always use it. Renewals and logins may
 //! use it at a limited rate: without them, all locks would end, and no user could delete anything.
 
-use concord_core::{Command, Lifetime, Operation, RestoreStep, Txn};
+use concord_core::Command;
+use concord_core::facts::Space;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -13,19 +14,6 @@ use crate::error::{Error, ErrorKind};
 const RENEWALS_MAX: u64 = 50_000;
 /// The same for logins, which are larger.
 const LOGINS_MAX: u64 = 5_000;
-
-/// What a command does with the space on a disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Use {
-    /// It deletes data, or allows it to be deleted earlier.
-    Frees,
-    /// It keeps a lease or a key alive.
-    Renews,
-    /// It stores a login, or another record that the node keeps beside the policy.
-    LogsIn,
-    /// It adds data.
-    Adds,
-}
 
 /// The renewals and logins that may still use the reserve. They are counted apart, so that renewals block no login.
 #[derive(Debug)]
@@ -72,15 +60,15 @@ impl Reserve {
 
     /// Checks that a command may use the reserve of a full disk, and counts it.
     pub(crate) fn admit(&self, command: &Command) -> Result<(), Error> {
-        let (message, reason) = match use_of(command) {
-            Use::Frees => return Ok(()),
-            Use::Renews if self.renewals.lock().take() => return Ok(()),
-            Use::LogsIn if self.logins.lock().take() => return Ok(()),
-            Use::Renews | Use::LogsIn => (
+        let (message, reason) = match command.facts().space {
+            Space::Frees => return Ok(()),
+            Space::Renews if self.renewals.lock().take() => return Ok(()),
+            Space::LogsIn if self.logins.lock().take() => return Ok(()),
+            Space::Renews | Space::LogsIn => (
                 "the disk of this node is full, and its reserve for renewals and logins is used up: use another node",
                 "disk_reserve",
             ),
-            Use::Adds => (
+            Space::Adds => (
                 "the disk of this node is full: it accepts no new data, only deletes, compaction, renewals and logins",
                 "disk_full",
             ),
@@ -89,56 +77,11 @@ impl Reserve {
     }
 }
 
-fn use_of(command: &Command) -> Use {
-    match command {
-        Command::Idempotent { command, .. } | Command::Guarded { command, .. } => use_of(command),
-        Command::Delete { .. }
-        | Command::DeleteMany { .. }
-        | Command::DeleteWhere { .. }
-        | Command::LeaseRevoke { .. }
-        | Command::DropIndex { .. }
-        | Command::DeleteSubscription { .. }
-        | Command::Compact { .. }
-        | Command::Configure(_)
-        // Aborting a restore deletes all data that it has brought.
-        | Command::Restore { step: RestoreStep::Abort, .. } => Use::Frees,
-        // Rights can always be revoked.
-        Command::EditPolicy(change) if change.edits.iter().any(|edit| edit.record.is_none()) => Use::Frees,
-        Command::EditPolicy(change) if change.expected.is_none() => Use::LogsIn,
-        Command::Txn(txn) if only_deletes(txn) => Use::Frees,
-        Command::LeaseKeepAlive { .. } | Command::Touch { lifetime: Lifetime::Ttl(_), .. } => Use::Renews,
-        Command::Put { .. }
-        | Command::Touch { .. }
-        | Command::Increment { .. }
-        | Command::PutMany { .. }
-        | Command::TouchMany { .. }
-        | Command::Txn(_)
-        | Command::LeaseGrant { .. }
-        | Command::EditPolicy(_)
-        | Command::Restore { .. }
-        | Command::CreateSubscription { .. }
-        | Command::AckSubscription { .. }
-        | Command::ResetSubscription { .. }
-        | Command::CreateIndex { .. }
-        | Command::Reindex { .. } => Use::Adds,
-    }
-}
-
-/// Whether both branches of a transaction only delete keys.
-fn only_deletes(txn: &Txn) -> bool {
-    txn.success
-        .iter()
-        .chain(&txn.failure)
-        .all(|operation| match operation {
-            Operation::Get { .. } | Operation::Delete { .. } => true,
-            Operation::Put { .. } | Operation::Touch(_) => false,
-            Operation::Txn(inner) => only_deletes(inner),
-        })
-}
-
 #[cfg(test)]
 mod tests {
-    use concord_core::{IdempotencyKey, Key, Keys, LeaseId, PolicyChange, TouchItem};
+    use concord_core::{
+        IdempotencyKey, Key, Keys, LeaseId, Lifetime, Operation, PolicyChange, TouchItem, Txn,
+    };
 
     use super::*;
 
@@ -179,10 +122,10 @@ mod tests {
         ];
         let is_refused = [nested(touch()), once(nested(touch()))];
         for command in &goes_on {
-            assert_eq!(use_of(command), Use::Frees, "{command:?}");
+            assert_eq!(command.facts().space, Space::Frees, "{command:?}");
         }
         for command in &is_refused {
-            assert_eq!(use_of(command), Use::Adds, "{command:?}");
+            assert_eq!(command.facts().space, Space::Adds, "{command:?}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Errors about something that a request names: a thing that does not exist, or a key whose condition does not hold.
 
 use concord_core::command::Command;
+use concord_core::facts::Subject;
 use concord_core::ids::Revision;
 use concord_core::key::Key;
 use concord_core::reply::Rejection;
@@ -21,43 +22,11 @@ pub enum Named {
 impl Named {
     /// Returns the named thing that a command requires. Only commands that require one pay for the copy.
     pub(crate) fn in_command(command: &Command) -> Option<Self> {
-        match command {
-            Command::Put {
-                key,
-                condition: Some(_),
-                ..
-            }
-            | Command::Delete {
-                key,
-                condition: Some(_),
-                ..
-            }
-            | Command::Touch { key, .. } => Some(Self::Key(key.clone())),
-            Command::DropIndex { name } | Command::Reindex { name } => Some(Self::index(name.as_str())),
-            Command::DeleteSubscription { name }
-            | Command::AckSubscription { name, .. }
-            | Command::ResetSubscription { name, .. } => Some(Self::Subscription(name.as_str().to_owned())),
-            Command::Idempotent { command, .. } | Command::Guarded { command, .. } => {
-                Self::in_command(command)
-            }
-            Command::Put { .. }
-            | Command::Delete { .. }
-            | Command::Increment { .. }
-            | Command::PutMany { .. }
-            | Command::DeleteMany { .. }
-            | Command::TouchMany { .. }
-            | Command::Txn(_)
-            | Command::Compact { .. }
-            | Command::Configure(_)
-            | Command::CreateIndex { .. }
-            | Command::CreateSubscription { .. }
-            | Command::LeaseGrant { .. }
-            | Command::LeaseKeepAlive { .. }
-            | Command::LeaseRevoke { .. }
-            | Command::DeleteWhere { .. }
-            | Command::EditPolicy(_)
-            | Command::Restore { .. } => None,
-        }
+        command.facts().subject.map(|subject| match subject {
+            Subject::Key(key) => Self::Key(key.clone()),
+            Subject::Index(name) => Self::index(name.as_str()),
+            Subject::Subscription(name) => Self::Subscription(name.as_str().to_owned()),
+        })
     }
 
     /// Returns the index with this name.

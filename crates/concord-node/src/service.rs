@@ -26,6 +26,7 @@ use concord_core::command::Command;
 use concord_core::ids::{NodeId, Revision, Timestamp};
 use concord_core::record::PinnedRecord;
 use concord_core::reply::{Rejection, Reply};
+use concord_core::request::Request;
 use concord_core::view::ReadView;
 use concord_core::{Machine as _, PolicyChange, Store};
 use concord_raft::node::Node;
@@ -36,7 +37,6 @@ use zeroize::Zeroizing;
 
 use self::login::Passwords;
 use self::observe::{Kind, ObservedRead, READ_SPAN};
-use self::write::guarded_by;
 use crate::authorizer::{Authorizer, Caller, Identified, KeyVisibility};
 use crate::backup_place::BackupPlace;
 use crate::compression::CompressionMode;
@@ -332,18 +332,24 @@ impl Service {
         reason
     }
 
-    /// Authorizes a command, applies it once and reports the outcome. All writes of callers use this function.
-    pub(crate) async fn perform(
+    /// Authorizes a request, applies it once and reports the outcome. All writes of callers use this function.
+    ///
+    /// # Errors
+    ///
+    /// The rejection of the request, or the reason why it was not applied. Only `outcome_unknown` may have written.
+    pub async fn perform(
         &self,
         caller: &Caller,
-        command: Command,
+        request: impl Into<Request>,
         packing: CompressionMode,
         timeout: Duration,
     ) -> Result<Reply, Error> {
-        let observed = self.observe_write(caller, &command)?;
+        let observed;
         // In a block, so that the future of this function reuses the memory of the write for the report.
         let outcome = {
-            let writing = pin!(self.write(caller, command, packing, observed.began + timeout));
+            let request = request.into();
+            observed = self.observe_write(caller, &request)?;
+            let writing = pin!(self.write(caller, request, packing, observed.began + timeout));
             trace::within(observed.span.as_ref(), writing).await
         };
         observed.finish(outcome, revision_of).await
@@ -439,10 +445,9 @@ impl Service {
                 changes,
             };
             let observed = self.observe(caller, Kind::PolicyChange, &request)?;
-            let command = authorize(
-                &principal,
-                guarded_by(&principal, authorized_by, Box::new(command)),
-            )?;
+            let mut request = Request::from(command);
+            request.guard = principal.guard(authorized_by);
+            let command = authorize(&principal, request)?;
             let applied = match self.propose(command, CompressionMode::Skipped, deadline).await {
                 Ok(Err(Rejection::PolicyChanged { policy_revision })) => {
                     let checked = self.check_again(authorized_by, policy_revision, deadline);

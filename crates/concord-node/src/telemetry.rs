@@ -40,7 +40,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use concord_core::command::{Command, Lifetime};
 use concord_core::ids::{LogIndex, NodeId, Revision, Term};
 use concord_raft::{ReadConsistency, Role};
 use crossbeam::channel::{Receiver, Sender, bounded};
@@ -194,91 +193,6 @@ pub enum Event {
     },
     /// The node is stopping. This is the last event.
     Stopping,
-}
-
-/// The facts that events report about a command.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Shape {
-    items: usize,
-    has_ttl: bool,
-    has_condition: bool,
-}
-
-impl Shape {
-    /// Returns the shape of a write.
-    pub(crate) const fn write(
-        self,
-        operation: &'static str,
-        result: &'static str,
-        duration: Duration,
-    ) -> Event {
-        Event::Write {
-            operation,
-            result,
-            items: self.items,
-            has_ttl: self.has_ttl,
-            has_condition: self.has_condition,
-            duration,
-        }
-    }
-
-    pub(crate) fn of(command: &Command) -> Self {
-        let one = |lifetime: &Lifetime, has_condition: bool| Self {
-            items: 1,
-            has_ttl: is_limited(lifetime),
-            has_condition,
-        };
-        match command {
-            Command::Put {
-                lifetime, condition, ..
-            } => one(lifetime, condition.is_some()),
-            Command::Delete { condition, .. } => one(&Lifetime::Forever, condition.is_some()),
-            Command::Touch { lifetime, .. } => one(lifetime, false),
-            Command::Increment { ttl, .. } => Self {
-                items: 1,
-                has_ttl: ttl.is_some(),
-                has_condition: false,
-            },
-            Command::PutMany { items } => Self {
-                items: items.len(),
-                has_ttl: items.iter().any(|item| is_limited(&item.lifetime)),
-                has_condition: false,
-            },
-            Command::TouchMany { items } => Self {
-                items: items.len(),
-                has_ttl: items.iter().any(|item| is_limited(&item.lifetime)),
-                has_condition: false,
-            },
-            Command::DeleteMany { keys } => Self {
-                items: keys.len(),
-                ..Self::default()
-            },
-            Command::Txn(_) => Self {
-                has_condition: true,
-                ..Self::default()
-            },
-            Command::Idempotent { command, .. } | Command::Guarded { command, .. } => Self::of(command),
-            Command::DeleteWhere { .. }
-            | Command::LeaseGrant { .. }
-            | Command::LeaseKeepAlive { .. }
-            | Command::LeaseRevoke { .. }
-            | Command::CreateIndex { .. }
-            | Command::DropIndex { .. }
-            | Command::Reindex { .. }
-            | Command::CreateSubscription { .. }
-            | Command::DeleteSubscription { .. }
-            | Command::AckSubscription { .. }
-            | Command::ResetSubscription { .. }
-            | Command::Compact { .. }
-            | Command::Configure(_)
-            | Command::EditPolicy(_)
-            | Command::Restore { .. } => Self::default(),
-        }
-    }
-}
-
-const fn is_limited(lifetime: &Lifetime) -> bool {
-    !matches!(lifetime, Lifetime::Forever)
 }
 
 /// The functions of a program that receives events: [`Config::on_event`](crate::Config::on_event).

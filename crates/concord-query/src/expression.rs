@@ -20,8 +20,11 @@
 //! Functions: `size` and `has`. Methods: `startsWith`, `endsWith`, `contains` and `size`. Literals: `null`,
 //! `true`, `42`, `-4.2e1`, `0xff`, `"text"`, `'text'`, `r"raw"`, `b"bytes"` with the escapes of CEL, and
 //! `[1, 2]`. There are no macros over lists, no map literals, no conversions, and no `matches`.
+//!
+//! A value from outside the program belongs into a parameter, never into the text: see [`Parameters`].
 
 mod lexer;
+mod parameters;
 mod parser;
 
 #[cfg(test)]
@@ -33,16 +36,23 @@ use concord_core::Expression;
 use concord_core::expr::InvalidExpression;
 use concord_core::limits::EXPRESSION_TEXT_BYTES_MAX;
 
-/// Parses an expression.
+pub use self::parameters::Parameters;
+use crate::limits::PARAMETER_BYTES_MAX;
+
+/// Parses an expression without parameters.
 ///
 /// # Errors
 ///
 /// If the text is not a valid expression, with the position of the error.
 pub fn parse(text: &str) -> Result<Expression, SyntaxError> {
+    parse_with(text, &mut Parameters::new())
+}
+
+fn parse_with(text: &str, parameters: &mut Parameters) -> Result<Expression, SyntaxError> {
     if text.len() > EXPRESSION_TEXT_BYTES_MAX {
         return Err(SyntaxError::new(EXPRESSION_TEXT_BYTES_MAX, Fault::TooLong));
     }
-    let root = parser::parse(text)?;
+    let root = parser::parse(text, parameters)?;
     Expression::new(root).map_err(|error| SyntaxError::new(0, Fault::Invalid(error)))
 }
 
@@ -69,9 +79,12 @@ pub(crate) enum Fault {
     Token(&'static str),
     #[error(
         "unknown name `{0}`, \
-         known names are key, value, version, create_revision, mod_revision, ttl, ttl_ms, lease"
+         known names are key, value, version, create_revision, mod_revision, ttl, ttl_ms, lease, json \
+         and the bound parameters"
     )]
     UnknownName(String),
+    #[error("the parameters take more than {PARAMETER_BYTES_MAX} bytes, counting each use")]
+    ParametersTooLarge,
     #[error("unknown function `{0}`, known functions are size, has, startsWith, endsWith, contains")]
     UnknownFunction(String),
     #[error(

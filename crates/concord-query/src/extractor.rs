@@ -1,5 +1,5 @@
 //! Parses the extractors of indexes: a path such as `$.email`, `$.tags[*]` or `$.items[*].sku`, or an
-//! [expression].
+//! [expression](crate::expression).
 //!
 //! Names in paths consist of letters, digits, `_` and `-`. Any other name is written in brackets and quotes:
 //! `$["first name"]`. [`Extractor`] prints a path with plain names in the same form.
@@ -7,7 +7,7 @@
 use concord_core::index::{Extractor, PathStep};
 use concord_core::limits::INDEX_PATH_STEPS_MAX;
 
-use crate::expression::{self, SyntaxError};
+use crate::expression::{Parameters, SyntaxError};
 
 /// The number of characters that a description of an error shows of a path.
 const SHOWN_CHARS: usize = 200;
@@ -61,9 +61,13 @@ impl InvalidExtractor {
 ///
 /// If the text is not a valid extractor, with the position of the error.
 pub fn parse(text: &str) -> Result<Extractor, InvalidExtractor> {
+    parse_with(text, &mut Parameters::new())
+}
+
+pub(crate) fn parse_with(text: &str, parameters: &mut Parameters) -> Result<Extractor, InvalidExtractor> {
     match text.strip_prefix('$') {
         Some(steps) => path(text, steps).map(Extractor::Path),
-        None => Ok(Extractor::Expression(expression::parse(text)?)),
+        None => Ok(Extractor::Expression(parameters.parse(text)?)),
     }
 }
 

@@ -28,3 +28,12 @@ pub const STEPS_A_VISIT: u64 = 1 << 10;
 /// The number of steps between two checks of the deadline. They take well under a millisecond, except with a
 /// costly expression.
 pub(crate) const STEPS_BETWEEN_LOOKS: u64 = 1 << 14;
+
+/// The maximum number of parameters of one request.
+pub const PARAMETERS_MAX: usize = 64;
+
+/// The maximum length of the name of a parameter.
+pub const PARAMETER_NAME_BYTES_MAX: usize = 64;
+
+/// The maximum bytes of the parameters of one request. A value counts once, and once more for each use.
+pub const PARAMETER_BYTES_MAX: usize = 64 << 10;

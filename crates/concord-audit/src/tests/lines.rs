@@ -10,7 +10,7 @@ use super::*;
 use crate::body::{Answered, Body};
 use crate::chain::{Hash, Keys, Seal};
 use crate::config::AuditKeyMode;
-use crate::event::{Audited as _, Facts, put_target};
+use crate::event::{Audited, Facts, put_target};
 use crate::filter::Filter;
 use crate::line::{Chain, Sealed};
 use crate::time::Stamp;
@@ -32,7 +32,7 @@ fn line_of(command: &Command, hide: Option<&Keys>) -> String {
 }
 
 fn line_with(command: &Command, hide: Option<&Keys>, more: Facts) -> String {
-    let mut facts = command.facts();
+    let mut facts = Audited::facts(command);
     facts.extend(more);
     let operation = concord_auth::Request::action(command).name();
     let about = |bytes: &mut Vec<u8>| put_target(bytes, command, hide);

@@ -1,41 +1,9 @@
 //! Actions in words, for messages such as `joe may not delete a key`.
 
-use super::{Action, AdminAction, ReadAction};
-
-impl Action {
-    /// Returns what the action does, as a verb with its object.
-    pub(crate) const fn phrase(self) -> &'static str {
-        match self {
-            Self::Put => "write a key",
-            Self::Delete => "delete a key",
-            Self::Touch => "set the ttl of a key",
-            Self::Increment => "increment a key",
-            Self::Compact => "compact the history",
-            Self::Configure => "change the settings of the cluster",
-            Self::CreateIndex => "create an index",
-            Self::DropIndex => "delete an index",
-            Self::Reindex => "rebuild an index",
-            Self::CreateSubscription => "create a subscription",
-            Self::DeleteSubscription => "delete a subscription",
-            Self::AckSubscription => "acknowledge changes of a subscription",
-            Self::ResetSubscription => "reset a subscription",
-            Self::PutMany => "write these keys",
-            Self::DeleteMany => "delete these keys",
-            Self::DeleteWhere => "delete keys by a filter",
-            Self::TouchMany => "set the ttl of these keys",
-            Self::Txn => "run this transaction",
-            Self::LeaseGrant => "grant a lease",
-            Self::LeaseKeepAlive => "renew a lease",
-            Self::LeaseRevoke => "revoke a lease",
-            Self::EditPolicy => "change tokens, roles, acls or tenants",
-            Self::Read(read) => read.phrase(),
-            Self::Admin(admin) => admin.phrase(),
-        }
-    }
-}
+use super::{AdminAction, ReadAction};
 
 impl ReadAction {
-    const fn phrase(self) -> &'static str {
+    pub(super) const fn phrase(self) -> &'static str {
         match self {
             Self::Get => "read a key",
             Self::Scan => "scan keys",
@@ -61,7 +29,7 @@ impl ReadAction {
 }
 
 impl AdminAction {
-    const fn phrase(self) -> &'static str {
+    pub(super) const fn phrase(self) -> &'static str {
         match self {
             Self::ChangeMembers => "change the members of the cluster",
             Self::TransferLeadership => "transfer leadership",

@@ -6,6 +6,7 @@ mod index;
 pub(crate) mod limit;
 pub(crate) mod policy;
 pub(crate) mod raise;
+mod request;
 mod restore;
 mod subscription;
 pub(crate) mod trace;
@@ -19,8 +20,9 @@ use bytes::Bytes;
 use super::reader::Reader;
 use super::{DecodeError, writer};
 use crate::command::{Command, Condition, Lifetime, Put};
+use crate::expr::Variable;
 use crate::filter::Filter;
-use crate::idempotency::{IdempotencyKey, InvalidIdempotencyKey};
+use crate::idempotency::InvalidIdempotencyKey;
 use crate::ids::{LeaseId, Millis, Revision};
 use crate::key::{InvalidKey, Key, check_key};
 use crate::reply::{BatchUnit, InvalidRequestReason, Rejection, RequestPart};
@@ -29,6 +31,8 @@ use crate::value::{InvalidValue, StoredRef, StoredValue, ValueFormat, check_pack
 use crate::version::MachineVersion;
 
 const VERSION: u8 = 1;
+/// The first byte of the parts of a request that machine version 4 added, and of commands that read `json`.
+const FOURTH: u8 = MachineVersion::FOURTH.get();
 
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
@@ -62,6 +66,8 @@ const TRACED: u8 = 72;
 const RAISE_VERSION: u8 = 73;
 const CONFIGURE_LIMIT: u8 = 74;
 const REPORT_CAPACITY: u8 = 75;
+const WRITE_ID: u8 = 76;
+const KEEP_LIFETIME: u8 = 77;
 
 /// Returns the machine version that introduced a kind of request, if this program supports it. This version
 /// is the first byte of such a request. If a kind gets more fields later, the requests with these fields get
@@ -78,7 +84,7 @@ const fn since(code: u8) -> Option<MachineVersion> {
         | RESTORE_BEGIN..=RESTORE_ABORT
         | TRACED => Some(MachineVersion::BASE),
         RAISE_VERSION => Some(MachineVersion::KEEPS_VERSION),
-        CONFIGURE_LIMIT | REPORT_CAPACITY => Some(MachineVersion::FOURTH),
+        CONFIGURE_LIMIT..=KEEP_LIFETIME => Some(MachineVersion::FOURTH),
         _ => None,
     }
 }
@@ -184,6 +190,33 @@ impl Command {
 
     /// Appends the command in its log form.
     pub fn encode(&self, out: &mut Vec<u8>) {
+        let start = out.len();
+        self.encode_as_first_version(out);
+        if self.reads_json()
+            && let Some(version) = out.get_mut(start)
+        {
+            *version = FOURTH;
+        }
+    }
+
+    /// Returns whether the command itself has an expression or an extractor that reads the variable `json`.
+    #[inline]
+    fn reads_json(&self) -> bool {
+        if let Self::Put { condition, .. } | Self::Delete { condition, .. } = self {
+            matches!(condition, Some(Condition::Predicate(expression)) if expression.reads(Variable::Json))
+        } else if let Self::Txn(txn) = self {
+            txn.reads_json()
+        } else if let Self::DeleteWhere { filter, .. } = self {
+            filter
+                .predicate()
+                .is_some_and(|predicate| predicate.reads(Variable::Json))
+        } else {
+            matches!(self, Self::CreateIndex { definition, .. } if definition.reads_json())
+        }
+    }
+
+    #[inline]
+    fn encode_as_first_version(&self, out: &mut Vec<u8>) {
         match self {
             Self::Put {
                 key,
@@ -237,8 +270,7 @@ impl Command {
                 txn.encode(out);
             }
             Self::Idempotent { key, command } => {
-                out.extend_from_slice(&[VERSION, IDEMPOTENT, 0]);
-                writer::bytes(key.as_bytes(), out);
+                request::encode_key(key, out);
                 command.encode(out);
             }
             Self::DeleteWhere { filter, limit } => delete_where(filter, *limit, out),
@@ -247,7 +279,10 @@ impl Command {
             Self::LeaseRevoke { lease } => numbers(LEASE_REVOKE, &[lease.get()], out),
             Self::EditPolicy(change) => policy::encode_edit(change, out),
             Self::Restore { restore, step } => restore::encode(*restore, step, out),
-            Self::Guarded { guard, command } => policy::encode_guarded(guard, command, out),
+            Self::Guarded { guard, command } => {
+                policy::encode_guard(guard, out);
+                command.encode(out);
+            }
         }
     }
 
@@ -269,10 +304,28 @@ impl Command {
     pub(crate) fn decode_at(bytes: &Bytes, machine: MachineVersion) -> Result<Self, CommandError> {
         let mut reader = Reader::new(bytes);
         let (version, code) = kind(&mut reader, machine)?;
-        let command = match code {
-            PUT => Put::read(&mut reader, bytes)?.into_command(bytes),
+        reader.admit_json(version == FOURTH);
+        let command = Self::read(&mut reader, bytes, machine, (version, code))?;
+        reader.end()?;
+        if version == FOURTH && !command.reads_json() {
+            return Err(reader
+                .error("request states a version that it does not need")
+                .into());
+        }
+        Ok(command)
+    }
+
+    /// Reads all bytes after the kind of the request.
+    fn read(
+        reader: &mut Reader<'_>,
+        bytes: &Bytes,
+        machine: MachineVersion,
+        (version, code): (u8, u8),
+    ) -> Result<Self, CommandError> {
+        Ok(match code {
+            PUT => Put::read(reader, bytes)?.into_command(bytes),
             DELETE => {
-                let head = Head::decode(&mut reader, bytes, RETURN_PREVIOUS | HAS_CONDITION)?;
+                let head = Head::decode(reader, bytes, RETURN_PREVIOUS | HAS_CONDITION)?;
                 Self::Delete {
                     return_previous: head.flags & RETURN_PREVIOUS != 0,
                     key: Key::trusted(bytes.slice_ref(head.key)),
@@ -280,14 +333,14 @@ impl Command {
                 }
             }
             TOUCH => {
-                let head = Head::decode(&mut reader, bytes, LIFETIME)?;
+                let head = Head::decode(reader, bytes, LIFETIME)?;
                 Self::Touch {
                     key: Key::trusted(bytes.slice_ref(head.key)),
                     lifetime: head.lifetime,
                 }
             }
             INCREMENT => {
-                let head = Head::decode(&mut reader, bytes, HAS_TTL)?;
+                let head = Head::decode(reader, bytes, HAS_TTL)?;
                 let ttl = match head.lifetime {
                     Lifetime::Ttl(ttl) => Some(ttl),
                     Lifetime::Forever | Lifetime::Lease(_) => None,
@@ -301,15 +354,15 @@ impl Command {
             COMPACT => Self::Compact {
                 revision: Revision::new(reader.number()?),
             },
-            CONFIGURE => Self::Configure(Settings::decode(&mut reader)?),
-            CREATE_INDEX | DROP_INDEX | REINDEX => index::decode(code, &mut reader)?,
+            CONFIGURE => Self::Configure(Settings::decode(reader)?),
+            CREATE_INDEX | DROP_INDEX | REINDEX => index::decode(code, reader)?,
             CREATE_SUBSCRIPTION | DELETE_SUBSCRIPTION | ACK_SUBSCRIPTION | RESET_SUBSCRIPTION => {
-                subscription::decode(code, &mut reader, bytes)?
+                subscription::decode(code, reader, bytes)?
             }
-            PUT_MANY => bulk::decode_puts(&mut reader, bytes)?,
-            DELETE_MANY => bulk::decode_deletes(&mut reader, bytes)?,
-            TOUCH_MANY => bulk::decode_touches(&mut reader, bytes)?,
-            TXN => Self::Txn(txn::Decoder::new(&mut reader, bytes).txn(1)?),
+            PUT_MANY => bulk::decode_puts(reader, bytes)?,
+            DELETE_MANY => bulk::decode_deletes(reader, bytes)?,
+            TOUCH_MANY => bulk::decode_touches(reader, bytes)?,
+            TXN => Self::Txn(txn::Decoder::new(reader, bytes).txn(1)?),
             LEASE_GRANT => Self::LeaseGrant {
                 lease: LeaseId::new(reader.number()?),
                 ttl: Millis::new(reader.number()?),
@@ -322,17 +375,15 @@ impl Command {
             },
             DELETE_WHERE => Self::DeleteWhere {
                 limit: reader.optional()?,
-                filter: Filter::decode(&mut reader, bytes)?,
+                filter: Filter::decode(reader, bytes)?,
             },
-            IDEMPOTENT => idempotent(&mut reader, bytes, machine)?,
-            EDIT_POLICY => policy::decode_edit(&mut reader, bytes)?,
-            GUARDED => policy::decode_guarded(bytes, &mut reader, machine)?,
-            RESTORE_BEGIN..=RESTORE_ABORT => restore::decode(code, &mut reader, bytes)?,
+            IDEMPOTENT => idempotent(reader, bytes, machine)?,
+            EDIT_POLICY => policy::decode_edit(reader, bytes)?,
+            GUARDED => policy::decode_guarded(bytes, reader, machine)?,
+            RESTORE_BEGIN..=RESTORE_ABORT => restore::decode(code, reader, bytes)?,
             // D-RAFT-5: an unknown request is rejected, never treated as a success.
             code => return Err(CommandError::Unsupported { version, code }),
-        };
-        reader.end()?;
-        Ok(command)
+        })
     }
 }
 
@@ -343,7 +394,8 @@ fn kind(reader: &mut Reader<'_>, machine: MachineVersion) -> Result<(u8, u8), Co
         return Err(CommandError::Unsupported { version, code: 0 });
     }
     let code = reader.u8()?;
-    if since(code) == Some(MachineVersion::new(version)) {
+    let can_read_json = matches!(code, PUT | DELETE | TXN | DELETE_WHERE | CREATE_INDEX);
+    if since(code) == Some(MachineVersion::new(version)) || version == FOURTH && can_read_json {
         Ok((version, code))
     } else {
         Err(CommandError::Unsupported { version, code })
@@ -479,23 +531,20 @@ fn idempotent(
     whole: &Bytes,
     machine: MachineVersion,
 ) -> Result<Command, CommandError> {
-    decode_flags(reader, 0)?;
-    let key = IdempotencyKey::new(reader.shared(whole)?)?;
-    let request = whole.slice_ref(reader.rest());
-    // A guard is always outermost. A policy change states its expected revision, and its rejection must not
-    // be remembered. The steps of a restore have ids and numbers of their own.
-    if let Some(&(IDEMPOTENT | GUARDED | EDIT_POLICY | RESTORE_BEGIN..=RESTORE_ABORT)) = request.get(1) {
-        return Err(reader.error("request without an idempotency key").into());
-    }
-    let command = Box::new(Command::decode_at(&request, machine)?);
+    let key = request::decode_key(reader, whole)?;
+    let command = Box::new(Command::decode_at(
+        &whole.slice_ref(request::named(reader)?),
+        machine,
+    )?);
     Ok(Command::Idempotent { key, command })
 }
 
 impl<'a> Put<'a> {
-    /// Decodes a request like [`Command::decode`], if it is a put. Every machine version supports puts.
+    /// Decodes a request like [`Command::decode`], if it is a put that every machine version supports.
     #[inline]
     pub(crate) fn decode(request: &'a Bytes) -> Option<Result<Self, CommandError>> {
         let mut reader = Reader::new(request);
+        reader.admit_json(false);
         (reader.array() == Ok([VERSION, PUT])).then(|| Self::read(&mut reader, request))
     }
 
@@ -508,6 +557,7 @@ impl<'a> Put<'a> {
             key: head.key,
             value: check_stored(head.flags, reader.rest(), reader)?,
             lifetime: head.lifetime,
+            keeps_lifetime: false,
             condition: head.condition,
             return_previous: head.flags & RETURN_PREVIOUS != 0,
         })

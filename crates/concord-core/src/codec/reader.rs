@@ -9,11 +9,30 @@ use super::DecodeError;
 pub(crate) struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
+    /// Whether expressions and extractors may read the variable `json`.
+    admits_json: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(crate) const fn new(bytes: &'a [u8]) -> Self {
-        Self { bytes, at: 0 }
+        Self {
+            bytes,
+            at: 0,
+            admits_json: true,
+        }
+    }
+
+    /// I24: a request of an older machine version must be rejected at the same part as by an older program.
+    pub(crate) const fn admit_json(&mut self, admits_json: bool) {
+        self.admits_json = admits_json;
+    }
+
+    /// Rejects the part just read if it reads `json` and may not.
+    pub(crate) fn check_json(&self, reads_json: impl FnOnce() -> bool) -> Result<(), DecodeError> {
+        if !self.admits_json && reads_json() {
+            return Err(self.error("unknown variable"));
+        }
+        Ok(())
     }
 
     /// Returns the number of bytes read.

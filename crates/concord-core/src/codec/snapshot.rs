@@ -3,7 +3,7 @@
 //! ```text
 //! chunk:    version  number  item...        items never span chunks
 //! items:    HEAD  LIVE*  TOMBSTONE*  CHANGE*  REPLACED*  SESSION*  LEASE*  INDEX*  IDEMPOTENCY*
-//!           SUBSCRIPTION*  POLICY*  NAMESPACE*  STAGED*  END
+//!           SUBSCRIPTION*  POLICY*  NAMESPACE*  STAGED*  WRITE_ID*  END
 //! ```
 //!
 //! The items of a section are in key order, so equal states are equal bytes (I4), whatever the internal
@@ -51,6 +51,7 @@ const SUBSCRIPTION: u8 = 48;
 const POLICY: u8 = 56;
 const NAMESPACE: u8 = 57;
 const STAGED: u8 = 64;
+const WRITE_ID: u8 = 76;
 
 /// An iterator over the chunks of a snapshot. Each is encoded when it is requested.
 #[derive(Debug)]
@@ -94,11 +95,12 @@ enum Section {
     Policy,
     Namespaces,
     Staged,
+    WriteIds,
 }
 
 impl Section {
     /// In the order of the snapshot.
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::Live,
         Self::Tombstones,
         Self::Changes,
@@ -111,6 +113,7 @@ impl Section {
         Self::Policy,
         Self::Namespaces,
         Self::Staged,
+        Self::WriteIds,
     ];
     /// The number of sections whose count the end item always contains, even if it is 0.
     const COUNT_ALWAYS: usize = 8;
@@ -131,6 +134,7 @@ impl Section {
             Self::Policy => POLICY,
             Self::Namespaces => NAMESPACE,
             Self::Staged => STAGED,
+            Self::WriteIds => WRITE_ID,
         }
     }
 
@@ -148,6 +152,7 @@ impl Section {
             POLICY => Some(Self::Policy),
             NAMESPACE => Some(Self::Namespaces),
             STAGED => Some(Self::Staged),
+            WRITE_ID => Some(Self::WriteIds),
             _ => None,
         }
     }
@@ -165,7 +170,8 @@ impl Section {
             Self::Subscriptions => Stage::Section(Self::Policy),
             Self::Policy => Stage::Section(Self::Namespaces),
             Self::Namespaces => Stage::Section(Self::Staged),
-            Self::Staged => Stage::End,
+            Self::Staged => Stage::Section(Self::WriteIds),
+            Self::WriteIds => Stage::End,
         }
     }
 
@@ -186,6 +192,7 @@ impl Section {
             Self::Namespaces => state.namespaces.len(),
             // The staged data counts as one, however many items it takes.
             Self::Staged => usize::from(state.staged.is_some()),
+            Self::WriteIds => state.write_ids.len(),
         }
     }
 }
@@ -283,6 +290,7 @@ impl SnapshotChunks {
             Section::Subscriptions => items(section, behind(&state.subscriptions, last), out),
             Section::Policy => items(section, policy(state, last), out),
             Section::Namespaces => items(section, behind(&state.namespaces, last), out),
+            Section::WriteIds => items(section, behind(&state.write_ids, last), out),
             Section::Staged => None,
         };
         if self.last.is_none() {

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 use super::{Document, DocumentError, Integer};
 
 /// Appends the bytes of `document`, which may have `depth` levels.
-pub(super) fn document(document: &Document, depth: usize, out: &mut Vec<u8>) -> Result<(), DocumentError> {
+pub(crate) fn document(document: &Document, depth: usize, out: &mut Vec<u8>) -> Result<(), DocumentError> {
     match document {
         Document::Null => out.push(0xc0),
         Document::Bool(value) => out.push(if *value { 0xc3 } else { 0xc2 }),
@@ -36,7 +36,7 @@ pub(super) fn document(document: &Document, depth: usize, out: &mut Vec<u8>) -> 
 }
 
 /// The markers for one kind of length. The shortest one that fits is canonical.
-pub(super) struct Family {
+pub(crate) struct Family {
     /// The first marker that contains the length itself, and the largest such length.
     pub(super) fix: (u8, u8),
     /// The marker of an 8-bit length. Arrays and maps have none.
@@ -51,20 +51,20 @@ pub(super) const STRING: Family = Family {
     len16: 0xda,
     len32: 0xdb,
 };
-pub(super) const ARRAY: Family = Family {
+pub(crate) const ARRAY: Family = Family {
     fix: (0x90, 15),
     len8: None,
     len16: 0xdc,
     len32: 0xdd,
 };
-pub(super) const MAP: Family = Family {
+pub(crate) const MAP: Family = Family {
     fix: (0x80, 15),
     len8: None,
     len16: 0xde,
     len32: 0xdf,
 };
 
-fn counted(count: usize, family: Family, out: &mut Vec<u8>) -> Result<(), DocumentError> {
+pub(crate) fn counted(count: usize, family: Family, out: &mut Vec<u8>) -> Result<(), DocumentError> {
     let count = u32::try_from(count).map_err(|_| DocumentError::TooLong)?;
     if let Ok(short) = u8::try_from(count) {
         if short <= family.fix.1 {
@@ -86,7 +86,7 @@ fn counted(count: usize, family: Family, out: &mut Vec<u8>) -> Result<(), Docume
     Ok(())
 }
 
-fn string(text: &str, out: &mut Vec<u8>) -> Result<(), DocumentError> {
+pub(crate) fn string(text: &str, out: &mut Vec<u8>) -> Result<(), DocumentError> {
     counted(text.len(), STRING, out)?;
     out.extend_from_slice(text.as_bytes());
     Ok(())

@@ -81,6 +81,7 @@ impl From<Rejection> for Error {
                 error.with("quota", quota.to_string()).with("limit", limit)
             }
             Rejection::RateLimited { retry_after_ms } => error.with(RETRY_AFTER_MS, retry_after_ms),
+            Rejection::WriteForgotten => error.with("reason", "forgotten".to_owned()),
             // The outer message names the part, the inner error the reason.
             Rejection::InPart { part, index, cause } => {
                 let message = error.message().to_owned();

@@ -16,7 +16,8 @@ use crate::reply::{Quota, RequestPart};
 /// ```
 /// # use concord_core::error::{Error, ErrorKind};
 /// fn is_worth_a_retry(error: &Error) -> bool {
-///     error.kind() != ErrorKind::OutcomeUnknown && error.kind().is_retryable()
+///     // `shutting_down` is final for a handle that was shut down. Only another node can take the request.
+///     error.kind().is_retryable() && error.kind() != ErrorKind::ShuttingDown
 /// }
 /// ```
 #[derive(Clone)]

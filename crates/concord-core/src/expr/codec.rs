@@ -51,7 +51,7 @@ const BINARY: [(u8, Binary); 15] = [
     (46, Binary::Contains),
 ];
 
-const VARIABLES: [(u8, Variable); 8] = [
+const VARIABLES: [(u8, Variable); 9] = [
     (1, Variable::Key),
     (2, Variable::Value),
     (3, Variable::Version),
@@ -60,6 +60,7 @@ const VARIABLES: [(u8, Variable); 8] = [
     (6, Variable::Ttl),
     (7, Variable::TtlMs),
     (8, Variable::Lease),
+    (9, Variable::Json),
 ];
 
 impl Expression {

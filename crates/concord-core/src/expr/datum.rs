@@ -44,6 +44,7 @@ pub(crate) struct Fields<'a> {
 pub(crate) struct Meter {
     steps: u64,
     concat_bytes: usize,
+    has_parsed: bool,
 }
 
 /// The number of bytes that are read or compared in one step.
@@ -54,6 +55,7 @@ impl Meter {
         Self {
             steps: EXPRESSION_STEPS_MAX,
             concat_bytes: EXPRESSION_CONCAT_BYTES_MAX,
+            has_parsed: false,
         }
     }
 
@@ -71,6 +73,12 @@ impl Meter {
 
     pub(crate) fn charge_bytes(&mut self, bytes: usize) -> Result<(), EvaluationError> {
         self.charge(u64::try_from(bytes / BYTES_A_STEP).unwrap_or(u64::MAX))
+    }
+
+    /// Charges for parsing the value, unless that was done before.
+    pub(crate) fn charge_parsing(&mut self, steps: u64) -> Result<(), EvaluationError> {
+        let is_paid = core::mem::replace(&mut self.has_parsed, true);
+        self.charge(if is_paid { 0 } else { steps })
     }
 
     /// Charges for the concatenation of two strings.

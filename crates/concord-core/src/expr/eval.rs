@@ -88,6 +88,7 @@ impl<'a> Run<'a> {
                 (ValueFormat::Text, content) => Datum::text(content, &mut self.meter)?,
                 (ValueFormat::Document, content) => Datum::packed(content, &mut self.meter)?,
             },
+            Variable::Json => Datum::packed(scope.json(&mut self.meter)?, &mut self.meter)?,
             Variable::Version => Datum::integer(scope.version),
             Variable::CreateRevision => Datum::integer(scope.create_revision.get()),
             Variable::ModRevision => Datum::integer(scope.mod_revision.get()),

@@ -8,7 +8,7 @@ use super::{Filter, KeyTest};
 use crate::codec::DecodeError;
 use crate::codec::reader::Reader;
 use crate::codec::writer;
-use crate::expr::Expression;
+use crate::expr::{Expression, Variable};
 use crate::glob::Glob;
 use crate::key::KeyRange;
 use crate::limits::FILTER_TESTS_MAX;
@@ -97,8 +97,9 @@ impl Filter {
             let expression = Expression::decode(reader.bytes()?).map_err(|error| DecodeError {
                 what: error.what,
                 offset: offset.saturating_add(error.offset),
-            });
-            Some(expression?)
+            })?;
+            reader.check_json(|| expression.reads(Variable::Json))?;
+            Some(expression)
         };
         Self::new(range, tests, predicate).map_err(|_| reader.error("invalid filter"))
     }

@@ -17,6 +17,7 @@ use crate::tree::Tree;
 
 const UNIQUE: u8 = 0x01;
 const EXPRESSION: u8 = 0x02;
+const JSON_PATH: u8 = 0x04;
 
 const FIELD: u8 = 1;
 const EACH: u8 = 2;
@@ -44,6 +45,7 @@ impl IndexDefinition {
         let unique = if self.unique { UNIQUE } else { 0 };
         let (kind, body) = match &self.extractor {
             Extractor::Path(steps) => (0, path(steps)),
+            Extractor::JsonPath(steps) => (JSON_PATH, path(steps)),
             Extractor::Expression(expression) => (EXPRESSION, expression.to_bytes()),
         };
         out.push(unique | kind);
@@ -54,26 +56,30 @@ impl IndexDefinition {
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let flags = reader.u8()?;
-        if flags & !(UNIQUE | EXPRESSION) != 0 {
+        let kind = flags & !UNIQUE;
+        if !matches!(kind, 0 | EXPRESSION | JSON_PATH) {
             return Err(reader.error("unknown index flags"));
         }
         let name = IndexName::decode(reader)?;
         let prefix = Bytes::copy_from_slice(reader.bytes()?);
         let offset = reader.offset();
         let body = reader.bytes()?;
-        let extractor = if flags & EXPRESSION == 0 {
-            decode_path(body).map(Extractor::Path)
-        } else {
-            Expression::decode(body).map(Extractor::Expression)
+        let extractor = match kind {
+            EXPRESSION => Expression::decode(body).map(Extractor::Expression),
+            JSON_PATH => decode_path(body).map(Extractor::JsonPath),
+            _ => decode_path(body).map(Extractor::Path),
         };
         let extractor = extractor.map_err(|error| DecodeError {
             what: error.what,
             offset: offset.saturating_add(error.offset),
         })?;
-        Self::new(name, prefix, extractor, flags & UNIQUE != 0).map_err(|_| DecodeError {
-            what: "invalid index",
-            offset,
-        })
+        let definition =
+            Self::new(name, prefix, extractor, flags & UNIQUE != 0).map_err(|_| DecodeError {
+                what: "invalid index",
+                offset,
+            })?;
+        reader.check_json(|| definition.reads_json())?;
+        Ok(definition)
     }
 }
 

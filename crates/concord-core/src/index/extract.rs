@@ -107,14 +107,14 @@ impl Extractor {
                 Ok(result) => scalars(&result, &mut Meter::new(), &mut found),
                 Err(error) => Err(error),
             },
-            Self::Path(steps) if scope.format() == ValueFormat::Document => {
+            Self::Path(_) if scope.format() != ValueFormat::Document => Ok(()),
+            Self::Path(steps) | Self::JsonPath(steps) => {
                 let mut meter = Meter::new();
                 scope
-                    .content()
+                    .json(&mut meter)
                     .and_then(|content| Datum::packed(content, &mut meter))
                     .and_then(|document| follow(&document, steps, &mut meter, &mut found))
             }
-            Self::Path(_) => Ok(()),
         };
         // Which values were found before an extractor failed depends on its evaluation order, so none of them
         // counts.

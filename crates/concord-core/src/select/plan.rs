@@ -356,7 +356,9 @@ pub(super) fn finds(extractor: &Extractor, expr: &Expr) -> bool {
     match extractor {
         Extractor::Expression(expression) => expression.root() == expr,
         // For a text or binary record, `value` has a result that a path without steps does not find.
-        Extractor::Path(steps) => !steps.is_empty() && is_path(steps, expr),
+        Extractor::Path(steps) | Extractor::JsonPath(steps) => {
+            !steps.is_empty() && is_path(extractor, steps, expr)
+        }
     }
 }
 
@@ -364,20 +366,22 @@ pub(super) fn finds(extractor: &Extractor, expr: &Expr) -> bool {
 fn finds_items(extractor: &Extractor, expr: &Expr) -> bool {
     match extractor {
         Extractor::Expression(_) => false,
-        Extractor::Path(steps) => match steps.split_last() {
-            Some((PathStep::Each, fields)) => is_path(fields, expr),
+        Extractor::Path(steps) | Extractor::JsonPath(steps) => match steps.split_last() {
+            Some((PathStep::Each, fields)) => is_path(extractor, fields, expr),
             Some((PathStep::Field(_), _)) | None => false,
         },
     }
 }
 
-/// Returns whether an expression is `value` followed by exactly these fields.
-fn is_path(steps: &[PathStep], expr: &Expr) -> bool {
+/// Returns whether an expression is `value` followed by exactly these fields. An index that reads JSON also finds the
+/// fields of `json`, which equal those of `value` in a document.
+fn is_path(extractor: &Extractor, steps: &[PathStep], expr: &Expr) -> bool {
     match (steps.split_last(), expr) {
+        (None, Expr::Variable(Variable::Json)) => matches!(extractor, Extractor::JsonPath(_)),
         (None, expr) => *expr == Expr::Variable(Variable::Value),
         (Some((PathStep::Field(name), fields)), Expr::Index(of, at)) => {
             matches!(at.as_ref(), Expr::Literal(Literal::String(found)) if found == name)
-                && is_path(fields, of)
+                && is_path(extractor, fields, of)
         }
         (Some(_), _) => false,
     }

@@ -19,6 +19,7 @@ use super::size::Write;
 use crate::command::{Lifetime, PutItem};
 use crate::ids::{LeaseId, Revision};
 use crate::key::{Key, KeyRange};
+use crate::mutants::mutant;
 use crate::record::RecordRef;
 use crate::record::cell::Header;
 use crate::reply::{Rejection, TouchOutcome};
@@ -276,7 +277,9 @@ impl Store {
     /// Returns the header of the live record if it has this lifetime. A touch that restores the lifetime then
     /// leaves no change. Before machine version 3 it left one.
     fn header_with(&self, key: &Key, ends: Ends) -> Option<Header> {
-        if self.state.version.version < MachineVersion::THIRD {
+        if self.state.version.version < MachineVersion::THIRD
+            && !mutant!("replica-applies-by-its-own-release")
+        {
             return None;
         }
         let record = self.live(key)?;

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use super::Store;
 use super::mutate::bytes;
 use super::size::margin;
-use crate::command::Command;
 use crate::idempotency::{IdempotencyKey, Remembered, fingerprint};
 use crate::ids::{Millis, Timestamp};
 use crate::limits::{
@@ -19,6 +18,7 @@ use crate::limits::{
 };
 use crate::mutants::mutant;
 use crate::reply::{Rejection, Reply};
+use crate::request::Request;
 use crate::tree::Tree;
 
 /// Derived from the stored idempotency keys, so no snapshot contains it.
@@ -73,19 +73,18 @@ fn size(name: &[u8], cell: &[u8]) -> u64 {
 
 impl Store {
     /// Applies a request under an idempotency key, or returns the first reply that was given under that key.
-    pub(super) fn once(&mut self, key: &IdempotencyKey, request: &[u8], mut command: Command) -> Reply {
+    pub(super) fn once(&mut self, key: &IdempotencyKey, encoded: &[u8], mut request: Request) -> Reply {
         let name = key.name(self.caller.principal);
-        let fingerprint = match command.unpacked() {
+        let fingerprint = match request.command.unpacked() {
             // Another node may have compressed a retry differently or not at all.
-            Some(plain) => {
-                let command = alloc::boxed::Box::new(plain);
-                let plain = Command::Idempotent {
-                    key: key.clone(),
+            Some(command) => fingerprint(
+                &Request {
                     command,
-                };
-                fingerprint(&plain.to_bytes())
-            }
-            None => fingerprint(request),
+                    ..request.clone()
+                }
+                .to_bytes(),
+            ),
+            None => fingerprint(encoded),
         };
         if let Some(cell) = self.state.idempotency.get(&name) {
             let first = Remembered::stored(&cell);
@@ -101,7 +100,7 @@ impl Store {
             self.forget_name(&name);
         }
         // I21: the request applies now, and every retry gets the remembered reply.
-        let reply = self.command(command).unwrap_or_else(Reply::Rejected);
+        let reply = self.perform(request);
         if mutant!("idempotency-key-is-forgotten") {
             return reply;
         }

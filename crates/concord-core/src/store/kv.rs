@@ -22,10 +22,15 @@ impl Store {
         let &Put { key, value, .. } = put;
         self.check_value(value)?;
         // A put also replaces the lifetime: without a TTL, the key no longer expires.
-        let (expires_at, lease) = self.lifetime(put.lifetime)?;
+        let (mut expires_at, mut lease) = self.lifetime(put.lifetime)?;
 
         let current = self.current(key);
         let record = current.as_ref().map(|current| &current.record);
+        if put.keeps_lifetime
+            && let Some(record) = record
+        {
+            (expires_at, lease) = (record.expires_at(), record.lease());
+        }
         if let Some(condition) = &put.condition {
             self.check_condition(condition, record)?;
         }

@@ -221,6 +221,8 @@ impl Store {
         state.last_lease = old.last_lease.max(state.last_lease);
         // I7: the sessions belong to the running nodes, and one of them sent this request.
         state.sessions = old.sessions;
+        // I21: write ids refer to the log of this cluster.
+        state.write_ids = old.write_ids;
         // I22: requests that were authorized before must be authorized again.
         let policy_revision = old.policy_revision.max(state.policy_revision);
         if keeps_policy {

@@ -26,6 +26,7 @@ impl Store {
         self.state.marks = Arc::default();
         self.forget_restore();
         self.forget_all_sessions();
+        self.forget_all_writes();
         for (name, cell) in changed(&self.state.idempotency, |cell| {
             let remembered = Remembered::stored(cell);
             (remembered.at > to).then(|| Remembered { at: to, ..remembered }.encode())

@@ -52,6 +52,8 @@ pub struct IssuedToken {
     pub expires_at: Option<Timestamp>,
     /// Whether the token also has a password. A rotation ends its logins, but does not change the password.
     pub has_password: bool,
+    /// Whether the caller itself needed a token for this request. If not, tokens may restrict nobody yet.
+    pub is_enforced: bool,
 }
 
 /// A token with the ways to authenticate as it.
@@ -458,7 +460,7 @@ impl<'a> IntoFuture for CreateToken<'a> {
 
 concord_core::wire_structs! {
     TokenRequest { name, roles, permissions, ttl }
-    IssuedToken { secret, id, expires_at, has_password }
+    IssuedToken { secret, id, expires_at, has_password, is_enforced }
     TokenDetails { token, old_secrets, has_password }
     Narrowed { revision, tokens }
     Whoami { principal, token, old_secrets, has_password, tenant, everywhere }

@@ -33,7 +33,7 @@ use super::{
 use crate::answer::{Answer, Entry, Remaining};
 use crate::error::Error;
 
-/// The number of a write: its compression, then the command as the log has it.
+/// The number of a write: its compression, then the request as the log has it, without a trace context or a guard.
 pub(super) const WRITE: u64 = 0;
 /// The number of a watch: its plan, then its request. The answers are its start, then its batches.
 pub(super) const WATCH: u64 = 1;
@@ -101,6 +101,9 @@ calls! { local:
         = local.subscription(plan, name);
     17 Reads subscriptions[plan]() -> Answer<Vec<SubscriptionInfo>>
         = local.subscriptions(plan);
+    #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a local write needs no id"))]
+    18 Reads write_position[plan]() -> Option<LogIndex>
+        = later!(local.service().write_position(local.caller(), plan.timeout));
 
     20 Reads tokens(after: Option<TokenId>) -> Vec<TokenDetails>
         = later!(local.tokens(after));

@@ -1,43 +1,60 @@
 //! Conditional writes: they are applied only if the stored record meets a condition.
 
-use concord_core::command::Condition;
-use concord_core::expr::Expression;
-use concord_core::ids::Revision;
-use concord_query::expression;
+mod bindings;
 
+use concord_core::command::Condition;
+use concord_core::ids::Revision;
+use serde::Serialize;
+
+pub(super) use self::bindings::{Bindings, Predicate};
 use super::convert::IntoValue;
 use super::write::{Delete, Put, Write};
 use crate::error::Error;
 
 /// Parses an expression.
-pub fn predicate(text: &str) -> Result<Expression, Error> {
-    expression::parse(text).map_err(|error| {
-        let message = format!("invalid expression:\n{}", error.explain(text));
-        Error::invalid_request(message)
-    })
+#[cfg(feature = "embedded")]
+pub fn predicate(text: &str) -> Result<concord_core::Expression, Error> {
+    let parsed = concord_query::expression::Parameters::new().predicate(Some(text))?;
+    Ok(parsed.expect("a text gives an expression"))
 }
 
 /// The condition of a write, as its builder collects it.
 #[derive(Debug)]
-pub struct Only(Result<Option<Condition>, Error>);
+pub struct Only {
+    condition: Result<Option<Condition>, Error>,
+    /// Boxed, because few writes have one.
+    predicate: Option<Box<Predicate>>,
+}
 
 impl Only {
-    pub(super) const ALWAYS: Self = Self(Ok(None));
+    pub(super) const ALWAYS: Self = Self {
+        condition: Ok(None),
+        predicate: None,
+    };
 
     fn add(&mut self, condition: Result<Condition, Error>) {
-        let given = std::mem::replace(&mut self.0, Ok(None));
-        self.0 = match (given, condition) {
+        let given = std::mem::replace(&mut self.condition, Ok(None));
+        self.condition = match (given, condition) {
             (Err(error), _) | (Ok(_), Err(error)) => Err(error),
             (Ok(None), Ok(condition)) => Ok(Some(condition)),
-            (Ok(Some(_)), Ok(_)) => Err(Error::invalid_request(
-                "a write can have only one condition: use a transaction for more",
-            )),
+            (Ok(Some(_)), Ok(_)) => Err(second_condition()),
         };
     }
 
-    pub(super) fn into_condition(self) -> Result<Option<Condition>, Error> {
-        self.0
+    pub(super) fn into_condition(mut self) -> Result<Option<Condition>, Error> {
+        if let Some(parsed) = self
+            .predicate
+            .take()
+            .and_then(|predicate| predicate.parse().transpose())
+        {
+            self.add(parsed.map(Condition::Predicate));
+        }
+        self.condition
     }
+}
+
+fn second_condition() -> Error {
+    Error::invalid_request("a write can have only one condition: use a transaction for more")
 }
 
 /// A kind of write that can have a condition.
@@ -107,8 +124,28 @@ impl<K: Conditional> Write<'_, K> {
 
     /// Writes only if this expression is true for the stored record, such as `value.age >= 30 && value.role ==
     /// "admin"`. If the key does not exist or the expression fails, it counts as false.
-    pub fn if_true(self, expression: &str) -> Self {
-        self.only_if(predicate(expression).map(Condition::Predicate))
+    pub fn if_true(mut self, expression: &str) -> Self {
+        let predicate = self.kind.only().predicate.get_or_insert_default();
+        match predicate.text.replace(expression.to_owned()) {
+            Some(_) => self.only_if(Err(second_condition())),
+            None => self,
+        }
+    }
+
+    /// The same as [`Write::if_true`], under the name that all builders share.
+    pub fn only_where(self, expression: &str) -> Self {
+        self.if_true(expression)
+    }
+
+    /// Binds a name in the expression of [`Write::if_true`] to a value. The value is data, whatever it contains: see [`Query::bind`](crate::query::Query::bind).
+    pub fn bind(mut self, name: &str, value: impl Serialize) -> Self {
+        self.kind
+            .only()
+            .predicate
+            .get_or_insert_default()
+            .bindings
+            .bind(name, &value);
+        self
     }
 
     /// Sets a condition that an interface has parsed.

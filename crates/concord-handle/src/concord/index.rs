@@ -60,6 +60,7 @@ impl Concord {
             prefix: Bytes::new(),
             unique: false,
             fill: true,
+            reads_json: false,
         })
     }
 
@@ -152,6 +153,7 @@ pub struct CreateIndex {
     prefix: Bytes,
     unique: bool,
     fill: bool,
+    reads_json: bool,
 }
 
 impl Write<'_, CreateIndex> {
@@ -164,6 +166,14 @@ impl Write<'_, CreateIndex> {
     /// Rejects writes that would give two records the same indexed value, with `unique_violation`.
     pub fn unique(mut self) -> Self {
         self.kind.unique = true;
+        self
+    }
+
+    /// Also reads text values as JSON, as clients of etcd write it. Text that is not JSON, or is 2 MiB or longer, is
+    /// not indexed. In an expression, `value` becomes `json`. Queries find such records by the variable `json`, as in
+    /// `json.email == email`. Fails with `unsupported` until the cluster has machine version 4.
+    pub fn json(mut self) -> Self {
+        self.kind.reads_json = true;
         self
     }
 
@@ -180,7 +190,11 @@ impl WriteKind for CreateIndex {
     fn command(self) -> Result<Command, Error> {
         let definition = IndexDefinition::new(self.name?, self.prefix, self.extractor?, self.unique)?;
         Ok(Command::CreateIndex {
-            definition: Arc::new(definition),
+            definition: Arc::new(if self.reads_json {
+                definition.reading_json()
+            } else {
+                definition
+            }),
             fill: self.fill,
         })
     }
@@ -427,7 +441,8 @@ impl<'a> Lookup<'a> {
         self.with(|request| request.direction = Direction::Descending)
     }
 
-    /// Sets the maximum number of records on a page: 1,000 by default, 10,000 at most.
+    /// Sets the maximum number of records on a page: 1,000 by default, 10,000 at most. [`Lookup::first`] limits
+    /// the total.
     pub fn limit(self, limit: usize) -> Self {
         self.with(|request| request.limit = limit)
     }
@@ -449,18 +464,45 @@ impl<'a> Lookup<'a> {
         self
     }
 
+    /// Returns the same lookup, continued after `cursor`, which contains the revision.
+    fn behind(self, cursor: IndexCursor) -> Self {
+        self.with(|request| request.revision = None).cursor(cursor)
+    }
+
     /// Returns a stream of all pages. It reads each page on demand.
     pub fn pages(self) -> impl Stream<Item = Result<LookupPage, Error>> + Send + 'a {
         stream::try_unfold(Some(self), |lookup| async move {
             let Some(lookup) = lookup else { return Ok(None) };
             let page = lookup.clone().await?;
-            // A requested revision applies to the first page. The cursor contains it for the others.
-            let next = page
-                .cursor
-                .clone()
-                .map(|cursor| lookup.with(|request| request.revision = None).cursor(cursor));
+            let next = page.cursor.clone().map(|cursor| lookup.behind(cursor));
             Ok(Some((page, next)))
         })
+    }
+
+    /// Returns all records on one page without a cursor. They are all in memory at once.
+    ///
+    /// # Errors
+    ///
+    /// Those of a single page; `compacted` if the revision was compacted before the last page was read.
+    pub async fn all(self) -> Result<LookupPage, Error> {
+        self.first(usize::MAX).await
+    }
+
+    /// Returns the first `count` records on one page without a cursor, however many requests that takes.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::all`].
+    pub async fn first(self, count: usize) -> Result<LookupPage, Error> {
+        let lookup = self.with(|request| request.limit = request.limit.min(count.max(1)));
+        let mut all = lookup.clone().await?;
+        while let Some(cursor) = all.cursor.take().filter(|_| all.records.len() < count) {
+            let page = lookup.clone().behind(cursor).await?;
+            all.records.extend(page.records);
+            all.cursor = page.cursor;
+        }
+        all.records.truncate(count);
+        Ok(all)
     }
 
     /// Returns a stream of all records. It reads each page when its first record is needed.

@@ -4,6 +4,7 @@ mod steps;
 
 use bytes::Bytes;
 use std::future::IntoFuture;
+use std::pin::pin;
 use std::time::Duration;
 
 use concord_core::command::Command;
@@ -15,14 +16,17 @@ use concord_core::reply::Reply;
 use concord_query::query::{Explanation, Found, Output, Query as Asked, QueryCursor, Stop};
 use futures::Stream;
 use futures::stream::{self, TryStreamExt as _};
+use serde::Serialize;
 
 pub(super) use self::steps::{Step, compile};
+use super::condition::Bindings;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
 use super::write::{Write, WriteKind};
 use super::{Concord, call};
 use crate::answer::Answer;
-use crate::error::{Detail, Error};
+use crate::error::{Detail, Error, ErrorKind};
+use crate::limits;
 use concord_core::options::ReadPlan;
 
 impl Concord {
@@ -37,10 +41,10 @@ impl Concord {
     /// let page = db
     ///     .query()
     ///     .prefix("user:")
-    ///     .filter("value.age >= 30 && value.role == 'admin'")
+    ///     .filter("value.age >= 30 && value.role == role")
+    ///     .bind("role", "admin")
     ///     .order_by("$.age")
     ///     .limit(10)
-    ///     .pairs()
     ///     .await?;
     /// for record in &page.records {
     ///     println!("{}", record.key);
@@ -69,6 +73,7 @@ impl Concord {
         Query {
             concord: self,
             steps: Vec::new(),
+            bindings: Bindings::default(),
             limit: None,
             revision: None,
             cursor: None,
@@ -77,12 +82,13 @@ impl Concord {
     }
 }
 
-/// A query under construction: see [`Concord::query`].
+/// A query, which returns its first page when awaited: see [`Concord::query`].
 #[derive(Clone, Debug)]
-#[must_use = "a query does nothing until you request pairs, keys or a count, and await it"]
+#[must_use = "nothing happens until it is awaited"]
 pub struct Query<'a> {
     concord: &'a Concord,
     steps: Vec<Step>,
+    bindings: Bindings,
     limit: Option<usize>,
     revision: Option<Revision>,
     cursor: Option<QueryCursor>,
@@ -123,15 +129,21 @@ impl<'a> Query<'a> {
         self
     }
 
-    fn found(self, output: Output) -> Operation<'a, Result<Found, Error>> {
-        call::query(
-            self.concord,
-            self.plan,
-            self.steps,
-            output,
-            self.revision,
-            self.cursor,
-        )
+    fn take_steps(&mut self) -> Result<Vec<Step>, Error> {
+        let constants = std::mem::take(&mut self.bindings).into_constants()?;
+        let mut steps = std::mem::take(&mut self.steps);
+        steps.extend(
+            constants
+                .into_iter()
+                .map(|(name, constant)| Step::Bind(name, constant)),
+        );
+        Ok(steps)
+    }
+
+    fn found(mut self, output: Output) -> Operation<'a, Result<Found, Error>> {
+        call::checked(self.take_steps(), |steps| {
+            call::query(self.concord, self.plan, steps, output, self.revision, self.cursor)
+        })
     }
 
     /// Returns only keys with this prefix.
@@ -181,6 +193,23 @@ impl<'a> Query<'a> {
         self.with(Step::Filter(expression.to_owned()))
     }
 
+    /// The same as [`Query::filter`], under the name that all builders share.
+    pub fn only_where(self, expression: &str) -> Self {
+        self.filter(expression)
+    }
+
+    /// Binds a name in the expressions of [`Query::filter`], [`Query::select`] and [`Query::order_by`] to a value, before
+    /// or after them. Use it for every value from outside the program: the value is data, whatever it contains. It can
+    /// use an index like a literal.
+    ///
+    /// A value is null, a bool, a number, text, bytes or a list of these. A float that is not finite is null, as in a
+    /// document. The request fails with `invalid_request` if a name is unbound, unused, bound twice or that of a
+    /// variable.
+    pub fn bind(mut self, name: &str, value: impl Serialize) -> Self {
+        self.bindings.bind(name, &value);
+        self
+    }
+
     /// Sorts by the value of a path (`$.age`) or an expression (`value.age`), and then by key. Without this option,
     /// the order is that of the keys. Records without such a value come first. A record with several values sorts by
     /// the smallest one.
@@ -198,7 +227,8 @@ impl<'a> Query<'a> {
         self.with(Step::Offset(offset))
     }
 
-    /// Sets the maximum number of records on a page: 1,000 by default, 10,000 at most. For [`Query::delete_where`],
+    /// Sets the maximum number of records on a page: 1,000 by default, 10,000 at most. It does not limit the total
+    /// of [`Query::records`] or [`Query::all`]: [`Query::first`] does that. For [`Query::delete_where`],
     /// sets the maximum number of keys to delete, in order.
     pub fn limit(mut self, limit: usize) -> Self {
         self.limit = Some(limit);
@@ -259,12 +289,12 @@ impl<'a> Query<'a> {
     /// Concord selects the records when it applies the request, so no other write can come in between. If more than
     /// 10,000 records match, the request fails with `batch_too_large` and deletes nothing, unless [`Query::limit`]
     /// restricts it to the first ones.
-    pub fn delete_where(self) -> Write<'a, DeleteWhere> {
+    pub fn delete_where(mut self) -> Write<'a, DeleteWhere> {
         let (concord, timeout) = (self.concord, self.plan.timeout);
         concord
             .draft(DeleteWhere {
                 is_more: self.cursor.is_some() || self.revision.is_some(),
-                asked: compile(&self.steps),
+                asked: self.take_steps().and_then(|steps| compile(&steps)),
                 limit: self.limit,
             })
             .timeout(timeout)
@@ -298,11 +328,53 @@ impl<'a> Query<'a> {
         })
     }
 
+    /// Returns all records on one page without a cursor. They are all in memory at once.
+    ///
+    /// # Errors
+    ///
+    /// Those of a single page; `compacted` if the revision was compacted before the last page was read.
+    pub async fn all(self) -> Result<QueryPage, Error> {
+        self.first(usize::MAX).await
+    }
+
+    /// Returns the first `count` records on one page without a cursor, however many requests that takes.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::all`].
+    pub async fn first(self, count: usize) -> Result<QueryPage, Error> {
+        let limit = self.limit.unwrap_or(limits::SCAN_PAGE_DEFAULT).min(count.max(1));
+        let mut pages = pin!(self.limit(limit).pages());
+        let none = || Error::new(ErrorKind::Unsupported, "the query has returned no page");
+        let mut all = pages.try_next().await?.ok_or_else(none)?;
+        while all.records.len() < count
+            && let Some(page) = pages.try_next().await?
+        {
+            all.records.extend(page.records);
+            all.scanned = all.scanned.saturating_add(page.scanned);
+        }
+        all.records.truncate(count);
+        Ok(QueryPage {
+            cursor: None,
+            stopped: None,
+            ..all
+        })
+    }
+
     /// Returns a stream of all records. It reads each page when its first record is needed.
     pub fn records(self) -> impl Stream<Item = Result<Record, Error>> + Send + 'a {
         self.pages()
             .map_ok(|page| stream::iter(page.records.into_iter().map(Ok)))
             .try_flatten()
+    }
+}
+
+impl<'a> IntoFuture for Query<'a> {
+    type Output = Result<QueryPage, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        self.pairs().into_future()
     }
 }
 
@@ -361,8 +433,10 @@ impl<'a> IntoFuture for ExplainQuery<'a> {
     type Output = Result<Answer<Explanation>, Error>;
     type IntoFuture = Operation<'a, Self::Output>;
 
-    fn into_future(self) -> Self::IntoFuture {
-        call::explain(self.0.concord, self.0.plan, self.0.steps)
+    fn into_future(mut self) -> Self::IntoFuture {
+        call::checked(self.0.take_steps(), |steps| {
+            call::explain(self.0.concord, self.0.plan, steps)
+        })
     }
 }
 

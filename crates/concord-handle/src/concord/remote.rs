@@ -4,20 +4,23 @@
 
 mod watch;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_core::IdempotencyKey;
-use concord_core::command::Command;
-use concord_core::options::CompressionMode;
+use concord_core::mutant;
+use concord_core::options::{CompressionMode, ReadConsistency, ReadPlan};
 use concord_core::reply::Reply;
+use concord_core::request::Request;
 use concord_core::wire::Wire;
+use concord_core::{Idempotency, IdempotencyKey, LogIndex, WriteId};
 use concord_remote::{Calls, Effect, RemoteConfig};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(super) use self::watch::RemoteWatcher;
 use super::call::{self, Kind, WRITE};
-use super::write::named;
+use super::write::is_repeated_as_it_is;
 use super::{Backend, Concord};
 use crate::error::{Error, ErrorKind};
 use crate::limits;
@@ -27,7 +30,8 @@ impl Concord {
     /// `host:port`. The handle connects at its first operation.
     ///
     /// If a server fails, the handle uses another one. It repeats a write until its outcome is known, and the cluster
-    /// applies it once. A watch continues on another server where it was.
+    /// applies it once. If the cluster no longer remembers the write, or has no machine version 4 yet, the result is
+    /// `outcome_unknown`. A watch continues on another server where it was.
     ///
     /// # Errors
     ///
@@ -48,7 +52,11 @@ impl Concord {
 
 impl From<Calls> for Concord {
     fn from(calls: Calls) -> Self {
-        Self(Backend::Remote(Remote { calls, once: None }))
+        Self(Backend::Remote(Remote {
+            calls,
+            once: None,
+            position: Arc::default(),
+        }))
     }
 }
 
@@ -58,13 +66,24 @@ pub(super) struct Remote {
     pub(super) calls: Calls,
     /// The caller's idempotency key for a change of the policy.
     once: Option<IdempotencyKey>,
+    position: Arc<Mutex<Option<Position>>>,
+}
+
+/// The position of the log that the ids of writes contain.
+#[derive(Debug)]
+struct Position {
+    /// `None` if the cluster's machine version has no write ids.
+    index: Option<LogIndex>,
+    read_at: Instant,
+    /// Whether a write is fetching the next position.
+    is_renewed: bool,
 }
 
 impl Remote {
     pub(super) fn once(&self, key: IdempotencyKey) -> Concord {
         Concord(Backend::Remote(Self {
-            calls: self.calls.clone(),
             once: Some(key),
+            ..self.clone()
         }))
     }
 
@@ -112,28 +131,57 @@ impl Remote {
         decode(&answer, effect)
     }
 
-    /// I7: every write gets an idempotency key, so that it can be sent again.
+    /// Returns a recent position. While one write fetches the next one, the others continue with the last one.
+    async fn position(&self, timeout: Duration) -> Result<Option<LogIndex>, Error> {
+        if let Some(known) = self.position.lock().as_mut() {
+            let (age, age_max) = (known.read_at.elapsed(), limits::WRITE_POSITION_AGE_MAX);
+            if age < age_max / 2 || age < age_max && std::mem::replace(&mut known.is_renewed, true) {
+                return Ok(known.index);
+            }
+        }
+        let concord = Concord(Backend::Remote(self.clone()));
+        let index = call::write_position(&concord, ReadPlan::new(ReadConsistency::Leader, timeout)).await?;
+        *self.position.lock() = Some(Position {
+            index,
+            read_at: Instant::now(),
+            is_renewed: false,
+        });
+        Ok(index)
+    }
+
+    /// I21: a write is sent again only if the cluster can recognize it, by the caller's key or by a write id.
     pub(super) async fn write(
         &self,
-        command: Command,
+        mut request: Request,
         packing: CompressionMode,
-        timeout: Duration,
+        mut timeout: Duration,
     ) -> Result<Reply, Error> {
         // A server cannot decode some commands that are over a limit. The limit of values is its own setting.
-        if let Err(rejection) = command.check(u64::MAX)
+        if let Err(rejection) = request.check(u64::MAX)
             && rejection.kind() != ErrorKind::ValueTooLarge
         {
             return Err(rejection.into());
         }
-        let command = match command {
-            Command::Idempotent { .. } => command,
-            unnamed => named(self.new_key()?, unnamed),
-        };
-        let call = (WRITE, (packing, command.to_bytes())).to_wire();
-        decode(
-            &self.calls.call(call, Effect::WritesOnce, timeout).await?,
-            Effect::WritesOnce,
-        )
+        let mut effect = Effect::WritesOnce;
+        if request.idempotency.is_none() && !is_repeated_as_it_is(&request.command) {
+            let (began, random) = (Instant::now(), self.calls.random()?);
+            match self.position(timeout).await? {
+                Some(_) if mutant!("remote-write-is-repeated-without-an-id") => {}
+                Some(position) => request.idempotency = Some(Idempotency::Id(WriteId { position, random })),
+                None => effect = Effect::Writes,
+            }
+            timeout = timeout.saturating_sub(began.elapsed());
+        }
+        let call = (WRITE, (packing, request.to_bytes())).to_wire();
+        let answer = self.calls.call(call, effect, timeout).await;
+        if answer
+            .as_ref()
+            .is_err_and(|error| error.kind().may_have_written())
+        {
+            // The position may belong to a cluster that was replaced, or be older than the cluster remembers.
+            *self.position.lock() = None;
+        }
+        decode(&answer?, effect)
     }
 
     pub(super) async fn wait_until_ready(&self, timeout: Duration) -> Result<(), Error> {

@@ -35,7 +35,7 @@ use serde::Serialize;
 
 use super::Concord;
 use super::bulk::Item;
-use super::condition::predicate;
+use super::condition::Predicate;
 use super::convert::{IntoValue, ttl_millis};
 use super::write::{Stores, Write, WriteKind, key_of, parts};
 use crate::error::{Error, ErrorKind};
@@ -88,7 +88,7 @@ impl Transaction {
 
     /// Adds a compare. The transaction succeeds only if all compares are true.
     pub fn when(mut self, condition: impl Into<When>) -> Self {
-        self.compares.push(condition.into().0);
+        self.compares.push(condition.into().into_compare());
         self
     }
 
@@ -106,7 +106,7 @@ impl Transaction {
 
     fn into_txn(self) -> Result<Txn, Error> {
         let steps = |part, steps: Vec<Step>| parts(part, steps.into_iter().map(|step| step.0));
-        let fence = self.fence.map(|fence| fence.0);
+        let fence = self.fence.map(When::into_compare);
         let mut txn = Txn {
             compares: parts(
                 RequestPart::Compare,
@@ -181,7 +181,30 @@ impl WriteKind for Transaction {
 
 /// A compare of a transaction.
 #[derive(Clone, Debug)]
-pub struct When(Result<Compare, Error>);
+pub struct When {
+    keys: Result<Keys, Error>,
+    /// `None` if the predicate is the test.
+    test: Option<Result<Test, Error>>,
+    predicate: Predicate,
+}
+
+impl When {
+    /// Binds a name in the expression of this compare to a value. The value is data, whatever it contains: see [`Query::bind`](crate::query::Query::bind).
+    #[must_use]
+    pub fn bind(mut self, name: &str, value: impl Serialize) -> Self {
+        self.predicate.bindings.bind(name, &value);
+        self
+    }
+
+    fn into_compare(self) -> Result<Compare, Error> {
+        let (keys, parsed) = (self.keys?, self.predicate.parse()?);
+        let test = self.test.transpose()?.or(parsed.map(Test::Predicate));
+        Ok(Compare {
+            keys,
+            test: test.expect("a compare has a test or an expression"),
+        })
+    }
+}
 
 /// A step of a transaction.
 #[derive(Clone, Debug)]
@@ -236,7 +259,20 @@ macro_rules! questions {
         /// Is true if this expression is true for the record, such as `value.age >= 30`. If the key does not exist or
         /// the expression fails, it counts as false.
         pub fn holds(self, expression: &str) -> When {
-            self.asks(predicate(expression).map(Test::Predicate))
+            let predicate = Predicate {
+                text: Some(expression.to_owned()),
+                ..Predicate::default()
+            };
+            When {
+                keys: self.into_keys(),
+                test: None,
+                predicate,
+            }
+        }
+
+        /// The same as `holds`, under the name that all builders share.
+        pub fn only_where(self, expression: &str) -> When {
+            self.holds(expression)
         }
 
         /// Compares the value. For a key that does not exist, every comparison of its value is false.
@@ -271,7 +307,11 @@ macro_rules! questions {
 }
 
 fn asks(keys: Result<Keys, Error>, test: Result<Test, Error>) -> When {
-    When(keys.and_then(|keys| Ok(Compare { keys, test: test? })))
+    When {
+        keys,
+        test: Some(test),
+        predicate: Predicate::default(),
+    }
 }
 
 impl OneKey {

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_core::expr::Expression;
 use concord_core::ids::Revision;
 use concord_core::key::KeyRange;
 use concord_core::options::ReadConsistency;
 use concord_core::view::ChangeKind;
 use concord_query::Glob;
 use concord_query::watch::{Filter, KeyPattern, Kinds, Position, Selector};
+use serde::Serialize;
 
-use super::condition::predicate;
+use super::condition::Predicate;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
 use super::watcher::{Source, WatchRequest, Watcher};
@@ -73,7 +73,7 @@ impl Concord {
             concord: self,
             selector: Ok(Selector::all()),
             kinds: Kinds::ALL,
-            predicate: Ok(None),
+            predicate: Predicate::default(),
             with_previous: false,
             after: None,
             progress: None,
@@ -91,7 +91,7 @@ pub struct Watch<'a> {
     concord: &'a Concord,
     selector: Result<Selector, Error>,
     kinds: Kinds,
-    predicate: Result<Option<Expression>, Error>,
+    predicate: Predicate,
     with_previous: bool,
     after: Option<Position>,
     progress: Option<Duration>,
@@ -167,7 +167,18 @@ impl Watch<'_> {
     /// Returns only changes for which this expression is true. It is evaluated for the record that was written or
     /// deleted. If it fails, it counts as false. It cannot read `ttl`, which changes without a write.
     pub fn only_if(mut self, expression: &str) -> Self {
-        self.predicate = predicate(expression).map(Some);
+        self.predicate.text = Some(expression.to_owned());
+        self
+    }
+
+    /// The same as [`Watch::only_if`], under the name that all builders share.
+    pub fn only_where(self, expression: &str) -> Self {
+        self.only_if(expression)
+    }
+
+    /// Binds a name in the expression of [`Watch::only_if`] to a value. The value is data, whatever it contains: see [`Query::bind`](crate::query::Query::bind).
+    pub fn bind(mut self, name: &str, value: impl Serialize) -> Self {
+        self.predicate.bindings.bind(name, &value);
         self
     }
 
@@ -227,7 +238,7 @@ impl Watch<'_> {
         let filter = Filter {
             selector,
             kinds: self.kinds,
-            predicate: self.predicate.clone()?,
+            predicate: self.predicate.clone().parse()?,
         };
         filter
             .check()

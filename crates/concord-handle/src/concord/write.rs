@@ -10,12 +10,14 @@ use std::future::IntoFuture;
 use std::time::Duration;
 
 use bytes::Bytes;
+use concord_core::Idempotency;
 use concord_core::command::Command;
 use concord_core::idempotency::IdempotencyKey;
 use concord_core::ids::{LeaseId, Millis, Revision};
 use concord_core::key::Key;
 use concord_core::record::{Record, StoredRecord};
 use concord_core::reply::{Reply, RequestPart};
+use concord_core::request::Request;
 use concord_core::settings::Settings;
 use concord_core::value::Value;
 use serde::Serialize;
@@ -32,7 +34,8 @@ use concord_core::options::CompressionMode;
 use concord_value::Doc;
 
 impl Concord {
-    /// Stores a value. Without [`Write::ttl`] the key does not expire, even if it had a TTL before.
+    /// Stores a value. Without [`Write::ttl`] or [`Write::keep_ttl`] the key does not expire, even if it had a TTL
+    /// before.
     ///
     /// # Errors
     ///
@@ -152,6 +155,7 @@ impl Concord {
             timeout: self.request_timeout(),
             idempotency_name: None,
             packing: CompressionMode::Configured,
+            keeps_lifetime: false,
         }
     }
 }
@@ -165,6 +169,7 @@ pub struct Write<'a, K> {
     timeout: Duration,
     idempotency_name: Option<Bytes>,
     packing: CompressionMode,
+    keeps_lifetime: bool,
 }
 
 /// A kind of write: its command and its answer.
@@ -230,36 +235,49 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
             timeout,
             idempotency_name,
             packing,
+            keeps_lifetime,
         } = self;
         Operation::waiting(async move {
             let answer = kind.answerer();
-            let mut command = kind.command()?;
-            let key = idempotency_name.map(IdempotencyKey::new).transpose();
-            let key = key.map_err(|error| Error::invalid_request(error.to_string()))?;
-            match key {
-                Some(key) => command = named(key, command),
-                None => choose_lease(&mut command, concord)?,
-            }
+            let request = request(concord, kind.command()?, idempotency_name, keeps_lifetime)?;
             let reply = by_backend! { concord,
-                local => local.perform(command, packing, timeout).await?,
+                local => local.service().perform(local.caller(), request, packing, timeout).await?,
                 // Boxed, so that the future of a local write does not grow.
-                remote => Box::pin(remote.write(command, packing, timeout)).await?,
+                remote => Box::pin(remote.write(request, packing, timeout)).await?,
             };
             answer(reply).ok_or_else(unexpected)
         })
     }
 }
 
-/// Adds the idempotency key to the command. A keep-alive is sent without it: each repetition has to renew the lease,
-/// and a remembered answer could report an expired lease as alive. Applying a keep-alive twice does no harm.
-pub(super) fn named(key: IdempotencyKey, command: Command) -> Command {
-    if matches!(command, Command::LeaseKeepAlive { .. }) {
-        return command;
+/// Puts a command into its envelope.
+#[inline]
+fn request(
+    concord: &Concord,
+    command: Command,
+    key: Option<Bytes>,
+    keeps_lifetime: bool,
+) -> Result<Request, Error> {
+    let mut request = Request::from(command);
+    let key = key.map(IdempotencyKey::new).transpose();
+    match key.map_err(|error| Error::invalid_request(error.to_string()))? {
+        None => choose_lease(&mut request.command, concord)?,
+        Some(_) if is_repeated_as_it_is(&request.command) => {}
+        Some(key) => request.idempotency = Some(Idempotency::Key(key)),
     }
-    Command::Idempotent {
-        key,
-        command: Box::new(command),
+    if keeps_lifetime && request.command.facts().shape.has_ttl {
+        return Err(Error::invalid_request(
+            "keep_ttl cannot be combined with a ttl or a lease",
+        ));
     }
+    request.keeps_lifetime = keeps_lifetime;
+    Ok(request)
+}
+
+/// A keep-alive is sent without an idempotency key or a write id: each repetition has to renew the lease, and a
+/// remembered answer could report an expired lease as alive. Applying a keep-alive twice does no harm.
+pub(super) const fn is_repeated_as_it_is(command: &Command) -> bool {
+    matches!(command, Command::LeaseKeepAlive { .. })
 }
 
 pub(super) fn key_of(key: impl AsRef<[u8]>) -> Result<Key, Error> {
@@ -315,6 +333,14 @@ impl Write<'_, Put> {
     /// revoked. Fails with `lease_not_found` if the lease does not exist.
     pub fn lease(mut self, lease: LeaseId) -> Self {
         self.kind.lease = Some(lease);
+        self
+    }
+
+    /// Keeps the deadline or the lease that the key has when the write applies. A new key gets neither. Fails with
+    /// `invalid_request` together with [`Write::ttl`] or [`Write::lease`], and with `unsupported` until the cluster has
+    /// machine version 4.
+    pub fn keep_ttl(mut self) -> Self {
+        self.keeps_lifetime = true;
         self
     }
 

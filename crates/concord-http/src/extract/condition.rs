@@ -1,5 +1,7 @@
 //! Conditions of writes, given in the query or in HTTP headers. A request has at most one.
 
+use std::collections::BTreeMap;
+
 use axum::extract::FromRequestParts;
 use axum::http::header::{IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
 use axum::http::request::Parts;
@@ -7,6 +9,9 @@ use axum::http::{HeaderMap, HeaderName};
 use concord_api::{ConditionParams, Format};
 use concord_core::command::Condition;
 use concord_core::ids::Revision;
+use concord_core::{Document, Expression};
+use concord_kv::document::{document_from_json, document_to_json};
+use concord_query::expression::Parameters;
 use serde_json::value::RawValue;
 use utoipa::IntoParams;
 
@@ -14,7 +19,6 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::tag::version_of;
 use crate::respond::value::value_of;
 use concord_kv::ErrorKind;
-use concord_kv::interface::predicate;
 
 /// The headers that can contain a condition. Used only in the OpenAPI document.
 #[derive(Debug, IntoParams)]
@@ -58,8 +62,8 @@ impl Conditions {
         if let Some(version) = params.version {
             self.add(Condition::VersionIs(version))?;
         }
-        if let Some(text) = &params.only_where {
-            self.add(Condition::Predicate(predicate(text)?))?;
+        if let Some(expression) = predicate(params.only_where.as_deref(), params.params.as_deref())? {
+            self.add(Condition::Predicate(expression))?;
         }
         match &params.expected {
             Some(text) => {
@@ -83,6 +87,32 @@ impl Conditions {
     pub(crate) fn get(self) -> Option<Condition> {
         self.0
     }
+}
+
+/// Reads `params`: the values for names in expressions, as a JSON object.
+pub(crate) fn bindings(params: Option<&str>) -> ApiResult<BTreeMap<String, Document>> {
+    let reason = match params.map(document_from_json) {
+        None => return Ok(BTreeMap::new()),
+        Some(Ok(Document::Object(values))) => return Ok(values),
+        Some(Ok(_)) => String::new(),
+        Some(Err(error)) => format!(": {error}"),
+    };
+    Err(ApiError::invalid_request(format!(
+        "`params` must be a JSON object{reason}"
+    )))
+}
+
+/// Reads `where` and its `params`.
+#[inline]
+pub(crate) fn predicate(text: Option<&str>, params: Option<&str>) -> ApiResult<Option<Expression>> {
+    if text.is_none() && params.is_none() {
+        return Ok(None);
+    }
+    let mut parameters = Parameters::new();
+    for (name, value) in bindings(params)? {
+        parameters.bind(&name, &document_to_json(&value))?;
+    }
+    Ok(parameters.predicate(text)?)
 }
 
 /// Returns the condition that the stored value equals `value`.

@@ -54,6 +54,9 @@ pub(crate) struct CreateIndexBody {
     /// Whether two records cannot have the same value.
     #[serde(default)]
     unique: bool,
+    /// Whether text values are read as JSON too, as clients of etcd write it.
+    #[serde(default)]
+    json: bool,
     /// Whether the existing records are added. Default: true.
     #[serde(default = "yes")]
     fill: bool,
@@ -99,6 +102,9 @@ pub(crate) async fn create(
         .prefix(body.prefix);
     if body.unique {
         create = create.unique();
+    }
+    if body.json {
+        create = create.json();
     }
     if !body.fill {
         create = create.without_existing();
@@ -160,6 +166,9 @@ pub struct IndexBody {
     pub prefix: String,
     /// Whether two records cannot have the same value.
     pub unique: bool,
+    /// Present and true if text values are read as JSON too.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    json: Option<bool>,
     /// `ready`: complete. `filling`: existing records are being added. `partial`: contains only records written after
     /// `since_revision`. `failed`: see `failure`.
     pub state: &'static str,
@@ -211,6 +220,7 @@ impl IndexBody {
             extractor: definition.extractor().to_string(),
             prefix: String::from_utf8_lossy(definition.prefix()).into_owned(),
             unique: definition.is_unique(),
+            json: definition.reads_json().then_some(true),
             state,
             failure,
             keys_visited,

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use concord_api::{Order, ReadParams, RecordBody};
+use concord_kv::document::JsonDocument;
 use concord_query::QueryCursor;
 use concord_query::limits::QUERY_LIMIT_MAX;
 use concord_query::query::{Explanation, Reads};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 use crate::extract::app::{App, revision};
 use crate::extract::body::Json;
-use crate::extract::condition::NoConditions;
+use crate::extract::condition::{NoConditions, bindings};
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
 use crate::extract::params::{Nothing, Query};
 use crate::respond::answer::ok;
@@ -64,6 +66,9 @@ pub(crate) struct QueryBody {
     /// Only records for which this expression is true.
     #[serde(rename = "where")]
     only_where: Option<String>,
+    /// Values for names in `where`, `order_by` and `select`.
+    #[schema(value_type = Option<concord_api::ParamsBody>)]
+    params: Option<Box<RawValue>>,
     /// The order of the results: a path such as `$.age`, or an expression. Default: by key.
     order_by: Option<String>,
     /// `asc` (default) or `desc`.
@@ -294,6 +299,9 @@ fn query_of<'a>(app: &'a App, body: &QueryBody) -> ApiResult<Selection<'a>> {
     let mut query = within(app.concord.query(), body);
     if let Some(text) = &body.only_where {
         query = query.filter(text);
+    }
+    for (name, value) in bindings(body.params.as_deref().map(RawValue::get))? {
+        query = query.bind(&name, JsonDocument(&value));
     }
     if let Some(text) = &body.order_by {
         query = query.order_by(text);

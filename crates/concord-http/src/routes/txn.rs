@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 
 use crate::extract::app::{App, CompressParams, WriteParams};
 use crate::extract::body::{self, Json, each};
-use crate::extract::condition::NoConditions;
+use crate::extract::condition::{NoConditions, predicate};
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
 use crate::extract::params::Query;
 use crate::respond::answer::{Ok as OkBody, ok};
@@ -21,7 +21,7 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::value::value_of;
 use crate::routes::docs::WriteRefusals;
 use concord_kv::ErrorKind;
-use concord_kv::interface::{predicate, ttl_millis};
+use concord_kv::interface::ttl_millis;
 use concord_kv::txn::{StepResult, Transacted};
 
 fn one(key: &str) -> ApiResult<Key> {
@@ -67,10 +67,11 @@ fn read_compare(body: CompareBody) -> ApiResult<Compare> {
     if (body.exists.is_some() || body.only_where.is_some()) && body.op.is_some() {
         return Err(ApiError::invalid_request("op has no effect on exists and where"));
     }
-    let predicate = match &body.only_where {
-        Some(text) => Some(Test::Predicate(predicate(text)?)),
-        None => None,
-    };
+    let predicate = predicate(
+        body.only_where.as_deref(),
+        body.params.as_deref().map(RawValue::get),
+    )?
+    .map(Test::Predicate);
     let mut tests = [
         body.exists.map(Test::Exists),
         value,

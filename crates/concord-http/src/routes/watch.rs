@@ -19,6 +19,7 @@ use axum::http::HeaderMap;
 use axum::http::header::HeaderName;
 use concord_api::{ChangesBody, EventBody, ReadParams, WatchParams, header};
 use concord_core::view::ChangeKind;
+use concord_kv::document::JsonDocument;
 use concord_query::duration;
 use concord_query::watch::{Position, WatchBatch};
 use serde::Serialize;
@@ -26,8 +27,9 @@ use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
 
 use self::body::event_body;
-use self::events::{size_bytes, streamed};
+use self::events::streamed;
 use crate::extract::app::{App, revision};
+use crate::extract::condition::bindings;
 use crate::extract::params::{NoQuery, Query};
 use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
@@ -119,6 +121,9 @@ fn watching<'a>(watch: Watch<'a>, params: &WatchParams) -> ApiResult<Watch<'a>> 
     }
     if let Some(expression) = &params.only_where {
         watch = watch.only_if(expression);
+    }
+    for (name, value) in bindings(params.params.as_deref())? {
+        watch = watch.bind(&name, JsonDocument(&value));
     }
     Ok(watch)
 }
@@ -234,7 +239,7 @@ async fn answer(mut watcher: Watcher, wait: Duration) -> ApiResult {
         match next {
             Some(Ok(batch)) => {
                 count += batch.events.len();
-                bytes = bytes.saturating_add(size_bytes(&batch));
+                bytes = bytes.saturating_add(batch.size_bytes());
                 batches.push(batch);
             }
             // Deliver the events that were read. The next request gets the same error.

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use concord_audit::metric_name;
-use concord_auth::{Action, AdminAction, Request as _};
-use concord_core::command::Command;
+use concord_core::CommandKind;
 use concord_raft::ReadConsistency;
 use concord_raft::stats::HistogramCounts;
 use concord_raft::stats::{Counter, Histogram};
@@ -17,50 +15,13 @@ use crate::error::ErrorKind;
 /// The number of counter sets. Threads that count at the same time usually use different ones.
 const SHARDS: usize = 4;
 
-/// The kind of a request, as a label: its place in `OPERATIONS`.
+/// The kind of a request, as a label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Operation(usize);
-
-/// The operations of all commands, in the order of the metrics.
-const OPERATIONS: [Action; 23] = [
-    Action::Put,
-    Action::Delete,
-    Action::Touch,
-    Action::Increment,
-    Action::PutMany,
-    Action::DeleteMany,
-    Action::TouchMany,
-    Action::Txn,
-    Action::DeleteWhere,
-    Action::LeaseGrant,
-    Action::LeaseKeepAlive,
-    Action::LeaseRevoke,
-    Action::CreateIndex,
-    Action::DropIndex,
-    Action::Reindex,
-    Action::CreateSubscription,
-    Action::DeleteSubscription,
-    Action::AckSubscription,
-    Action::ResetSubscription,
-    Action::Compact,
-    Action::Configure,
-    Action::EditPolicy,
-    Action::Admin(AdminAction::Restore),
-];
+pub struct Operation(pub(crate) CommandKind);
 
 impl Operation {
-    /// Returns the label of a command.
-    pub(crate) fn of(command: &Command) -> Self {
-        let action = command.action();
-        let place = OPERATIONS.iter().position(|counted| *counted == action);
-        // A test checks that every command has a place. Without one, it would not be counted.
-        Self(place.unwrap_or(OPERATIONS.len()))
-    }
-
-    pub(crate) fn name(self) -> &'static str {
-        OPERATIONS
-            .get(self.0)
-            .map_or("", |operation| metric_name(*operation))
+    pub(crate) const fn name(self) -> &'static str {
+        self.0.metric_name()
     }
 }
 
@@ -93,7 +54,7 @@ const fn level_of(consistency: ReadConsistency) -> usize {
 #[derive(Debug, Default)]
 #[repr(align(128))]
 struct Shard {
-    writes: [[Histogram; RESULTS.len()]; OPERATIONS.len()],
+    writes: [[Histogram; RESULTS.len()]; CommandKind::ALL.len()],
     reads: [Counter; LEVELS.len()],
     read_waits: [Histogram; LEVELS.len()],
 }
@@ -116,7 +77,9 @@ impl Requests {
 
     /// Counts an answered write.
     pub(crate) fn wrote(&self, operation: Operation, took: Duration, error: Option<ErrorKind>) {
-        let by_result = self.shard().and_then(|shard| shard.writes.get(operation.0));
+        let by_result = self
+            .shard()
+            .and_then(|shard| shard.writes.get(operation.0 as usize));
         if let Some(times) = by_result.and_then(|all| all.get(result_of(error))) {
             times.record_time(took);
         }
@@ -167,11 +130,11 @@ pub fn place() -> usize {
 impl Requests {
     /// Calls `visit` for each kind of write and result with at least one request.
     pub fn each_write(&self, mut visit: impl FnMut(&'static str, &'static str, HistogramCounts)) {
-        for (operation, action) in OPERATIONS.iter().enumerate() {
+        for (operation, kind) in CommandKind::ALL.iter().enumerate() {
             for (result, result_name) in RESULTS.iter().enumerate() {
                 let counts = self.sum(|shard| shard.writes.get(operation)?.get(result));
                 if counts.count() > 0 {
-                    visit(metric_name(*action), result_name, counts);
+                    visit(kind.metric_name(), result_name, counts);
                 }
             }
         }
@@ -206,20 +169,11 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn every_command_is_counted() {
-        for action in Action::ALL {
-            let is_restore = action == Action::Admin(AdminAction::Restore);
-            let is_command = is_restore || !matches!(action, Action::Read(_) | Action::Admin(_));
-            assert_eq!(OPERATIONS.contains(&action), is_command, "{}", action.name());
-        }
-    }
-
     /// No count is lost if several threads count at the same time.
     #[test]
     fn threads_count_together() {
         let requests = Arc::new(Requests::new());
-        let put = Operation(0);
+        let put = Operation(CommandKind::Put);
         let threads = (0..8).map(|_| {
             let requests = Arc::clone(&requests);
             std::thread::spawn(move || {

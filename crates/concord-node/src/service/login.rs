@@ -247,7 +247,10 @@ impl Service {
 
     /// Writes the record of a login. The user has proven its password, and the record is the work of the node.
     async fn write_login(&self, command: Command, deadline: Instant) -> Result<(), Error> {
-        let command = authorize(&Principal::embedder(), command)?;
+        let command = authorize(
+            &Principal::embedder(),
+            concord_core::request::Request::from(command),
+        )?;
         let applied = self.propose(command, CompressionMode::Skipped, deadline).await?;
         applied.map(drop).map_err(Error::from)
     }

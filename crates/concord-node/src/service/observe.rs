@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use concord_audit::{Audited, Line};
 use concord_auth::{AdminAction, Read, Request as _};
-use concord_core::command::Command;
+use concord_core::facts::Shape;
 use concord_core::ids::Revision;
+use concord_core::request::Request;
 use concord_raft::ReadConsistency;
 use tokio::time::Instant;
 
@@ -22,7 +23,7 @@ use super::{AuthorizedView, Service};
 use crate::authorizer::Caller;
 use crate::error::{Error, ErrorKind};
 use crate::metrics::Operation;
-use crate::telemetry::{Event, Shape};
+use crate::telemetry::Event;
 use crate::trace::Active;
 
 /// The name of the spans of reads.
@@ -72,10 +73,11 @@ impl Service {
     pub(super) fn observe_write<'a>(
         &'a self,
         caller: &'a Caller,
-        command: &Command,
+        request: &Request,
     ) -> Result<Observed<'a>, Error> {
-        let shape = self.telemetry.is_on().then(|| Shape::of(command));
-        self.observe(caller, Kind::Write(Operation::of(command), shape), command)
+        let facts = request.command.facts();
+        let shape = self.telemetry.is_on().then_some(facts.shape);
+        self.observe(caller, Kind::Write(Operation(facts.kind), shape), request)
     }
 
     /// Starts to observe a request that changes something. `request` is its description for the audit log.
@@ -268,7 +270,14 @@ impl Service {
                 if error == Some(ErrorKind::Unsupported) {
                     self.telemetry.emit(|| Event::UnknownCommand { operation });
                 }
-                self.telemetry.emit(|| shape.write(operation, result, duration));
+                self.telemetry.emit(|| Event::Write {
+                    operation,
+                    result,
+                    items: shape.items,
+                    has_ttl: shape.has_ttl,
+                    has_condition: shape.has_condition,
+                    duration,
+                });
             }
             Kind::Read(read, consistency, _) => self.telemetry.emit(|| Event::Read {
                 operation: read.action().name(),

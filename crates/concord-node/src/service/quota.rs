@@ -7,9 +7,9 @@
 
 use bytes::Bytes;
 use concord_auth::Principal;
-use concord_core::command::Command;
 use concord_core::limits::TXN_PARTS_MAX;
 use concord_core::reply::{Quota, Rejection};
+use concord_core::request::Request;
 use concord_core::view::ReadView;
 use concord_core::{Store, Timestamp};
 use tokio::time::Instant;
@@ -66,25 +66,18 @@ fn is_tight(view: &ReadView, tenant: &[u8], request: &Bytes, now: Timestamp) -> 
     };
     let quota = status.quota;
     status.operations_left == Some(0)
-        // A request contains all bytes that it stores, except the value of an increment.
+        // A request contains all bytes that it stores, except a number that apply computes.
         || is_over(quota.max_storage_bytes, held.bytes, number(request.len()).saturating_add(NUMBER_BYTES_MAX))
         || is_over(quota.max_keys, held.keys, number(TXN_PARTS_MAX)) && is_over(quota.max_keys, held.keys, new_keys(request))
 }
 
-/// The length of the longest number that an increment stores.
+/// The length of the longest number that apply computes.
 const NUMBER_BYTES_MAX: u64 = 20;
 
 /// Returns the largest number of keys that a request can create.
 fn new_keys(request: &Bytes) -> u64 {
-    let many = number(TXN_PARTS_MAX);
-    let Ok(Command::Guarded { command, .. }) = Command::decode(request) else {
-        return many;
-    };
-    if let Command::PutMany { items } = &*command {
-        return number(items.len());
-    }
-    let is_one = matches!(*command, Command::Put { .. } | Command::Increment { .. });
-    if is_one { 1 } else { many }
+    let listed = Request::decode(request).map_or(0, |request| request.command.facts().shape.items);
+    number(if listed > 0 { listed } else { TXN_PARTS_MAX })
 }
 
 /// Whether a rejection can be returned without an entry of the log.
@@ -94,16 +87,12 @@ fn is_of_quota(refusal: &Rejection, request: &Bytes) -> bool {
     }
     if let Rejection::QuotaExceeded { quota, .. } = refusal {
         let is_of_tenant = matches!(quota, Quota::NamespaceKeys | Quota::NamespaceBytes);
-        // I21: the rejection of a request with an idempotency key is remembered, which only apply can do.
+        // I21: the rejection of a request with an idempotency key or a write id is remembered, which only apply can do.
         return is_of_tenant && !is_named(request);
     }
     matches!(refusal, Rejection::RateLimited { .. })
 }
 
 fn is_named(request: &Bytes) -> bool {
-    match Command::decode(request) {
-        Ok(Command::Guarded { command, .. }) => matches!(*command, Command::Idempotent { .. }),
-        Ok(command) => matches!(command, Command::Idempotent { .. }),
-        Err(_) => true,
-    }
+    Request::decode(request).map_or(true, |request| request.idempotency.is_some())
 }

@@ -1,5 +1,6 @@
 //! Steps of restores. They are requests like others, except that a whole restore has only one line in the audit log.
 
+use concord_core::CommandKind;
 use std::time::Duration;
 
 use concord_core::command::Command;
@@ -35,9 +36,9 @@ impl Service {
         timeout: Duration,
     ) -> Result<Reply, Error> {
         let command = Command::Restore { restore, step };
-        let (began, kind) = (Instant::now(), Kind::RestoreStep(Operation::of(&command)));
+        let (began, kind) = (Instant::now(), Kind::RestoreStep(Operation(CommandKind::Restore)));
         let outcome = self
-            .write(caller, command, CompressionMode::Skipped, began + timeout)
+            .write(caller, command.into(), CompressionMode::Skipped, began + timeout)
             .await;
         self.report(caller, kind, began.elapsed(), None, &outcome);
         outcome

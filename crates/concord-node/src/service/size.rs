@@ -214,7 +214,7 @@ impl Service {
     ) -> Result<StoreSize, Error> {
         let observed = self.observe(
             caller,
-            Kind::Write(Operation::of(&CONFIGURE), None),
+            Kind::Write(Operation(CONFIGURE.facts().kind), None),
             &SetLimit(bytes),
         )?;
         let deadline = observed.began + timeout;

@@ -36,7 +36,7 @@ impl Service {
         }
         let command = authorize(
             &Principal::embedder(),
-            Command::EditPolicy(PolicyChange::unjudged(edits)),
+            concord_core::request::Request::from(Command::EditPolicy(PolicyChange::unjudged(edits))),
         )?;
         let deadline = Instant::now() + TOKEN_USES_RETRY;
         let applied = self.propose(command, CompressionMode::Skipped, deadline).await?;

@@ -7,12 +7,14 @@
 //! ```
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use concord_auth::{Authorized, Principal, authorize, authorize_or_return};
-use concord_core::command::Command;
 use concord_core::reply::{Rejection, Reply};
+use concord_core::request::Request;
 use concord_core::view::ReadView;
+use concord_core::{LogIndex, MachineVersion};
 use tokio::time::Instant;
 
 use super::{FRESH, Service, is_refusal, number};
@@ -23,34 +25,60 @@ use crate::not_found::{Named, refusal};
 
 /// A command that was authorized by one revision of the policy.
 struct AuthorizedWrite {
-    command: Authorized<Command>,
+    request: Authorized<Request>,
     principal: Arc<Principal>,
     policy_revision: u64,
 }
 
 /// A command that was denied, with the reason.
-type Refused = (Error, Box<Command>);
+type Refused = (Error, Box<Request>);
 
 impl Service {
+    /// Returns a current position of the log, for the ids of a remote handle's writes. `None` while the cluster's machine
+    /// version has no such ids.
+    ///
+    /// # Errors
+    ///
+    /// `unauthorized`, and those of a `leader` read.
+    pub async fn write_position(
+        &self,
+        caller: &Caller,
+        timeout: Duration,
+    ) -> Result<Option<LogIndex>, Error> {
+        let deadline = Instant::now() + timeout;
+        self.authenticate(caller, timeout).await?;
+        let position = self.node.read(FRESH, deadline).await?.view.applied();
+        Ok(self
+            .node
+            .supports(MachineVersion::FOURTH, deadline)
+            .await
+            .then_some(position))
+    }
+
     pub(super) async fn write(
         &self,
         caller: &Caller,
-        command: Command,
+        request: Request,
         packing: CompressionMode,
         deadline: Instant,
     ) -> Result<Reply, Error> {
-        let about = Named::in_command(&command);
+        let about = Named::in_command(&request.command);
         let answered = |outcome: Result<Reply, Rejection>| outcome.map_err(|found| refusal(found, about));
         // An anonymous write is guarded by the policy, too: none is applied after the cluster requires tokens.
         if let Some(principal) = self.authorizer.fixed_principal(caller)
             && !caller.depends_on_policy()
         {
-            let command = authorize(principal, command)?;
-            return answered(self.propose(command, packing, deadline).await?);
+            let request = authorize(principal, request)?;
+            return answered(self.propose(request, packing, deadline).await?);
+        }
+        if request.guard.is_some() {
+            return Err(Error::invalid_request(
+                "only the node can give a request its guard",
+            ));
         }
         let mut who = None;
         let outcome = self
-            .write_guarded(caller, Box::new(command), packing, deadline, &mut who)
+            .write_guarded(caller, request, packing, deadline, &mut who)
             .await
             .and_then(answered);
         if let Some(principal) = who {
@@ -65,14 +93,14 @@ impl Service {
     async fn write_guarded(
         &self,
         caller: &Caller,
-        command: Box<Command>,
+        request: Request,
         packing: CompressionMode,
         deadline: Instant,
         who: &mut Option<Arc<Principal>>,
     ) -> Result<Result<Reply, Rejection>, Error> {
         let mut authorized = match self
             .views
-            .peek(|latest| self.authorize_write(caller, command, &latest.view))
+            .peek(|latest| self.authorize_write(caller, request, &latest.view))
         {
             Ok(authorized) => authorized,
             // Boxed, because this case is rare and its future would enlarge every write.
@@ -83,19 +111,19 @@ impl Service {
             *who = Some(authorized.principal);
             // The command is dropped on the thread that created it. If it were kept for another authorization, another
             // thread would have to free it.
-            let request = self.prepare(authorized.command, packing).await?;
+            let bytes = self.prepare(authorized.request, packing).await?;
             if let Some(principal) = who.as_deref()
-                && self.may_be_over_quota(principal, &request)
+                && self.may_be_over_quota(principal, &bytes)
                 // Boxed, because this case is rare and its future would enlarge every write.
-                && let Some(refusal) = Box::pin(self.refused_by_quota(principal, &request, deadline)).await?
+                && let Some(refusal) = Box::pin(self.refused_by_quota(principal, &bytes, deadline)).await?
             {
                 return Ok(Err(refusal));
             }
-            match self.send(request.clone(), deadline).await? {
+            match self.send(bytes.clone(), deadline).await? {
                 Err(Rejection::PolicyChanged { policy_revision }) => {
                     self.check_again(authorized_by, policy_revision, deadline)?;
                     authorized =
-                        Box::pin(self.authorize_again(caller, &request, policy_revision, deadline)).await?;
+                        Box::pin(self.authorize_again(caller, &bytes, policy_revision, deadline)).await?;
                 }
                 outcome => return Ok(outcome),
             }
@@ -120,16 +148,17 @@ impl Service {
     async fn authorize_again(
         &self,
         caller: &Caller,
-        request: &Bytes,
+        bytes: &Bytes,
         wanted: u64,
         deadline: Instant,
     ) -> Result<AuthorizedWrite, Error> {
-        let command = Command::decode(request).map_err(Rejection::from)?;
+        let mut request = Request::decode(bytes).map_err(Rejection::from)?;
+        request.guard = None;
         let mut snapshot = self.views.load();
         if snapshot.view.policy_revision() < wanted {
             snapshot = self.node.read(FRESH, deadline).await?;
         }
-        match self.authorize_write(caller, unguarded(command), &snapshot.view) {
+        match self.authorize_write(caller, request, &snapshot.view) {
             Ok(authorized) => Ok(authorized),
             Err(refused) => self.confirm(caller, refused, deadline).await,
         }
@@ -139,14 +168,14 @@ impl Service {
     async fn confirm(
         &self,
         caller: &Caller,
-        (refused, command): Refused,
+        (refused, request): Refused,
         deadline: Instant,
     ) -> Result<AuthorizedWrite, Error> {
         if is_refusal(&refused)
             && let Some(fresh) = self.confirmed(caller, deadline).await
         {
             return self
-                .authorize_write(caller, command, &fresh.view)
+                .authorize_write(caller, *request, &fresh.view)
                 .map_err(|(refused, _)| refused);
         }
         Err(refused)
@@ -155,65 +184,49 @@ impl Service {
     fn authorize_write(
         &self,
         caller: &Caller,
-        command: Box<Command>,
+        mut request: Request,
         view: &ReadView,
     ) -> Result<AuthorizedWrite, Refused> {
         let principal = match self.authorizer.principal(caller, view) {
             Ok(principal) => principal,
-            Err(refused) => return Err((refused, command)),
+            Err(refused) => return Err((refused, Box::new(request))),
         };
         let policy_revision = view.policy_revision();
-        let command = guarded_by(&principal, policy_revision, command);
-        match authorize_or_return(&principal, command) {
-            Ok(command) => Ok(AuthorizedWrite {
-                command,
+        request.guard = principal.guard(policy_revision);
+        match authorize_or_return(&principal, request) {
+            Ok(request) => Ok(AuthorizedWrite {
+                request,
                 principal,
                 policy_revision,
             }),
-            Err((denied, command)) => Err((denied.into(), unguarded(command))),
+            Err((denied, request)) => Err((denied.into(), Box::new(request))),
         }
     }
 
     /// Proposes a command. The outer error means that there is no reply.
     pub(super) async fn propose(
         &self,
-        command: Authorized<Command>,
+        request: Authorized<Request>,
         packing: CompressionMode,
         deadline: Instant,
     ) -> Result<Result<Reply, Rejection>, Error> {
-        let request = self.prepare(command, packing).await?;
-        self.send(request, deadline).await
+        let bytes = self.prepare(request, packing).await?;
+        self.send(bytes, deadline).await
     }
 
     /// Encodes a command for the log.
-    async fn prepare(&self, command: Authorized<Command>, packing: CompressionMode) -> Result<Bytes, Error> {
-        let command = command.into_request();
+    async fn prepare(&self, request: Authorized<Request>, packing: CompressionMode) -> Result<Bytes, Error> {
+        let request = request.into_request();
         // Rejects what apply would reject, before it takes space in the log.
-        command.check(number(self.value_bytes_max))?;
+        request.check(number(self.value_bytes_max))?;
         if self.node.is_disk_full() {
-            self.reserve.admit(&command)?;
+            self.reserve.admit(&request.command)?;
         }
-        compression::encode(self.compression, packing, command).await
+        compression::encode(self.compression, packing, request).await
     }
 
-    async fn send(&self, request: Bytes, deadline: Instant) -> Result<Result<Reply, Rejection>, Error> {
-        let proposed = self.propose_traced(request, deadline).await;
+    async fn send(&self, bytes: Bytes, deadline: Instant) -> Result<Result<Reply, Rejection>, Error> {
+        let proposed = self.propose_traced(bytes, deadline).await;
         Ok(compression::unpacked(proposed?).await?.into_result())
-    }
-}
-
-/// Adds the guard that names the principal and the policy revision to a command, if the principal needs one.
-pub(super) fn guarded_by(principal: &Principal, policy_revision: u64, command: Box<Command>) -> Command {
-    match principal.guard(policy_revision) {
-        Some(guard) => Command::Guarded { guard, command },
-        None => *command,
-    }
-}
-
-fn unguarded(command: Command) -> Box<Command> {
-    if let Command::Guarded { command, .. } = command {
-        command
-    } else {
-        Box::new(command)
     }
 }

@@ -5,17 +5,18 @@ use concord_core::expr::{Binary, Expr, Literal, Unary, Variable};
 use concord_core::limits::EXPRESSION_DEPTH_MAX;
 
 use super::lexer::{Lexer, Token};
-use super::{Fault, SyntaxError};
+use super::{Fault, Parameters, SyntaxError};
 
 /// The maximum nesting of brackets, signs and branches. A tree within its own limit needs at most two of them
 /// for each level.
 const NESTING_MAX: usize = 2 * EXPRESSION_DEPTH_MAX;
 
-pub(super) fn parse(text: &str) -> Result<Expr, SyntaxError> {
+pub(super) fn parse(text: &str, parameters: &mut Parameters) -> Result<Expr, SyntaxError> {
     let mut lexer = Lexer::new(text);
     let (token, offset) = lexer.next()?;
     let mut parser = Parser {
         lexer,
+        parameters,
         token,
         offset,
         nesting: 0,
@@ -30,6 +31,7 @@ pub(super) fn parse(text: &str) -> Result<Expr, SyntaxError> {
 
 struct Parser<'a> {
     lexer: Lexer<'a>,
+    parameters: &'a mut Parameters,
     /// The current token and its offset.
     token: Token,
     offset: usize,
@@ -271,8 +273,8 @@ impl Parser<'_> {
             "false" => Literal::Bool(false),
             _ => {
                 let variable = Variable::ALL.into_iter().find(|variable| variable.name() == name);
-                let unknown = || SyntaxError::new(start, Fault::UnknownName(name));
-                return variable.map(Expr::Variable).ok_or_else(unknown);
+                let named = variable.map_or_else(|| self.parameters.value(name), |it| Ok(Expr::Variable(it)));
+                return named.map_err(|fault| SyntaxError::new(start, fault));
             }
         };
         Ok(Expr::Literal(literal))

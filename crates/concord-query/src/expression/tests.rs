@@ -128,7 +128,7 @@ fn faults_name_their_place() {
         (
             "vaule.age",
             0,
-            "unknown name `vaule`, known names are key, value, version, create_revision, mod_revision, ttl, ttl_ms, lease at byte 0",
+            "unknown name `vaule`, known names are key, value, version, create_revision, mod_revision, ttl, ttl_ms, lease, json and the bound parameters at byte 0",
         ),
         (
             "value.age 3",

@@ -10,10 +10,11 @@ use concord_core::view::Direction;
 
 use super::project::Field;
 use crate::cursor::Fingerprint;
+use crate::expression::Parameters;
 use crate::limits::{
     QUERY_FIELDS_MAX, QUERY_LIMIT_MAX, QUERY_OFFSET_MAX, QUERY_SCANNED_DEFAULT, QUERY_SCANNED_MAX,
 };
-use crate::{expression, extractor, pattern};
+use crate::{extractor, pattern};
 
 /// A query. All parts of its filter must match.
 #[derive(Clone, Debug)]
@@ -29,6 +30,7 @@ pub struct Query {
     pub(super) limit: usize,
     pub(super) fields: Vec<Field>,
     pub(super) max_scanned: u64,
+    pub(super) parameters: Parameters,
 }
 
 /// The order of the results. Records with equal values are ordered by key.
@@ -93,7 +95,13 @@ impl Query {
             limit,
             fields: Vec::new(),
             max_scanned: QUERY_SCANNED_DEFAULT,
+            parameters: Parameters::new(),
         }
+    }
+
+    /// Returns the parameters that the expressions added from now on can use.
+    pub const fn parameters(&mut self) -> &mut Parameters {
+        &mut self.parameters
     }
 
     /// Keeps only keys that start with this prefix.
@@ -158,13 +166,15 @@ impl Query {
         Ok(())
     }
 
-    /// Keeps only records for which an expression is true: see [`expression`].
+    /// Keeps only records for which an expression is true: see [`crate::expression`].
     ///
     /// # Errors
     ///
     /// If the text is not a valid expression.
     pub fn filter(&mut self, text: &str) -> Result<(), InvalidQuery> {
-        let parsed = expression::parse(text)
+        let parsed = self
+            .parameters
+            .parse(text)
             .map_err(|error| InvalidQuery::new("where", error.explain(text)).at(error.offset()))?;
         self.predicates.push(parsed);
         Ok(())
@@ -180,7 +190,7 @@ impl Query {
             self.order = OrderBy::Key;
             return Ok(());
         }
-        let parsed = extractor::parse(text)
+        let parsed = extractor::parse_with(text, &mut self.parameters)
             .map_err(|error| InvalidQuery::new("order_by", error.explain(text)).at(error.offset()))?;
         parsed
             .check()
@@ -216,7 +226,9 @@ impl Query {
     ///
     /// If the text is not a valid expression.
     pub fn select(&mut self, name: &str, text: &str) -> Result<(), InvalidQuery> {
-        let parsed = expression::parse(text)
+        let parsed = self
+            .parameters
+            .parse(text)
             .map_err(|error| InvalidQuery::new("select", error.explain(text)).at(error.offset()))?;
         self.fields.push(Field {
             name: name.to_owned(),

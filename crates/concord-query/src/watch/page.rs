@@ -219,3 +219,11 @@ fn size_bytes(event: &WatchEvent) -> usize {
         .saturating_add(value(&event.record))
         .saturating_add(value(&event.previous))
 }
+
+impl WatchBatch {
+    /// Returns the bytes of the keys and values of the events.
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
+        self.events.iter().map(size_bytes).fold(0, usize::saturating_add)
+    }
+}

@@ -8,7 +8,7 @@ use super::CommandError;
 use crate::codec::reader::Reader;
 use crate::codec::{DecodeError, writer};
 use crate::command::Condition;
-use crate::expr::Expression;
+use crate::expr::{Expression, Variable};
 use crate::ids::Revision;
 use crate::value::{Value, ValueFormat};
 
@@ -65,10 +65,12 @@ pub(super) fn encode_value(value: &Value, out: &mut Vec<u8>) {
 pub(super) fn decode_expression(reader: &mut Reader<'_>) -> Result<Expression, DecodeError> {
     let start = reader.offset();
     let expression = Expression::decode(reader.bytes()?);
-    expression.map_err(|error| DecodeError {
+    let expression = expression.map_err(|error| DecodeError {
         what: error.what,
         offset: start,
-    })
+    })?;
+    reader.check_json(|| expression.reads(Variable::Json))?;
+    Ok(expression)
 }
 
 pub(super) fn decode_value(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Value, CommandError> {

@@ -87,8 +87,8 @@ fn decode_namespaces(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Vec<Names
     Ok(namespaces)
 }
 
-/// Appends the guard, then the inner request as the rest of the bytes.
-pub(super) fn encode_guarded(guard: &Guard, command: &Command, out: &mut Vec<u8>) {
+/// Appends the guard. The inner request follows it.
+pub(super) fn encode_guard(guard: &Guard, out: &mut Vec<u8>) {
     let Guard {
         policy_revision,
         expires_at,
@@ -109,7 +109,6 @@ pub(super) fn encode_guarded(guard: &Guard, command: &Command, out: &mut Vec<u8>
     if let Some(tenant) = tenant {
         writer::bytes(tenant, out);
     }
-    command.encode(out);
 }
 
 /// Decodes the guard after the request code. The remaining bytes are the inner request.

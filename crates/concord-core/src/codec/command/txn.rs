@@ -16,6 +16,7 @@ use super::condition::{decode_expression, decode_value, encode_value};
 use super::{CommandError, RETURN_PREVIOUS, bulk, decode_flags, previous_flag};
 use crate::codec::reader::Reader;
 use crate::codec::writer;
+use crate::expr::Variable;
 use crate::ids::{LeaseId, Revision};
 use crate::key::{InvalidKey, Key, KeyRange};
 use crate::limits::{KEY_BYTES_MAX, TXN_COMPARES_MAX, TXN_DEPTH_MAX, TXN_OPERATIONS_MAX, TXN_PARTS_MAX};
@@ -41,6 +42,13 @@ const TOUCH: u8 = 4;
 const NESTED: u8 = 5;
 
 impl Txn {
+    pub(super) fn reads_json(&self) -> bool {
+        let mut tests = self.compares.iter().map(|compare| &compare.test);
+        let mut operations = self.success.iter().chain(&self.failure);
+        tests.any(|test| matches!(test, Test::Predicate(expression) if expression.reads(Variable::Json)))
+            || operations.any(|operation| matches!(operation, Operation::Txn(nested) if nested.reads_json()))
+    }
+
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         writer::count(self.compares.len(), out);
         for Compare { keys, test } in &self.compares {

@@ -33,6 +33,7 @@ const UNIQUE_VIOLATION: u8 = 32;
 const INDEX_EXISTS: u8 = 33;
 const INDEX_NOT_FOUND: u8 = 34;
 const IDEMPOTENCY_CONFLICT: u8 = 17;
+const WRITE_FORGOTTEN: u8 = 18;
 const SUBSCRIPTION_EXISTS: u8 = 48;
 const SUBSCRIPTION_NOT_FOUND: u8 = 49;
 const POLICY_CHANGED: u8 = 56;
@@ -111,6 +112,7 @@ impl Rejection {
                 out.push(RATE_LIMITED);
                 writer::number(*retry_after_ms, out);
             }
+            Self::WriteForgotten => out.push(WRITE_FORGOTTEN),
             Self::NamespaceEmptying => out.push(NAMESPACE_EMPTYING),
             Self::RestoreNotFound => out.push(RESTORE_NOT_FOUND),
             Self::PolicyChanged { policy_revision } => {
@@ -206,6 +208,7 @@ impl Rejection {
             RATE_LIMITED => Self::RateLimited {
                 retry_after_ms: reader.number()?,
             },
+            WRITE_FORGOTTEN => Self::WriteForgotten,
             NAMESPACE_EMPTYING => Self::NamespaceEmptying,
             RESTORE_NOT_FOUND => Self::RestoreNotFound,
             LEASE_EXISTS => Self::LeaseExists {

@@ -17,7 +17,7 @@ use crate::key::{check_key, namespace_of};
 use crate::lease::{LeaseCell, attached, counted, decode_lease_key};
 use crate::limits::{
     COMPACTION_MARKS_MAX, INDEXES_MAX, NAMESPACES_MAX, POLICY_BYTES_MAX, POLICY_KEY_BYTES_MAX,
-    POLICY_RECORD_BYTES_MAX, POLICY_RECORDS_MAX, SUBSCRIPTIONS_MAX,
+    POLICY_RECORD_BYTES_MAX, POLICY_RECORDS_MAX, SUBSCRIPTIONS_MAX, WRITE_ID_BYTES_MAX,
 };
 use crate::machine::Restorer;
 use crate::mutants::mutant;
@@ -28,8 +28,8 @@ use crate::restore::Staged;
 use crate::settings::{Settings, StoreLimit};
 use crate::state::{Mark, State, change};
 use crate::store::{
-    ExpiryQueue, IdempotencyTable, SessionHeader, SessionTable, Staging, Store, add_usage, decode_replies,
-    derive_entries, session_key_parts,
+    ExpiryQueue, IdempotencyTable, SessionHeader, SessionTable, Staging, Store, add_usage, check_write_id,
+    decode_replies, derive_entries, session_key_parts,
 };
 use crate::subscription::{SubscriptionCell, SubscriptionName};
 use crate::tree::Tree;
@@ -236,6 +236,7 @@ impl StoreRestorer {
                     Section::Policy => self.policy(key, cell),
                     Section::Namespaces => self.namespace(key, cell),
                     Section::Staged => self.staged(key, cell),
+                    Section::WriteIds => self.write_id(key, cell),
                 };
                 taken.map_err(|error| DecodeError {
                     what: error.what,
@@ -452,6 +453,16 @@ impl StoreRestorer {
         Reply::decode(&Bytes::copy_from_slice(remembered.reply))?;
         self.idempotency.insert(remembered.at, name, cell);
         self.state.idempotency.set(name, cell);
+        Ok(())
+    }
+
+    fn write_id(&mut self, name: &[u8], cell: &[u8]) -> Result<(), DecodeError> {
+        check_write_id(name, cell, self.state.applied.get())?;
+        self.state.write_ids.append(name, cell);
+        let is_bounded = length(self.state.write_ids.bytes()) <= WRITE_ID_BYTES_MAX;
+        if !is_bounded || self.state.version.version < MachineVersion::FOURTH {
+            return Err(malformed("more write ids than the machine version allows"));
+        }
         Ok(())
     }
 

@@ -5,12 +5,13 @@ use std::fmt;
 use bytes::Bytes;
 use concord_core::IdempotencyKey;
 use concord_core::command::Command;
-use concord_core::options::{CompressionMode, ReadPlan};
+use concord_core::options::{CompressionMode, ReadConsistency, ReadPlan};
 use concord_core::reply::Rejection;
+use concord_core::request::Request;
 use concord_core::wire::{DecodeError, Input, Wire};
-use concord_node::LocalNode;
+use concord_node::{LocalNode, room};
 use concord_query::watch::{Filter, WatchBatch};
-use futures::stream::{BoxStream, StreamExt as _};
+use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 
 use super::Local;
 use crate::concord::call::{self, Kind, WATCH, WRITE};
@@ -64,11 +65,15 @@ impl Local {
     }
 
     async fn serve_write(&self, mut input: Input<'_>) -> Result<Bytes, Error> {
-        let (packing, command) = <(CompressionMode, Bytes)>::read(&mut input).map_err(malformed)?;
+        let (packing, request) = <(CompressionMode, Bytes)>::read(&mut input).map_err(malformed)?;
         input.end().map_err(malformed)?;
-        let mut command = Command::decode(&command).map_err(Rejection::from)?;
-        check_command(&mut command)?;
-        let reply = self.perform(command, packing, self.request_timeout()).await?;
+        // Decoding checks keys, values, expressions and counts, as apply does.
+        let mut request = Request::decode(&request).map_err(Rejection::from)?;
+        check_request(&mut request)?;
+        let reply = self
+            .service()
+            .perform(self.caller(), request, packing, self.request_timeout())
+            .await?;
         Ok(reply.to_wire())
     }
 
@@ -85,42 +90,47 @@ impl Local {
         let watcher = self.watch(plan, request).await?;
         Ok(Answered {
             first: watcher.start().to_wire(),
-            more: Some(watcher.map(move |batch| self.encode(&batch?)).boxed()),
+            more: Some(
+                watcher
+                    .map(move |batch| self.confirm(batch?, plan.consistency))
+                    .and_then(encode)
+                    .boxed(),
+            ),
         })
     }
 
     /// A node that is cut off from its cluster must not confirm an idle watch: the handle then continues elsewhere.
-    fn encode(&self, batch: &WatchBatch) -> Result<Bytes, Error> {
+    fn confirm(&self, batch: WatchBatch, consistency: ReadConsistency) -> Result<WatchBatch, Error> {
         if batch.events.is_empty()
+            && consistency != ReadConsistency::Eventual
             && let Some(reason) = self.readiness().reason()
         {
             return Err(Error::new(ErrorKind::NotReady, reason));
         }
-        Ok(batch.to_wire())
+        Ok(batch)
     }
 }
 
+/// Encodes a batch within the node's budget for answers.
+async fn encode(batch: WatchBatch) -> Result<Bytes, Error> {
+    Ok(match room::seat(batch.size_bytes()).await {
+        Some(seat) => seat.hold(batch.to_wire()),
+        None => batch.to_wire(),
+    })
+}
+
 /// Rejects what only a node may propose, and values that a node has not compressed itself.
-fn check_command(command: &mut Command) -> Result<(), Error> {
+fn check_request(request: &mut Request) -> Result<(), Error> {
     let mut is_packed = false;
-    command.each_value(&mut |value| is_packed |= value.is_packed());
-    let inner = if let Command::Idempotent { command, .. } = &*command {
-        command
-    } else {
-        &*command
-    };
-    if let Command::CreateSubscription { filter, .. } = inner {
+    request
+        .command
+        .each_value(&mut |value| is_packed |= value.is_packed());
+    if let Command::CreateSubscription { filter, .. } = &request.command {
         let filter = Filter::from_bytes(filter).map_err(|error| Error::invalid_request(error.to_string()))?;
         check_filter(&filter)?;
     }
-    let is_internal = matches!(
-        inner,
-        Command::Guarded { .. }
-            | Command::Idempotent { .. }
-            | Command::EditPolicy(_)
-            | Command::Restore { .. }
-    );
-    if is_internal || is_packed {
+    if request.command.facts().is_internal || request.guard.is_some() || request.trace.is_some() || is_packed
+    {
         return Err(Error::invalid_request(
             "the call contains a command that only a node can make",
         ));

@@ -24,6 +24,8 @@ pub(in crate::concord) enum Step {
     Limit(usize),
     Select(String, String),
     MaxScanned(u64),
+    /// A name and the text of its constant.
+    Bind(String, String),
 }
 
 concord_core::wire_enums! {
@@ -42,12 +44,18 @@ concord_core::wire_enums! {
         11 Limit(limit),
         12 Select(name, expression),
         13 MaxScanned(limit),
+        14 Bind(name, constant),
     }
 }
 
 /// Returns the query, or the error of the first invalid step.
 pub(in crate::concord) fn compile(steps: &[Step]) -> Result<Query, Error> {
     let mut query = Query::all(limits::SCAN_PAGE_DEFAULT);
+    for step in steps {
+        if let Step::Bind(name, constant) = step {
+            query.parameters().bind(name, constant)?;
+        }
+    }
     for step in steps {
         match step {
             Step::Prefix(prefix) => query.prefix(prefix),
@@ -64,7 +72,9 @@ pub(in crate::concord) fn compile(steps: &[Step]) -> Result<Query, Error> {
             Step::Limit(limit) => query.limit(*limit),
             Step::Select(name, expression) => query.select(name, expression)?,
             Step::MaxScanned(limit) => query.max_scanned(*limit),
+            Step::Bind(..) => {}
         }
     }
+    std::mem::take(query.parameters()).finish()?;
     Ok(query)
 }

@@ -5,7 +5,6 @@ use std::convert::Infallible;
 use axum::body::{Body, Bytes};
 use axum::http::HeaderMap;
 use concord_api::ChangesBody;
-use concord_core::Record;
 use concord_query::watch::{Position, WatchBatch};
 use concord_raft::ReadConsistency;
 use futures::{Stream, stream};
@@ -82,7 +81,7 @@ fn events(streaming: Streaming) -> impl Stream<Item = Result<Bytes, Infallible>>
                 Some(error) => streaming.fail(&error),
                 None => progress(batch.position),
             },
-            Ok(batch) => match room::seat(size_bytes(&batch)).await {
+            Ok(batch) => match room::seat(batch.size_bytes()).await {
                 Some(seat) => seat.hold(changes(&batch)),
                 None => changes(&batch),
             },
@@ -112,16 +111,6 @@ impl Streaming {
 fn progress(position: Position) -> Bytes {
     let revision = Position::before(position.next_revision()).revision().get();
     written("progress", position, &ProgressBody { revision })
-}
-
-/// Estimates the size of a batch as text.
-pub(super) fn size_bytes(batch: &WatchBatch) -> usize {
-    let of_value = |record: &Option<Record>| record.as_ref().map_or(0, |record| record.value.bytes().len());
-    let sizes = batch
-        .events
-        .iter()
-        .map(|event| event.key.as_bytes().len() + of_value(&event.record) + of_value(&event.previous));
-    sizes.fold(0, usize::saturating_add)
 }
 
 fn changes(batch: &WatchBatch) -> Bytes {

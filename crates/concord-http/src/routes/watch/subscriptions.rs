@@ -6,6 +6,7 @@ use axum::http::request::Parts;
 use concord_api::{ChangesBody, ReadParams, WatchParams};
 use concord_core::ids::Revision;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use super::events::streamed;
@@ -68,6 +69,9 @@ pub(crate) struct CreateSubscriptionBody {
     /// Only changes for which this expression is true. It is evaluated for the record that was written or removed.
     #[serde(default, rename = "where")]
     only_where: Option<String>,
+    /// Values for names in `where`.
+    #[schema(value_type = Option<concord_api::ParamsBody>)]
+    params: Option<Box<RawValue>>,
     /// Start at this revision (included). Without it, only new changes are delivered.
     #[serde(default)]
     from_revision: Option<u64>,
@@ -115,6 +119,7 @@ pub(crate) async fn create(
         pattern: body.pattern,
         events: body.events,
         only_where: body.only_where,
+        params: body.params.map(|params| params.get().to_owned()),
         ..WatchParams::default()
     };
     let mut watch = watching(app.concord.watch(), &params)?;

@@ -1,0 +1,118 @@
+//! The byte form of a [`Request`]: each part of the envelope is a head in front of the rest.
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::{
+    CommandError, EDIT_POLICY, FOURTH, GUARDED, IDEMPOTENT, KEEP_LIFETIME, RESTORE_ABORT, RESTORE_BEGIN,
+    VERSION, WRITE_ID, decode_flags, policy, trace,
+};
+use crate::codec::reader::Reader;
+use crate::codec::writer;
+use crate::command::Command;
+use crate::idempotency::IdempotencyKey;
+use crate::ids::LogIndex;
+use crate::policy::Guard;
+use crate::request::{Idempotency, Request, WriteId, can_keep_lifetime};
+use crate::version::MachineVersion;
+
+impl Request {
+    /// Encodes the request for the log.
+    #[must_use]
+    pub fn to_bytes(&self) -> Bytes {
+        const HEAD_BYTES: usize = 64;
+        let heads = usize::from(self.guard.is_some()) + usize::from(self.idempotency.is_some());
+        let mut out = Vec::with_capacity(heads * HEAD_BYTES + self.command.bytes_expected());
+        if let Some(context) = self.trace {
+            trace::encode_head(context, &mut out);
+        }
+        if let Some(guard) = &self.guard {
+            policy::encode_guard(guard, &mut out);
+        }
+        match &self.idempotency {
+            None => {}
+            Some(Idempotency::Key(key)) => encode_key(key, &mut out),
+            Some(Idempotency::Id(id)) => {
+                out.extend_from_slice(&[FOURTH, WRITE_ID]);
+                writer::number(id.position.get(), &mut out);
+                out.extend_from_slice(&id.random);
+            }
+        }
+        if self.keeps_lifetime {
+            out.extend_from_slice(&[FOURTH, KEEP_LIFETIME]);
+        }
+        self.command.encode(&mut out);
+        Bytes::from(out)
+    }
+
+    /// Decodes a request. Its keys and values are slices of `bytes`.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Command::decode`].
+    pub fn decode(bytes: &Bytes) -> Result<Self, CommandError> {
+        let (trace, rest) = trace::take_off(bytes)?.unzip();
+        let bytes = rest.as_ref().unwrap_or(bytes);
+        let (guard, rest) = Guard::take_off(bytes)?.unzip();
+        let inner = Self::decode_inner(rest.as_ref().unwrap_or(bytes), MachineVersion::NEWEST)?;
+        Ok(Self {
+            trace,
+            guard,
+            ..inner
+        })
+    }
+
+    /// Decodes the bytes after the guard like a program whose newest machine version is `machine` (I24).
+    pub(crate) fn decode_inner(bytes: &Bytes, machine: MachineVersion) -> Result<Self, CommandError> {
+        let is_fourth = machine >= MachineVersion::FOURTH;
+        let mut reader = Reader::new(bytes);
+        let (idempotency, rest) = match reader.array() {
+            Ok([VERSION, IDEMPOTENT]) => {
+                let key = decode_key(&mut reader, bytes)?;
+                (Some(Idempotency::Key(key)), named(&mut reader)?)
+            }
+            Ok([FOURTH, WRITE_ID]) if is_fourth => {
+                let (position, random) = (LogIndex::new(reader.number()?), reader.array()?);
+                (
+                    Some(Idempotency::Id(WriteId { position, random })),
+                    named(&mut reader)?,
+                )
+            }
+            Ok(_) | Err(_) => (None, bytes.as_ref()),
+        };
+        let put = rest.strip_prefix(&[FOURTH, KEEP_LIFETIME]).filter(|_| is_fourth);
+        let command = Command::decode_at(&bytes.slice_ref(put.unwrap_or(rest)), machine)?;
+        if put.is_some() && !can_keep_lifetime(&command) {
+            return Err(reader.error("only a put without a lifetime can keep one").into());
+        }
+        Ok(Self {
+            trace: None,
+            guard: None,
+            idempotency,
+            keeps_lifetime: put.is_some(),
+            command,
+        })
+    }
+}
+
+pub(super) fn encode_key(key: &IdempotencyKey, out: &mut Vec<u8>) {
+    out.extend_from_slice(&[VERSION, IDEMPOTENT, 0]);
+    writer::bytes(key.as_bytes(), out);
+}
+
+pub(super) fn decode_key(reader: &mut Reader<'_>, whole: &Bytes) -> Result<IdempotencyKey, CommandError> {
+    decode_flags(reader, 0)?;
+    Ok(IdempotencyKey::new(reader.shared(whole)?)?)
+}
+
+/// Returns the request after an idempotency key or a write id.
+pub(super) fn named<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], CommandError> {
+    let request = reader.rest();
+    // A guard is always outermost. A policy change states its expected revision, and its rejection must not
+    // be remembered. The steps of a restore have ids and numbers of their own.
+    if let Some(&(IDEMPOTENT | GUARDED | EDIT_POLICY | RESTORE_BEGIN..=RESTORE_ABORT)) = request.get(1) {
+        return Err(reader.error("request without an idempotency key").into());
+    }
+    Ok(request)
+}

@@ -1,0 +1,105 @@
+//! A command in its envelope: everything that the log keeps of one request.
+//!
+//! ```text
+//!   trace context │ guard │ idempotency key or write id │ keeps the lifetime │ command
+//! ```
+//!
+//! Every part but the command is optional. [`Command::Guarded`] and [`Command::Idempotent`] are another way to write
+//! two of the parts, with the same bytes. `From<Command>` converts them.
+
+use crate::command::{Command, Lifetime};
+use crate::idempotency::IdempotencyKey;
+use crate::ids::LogIndex;
+use crate::policy::Guard;
+use crate::reply::{InvalidRequestReason, Rejection};
+use crate::trace::TraceContext;
+
+/// A command with the parts that say for whom and how often it applies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Request {
+    /// The trace that the request belongs to. It does not affect the result.
+    pub trace: Option<TraceContext>,
+    /// The principal, and the policy by which the request was authorized. Only a node sets it.
+    pub guard: Option<Guard>,
+    /// What lets the store recognize a retry.
+    pub idempotency: Option<Idempotency>,
+    /// Whether the key keeps its deadline or lease. Only for a put with [`Lifetime::Forever`], from machine version 4.
+    pub keeps_lifetime: bool,
+    /// What to do.
+    pub command: Command,
+}
+
+/// What lets the store recognize a retry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Idempotency {
+    /// A key that the caller chose. After the store has forgotten the key, a retry applies again.
+    Key(IdempotencyKey),
+    /// An id that a remote handle chose. A retry never applies again. From machine version 4.
+    Id(WriteId),
+}
+
+/// The identity of one write of a remote handle, the same in all attempts.
+///
+/// The store forgets ids in the order of their positions, and rejects every unknown id at or before the last position
+/// that it has forgotten. An old position can therefore cause [`Rejection::WriteForgotten`], but never a second write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WriteId {
+    /// An entry that was applied shortly before the first attempt.
+    pub position: LogIndex,
+    /// Random bytes.
+    pub random: [u8; 16],
+}
+
+impl From<Command> for Request {
+    #[inline]
+    fn from(mut command: Command) -> Self {
+        let (mut outer, mut idempotency) = (None, None);
+        if let Command::Guarded {
+            guard,
+            command: inner,
+        } = command
+        {
+            (outer, command) = (Some(guard), *inner);
+        }
+        if let Command::Idempotent { key, command: inner } = command {
+            (idempotency, command) = (Some(Idempotency::Key(key)), *inner);
+        }
+        Self {
+            trace: None,
+            guard: outer,
+            idempotency,
+            keeps_lifetime: false,
+            command,
+        }
+    }
+}
+
+impl Request {
+    /// Checks that the parts fit together, and then the command: see [`Command::check`].
+    ///
+    /// # Errors
+    ///
+    /// The rejection that apply would return under this limit on values.
+    pub fn check(&self, value_bytes_max: u64) -> Result<(), Rejection> {
+        let command = &self.command;
+        if matches!(command, Command::Guarded { .. } | Command::Idempotent { .. })
+            || self.idempotency.is_some() && command.facts().is_internal
+            || self.keeps_lifetime && !can_keep_lifetime(command)
+        {
+            let reason = InvalidRequestReason::Malformed;
+            return Err(Rejection::InvalidRequest { reason });
+        }
+        command.check(value_bytes_max)
+    }
+}
+
+pub(crate) const fn can_keep_lifetime(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Put {
+            lifetime: Lifetime::Forever,
+            ..
+        }
+    )
+}
