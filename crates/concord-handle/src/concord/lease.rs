@@ -6,6 +6,7 @@ use std::time::Duration;
 use concord_core::command::Command;
 use concord_core::ids::{LeaseId, Millis, Revision, Timestamp};
 use concord_core::key::Key;
+use concord_core::mutant;
 use concord_core::reply::Reply;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -368,7 +369,10 @@ struct Renewal {
 
 impl Renewal {
     /// The holder relies on the lease for a little less than its time to live, because clocks differ.
-    fn new(lease: Leased, asked: Instant) -> Self {
+    fn new(lease: Leased, mut asked: Instant) -> Self {
+        if mutant!("holder-trusts-its-lease-too-long") {
+            asked += lease.ttl;
+        }
         Self {
             until: Some(asked + (lease.ttl - lease.ttl / limits::LEASE_MARGIN)),
             last: Ok(lease),

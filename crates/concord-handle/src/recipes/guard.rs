@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
+use concord_core::mutant;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
 use super::claim::Claim;
@@ -112,6 +113,9 @@ impl Guard {
     /// # }
     /// ```
     pub fn txn(&self) -> Write<'_, Transaction> {
+        if mutant!("holder-writes-without-its-token") {
+            return self.concord().txn();
+        }
         self.concord().txn().fenced(self.fence())
     }
 

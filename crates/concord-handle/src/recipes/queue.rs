@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use concord_core::ids::Revision;
 use concord_core::key::Key;
+use concord_core::mutant;
 
 use super::line::ends;
 use crate::concord::Concord;
@@ -75,6 +76,7 @@ where
             }
         };
         since = match moved.await {
+            Ok(moved) if mutant!("waiter-does-not-look-again") => return Ok(Some(moved)),
             Ok(moved) => moved,
             Err(error) if error.kind() == ErrorKind::Compacted => {
                 error.compact_revision().unwrap_or(revision)
