@@ -29,6 +29,7 @@ mod call;
 mod cluster;
 mod condition;
 mod convert;
+mod ensure_index;
 mod index;
 mod lease;
 #[cfg(feature = "embedded")]
@@ -58,6 +59,7 @@ pub use self::condition::predicate;
 pub use self::condition::{Conditional, Only};
 pub use self::convert::IntoValue;
 pub use self::convert::ttl_millis;
+pub use self::ensure_index::EnsureIndex;
 pub use self::index::{
     CreateIndex, DropIndex, GetIndex, IndexValue, ListIndexes, Lookup, LookupPage, Reindex,
 };

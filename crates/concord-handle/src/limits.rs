@@ -50,3 +50,27 @@ pub const REMOTE_WATCH_SILENCE_MAX: Duration = Duration::from_secs(7);
 
 /// The pause before a remote watch tries all nodes again.
 pub const REMOTE_WATCH_PAUSE: Duration = Duration::from_millis(200);
+
+/// The longest pause of `Table::update` after a conflict.
+pub const UPDATE_PAUSE_MAX: Duration = Duration::from_millis(64);
+
+/// How often `ensure_index` reads the progress of an index.
+pub const INDEX_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The default limit of a mirror's size: its keys and values, and [`MIRROR_RECORD_BYTES`] for each record.
+pub const MIRROR_BYTES_DEFAULT: usize = 64 << 20;
+
+/// What a record counts against the limit of a mirror, besides its key and value.
+pub const MIRROR_RECORD_BYTES: usize = 256;
+
+/// How often a mirror without changes learns the revision of its node.
+pub const MIRROR_PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How often a mirror compares its revision with that of the leader, and the timeout of that read.
+pub const MIRROR_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The pause before a mirror reads its prefix again.
+pub const MIRROR_RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// How long `Concord::from_env` waits for an embedded node to become ready.
+pub const SETUP_READY_TIMEOUT: Duration = Duration::from_secs(60);
