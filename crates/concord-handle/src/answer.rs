@@ -15,7 +15,7 @@ use concord_core::value::{StoredRef, StoredValue, Value, ValueFormat};
 use serde::de::DeserializeOwned;
 
 use crate::error::Error;
-use concord_value::read_document;
+use concord_value::{read_document, read_text};
 
 /// The answer to a read, with its revision. Dereferences to the data.
 #[derive(Clone, Debug)]
@@ -210,6 +210,16 @@ impl Entry {
     /// `invalid_value` if the value is not a document or does not fit `T`.
     pub fn to_doc<T: DeserializeOwned>(&self) -> Result<T, Error> {
         Ok(read_document(self.format(), self.document())?)
+    }
+
+    /// Returns a document or text as a `T`: see [`ToDoc::parse`](crate::ToDoc::parse).
+    ///
+    /// # Errors
+    ///
+    /// `invalid_value`, with the field, if the value is binary or does not fit `T`.
+    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        self.text()
+            .map_or_else(|| self.to_doc(), |text| Ok(read_text(text)?))
     }
 
     /// Returns a copy of the value.

@@ -1,7 +1,8 @@
 //! Conversion of Rust types to values.
 
 use bytes::Bytes;
-use concord_core::document::Document;
+use concord_core::document::{Document, Finite};
+use concord_core::key::Key;
 use concord_core::value::{InvalidValue, Value};
 
 use crate::json::document_from_value;
@@ -16,13 +17,19 @@ impl UnfitValue {
     pub fn new(reason: impl Into<String>) -> Self {
         Self(reason.into())
     }
+
+    /// Puts the key of the value in front of the reason.
+    #[must_use]
+    pub fn of_key(self, key: &Key) -> Self {
+        Self(format!("{key}: {self}"))
+    }
 }
 
-/// A type that can be stored as a value: text, bytes, documents, JSON values and integers. The last two become
+/// A type that can be stored as a value: text, bytes, documents, JSON values, numbers and bools. The last three become
 /// documents. For the program's own types, use [`crate::Doc`].
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be stored as it is",
-    label = "neither text, bytes, a whole number, a `Document` nor a `serde_json::Value`",
+    label = "neither text, bytes, a number, a bool, a `Document` nor a `serde_json::Value`",
     note = "to store anything that serde can write, use `Doc(&value)`, or `put_doc(key, &value)` instead of `put`"
 )]
 pub trait IntoValue {
@@ -102,21 +109,35 @@ impl IntoValue for serde_json::Value {
     }
 }
 
-impl IntoValue for i64 {
+macro_rules! integers {
+    ($wide:ty: $($integer:ty),+) => {$(
+        impl IntoValue for $integer {
+            fn into_value(self) -> Result<Value, UnfitValue> {
+                let wide: Result<$wide, _> = self.try_into();
+                Document::integer(wide.map_err(|_| UnfitValue::new("integer has more than 64 bits"))?).into_value()
+            }
+        }
+    )+};
+}
+integers!(i64: i8, i16, i32, i64, isize);
+integers!(u64: u8, u16, u32, u64, usize);
+
+impl IntoValue for bool {
     fn into_value(self) -> Result<Value, UnfitValue> {
-        Document::integer(self).into_value()
+        Document::Bool(self).into_value()
     }
 }
 
-impl IntoValue for u64 {
+impl IntoValue for f64 {
     fn into_value(self) -> Result<Value, UnfitValue> {
-        Document::integer(self).into_value()
+        let finite = Finite::new(self).ok_or_else(|| UnfitValue::new("a float must be finite"))?;
+        Document::Float(finite).into_value()
     }
 }
 
-impl IntoValue for i32 {
+impl IntoValue for f32 {
     fn into_value(self) -> Result<Value, UnfitValue> {
-        i64::from(self).into_value()
+        f64::from(self).into_value()
     }
 }
 

@@ -20,7 +20,7 @@ use concord_core::document::Document;
 use concord_core::record::Record;
 use concord_core::value::{Value, ValueFormat};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::convert::{IntoValue, UnfitValue};
 use crate::json::document_to_json;
@@ -46,17 +46,34 @@ pub trait ToDoc: sealed::Sealed {
     ///
     /// If the value is not a document, or does not match `T`.
     fn to_doc<T: DeserializeOwned>(&self) -> Result<T, UnfitValue>;
+
+    /// Returns a document or text as a `T`. Text is read as JSON, and if that does not fit, as a string. So the text
+    /// `5` gives the number 5 or the string "5".
+    ///
+    /// # Errors
+    ///
+    /// If the value is binary, or does not match `T`. The error names the field, and the key of a record:
+    /// `job:2: inner.n: expected u32`.
+    fn parse<T: DeserializeOwned>(&self) -> Result<T, UnfitValue>;
 }
 
 impl ToDoc for Value {
     fn to_doc<T: DeserializeOwned>(&self) -> Result<T, UnfitValue> {
         read_document(self.format(), self.to_document())
     }
+
+    fn parse<T: DeserializeOwned>(&self) -> Result<T, UnfitValue> {
+        self.as_text().map_or_else(|| self.to_doc(), read_text)
+    }
 }
 
 impl ToDoc for Record {
     fn to_doc<T: DeserializeOwned>(&self) -> Result<T, UnfitValue> {
-        self.value.to_doc()
+        self.value.to_doc().map_err(|error| error.of_key(&self.key))
+    }
+
+    fn parse<T: DeserializeOwned>(&self) -> Result<T, UnfitValue> {
+        self.value.parse().map_err(|error| error.of_key(&self.key))
     }
 }
 
@@ -78,11 +95,48 @@ pub fn read_document<T: DeserializeOwned>(
 ) -> Result<T, UnfitValue> {
     let document =
         document.ok_or_else(|| invalid(format_args!("the value is not a document but {format}")))?;
-    serde_json::from_str(&document_to_json(&document)).map_err(|error| {
-        invalid(format_args!(
-            "the document does not fit the requested type: {error}"
-        ))
+    let json = document_to_json(&document);
+    serde_json::from_str(&json).map_err(|error| misfit::<T>(&json, &error))
+}
+
+/// Converts text to a `T`: see [`ToDoc::parse`].
+///
+/// # Errors
+///
+/// If the text matches `T` neither as JSON nor as a string.
+pub fn read_text<T: DeserializeOwned>(text: &str) -> Result<T, UnfitValue> {
+    serde_json::from_str(text).or_else(|as_json| {
+        serde_json::from_value(text.into()).map_err(|as_string| {
+            match serde_json::from_str::<IgnoredAny>(text) {
+                Ok(_) => misfit::<T>(text, &as_json),
+                Err(syntax) if text.trim_start().starts_with(['{', '[']) => {
+                    invalid(format_args!("the text is not valid JSON: {syntax}"))
+                }
+                Err(_) => invalid(expectation(&as_string)),
+            }
+        })
     })
+}
+
+/// Names the field at which `json` does not fit. It reads the text again, so that a successful read tracks no path.
+fn misfit<T: DeserializeOwned>(json: &str, error: &serde_json::Error) -> UnfitValue {
+    let again = serde_path_to_error::deserialize::<_, T>(&mut serde_json::Deserializer::from_str(json));
+    match again.err().filter(|found| found.path().iter().next().is_some()) {
+        Some(found) => invalid(format_args!("{}: {}", found.path(), expectation(error))),
+        None => invalid(expectation(error)),
+    }
+}
+
+/// Returns the message without its position, which a document does not have, and without the value that was found,
+/// which may be secret or large.
+fn expectation(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    let position = format!(" at line {} column {}", error.line(), error.column());
+    let text = text.strip_suffix(&position).unwrap_or(&text);
+    match text.rsplit_once(", expected ") {
+        Some((found, expected)) if !found.starts_with("unknown field") => format!("expected {expected}"),
+        _ => text.to_owned(),
+    }
 }
 
 fn invalid(reason: impl std::fmt::Display) -> UnfitValue {
@@ -107,9 +161,75 @@ mod tests {
         let text = Value::text("a").to_doc::<String>().unwrap_err();
         assert!(text.to_string().contains("not a document but text"), "{text}");
         let shape = Doc("a").into_value().unwrap().to_doc::<u64>().unwrap_err();
-        assert!(
-            shape.to_string().contains("does not fit the requested type"),
-            "{shape}"
+        assert_eq!(shape.to_string(), "expected u64");
+    }
+
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Job {
+        inner: Vec<Inner>,
+    }
+
+    #[derive(Debug, PartialEq, serde::Deserialize)]
+    struct Inner {
+        n: u32,
+    }
+
+    #[test]
+    fn text_is_read_as_json_or_else_as_a_string() {
+        assert_eq!(Value::text("5\n").parse(), Ok(5_u32));
+        for (text, string) in [
+            ("5", "5"),
+            ("alice", "alice"),
+            ("\"a\"", "a"),
+            ("{", "{"),
+            ("", ""),
+        ] {
+            assert_eq!(Value::text(text).parse(), Ok(string.to_owned()));
+        }
+        assert_eq!(Value::text(r#"{"n": 1}"#).parse(), Ok(Inner { n: 1 }));
+        assert_eq!(Doc([1]).into_value().unwrap().parse(), Ok(Inner { n: 1 }));
+    }
+
+    #[test]
+    fn an_error_names_the_field_and_not_the_value() {
+        let reason = |value: Value| value.parse::<Job>().unwrap_err().to_string();
+        for (json, expected) in [
+            (
+                r#"{"inner": [{"n": "secret, expected x"}]}"#,
+                "inner[0].n: expected u32",
+            ),
+            (r#"{"inner": [{"n": -1}]}"#, "inner[0].n: expected u32"),
+            (r#"{"inner": [{}]}"#, "inner[0]: missing field `n`"),
+            ("true", "expected struct Job"),
+        ] {
+            assert_eq!(reason(Value::text(json)), expected);
+            assert_eq!(
+                reason(crate::document_from_json(json).unwrap().into_value().unwrap()),
+                expected
+            );
+        }
+        assert_eq!(reason(Value::text("secret")), "expected struct Job");
+        assert!(reason(Value::text("{\"inner")).starts_with("the text is not valid JSON: "));
+        assert_eq!(
+            reason(Value::binary(vec![1])),
+            "the value is not a document but binary"
         );
+    }
+
+    #[test]
+    fn numbers_and_bools_are_documents() {
+        fn same<T: IntoValue + DeserializeOwned + Copy + PartialEq + std::fmt::Debug>(value: T) {
+            assert_eq!(value.into_value().unwrap().to_doc(), Ok(value));
+        }
+        same(u32::MAX);
+        same(usize::MAX);
+        same(i8::MIN);
+        same(true);
+        same(0.1_f32);
+        // Literals without a type.
+        same(5);
+        same(0.1);
+        assert_eq!(5_u8.into_value(), 5_i64.into_value());
+        assert!(f64::NAN.into_value().is_err());
     }
 }

@@ -11,6 +11,7 @@ use concord_core::limits;
 use concord_core::options::ReadConsistency;
 use concord_core::settings::Settings;
 use concord_core::view::{Direction, HistoryRequest, Version};
+use concord_value::read_document;
 use serde::de::DeserializeOwned;
 
 use super::operation::Operation;
@@ -43,7 +44,7 @@ impl Concord {
     /// Reads a key whose value is a document, as a `T`.
     ///
     /// Errors and consistency are those of [`Concord::get`], with `invalid_value` if the value is not a document or
-    /// does not fit `T`.
+    /// does not fit `T`. The error names the key and the field. [`Entry::parse`] also reads text.
     ///
     /// ```
     /// # #[tokio::main]
@@ -217,8 +218,11 @@ impl<'a, T: DeserializeOwned + Send + 'a> IntoFuture for GetDoc<'a, T> {
 
     fn into_future(self) -> Self::IntoFuture {
         Operation::waiting(async move {
+            let key = key_of(&self.get.key)?;
             let found = self.get.await?;
-            let document = found.data.as_ref().map(Entry::to_doc).transpose()?;
+            let read = |entry: &Entry| read_document(entry.format(), entry.document());
+            let document = found.data.as_ref().map(read).transpose();
+            let document = document.map_err(|error| error.of_key(&key))?;
             Ok(Answer::new(document, found.revision, found.now))
         })
     }
