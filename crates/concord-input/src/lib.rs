@@ -9,3 +9,4 @@ pub mod text;
 pub mod path;
 pub mod secret;
 pub mod value;
+pub mod variable;

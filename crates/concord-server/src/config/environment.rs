@@ -1,9 +1,9 @@
 //! Decides which `CONCORD_*` variables are settings.
 
-use super::settings;
+pub(super) use concord_input::variable::PREFIX;
+use concord_input::variable::is_foreign;
 
-/// The prefix of the variables of all settings.
-pub(super) const PREFIX: &str = "CONCORD_";
+use super::settings;
 
 /// Variables that the command line reads itself.
 const CLIENT: [&str; 12] = [
@@ -20,10 +20,6 @@ const CLIENT: [&str; 12] = [
     "CLIENT_CERT",
     "CLIENT_KEY",
 ];
-
-/// Variables that `concord lock` and `concord election campaign` set for the commands that they run.
-const HELD: [&str; 2] = ["LOCK_", "ELECTION_"];
-const HELD_FACTS: [&str; 4] = ["NAME", "KEY", "TOKEN", "LEASE"];
 
 /// The meaning of a variable for the configuration.
 #[derive(Debug, PartialEq, Eq)]
@@ -51,30 +47,11 @@ pub(super) fn classify(name: &str, value: &str) -> Variable {
     {
         return Variable::Setting(setting.key);
     }
-    if CLIENT.contains(&rest) || is_of_holder(rest) || is_service_link(rest, value) {
+    if CLIENT.contains(&rest) || is_foreign(name, value) {
         Variable::Foreign
     } else {
         Variable::Unknown
     }
-}
-
-fn is_of_holder(rest: &str) -> bool {
-    HELD.iter().any(|held| {
-        rest.strip_prefix(held)
-            .is_some_and(|fact| HELD_FACTS.contains(&fact))
-    })
-}
-
-/// Whether this is a variable that Kubernetes sets in every pod for a service called `concord` or `concord-...`. Such
-/// variables have the same prefix as settings (`CONCORD_SERVICE_HOST`, `CONCORD_PORT_4000_TCP_ADDR`). The value of
-/// `..._PORT` is a URL there, which distinguishes it from an unknown setting.
-fn is_service_link(rest: &str, value: &str) -> bool {
-    let is_protocol = |part: &str| matches!(part, "TCP" | "UDP" | "SCTP");
-    rest.ends_with("SERVICE_HOST")
-        || rest.ends_with("SERVICE_PORT")
-        || rest.contains("SERVICE_PORT_")
-        || (rest.ends_with("PORT") && value.contains("://"))
-        || (rest.split('_').any(|part| part == "PORT") && rest.split('_').any(is_protocol))
 }
 
 #[cfg(test)]
@@ -84,8 +61,8 @@ mod tests {
 
     #[test]
     fn variables_of_a_lock_or_an_election_are_no_settings() {
-        for held in HELD {
-            for fact in HELD_FACTS {
+        for held in ["LOCK_", "ELECTION_"] {
+            for fact in ["NAME", "KEY", "TOKEN", "LEASE"] {
                 let name = format!("{PREFIX}{held}{fact}");
                 assert_eq!(classify(&name, "x"), Variable::Foreign, "{name}");
             }
