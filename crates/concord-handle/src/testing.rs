@@ -26,10 +26,11 @@
 //! The data is in temporary directories, which are removed with the cluster. To start quickly, the nodes do not sync their
 //! files. The data survives [`Cluster::kill`], but not a power failure.
 
+mod time;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_core::ids::LeaseId;
 use futures::future::try_join_all;
 
 use crate::concord::Concord;
@@ -136,6 +137,10 @@ impl Cluster {
             disk: disk.clone(),
         };
         let node = Concord::from(concord_node::open_with(config.clone(), Arc::new(world)).await?);
+        if let Ok(node) = node.node() {
+            node.test_clock()
+                .get_or_init(|| (Arc::clone(&self.clock), number));
+        }
         if let (Some(peers), Some(address)) = (&mut config.peers, node.peer_address()) {
             self.network.add(number, &address);
             peers.listen = address;
@@ -243,12 +248,16 @@ impl Cluster {
     /// If the node does not open, or is not ready within 30 seconds.
     pub async fn restart(&mut self, number: usize) -> Result<(), StartError> {
         self.network.connect(number);
-        if let Some(member) = self.nodes.get_mut(number)
-            && member.node.is_none()
-        {
-            let node = Concord::open(member.config.clone()).await?;
+        let Some(Member {
+            config, node: None, ..
+        }) = self.nodes.get(number)
+        else {
+            return Ok(());
+        };
+        let started = self.open(number, config.clone()).await?;
+        if let (Some(node), Some(member)) = (&started.node, self.nodes.get_mut(number)) {
             node.wait_until_ready(PATIENCE).await?;
-            member.node = Some(node);
+            *member = started;
         }
         Ok(())
     }
@@ -282,35 +291,6 @@ impl Cluster {
                 self.network.connect(number);
             }
         }
-    }
-
-    /// Advances the clock of all nodes. Keys, leases and tokens with less remaining time expire. Returns when this has
-    /// happened on every node that the leader reaches and whose disk is not stalled.
-    ///
-    /// # Errors
-    ///
-    /// Those of a write, because the clock of a cluster advances with its log.
-    pub async fn advance(&self, time: Duration) -> Result<(), Error> {
-        let _skip = self.clock.advance(time);
-        let number = self.leader().await?;
-        let leader = self.node(number);
-        // Every entry of the log advances the clock. This lease does not exist, so nothing else changes.
-        match leader.lease_keep_alive(LeaseId::new(u64::MAX)).await {
-            Err(error) if error.kind() != ErrorKind::LeaseNotFound => return Err(error),
-            _ => {}
-        }
-        let entry = leader.status()?.applied_index;
-        let has_applied = |node: &Concord| node.status().is_ok_and(|status| status.applied_index >= entry);
-        let all_have = || {
-            let mut members = self.nodes.iter().enumerate();
-            let is_done = |(other, member): (usize, &Member)| {
-                let can_follow = self.network.are_connected(number, other) && !member.is_stalled();
-                !can_follow || member.node.as_ref().is_none_or(has_applied)
-            };
-            members.all(is_done).then_some(())
-        };
-        self.wait("the clock has not advanced on all nodes", all_have)
-            .await
     }
 
     /// Stops all nodes and removes their data.

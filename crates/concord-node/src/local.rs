@@ -55,6 +55,9 @@ struct Inner {
     request_timeout: Duration,
     /// The runtime of the node's tasks. The last handle can be dropped on any thread.
     runtime: Handle,
+    /// The clock of a test, and the number of this node in that test.
+    #[cfg(feature = "testing")]
+    test_clock: std::sync::OnceLock<(Arc<crate::testing::TestClock>, usize)>,
 }
 
 impl LocalNode {
@@ -64,6 +67,8 @@ impl LocalNode {
             running,
             request_timeout,
             runtime: Handle::current(),
+            #[cfg(feature = "testing")]
+            test_clock: std::sync::OnceLock::new(),
         }))
     }
 
@@ -130,6 +135,12 @@ impl LocalNode {
     /// Returns the tasks and listeners that run beside the node.
     pub fn running(&self) -> &Running {
         &self.inner.running
+    }
+
+    /// Returns the clock that a test has set for the holders of leases, and the number of this node in that test.
+    #[cfg(feature = "testing")]
+    pub fn test_clock(&self) -> &std::sync::OnceLock<(Arc<crate::testing::TestClock>, usize)> {
+        &self.inner.test_clock
     }
 
     /// Returns the default requirements of a read.

@@ -1,0 +1,181 @@
+//! Lets time pass in a cluster of a test, while the holders of leases continue to renew them.
+//!
+//! The clock moves from one renewal to the next. After the longest time to live, every lease that is left has a working
+//! holder. The rest of the time then passes in one step that does not count against leases.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use concord_core::ids::LeaseId;
+
+use super::{Cluster, Member};
+use crate::concord::Concord;
+use crate::error::{Error, ErrorKind};
+
+/// A gap between two entries that the cluster certainly takes for an outage.
+const OUTAGE: Duration = Duration::from_secs(10);
+
+impl Cluster {
+    /// Advances the clock of all nodes. Keys, leases and tokens with less remaining time expire. Returns when this has
+    /// happened on every node that the leader reaches and whose disk is not stalled.
+    ///
+    /// Holders on those nodes renew their leases meanwhile, so they keep their locks, leaderships and registrations.
+    /// A holder on another node notices its loss before the cluster ends its lease. Remote handles and the timers of
+    /// your program do not follow this clock.
+    ///
+    /// # Errors
+    ///
+    /// Those of a write, because the clock of a cluster advances with its log.
+    pub async fn advance(&self, time: Duration) -> Result<(), Error> {
+        let mut passed = Duration::ZERO;
+        let number = loop {
+            let (number, left) = (self.leader().await?, time - passed);
+            let leases = leases(self.node(number)).await?;
+            let is_proven = left > OUTAGE && leases.values().all(|ttl| *ttl < passed);
+            let (step, _skip) = match self.until_next_renewal(number, &leases).await? {
+                Some(_) if is_proven => {
+                    self.clock.advance_without_leases(left);
+                    (left, None)
+                }
+                next => {
+                    // The clock of the nodes counts whole milliseconds.
+                    let whole = |next: Duration| Duration::from_millis(1) + next - sub_millis(next);
+                    let step = next.map_or(left, whole).min(left);
+                    (step, Some(self.clock.advance(step)))
+                }
+            };
+            // Every entry of the log advances the clock. This lease does not exist, so nothing else changes.
+            match self.node(number).lease_keep_alive(LeaseId::new(u64::MAX)).await {
+                Err(error) if error.kind() != ErrorKind::LeaseNotFound => return Err(error),
+                _ => passed += step,
+            }
+            if passed == time {
+                break number;
+            }
+        };
+        let entry = self.node(number).status()?.applied_index;
+        let has_applied = |node: &Concord| node.status().is_ok_and(|status| status.applied_index >= entry);
+        let all_have = || {
+            let mut following = (0..self.nodes.len()).filter(|other| self.follows(number, *other));
+            following.all(|other| has_applied(self.node(other))).then_some(())
+        };
+        self.wait("the clock has not advanced on all nodes", all_have)
+            .await
+    }
+
+    /// Returns whether a node runs, and can apply the entries of this leader.
+    fn follows(&self, leader: usize, other: usize) -> bool {
+        let works = |member: &Member| member.node.is_some() && !member.is_stalled();
+        self.network.are_connected(leader, other) && self.nodes.get(other).is_some_and(works)
+    }
+
+    /// Waits for the renewals that are due. Returns the time until the next one, or `None` if no holder can renew.
+    async fn until_next_renewal(
+        &self,
+        leader: usize,
+        leases: &BTreeMap<LeaseId, Duration>,
+    ) -> Result<Option<Duration>, Error> {
+        // A fixed time: with many short leases, some renewal is always due.
+        let began = self.clock.holders_now();
+        let look = || {
+            let renewals = self.clock.renewals().lock();
+            let possible = renewals
+                .iter()
+                .filter(|(lease, (node, _))| leases.contains_key(lease) && self.follows(leader, *node));
+            let next = possible.map(|(_, (_, due))| *due).min();
+            let until = |due: tokio::time::Instant| due.saturating_duration_since(self.clock.holders_now());
+            next.is_none_or(|due| due > began).then(|| next.map(until))
+        };
+        self.wait("a holder does not renew its lease", look).await
+    }
+}
+
+fn sub_millis(time: Duration) -> Duration {
+    Duration::from_nanos((time.subsec_nanos() % 1_000_000).into())
+}
+
+/// Returns the time to live of each lease.
+async fn leases(leader: &Concord) -> Result<BTreeMap<LeaseId, Duration>, Error> {
+    let mut all = BTreeMap::new();
+    loop {
+        let after = all.last_key_value().map_or(LeaseId::new(0), |(last, _)| *last);
+        let page = leader.leases().eventual().after(after).await?.data;
+        if page.is_empty() {
+            return Ok(all);
+        }
+        all.extend(page.into_iter().map(|(lease, _)| (lease.id, lease.ttl)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    const TTL: Duration = Duration::from_secs(600);
+
+    #[tokio::test]
+    async fn a_healthy_holder_keeps_its_lock_while_other_things_expire() {
+        let cluster = Cluster::start(1).await.unwrap();
+        let db = cluster.node(0);
+        let guard = db.lock("l").ttl(TTL).acquire().await.unwrap();
+        let unrenewed = db.lease_grant(TTL * 3).await.unwrap().id;
+        db.put("session", "x").ttl(TTL * 1_000).await.unwrap();
+
+        cluster.advance(TTL * 2).await.unwrap();
+        assert!(db.lease_info(unrenewed).await.is_ok());
+        cluster.advance(TTL * 997).await.unwrap();
+        assert!(db.lease_info(unrenewed).await.is_err());
+        assert!(db.exists("session").await.unwrap().data);
+        cluster.advance(TTL).await.unwrap();
+        assert!(!db.exists("session").await.unwrap().data);
+
+        assert!(guard.is_held() && guard.lost().now_or_never().is_none());
+        guard.put("fenced", "x").await.unwrap();
+        cluster.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_restarted_node_follows_the_clock() {
+        let mut cluster = Cluster::start(1).await.unwrap();
+        cluster.kill(0).await.unwrap();
+        cluster.restart(0).await.unwrap();
+        cluster.node(0).put("session", "x").ttl(TTL).await.unwrap();
+        cluster.advance(TTL).await.unwrap();
+        assert!(!cluster.node(0).exists("session").await.unwrap().data);
+        cluster.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_holder_that_is_cut_off_notices_its_loss_first() {
+        let cluster = Cluster::start(3).await.unwrap();
+        let leader = cluster.leader().await.unwrap();
+        let lock = |number: usize| cluster.node(number % 3).lock("l").ttl(TTL);
+        let old = lock(leader + 1).acquire().await.unwrap();
+        cluster.partition(&[(leader + 1) % 3]);
+        let next = lock(leader);
+        let ((), new) = tokio::join!(
+            async {
+                // A change of leader can interrupt an advance, or extend the lease.
+                while !next
+                    .line()
+                    .await
+                    .is_ok_and(|line| line.iter().all(|one| one.token != old.token()))
+                {
+                    drop(cluster.advance(TTL).await);
+                }
+            },
+            async {
+                old.lost().await;
+                loop {
+                    if let Ok(new) = next.acquire().await {
+                        break new;
+                    }
+                }
+            }
+        );
+        assert!(new.is_held() && !old.is_held());
+        cluster.stop().await.unwrap();
+    }
+}
