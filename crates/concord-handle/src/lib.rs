@@ -12,6 +12,7 @@
 //! ```
 
 mod answer;
+mod clock;
 mod concord;
 pub mod error;
 pub mod limits;
@@ -26,7 +27,11 @@ pub mod subscription;
 pub mod watch;
 pub mod write;
 
+pub mod blocking;
+pub mod mirror;
 pub mod recipes;
+pub mod setup;
+pub mod table;
 
 #[cfg(feature = "embedded")]
 pub mod audit;
@@ -53,4 +58,6 @@ pub use concord_node::{OpenError, config, telemetry, trace};
 pub use concord_remote::RemoteConfig;
 pub use concord_value::{Doc, ToDoc};
 pub use error::{Error, ErrorKind};
+pub use mirror::Mirror;
+pub use table::Table;
 pub use watch::Watcher;

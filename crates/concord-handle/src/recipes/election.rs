@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use concord_core::ids::Revision;
 use concord_core::key::Key;
+use concord_core::mutant;
 use futures::Stream;
 
 use super::claim::Application;
@@ -14,6 +15,7 @@ use super::line::{self, Holder};
 use super::name::{Kind, Place};
 use crate::concord::{Concord, IntoValue};
 use crate::error::{Error, ErrorKind};
+use crate::limits::RECIPE_RETRY_PAUSE;
 use crate::txn::key;
 
 impl Concord {
@@ -87,6 +89,74 @@ impl Election {
         within(patience, self.campaign(value)).await
     }
 
+    /// Runs `work` whenever this process leads, until `work` returns. Then it resigns and returns that result.
+    ///
+    /// If the leadership is lost, the future of `work` is dropped at its next wait, and this process becomes a
+    /// candidate again. The same happens if `work` fails after the loss, as a fenced write does. While the cluster has
+    /// no quorum, the candidate continues to try. If you drop the future, it withdraws or resigns.
+    ///
+    /// Each term runs a new clone of `work`. Share state between terms through a reference or an `Arc`.
+    ///
+    /// Another leader can start before `work` reaches its next wait. Use [`Guard::txn`] for writes that must not come
+    /// late.
+    ///
+    /// ```no_run
+    /// # async fn example(db: concord_kv::Concord) {
+    /// tokio::spawn(db.election("dispatcher").run("10.0.0.1:4000", async |leader| {
+    ///     for round in 1..=1_000 {
+    ///         leader.put("dispatch:round", round).await?;
+    ///     }
+    ///     Ok::<_, concord_kv::Error>(())
+    /// }));
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// The error of `work`, if this process still leads. `shutting_down` after [`Concord::shutdown`]. Those of
+    /// [`Election::campaign`] that a retry cannot overcome, such as `forbidden`.
+    pub async fn run<T, E: From<Error>>(
+        self,
+        value: impl IntoValue,
+        // With `AsyncFnMut`, the compiler cannot prove that the future is `Send` if the closure borrows anything.
+        work: impl AsyncFnOnce(&Leadership) -> Result<T, E> + Clone,
+    ) -> Result<T, E> {
+        let value = value.into_value()?;
+        loop {
+            match self.campaign(value.clone()).await {
+                Ok(leadership) => {
+                    let work = work.clone();
+                    let term = async {
+                        let done = work(&leadership).await;
+                        (done.is_ok() || self.is_led_by(&leadership).await).then_some(done)
+                    };
+                    let done = tokio::select! {
+                        biased;
+                        // The work does not continue after a loss that is known.
+                        () = leadership.lost() => None,
+                        done = term => done,
+                    };
+                    if let Some(done) = done {
+                        // If this fails, the lease expires.
+                        drop(leadership.resign().await);
+                        return done;
+                    }
+                }
+                // Another client has removed this candidate.
+                Err(error) if error.kind() == ErrorKind::LeaseNotFound => {}
+                Err(error) if self.application.concord.is_passing(&error) => {}
+                Err(error) => return Err(error.into()),
+            }
+            tokio::time::sleep(RECIPE_RETRY_PAUSE).await;
+        }
+    }
+
+    /// Asks the cluster whether this leadership is the current one, until it answers.
+    async fn is_led_by(&self, leadership: &Leadership) -> bool {
+        let leader = self.application.concord.patiently(|| self.leader()).await;
+        matches!(leader, Ok(Some(leader)) if leader.token == leadership.token())
+    }
+
     /// Returns the current leader. Errors are those of [`Concord::get`].
     pub async fn leader(&self) -> Result<Option<Holder>, Error> {
         Ok(self.application.line().await?.into_first())
@@ -154,7 +224,12 @@ impl Leadership {
     /// `condition_failed` if this process is no longer the leader; otherwise those of [`Concord::put`].
     pub async fn proclaim(&self, value: impl IntoValue) -> Result<Revision, Error> {
         let put = key(self.key()).put(value).lease(self.lease());
-        let done = self.txn().then(put).await?;
+        let txn = if mutant!("deposed-leader-proclaims") {
+            self.concord().txn()
+        } else {
+            self.txn()
+        };
+        let done = txn.then(put).await?;
         if done.succeeded {
             return Ok(done.revision);
         }
@@ -177,5 +252,61 @@ impl Deref for Leadership {
 
     fn deref(&self) -> &Guard {
         &self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use tokio::sync::mpsc;
+
+    use super::*;
+    use crate::Config;
+
+    async fn open() -> (Concord, Election) {
+        let config = Config::temporary().request_timeout(Duration::from_secs(60));
+        let db = Concord::open(config).await.unwrap();
+        let election = db.election("e").ttl(Duration::from_secs(600));
+        (db, election)
+    }
+
+    #[tokio::test]
+    async fn work_is_cancelled_at_a_loss_and_runs_again_until_the_shutdown() {
+        let (db, election) = open().await;
+        let (sender, mut terms) = mpsc::channel(1);
+        let running = tokio::spawn(election.run("me", async move |leader| {
+            let (_alive, cancelled) = tokio::sync::oneshot::channel::<()>();
+            sender.send((leader.fence(), cancelled)).await.unwrap();
+            std::future::pending::<Result<(), Error>>().await
+        }));
+        let (first, cancelled) = terms.recv().await.unwrap();
+        db.delete(&first.key).await.unwrap();
+        cancelled.await.unwrap_err();
+        assert!(terms.recv().await.unwrap().0.token > first.token);
+        db.shutdown().await.unwrap();
+        assert_eq!(running.await.unwrap().unwrap_err().code(), "shutting_down");
+    }
+
+    #[tokio::test]
+    async fn only_the_error_of_a_leader_ends_a_campaign() {
+        let (db, election) = open().await;
+        let (handle, candidate) = (db.clone(), election.clone());
+        let running = tokio::spawn(async move {
+            let terms = AtomicU32::new(0);
+            let ended = candidate.run("me", async |leader| {
+                if terms.fetch_add(1, Ordering::Relaxed) == 0 {
+                    handle.delete(leader.key()).await?;
+                    return Err(Error::invalid_request("after the loss"));
+                }
+                leader.put("", "x").await
+            });
+            (ended.await.unwrap_err().code(), terms.load(Ordering::Relaxed))
+        });
+        assert_eq!(running.await.unwrap(), ("invalid_key", 2));
+        assert_eq!(election.leader().await.unwrap(), None, "it has resigned");
+        let invalid = db.election("").run("me", async |_| Ok::<_, Error>(())).await;
+        assert_eq!(invalid.unwrap_err().code(), "invalid_request");
+        db.shutdown().await.unwrap();
     }
 }

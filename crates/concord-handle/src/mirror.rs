@@ -1,0 +1,263 @@
+//! Mirrors: typed local copies of a prefix that follow its changes. See [`Concord::mirror`].
+//!
+//! ```text
+//!   scan ─▶ watch ─▶ Follower ─ each whole revision ─▶ ArcSwap ◀─ load ─ Mirror
+//!     ▲                 │
+//!     └─ after a failure┘
+//! ```
+
+mod follow;
+mod map;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::future::IntoFuture;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use concord_core::ids::Revision;
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+
+use self::map::Map;
+use crate::concord::{Concord, Operation};
+use crate::error::Error;
+use crate::limits::MIRROR_BYTES_DEFAULT;
+use crate::table::Row;
+
+impl Concord {
+    /// Copies the records with this prefix into memory as values of `T`, and keeps the copy up to date. Values are read
+    /// as [`ToDoc::parse`](crate::ToDoc::parse) does. The id of a value is its key without the prefix.
+    ///
+    /// ```no_run
+    /// # async fn example(db: concord_kv::Concord) -> Result<(), concord_kv::Error> {
+    /// let mut limits = db.mirror::<u32>("limit:").await?;
+    /// println!("{} uploads", limits.get("uploads")?.unwrap_or(10));
+    /// loop {
+    ///     let now = limits.changed().await?;
+    ///     println!("{} limits at revision {}", now.iter().count(), now.revision());
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// `forbidden` unless the caller may read all keys with the prefix; `quota_exceeded` above
+    /// [`OpenMirror::bytes_max`]; otherwise those of [`Concord::scan`] and [`Concord::watch`].
+    ///
+    /// # Consistency
+    ///
+    /// The first state is as current as [`Concord::get`]. Later states follow with a delay. Each of them is the
+    /// prefix at one revision, so the writes of a transaction appear together.
+    pub fn mirror<T>(&self, prefix: impl Into<String>) -> OpenMirror<T> {
+        OpenMirror {
+            concord: self.clone(),
+            prefix: prefix.into(),
+            bytes_max: MIRROR_BYTES_DEFAULT,
+            value: PhantomData,
+        }
+    }
+}
+
+/// A mirror, which opens when awaited: see [`Concord::mirror`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct OpenMirror<T> {
+    concord: Concord,
+    prefix: String,
+    bytes_max: usize,
+    value: PhantomData<fn() -> T>,
+}
+
+impl<T> OpenMirror<T> {
+    /// Sets the largest size of the copy: 64 MiB by default. A record counts with its key, its stored value and 256
+    /// bytes. Above the limit, the mirror ends with `quota_exceeded`. While it reads the prefix again, it holds two
+    /// copies.
+    pub fn bytes_max(mut self, bytes: usize) -> Self {
+        self.bytes_max = bytes;
+        self
+    }
+}
+
+impl<T: DeserializeOwned + Send + Sync + 'static> IntoFuture for OpenMirror<T> {
+    type Output = Result<Mirror<T>, Error>;
+    type IntoFuture = Operation<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Operation::waiting(follow::start(self))
+    }
+}
+
+/// A local copy of a prefix: see [`Concord::mirror`]. Its reads take no lock and do not use the network.
+///
+/// It continues after compaction, a restore and the failure of a node. Clones share the copy. It ends when the last
+/// clone is dropped. Until then the node keeps running, as with any other handle.
+pub struct Mirror<T> {
+    state: Arc<ArcSwap<State<T>>>,
+    /// Signals a new state. The follower ends when no receiver is left.
+    signal: watch::Receiver<()>,
+    /// The [`Snapshot::changes`] that [`Mirror::changed`] has reported.
+    seen: u64,
+}
+
+struct State<T> {
+    snapshot: Snapshot<T>,
+    status: Status,
+}
+
+/// Whether a mirror follows the cluster. In each case it answers reads from its last state.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Status {
+    /// The mirror has reached a revision that the leader reported within the last few seconds.
+    Current,
+    /// The mirror may lack changes, for this reason. It continues to try.
+    Stale(Error),
+    /// The mirror no longer follows changes, for this reason: `shutting_down`, `unauthorized`, `forbidden`,
+    /// `quota_exceeded`, or a failure of its node.
+    Ended(Error),
+}
+
+impl<T> Mirror<T> {
+    /// Returns a copy of a value. [`Mirror::snapshot`] gives references, and several values of one revision.
+    ///
+    /// # Errors
+    ///
+    /// `invalid_value`, with the key and the field, while the record does not fit `T`.
+    pub fn get(&self, id: impl AsRef<str>) -> Result<Option<T>, Error>
+    where
+        T: Clone,
+    {
+        Ok(self.state.load().snapshot.get(id)?.cloned())
+    }
+
+    /// Returns the current state, which never changes. This copies no values.
+    pub fn snapshot(&self) -> Snapshot<T> {
+        self.state.load().snapshot.clone()
+    }
+
+    /// Returns whether the mirror follows the cluster. It notices a lost connection or quorum within about four seconds.
+    pub fn status(&self) -> Status {
+        self.state.load().status.clone()
+    }
+
+    /// Waits for a change since the mirror was opened or this method last returned, and returns the newest state. A
+    /// slow caller skips states. After the mirror has read the prefix again, the values may be the same as before.
+    /// Dropping the future loses no change.
+    ///
+    /// # Errors
+    ///
+    /// The reason why the mirror has [ended](Status::Ended).
+    pub async fn changed(&mut self) -> Result<Snapshot<T>, Error> {
+        let snapshot = self.until(|snapshot| snapshot.changes != self.seen).await?;
+        self.seen = snapshot.changes;
+        Ok(snapshot)
+    }
+
+    /// Waits until the mirror has reached a revision, such as that of your own write. If that revision has changed
+    /// nothing under the prefix, this takes up to half a second. It has no timeout.
+    ///
+    /// # Errors
+    ///
+    /// The reason why the mirror has [ended](Status::Ended).
+    pub async fn reached(&self, revision: Revision) -> Result<Snapshot<T>, Error> {
+        self.until(|snapshot| snapshot.revision >= revision).await
+    }
+
+    async fn until(&self, is_met: impl Fn(&Snapshot<T>) -> bool) -> Result<Snapshot<T>, Error> {
+        let mut signal = self.signal.clone();
+        loop {
+            let state = self.state.load_full();
+            if is_met(&state.snapshot) {
+                return Ok(state.snapshot.clone());
+            }
+            if let Status::Ended(reason) = &state.status {
+                return Err(reason.clone());
+            }
+            drop(state);
+            // This fails only after the follower has published its end.
+            _ = signal.changed().await;
+        }
+    }
+}
+
+/// The values of a mirror at one revision.
+pub struct Snapshot<T> {
+    items: Map<Arc<Item<T>>>,
+    revision: Revision,
+    /// Grows whenever the items may have changed.
+    changes: u64,
+}
+
+struct Item<T> {
+    row: Result<Row<T>, Error>,
+    size_bytes: usize,
+}
+
+impl<T> Snapshot<T> {
+    /// Returns the revision of the store that this state shows.
+    pub fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    /// Returns a value.
+    ///
+    /// # Errors
+    ///
+    /// `invalid_value`, with the key and the field, if the record does not fit `T`.
+    pub fn get(&self, id: impl AsRef<str>) -> Result<Option<&T>, Error> {
+        let item = self.items.get(id.as_ref().as_bytes());
+        let row = item.map(|item| item.row.as_ref().map_err(Error::clone));
+        Ok(row.transpose()?.map(|row| &row.value))
+    }
+
+    /// Returns the records that fit `T`, in the order of their keys.
+    pub fn iter(&self) -> impl Iterator<Item = &Row<T>> {
+        self.items.values().filter_map(|item| item.row.as_ref().ok())
+    }
+
+    /// Returns the error of each record that does not fit `T`. The mirror also logs each one as a warning.
+    pub fn errors(&self) -> impl Iterator<Item = &Error> {
+        self.items.values().filter_map(|item| item.row.as_ref().err())
+    }
+}
+
+impl<T> Clone for Snapshot<T> {
+    fn clone(&self) -> Self {
+        Self {
+            items: self.items.clone(),
+            ..*self
+        }
+    }
+}
+
+impl<T> Clone for Mirror<T> {
+    fn clone(&self) -> Self {
+        Self {
+            state: Arc::clone(&self.state),
+            signal: self.signal.clone(),
+            seen: self.seen,
+        }
+    }
+}
+
+/// Omits the values, which may be secret or large.
+impl<T> fmt::Debug for Snapshot<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Snapshot")
+            .field("revision", &self.revision)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<T> fmt::Debug for Mirror<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = self.state.load();
+        f.debug_struct("Mirror")
+            .field("revision", &state.snapshot.revision)
+            .field("status", &state.status)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,245 @@
+//! The task of a mirror: it applies changes to a draft, and publishes the draft at the end of each revision.
+//!
+//! A watch alone cannot tell that its node has lost the cluster: it only stays silent. So the task also reads the
+//! revision of the leader at intervals, and expects to have reached it at the next check.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use concord_core::ids::Revision;
+use concord_core::key::Key;
+use concord_core::record::Record;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+
+use super::map::Map;
+use super::{Item, Mirror, OpenMirror, Snapshot, State, Status};
+use crate::concord::carried;
+use crate::error::{Error, ErrorKind};
+use crate::limits::{
+    MIRROR_CHECK_INTERVAL, MIRROR_PROGRESS_INTERVAL, MIRROR_RECORD_BYTES, MIRROR_RETRY_PAUSE,
+};
+use crate::table::Row;
+use crate::watch::{WatchBatch, Watcher};
+
+/// Reads the prefix, and starts the task.
+pub(super) async fn start<T>(source: OpenMirror<T>) -> Result<Mirror<T>, Error>
+where
+    T: DeserializeOwned + Send + Sync + 'static,
+{
+    let began = tokio::time::Instant::now();
+    let (draft, watcher) = loop {
+        match source.load(0).await {
+            Err(error) if is_overtaken(&error) && began.elapsed() < source.concord.request_timeout() => {}
+            loaded => break loaded?,
+        }
+    };
+    let state = Arc::new(ArcSwap::from_pointee(State {
+        snapshot: draft.snapshot.clone(),
+        status: Status::Current,
+    }));
+    let (sender, signal) = watch::channel(());
+    let mirror = Mirror {
+        state: Arc::clone(&state),
+        signal,
+        seen: draft.snapshot.changes,
+    };
+    let publisher = Publisher { state, sender };
+    tokio::spawn(carried(async move {
+        tokio::select! {
+            biased;
+            // A mirror without readers does no more work.
+            () = publisher.sender.closed() => {}
+            reason = source.run(&publisher, draft, watcher) => publisher.set_status(Status::Ended(reason)),
+        }
+    }));
+    Ok(mirror)
+}
+
+/// Returns whether the history no longer continues the state of the mirror: after compaction or a restore.
+fn is_overtaken(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::Compacted | ErrorKind::FutureRevision)
+}
+
+/// The next state, which may contain a part of a revision.
+struct Draft<T> {
+    snapshot: Snapshot<T>,
+    size_bytes: usize,
+}
+
+impl<T: DeserializeOwned + Send + Sync> OpenMirror<T> {
+    /// Follows the prefix, and returns why that has ended.
+    async fn run(&self, publisher: &Publisher<T>, mut draft: Draft<T>, mut watcher: Watcher) -> Error {
+        loop {
+            let Err(mut error) = self.follow(publisher, draft, watcher).await;
+            let mut pause = MIRROR_RETRY_PAUSE;
+            (draft, watcher) = loop {
+                if !is_overtaken(&error) && !self.concord.is_passing(&error) {
+                    tracing::debug!(%error, prefix = self.prefix, "a mirror has ended");
+                    return error;
+                }
+                publisher.set_status(Status::Stale(error));
+                tokio::time::sleep(pause).await;
+                pause = MIRROR_CHECK_INTERVAL.min(pause * 2);
+                let changes = publisher.state.load().snapshot.changes;
+                match self.load(changes + 1).await {
+                    Ok(loaded) => break loaded,
+                    Err(next) => error = next,
+                }
+            };
+            publisher.publish(draft.snapshot.clone(), Status::Current);
+        }
+    }
+
+    /// Reads the current state, and opens a watch directly behind it.
+    async fn load(&self, changes: u64) -> Result<(Draft<T>, Watcher), Error> {
+        let snapshot = Snapshot {
+            items: Map::new(),
+            revision: Revision::EMPTY,
+            changes,
+        };
+        let mut draft = Draft {
+            snapshot,
+            size_bytes: 0,
+        };
+        let mut pages = pin!(self.concord.scan().prefix(&self.prefix).pages());
+        while let Some(page) = pages.try_next().await? {
+            draft.snapshot.revision = page.revision;
+            for record in &page.records {
+                self.set(&mut draft, &record.key, Some(record));
+            }
+            self.check_size(&draft)?;
+        }
+        // Without `whole`, a key that the caller may no longer read would keep its old value.
+        let watch = self.concord.watch().prefix(&self.prefix).whole();
+        let watch = watch.from_revision(draft.snapshot.revision.next());
+        Ok((draft, watch.progress(MIRROR_PROGRESS_INTERVAL).await?))
+    }
+
+    /// Applies the changes of one watch until it fails.
+    async fn follow(
+        &self,
+        publisher: &Publisher<T>,
+        mut draft: Draft<T>,
+        mut watcher: Watcher,
+    ) -> Result<std::convert::Infallible, Error> {
+        let mut checks = pin!(stream::repeat(()).then(|()| self.leader_revision()));
+        // The revision of the leader if the last check has succeeded, and the position of the watch at that check.
+        let (mut target, mut checked) = (None, watcher.position());
+        loop {
+            tokio::select! {
+                biased;
+                // Checks are rare, and a stream of changes must not delay them.
+                Some(check) = checks.next() => {
+                    match (&check, target) {
+                        (Err(error), _) if !self.concord.is_passing(error) => return Err(error.clone()),
+                        (Err(error), _) => publisher.set_status(Status::Stale(error.clone())),
+                        (Ok(leader), _) if *leader < checked.revision() => return Err(went_back(*leader)),
+                        (Ok(_), Some(target)) if draft.snapshot.revision < target => {
+                            let message = format!("the mirror has not reached revision {target} yet");
+                            let behind = Error::new(ErrorKind::NotReady, message);
+                            // The server of the watch may have lost the cluster, which another server can reach.
+                            if watcher.position() == checked {
+                                return Err(behind);
+                            }
+                            publisher.set_status(Status::Stale(behind));
+                        }
+                        // The mirror is late by less than one interval.
+                        (Ok(_), Some(_)) => publisher.set_status(Status::Current),
+                        (Ok(_), None) => {}
+                    }
+                    (target, checked) = (check.ok(), watcher.position());
+                }
+                batch = watcher.next() => {
+                    let batch = batch.unwrap_or_else(|| Err(stopped()))?;
+                    self.apply(&mut draft, &batch)?;
+                    if batch.is_complete() {
+                        draft.snapshot.revision = batch.position.revision();
+                        let status = match target {
+                            Some(target) if draft.snapshot.revision >= target => Status::Current,
+                            _ => publisher.state.load().status.clone(),
+                        };
+                        publisher.publish(draft.snapshot.clone(), status);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the revision of the leader, after the interval between two checks.
+    async fn leader_revision(&self) -> Result<Revision, Error> {
+        tokio::time::sleep(MIRROR_CHECK_INTERVAL).await;
+        let scan = self.concord.scan().prefix(&self.prefix).keys_only().limit(1);
+        Ok(scan.timeout(MIRROR_CHECK_INTERVAL).await?.revision)
+    }
+
+    fn apply(&self, draft: &mut Draft<T>, batch: &WatchBatch) -> Result<(), Error> {
+        draft.snapshot.changes += u64::from(!batch.is_progress());
+        for event in &batch.events {
+            self.set(draft, &event.key, event.record.as_ref());
+        }
+        self.check_size(draft)
+    }
+
+    fn set(&self, draft: &mut Draft<T>, key: &Key, record: Option<&Record>) {
+        let item = record.map(|record| Item {
+            row: Row::read(&self.prefix, record)
+                .inspect_err(|error| tracing::warn!(%error, "a record does not fit the type of its mirror")),
+            size_bytes: key.as_bytes().len() + record.bytes().len() + MIRROR_RECORD_BYTES,
+        });
+        draft.size_bytes += item.as_ref().map_or(0, |item| item.size_bytes);
+        // A copy, because the key may share the memory of a whole page.
+        let id = key.as_bytes().get(self.prefix.len()..).unwrap_or_default();
+        let previous = draft.snapshot.items.set(id.to_vec().into(), item.map(Arc::new));
+        draft.size_bytes -= previous.map_or(0, |item| item.size_bytes);
+    }
+
+    fn check_size(&self, draft: &Draft<T>) -> Result<(), Error> {
+        if draft.size_bytes <= self.bytes_max {
+            return Ok(());
+        }
+        let message = format!(
+            "the mirror of `{}` is larger than its limit of {} bytes: raise `bytes_max`, or use a table",
+            self.prefix, self.bytes_max
+        );
+        Err(Error::new(ErrorKind::QuotaExceeded, message))
+    }
+}
+
+fn went_back(leader: Revision) -> Error {
+    let message =
+        format!("the cluster is at the earlier revision {leader}: it was restored or is another cluster");
+    Error::new(ErrorKind::FutureRevision, message)
+}
+
+fn stopped() -> Error {
+    Error::new(ErrorKind::ShuttingDown, "the task of the mirror has stopped")
+}
+
+/// The only writer of the state that readers see.
+struct Publisher<T> {
+    state: Arc<ArcSwap<State<T>>>,
+    sender: watch::Sender<()>,
+}
+
+impl<T> Publisher<T> {
+    fn publish(&self, snapshot: Snapshot<T>, status: Status) {
+        self.state.store(Arc::new(State { snapshot, status }));
+        self.sender.send_replace(());
+    }
+
+    fn set_status(&self, status: Status) {
+        self.publish(self.state.load_full().snapshot.clone(), status);
+    }
+}
+
+/// Tells the readers if the runtime has dropped the task, or if the code of `T` has panicked.
+impl<T> Drop for Publisher<T> {
+    fn drop(&mut self) {
+        if !matches!(self.state.load().status, Status::Ended(_)) {
+            self.set_status(Status::Ended(stopped()));
+        }
+    }
+}

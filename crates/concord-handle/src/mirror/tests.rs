@@ -1,0 +1,154 @@
+//! Tests of mirrors on embedded nodes.
+
+use std::time::Duration;
+
+use futures::FutureExt as _;
+
+use super::*;
+use crate::testing::Cluster;
+use crate::{Config, txn};
+
+async fn open() -> Concord {
+    let config = Config::temporary().request_timeout(Duration::from_secs(60));
+    Concord::open(config).await.unwrap()
+}
+
+async fn status_becomes(mirror: &Mirror<u32>, is_wanted: fn(Status) -> bool) {
+    let mut signal = mirror.signal.clone();
+    while !is_wanted(mirror.status()) {
+        signal.changed().await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_mirror_follows_changes_and_reports_records_of_another_shape() {
+    let db = open().await;
+    db.put_many([("c:a", "1"), ("c:b", "2"), ("d:a", "3")])
+        .await
+        .unwrap();
+    let mut mirror = db.mirror::<u32>("c:").await.unwrap();
+    let first = mirror.snapshot();
+    assert!(mirror.changed().now_or_never().is_none());
+
+    let steps = db
+        .txn()
+        .then(txn::key("c:a").put("x"))
+        .then(txn::key("c:b").delete());
+    let done = steps.then(txn::key("c:c").put(3)).await.unwrap();
+    let second = mirror.changed().await.unwrap();
+    assert_eq!(second.revision(), done.revision);
+    assert!(
+        first
+            .iter()
+            .map(|row| (&*row.id, row.value))
+            .eq([("a", 1), ("b", 2)])
+    );
+    assert!(second.iter().map(|row| (&*row.id, row.value)).eq([("c", 3)]));
+    assert!(second.errors().map(Error::message).eq(["c:a: expected u32"]));
+    assert_eq!(mirror.get("a").unwrap_err().code(), "invalid_value");
+
+    let elsewhere = db.put("d:a", 4).await.unwrap();
+    mirror.reached(elsewhere.revision).await.unwrap();
+    assert!(mirror.changed().now_or_never().is_none());
+    db.put("c:a", 5).await.unwrap();
+    assert_eq!(mirror.changed().await.unwrap().errors().count(), 0);
+
+    db.shutdown().await.unwrap();
+    assert_eq!(mirror.changed().await.unwrap_err().code(), "shutting_down");
+    assert_eq!(mirror.get("a").unwrap(), Some(5));
+}
+
+#[tokio::test]
+async fn a_revision_of_several_batches_appears_at_once() {
+    let db = open().await;
+    let keys: Vec<_> = (0..2_500).map(|number| (format!("c:{number:04}"), 0)).collect();
+    for keys in keys.chunks(500) {
+        db.put_many(keys.iter().cloned()).await.unwrap();
+    }
+    let mut watcher = db.watch().prefix("c:").await.unwrap();
+    let mut all = db.mirror::<u32>("c:").await.unwrap();
+    // The last batch of this one is incomplete, and the rest of the revision does not concern it.
+    let mut first = db.mirror::<u32>("c:0").await.unwrap();
+    let before = all.snapshot().revision();
+    let (done, of_all, of_first) = tokio::join!(
+        db.txn().then(txn::prefix("c:").delete()),
+        all.changed(),
+        first.changed()
+    );
+    assert!(!watcher.next().await.unwrap().unwrap().is_complete());
+    assert!(done.unwrap().revision > before);
+    assert_eq!(
+        of_all.unwrap().iter().count() + of_first.unwrap().iter().count(),
+        0
+    );
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_mirror_reads_a_restored_store_again() {
+    let db = open().await;
+    db.put("c:a", 1).await.unwrap();
+    let backup = db.backups().create().await.unwrap();
+    db.put_many([("c:a", 2), ("c:b", 2)]).await.unwrap();
+    let mut mirror = db.mirror::<u32>("c:").await.unwrap();
+    db.backups()
+        .restore(&backup.name, crate::backup::RestoreOptions::default())
+        .await
+        .unwrap();
+    let restored = mirror.changed().await.unwrap();
+    assert!(restored.iter().map(|row| row.value).eq([1]));
+    let written = db.put("c:a", 3).await.unwrap();
+    assert_eq!(
+        mirror.reached(written.revision).await.unwrap().get("a").unwrap(),
+        Some(&3)
+    );
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_mirror_ends_at_its_limit_with_its_token_and_when_dropped() {
+    let db = open().await;
+    let limited = || db.mirror::<u32>("c:").bytes_max(600);
+    let mut small = limited().await.unwrap();
+    for key in ["c:a", "c:a", "c:b", "c:b"] {
+        db.put(key, 1).await.unwrap();
+        small.changed().await.unwrap();
+    }
+    db.put("c:c", 1).await.unwrap();
+    assert_eq!(small.changed().await.unwrap_err().code(), "quota_exceeded");
+    assert_eq!(small.snapshot().iter().count(), 2);
+    assert_eq!(limited().await.unwrap_err().code(), "quota_exceeded");
+
+    db.create_token().role("admin").await.unwrap();
+    let token = db.create_token().name("reader").role("viewer").await.unwrap();
+    let mut revoked = db
+        .as_principal(token.secret.expose())
+        .mirror::<u32>("c:")
+        .await
+        .unwrap();
+    db.revoke_token("reader").await.unwrap();
+    assert_eq!(revoked.changed().await.unwrap_err().code(), "unauthorized");
+    assert!(matches!(revoked.status(), Status::Ended(_)));
+
+    drop(db.mirror::<u32>("c:").await.unwrap());
+    while !db.watchers().unwrap().is_empty() {
+        tokio::task::yield_now().await;
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_mirror_is_stale_while_its_node_is_cut_off() {
+    let patient = |config: Config| config.request_timeout(Duration::from_secs(60));
+    let cluster = Cluster::start_with(3, patient).await.unwrap();
+    let leader = cluster.leader().await.unwrap();
+    let (db, cut_off) = (cluster.node(leader), (leader + 1) % 3);
+    let mirror = cluster.node(cut_off).mirror::<u32>("c:").await.unwrap();
+    cluster.partition(&[cut_off]);
+    db.put("c:a", 1).await.unwrap();
+    status_becomes(&mirror, |status| matches!(status, Status::Stale(_))).await;
+    cluster.heal();
+    status_becomes(&mirror, |status| matches!(status, Status::Current)).await;
+    assert_eq!(mirror.get("a").unwrap(), Some(1));
+    cluster.stop().await.unwrap();
+}

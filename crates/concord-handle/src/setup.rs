@@ -1,0 +1,221 @@
+//! Lets the environment decide between an embedded node, a member of a cluster and remote servers.
+//!
+//! The variables have the names and the rules of the program `concord`. Not here: files of settings, and the other
+//! settings of a node (`concord-server`).
+
+#[cfg(test)]
+mod tests;
+mod variables;
+
+use std::fmt;
+
+use self::variables::Variables;
+use crate::concord::Concord;
+use crate::error::Error;
+
+impl Concord {
+    /// Returns the handle that the `CONCORD_*` variables of this process describe, once it is ready.
+    ///
+    /// | handle | variables, each with the prefix `CONCORD_` |
+    /// | --- | --- |
+    /// | remote servers | `ENDPOINTS`; optional: `TOKEN`, `TIMEOUT`, `CA_CERT`, `CLIENT_CERT`, `CLIENT_KEY` |
+    /// | embedded node | `DATA_DIR`; optional: `NODE_ID`, `REQUEST_TIMEOUT` |
+    /// | member of a cluster | also `PEERS_LISTEN`, and `PEERS_SECRET` or `PEERS_SECRET_FILE`; optional: `PEERS_SEEDS` or `PEERS_JOIN`, `PEERS_ADVERTISE`, `PEERS_TLS_CERTIFICATE`, `PEERS_TLS_KEY`, `PEERS_TLS_CA` |
+    ///
+    /// There is no default: a process that has lost its variables must not start a store of its own. To add settings
+    /// in code, use [`Setup`].
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Setup::from_variables`] and [`Setup::start`].
+    pub async fn from_env() -> Result<Self, SetupError> {
+        Setup::from_env()?.start().await
+    }
+}
+
+/// The kind of handle with its settings.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), concord_kv::setup::SetupError> {
+/// use concord_kv::setup::Setup;
+///
+/// let mut setup = Setup::from_env()?;
+/// if let Setup::Embedded(config) = &mut setup {
+///     config.watches_max = 100;
+/// }
+/// let db = setup.start().await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Setup {
+    /// A node in this process, alone or as a member of a cluster.
+    #[cfg(feature = "embedded")]
+    Embedded(Box<crate::Config>),
+    /// Remote servers.
+    #[cfg(feature = "remote")]
+    Remote(crate::RemoteConfig),
+}
+
+/// Why the environment gave no handle. No node runs.
+#[derive(thiserror::Error)]
+#[non_exhaustive]
+pub enum SetupError {
+    /// A variable is missing, invalid or without effect, or needs a feature that is off. The text names it.
+    #[error("{0}")]
+    Variable(String),
+    /// The node did not start.
+    #[cfg(feature = "embedded")]
+    #[error(transparent)]
+    Open(#[from] crate::OpenError),
+    /// The settings of the servers are unusable, or the handle did not become ready.
+    #[error(transparent)]
+    Handle(#[from] Error),
+}
+
+/// Prints a sentence, because a program shows this text if its `main` returns the error.
+impl fmt::Debug for SetupError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        #[cfg(feature = "embedded")]
+        if let Self::Open(error) = self {
+            return fmt::Debug::fmt(error, f);
+        }
+        write!(f, "{self}")
+    }
+}
+
+impl Setup {
+    /// Reads the variables of this process: see [`Concord::from_env`].
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Setup::from_variables`].
+    pub fn from_env() -> Result<Self, SetupError> {
+        Self::from_variables(std::env::vars_os())
+    }
+
+    /// Reads these variables. An empty variable counts as not set.
+    ///
+    /// # Errors
+    ///
+    /// [`SetupError::Variable`], also for a `CONCORD_*` variable that the chosen kind of handle does not read.
+    pub fn from_variables(
+        variables: impl IntoIterator<Item = (impl Into<std::ffi::OsString>, impl Into<std::ffi::OsString>)>,
+    ) -> Result<Self, SetupError> {
+        let mut variables = Variables::new(variables)?;
+        let (setup, chosen_by) = match (variables.has("ENDPOINTS"), variables.has("DATA_DIR")) {
+            (true, false) => (remote(&mut variables)?, "ENDPOINTS"),
+            (false, true) => (embedded(&mut variables)?, "DATA_DIR"),
+            (true, true) => return Err(variables::conflict("ENDPOINTS", "DATA_DIR")),
+            (false, false) => {
+                let advice =
+                    "set CONCORD_DATA_DIR for a node in this process, or CONCORD_ENDPOINTS for servers";
+                return Err(SetupError::Variable(advice.to_owned()));
+            }
+        };
+        variables.check_all_read(chosen_by)?;
+        Ok(setup)
+    }
+
+    /// Opens or connects the handle, and waits until it is ready: a node for up to a minute, because the other members
+    /// may start later, and a remote handle for its timeout.
+    ///
+    /// # Errors
+    ///
+    /// Those of `Concord::open` or `Concord::connect_with`, and of [`Concord::wait_until_ready`].
+    pub async fn start(self) -> Result<Concord, SetupError> {
+        let (concord, patience) = match self {
+            #[cfg(feature = "embedded")]
+            Self::Embedded(config) => (Concord::open(*config).await?, crate::limits::SETUP_READY_TIMEOUT),
+            #[cfg(feature = "remote")]
+            Self::Remote(config) => {
+                let concord = Concord::connect_with(config)?;
+                let timeout = concord.request_timeout();
+                (concord, timeout)
+            }
+        };
+        if let Err(error) = concord.wait_until_ready(patience).await {
+            // The caller can open the directory again at once. The first error is the cause.
+            drop(concord.shutdown().await);
+            return Err(error.into());
+        }
+        Ok(concord)
+    }
+}
+
+#[cfg(feature = "remote")]
+fn remote(variables: &mut Variables) -> Result<Setup, SetupError> {
+    let mut config = crate::RemoteConfig::new(variables.list("ENDPOINTS")?.unwrap_or_default());
+    if let Some(token) = variables.text("TOKEN") {
+        config = config.token(token);
+    }
+    if let Some(timeout) = variables.duration("TIMEOUT")? {
+        config = config.timeout(timeout);
+    }
+    Ok(Setup::Remote(config.tls(concord_remote::http::ClientTls {
+        ca_cert: variables.path("CA_CERT")?,
+        identity: variables.paths("CLIENT_CERT", "CLIENT_KEY")?,
+    })))
+}
+
+#[cfg(not(feature = "remote"))]
+fn remote(_: &mut Variables) -> Result<Setup, SetupError> {
+    let reason = "needs the feature `remote` of concord-kv, which this program was built without";
+    Err(variables::invalid("ENDPOINTS", reason))
+}
+
+#[cfg(feature = "embedded")]
+fn embedded(variables: &mut Variables) -> Result<Setup, SetupError> {
+    let mut config = crate::Config::at(variables.path("DATA_DIR")?.unwrap_or_default());
+    if let Some(id) = variables.text("NODE_ID") {
+        let invalid = |_| variables::invalid("NODE_ID", format_args!("must be a whole number, not `{id}`"));
+        config = config.node_id(id.parse().map_err(invalid)?);
+    }
+    if let Some(timeout) = variables.duration("REQUEST_TIMEOUT")? {
+        config.request_timeout = timeout;
+    }
+    config.peers = peers(variables)?;
+    let place = |key: &str| {
+        let name = format!("CONCORD_{}", key.replace('.', "_").to_ascii_uppercase());
+        crate::config::Place::Environment(name)
+    };
+    let valid = config.validate();
+    valid.map_err(|error| SetupError::Variable(error.placed(place).to_string()))?;
+    Ok(Setup::Embedded(Box::new(config)))
+}
+
+#[cfg(not(feature = "embedded"))]
+fn embedded(_: &mut Variables) -> Result<Setup, SetupError> {
+    let reason =
+        "needs a node, which this program was built without: depend on concord-kv, not concord-handle";
+    Err(variables::invalid("DATA_DIR", reason))
+}
+
+#[cfg(feature = "embedded")]
+fn peers(variables: &mut Variables) -> Result<Option<crate::PeerConfig>, SetupError> {
+    use crate::config::{PeerConfig, Secret, Start, TlsSettings};
+
+    let Some(listen) = variables.text("PEERS_LISTEN") else {
+        return Ok(None);
+    };
+    let Some(secret) = variables.shared_secret("PEERS_SECRET", "PEERS_SECRET_FILE")? else {
+        let reason = "needs CONCORD_PEERS_SECRET or CONCORD_PEERS_SECRET_FILE";
+        return Err(variables::invalid("PEERS_LISTEN", reason));
+    };
+    let mut peers = PeerConfig::new(listen, Secret::new(secret));
+    peers.advertise = variables.text("PEERS_ADVERTISE");
+    peers.start = match (variables.list("PEERS_SEEDS")?, variables.text("PEERS_JOIN")) {
+        (Some(_), Some(_)) => return Err(variables::conflict("PEERS_SEEDS", "PEERS_JOIN")),
+        (Some(seeds), None) => Start::Seeds(seeds),
+        (None, Some(member)) => Start::Join(member),
+        (None, None) => Start::Alone,
+    };
+    let identity = variables.paths("PEERS_TLS_CERTIFICATE", "PEERS_TLS_KEY")?;
+    peers.tls = match (identity, variables.path("PEERS_TLS_CA")?) {
+        (Some((certificate, key)), ca) => Some(TlsSettings { certificate, key, ca }),
+        (None, Some(_)) => return Err(variables::needs("PEERS_TLS_CA", "PEERS_TLS_CERTIFICATE")),
+        (None, None) => None,
+    };
+    Ok(Some(peers))
+}

@@ -1,0 +1,106 @@
+//! Tests of the variables that choose a handle.
+
+use super::*;
+use crate::config::Start;
+
+const SECRET: &str = "PEERS_SECRET=# sixteen bytes and more";
+
+fn setup(variables: &[&str]) -> Result<Setup, SetupError> {
+    let pairs = variables.iter().map(|line| line.split_once('=').unwrap());
+    let pairs = pairs.map(|(name, value)| (format!("CONCORD_{name}"), value));
+    Setup::from_variables(pairs.chain([("PATH".to_owned(), "/bin")]))
+}
+
+#[test]
+fn values_are_read_as_the_program_reads_them() {
+    let seeds = r#"PEERS_SEEDS=["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"]"#;
+    let listen = "PEERS_LISTEN=127.0.0.1:1\r";
+    let foreign = [
+        "ENDPOINTS=",
+        "PEERS_SERVICE_HOST=10.0.0.1",
+        "LOCK_TOKEN=7",
+        "OUTPUT=json",
+    ];
+    let own = [
+        "DATA_DIR='/no/such data'",
+        "NODE_ID=2 # second",
+        listen,
+        seeds,
+        SECRET,
+    ];
+    let Setup::Embedded(config) = setup(&[&own[..], &foreign].concat()).unwrap() else {
+        panic!("a data directory means a node");
+    };
+    assert_eq!(config.data_dir.to_str(), Some("/no/such data"));
+    assert_eq!(config.node_id.unwrap().get(), 2);
+    let peers = config.peers.unwrap();
+    assert!(matches!(peers.start, Start::Seeds(seeds) if seeds[2] == "127.0.0.1:3"));
+    assert_eq!(peers.secret.unwrap().expose(), "# sixteen bytes and more");
+
+    let remote = setup(&["ENDPOINTS=\"a:1, b:2\"", "TOKEN=hidden", "TIMEOUT=3s"]).unwrap();
+    let shown = format!("{remote:?}");
+    assert!(
+        shown.contains(r#"["a:1", "b:2"]"#) && !shown.contains("hidden"),
+        "{shown}"
+    );
+}
+
+#[test]
+fn each_mistake_names_its_variable() {
+    let (dir, listen, servers) = ("DATA_DIR=d", "PEERS_LISTEN=127.0.0.1:1", "ENDPOINTS=a:1");
+    for (variables, expected) in [
+        (
+            &[][..],
+            "set CONCORD_DATA_DIR for a node in this process, or CONCORD_ENDPOINTS",
+        ),
+        (
+            &[dir, servers],
+            "CONCORD_ENDPOINTS cannot be combined with CONCORD_DATA_DIR",
+        ),
+        (
+            &[dir, "TOKEN=hidden"],
+            "CONCORD_TOKEN has no effect on a program with CONCORD_DATA_DIR",
+        ),
+        (&[dir, "AUTH_MODE=on"], "CONCORD_AUTH_MODE has no effect"),
+        (&[servers, listen], "CONCORD_PEERS_LISTEN has no effect"),
+        (
+            &[servers, "TOKN=hidden"],
+            "CONCORD_TOKN is unknown; did you mean CONCORD_TOKEN?",
+        ),
+        (
+            &[servers, "TIMEOUT=0s"],
+            "CONCORD_TIMEOUT must be a length of time",
+        ),
+        (
+            &[servers, "CLIENT_KEY=k"],
+            "CONCORD_CLIENT_KEY needs CONCORD_CLIENT_CERT",
+        ),
+        (&["ENDPOINTS=a:1,"], "CONCORD_ENDPOINTS must not have empty items"),
+        (&[dir, "NODE_ID=one"], "CONCORD_NODE_ID must be a whole number"),
+        (&[dir, "NODE_ID=0"], "CONCORD_NODE_ID: "),
+        (
+            &[dir, "PEERS_JOIN=a:1"],
+            "CONCORD_PEERS_JOIN needs CONCORD_PEERS_LISTEN",
+        ),
+        (
+            &[dir, listen],
+            "CONCORD_PEERS_LISTEN needs CONCORD_PEERS_SECRET or",
+        ),
+        (&[dir, listen, "PEERS_SECRET=hidden"], "CONCORD_PEERS_SECRET: "),
+        (
+            &[dir, listen, "PEERS_SECRET_FILE=/no/such"],
+            "CONCORD_PEERS_SECRET_FILE names /no/such, which",
+        ),
+        (
+            &[dir, listen, SECRET, "PEERS_SEEDS=a:1", "PEERS_JOIN=a:1"],
+            "CONCORD_PEERS_SEEDS cannot be",
+        ),
+        (
+            &[dir, listen, SECRET, "PEERS_TLS_CA=c"],
+            "CONCORD_PEERS_TLS_CA needs",
+        ),
+    ] {
+        let text = format!("{:?}", setup(variables).unwrap_err());
+        assert!(text.starts_with(expected) && !text.contains("hidden"), "{text}");
+    }
+}

@@ -1,0 +1,169 @@
+//! The `CONCORD_*` variables, read by the rules of `concord-input`. Each read removes its variable, so that those
+//! without effect remain.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fmt::Display;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use concord_input::value::{Origin, clean, distance, items};
+use concord_input::variable::{PREFIX, is_foreign};
+
+use super::SetupError;
+
+/// Variables of the command line that do not concern the store.
+const IGNORED: [&str; 3] = ["OUTPUT", "COLOR", "CONTEXTS"];
+
+/// Has no `Debug`, because it contains secrets.
+pub(super) struct Variables {
+    /// The values as they are written, by their names without the prefix.
+    unread: BTreeMap<String, String>,
+    /// The names that were looked for.
+    known: Vec<&'static str>,
+}
+
+pub(super) fn invalid(name: &str, reason: impl Display) -> SetupError {
+    SetupError::Variable(format!("{PREFIX}{name} {reason}"))
+}
+
+pub(super) fn conflict(name: &str, other: &str) -> SetupError {
+    invalid(name, format_args!("cannot be combined with {PREFIX}{other}"))
+}
+
+pub(super) fn needs(name: &str, other: &str) -> SetupError {
+    invalid(name, format_args!("needs {PREFIX}{other}"))
+}
+
+impl Variables {
+    pub(super) fn new(
+        all: impl IntoIterator<Item = (impl Into<OsString>, impl Into<OsString>)>,
+    ) -> Result<Self, SetupError> {
+        let mut unread = BTreeMap::new();
+        for (name, value) in all {
+            let (name, value): (OsString, OsString) = (name.into(), value.into());
+            let (name, text) = (name.to_string_lossy(), value.to_string_lossy());
+            let Some(rest) = name.strip_prefix(PREFIX) else {
+                continue;
+            };
+            // A shared secret is not cleaned, so one that starts with `#` is no comment.
+            let meant = if rest == "PEERS_SECRET" {
+                &text
+            } else {
+                clean(&text, Origin::Variable)
+            };
+            if meant.is_empty() || is_foreign(&name, &text) || IGNORED.contains(&rest) {
+                continue;
+            }
+            let text = value
+                .to_str()
+                .ok_or_else(|| invalid(rest, "is not valid UTF-8"))?;
+            unread.insert(rest.to_owned(), text.to_owned());
+        }
+        let known = Vec::new();
+        Ok(Self { unread, known })
+    }
+
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.unread.contains_key(name)
+    }
+
+    fn written(&mut self, name: &'static str) -> Option<String> {
+        self.known.push(name);
+        self.unread.remove(name)
+    }
+
+    pub(super) fn text(&mut self, name: &'static str) -> Option<String> {
+        Some(clean(&self.written(name)?, Origin::Variable).to_owned())
+    }
+
+    pub(super) fn list(&mut self, name: &'static str) -> Result<Option<Vec<String>>, SetupError> {
+        let Some(text) = self.text(name) else {
+            return Ok(None);
+        };
+        if items(&text).any(str::is_empty) {
+            return Err(invalid(name, "must not have empty items"));
+        }
+        Ok(Some(items(&text).map(str::to_owned).collect()))
+    }
+
+    pub(super) fn duration(&mut self, name: &'static str) -> Result<Option<Duration>, SetupError> {
+        let Some(text) = self.text(name) else {
+            return Ok(None);
+        };
+        let length = concord_query::duration::parse(&text).filter(|length| !length.is_zero());
+        let reason = format!("must be a length of time such as 500ms, 10s or 1m, not `{text}`");
+        length.map(Some).ok_or_else(|| invalid(name, reason))
+    }
+
+    pub(super) fn path(&mut self, name: &'static str) -> Result<Option<PathBuf>, SetupError> {
+        let Some(written) = self.written(name) else {
+            return Ok(None);
+        };
+        let resolved = concord_input::path::resolve(&written, Origin::Variable);
+        let resolved = resolved.map_err(|unclear| invalid(name, unclear))?;
+        if let Some(warning) = resolved.warning {
+            tracing::warn!("{PREFIX}{name} {warning}");
+        }
+        Ok(Some(resolved.path.into()))
+    }
+
+    /// Returns two paths that require each other.
+    pub(super) fn paths(
+        &mut self,
+        first: &'static str,
+        second: &'static str,
+    ) -> Result<Option<(PathBuf, PathBuf)>, SetupError> {
+        match (self.path(first)?, self.path(second)?) {
+            (Some(_), None) => Err(needs(first, second)),
+            (None, Some(_)) => Err(needs(second, first)),
+            (one, other) => Ok(one.zip(other)),
+        }
+    }
+
+    /// Returns the secret from a variable, or from the file that another one names. All of its characters count.
+    #[cfg(feature = "embedded")]
+    pub(super) fn shared_secret(
+        &mut self,
+        inline: &'static str,
+        file: &'static str,
+    ) -> Result<Option<String>, SetupError> {
+        use concord_input::secret::{oddity, read_shared};
+
+        let (secret, name, origin) = match (self.written(inline), self.path(file)?) {
+            (None, None) => return Ok(None),
+            (Some(_), Some(_)) => return Err(conflict(file, inline)),
+            (Some(secret), None) => (secret, inline, Origin::Variable),
+            (None, Some(path)) => {
+                let unreadable = |error| format!("names {}, which cannot be read: {error}", path.display());
+                let secret = read_shared(&path).map_err(|error| invalid(file, unreadable(error)))?;
+                (secret.as_str().to_owned(), file, Origin::Other)
+            }
+        };
+        if let Some(found) = oddity(&secret, origin) {
+            tracing::warn!("{PREFIX}{name} has a secret that {found}. This counts as part of the secret");
+        }
+        Ok(Some(secret))
+    }
+
+    /// Rejects a variable that was not read. It may be misspelled, or ask for a protection that would be missing.
+    pub(super) fn check_all_read(&self, chosen_by: &str) -> Result<(), SetupError> {
+        let Some(name) = self.unread.keys().next() else {
+            return Ok(());
+        };
+        let similar = self.known.iter().find(|known| distance(known, name) <= 2);
+        let reason = match similar {
+            Some(known) => format!("is unknown; did you mean {PREFIX}{known}?"),
+            None if name.starts_with("PEERS_")
+                && self.known.contains(&"PEERS_LISTEN")
+                && !self.known.contains(&"PEERS_SECRET") =>
+            {
+                return Err(needs(name, "PEERS_LISTEN"));
+            }
+            None => format!(
+                "has no effect on a program with {PREFIX}{chosen_by}: remove it, or set the option in code"
+            ),
+        };
+        Err(invalid(name, reason))
+    }
+}

@@ -1,0 +1,168 @@
+//! Tests of tables and their indexes on an embedded node.
+
+use futures::future::try_join_all;
+use serde::Deserialize;
+
+use super::*;
+use crate::Config;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct Job {
+    state: String,
+    tries: u32,
+}
+
+fn job(state: &str, tries: u32) -> Job {
+    let state = state.to_owned();
+    Job { state, tries }
+}
+
+async fn open() -> (Concord, Table<Job>) {
+    let config = Config::temporary().request_timeout(Duration::from_secs(60));
+    let db = Concord::open(config).await.unwrap();
+    let jobs = db.table("job:");
+    (db, jobs)
+}
+
+fn ids(rows: Result<Vec<Row<Job>>, Error>) -> String {
+    rows.unwrap().into_iter().map(|row| row.id).collect()
+}
+
+#[tokio::test]
+async fn rows_are_found_by_id_by_filter_and_by_index() {
+    let (db, jobs) = open().await;
+    for id in 1..=5 {
+        jobs.insert(id, &job(["even", "odd"][id % 2], 9 - u32::try_from(id).unwrap()))
+            .await
+            .unwrap();
+    }
+    db.put_doc("a:1", &job("odd", 0)).await.unwrap();
+    assert_eq!(
+        jobs.insert(1, &job("", 0)).await.unwrap_err().code(),
+        "condition_failed"
+    );
+    assert_eq!(jobs.get("2").await.unwrap().unwrap().value, job("even", 7));
+    assert!(jobs.delete(4).await.unwrap().existed);
+    assert_eq!(jobs.get(4).await.unwrap(), None);
+
+    assert_eq!(ids(jobs.list().await), "1235");
+    assert_eq!(ids(jobs.list().descending().limit(2).await), "53");
+    assert_eq!(ids(jobs.list().limit(0).await), "");
+    let odd = jobs.query().filter("value.state == 'odd'");
+    assert_eq!(ids(odd.order_by("$.tries").limit(2).await), "53");
+    db.ensure_index("state", "$.state").await.unwrap();
+    assert_eq!(ids(jobs.lookup("state").equal("odd").limit(2).await), "13");
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_record_of_another_shape_is_named() {
+    let (db, jobs) = open().await;
+    db.put("job:1", serde_json::json!({"state": "", "tries": "x"}))
+        .await
+        .unwrap();
+    db.put("job:2", r#"{"state": "text", "tries": 2}"#).await.unwrap();
+    for error in [
+        jobs.get(1).await.unwrap_err(),
+        jobs.list().await.unwrap_err(),
+        jobs.update(1, |_| {}).await.unwrap_err(),
+        db.get_doc::<Job>("job:1").await.unwrap_err(),
+    ] {
+        assert_eq!(
+            (error.code(), error.message()),
+            ("invalid_value", "job:1: tries: expected u32")
+        );
+    }
+    let rows: Vec<_> = jobs.list().stream().map(Result::ok).collect().await;
+    assert!(rows[0].is_none() && rows[1].as_ref().unwrap().tries == 2);
+    let entry = db.get("job:2").await.unwrap().data.unwrap();
+    assert_eq!(entry.parse::<Job>().unwrap(), job("text", 2));
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn concurrent_updates_all_count_and_keep_the_lifetime() {
+    let (db, jobs) = open().await;
+    let (hour, new) = (Duration::from_secs(3_600), job("new", 0));
+    let lease = db.lease_grant(hour).await.unwrap().id;
+    jobs.put(1, &new).ttl(hour).await.unwrap();
+    jobs.put(2, &new).lease(lease).await.unwrap();
+    for id in [1, 2] {
+        let before = jobs.get(id).await.unwrap().unwrap();
+        let tasks = (0..5).map(|_| {
+            let jobs = jobs.clone();
+            tokio::spawn(async move { jobs.update(id, |job| job.tries += 1).await.unwrap().unwrap() })
+        });
+        let rows = try_join_all(tasks).await.unwrap();
+        let after = jobs.get(id).await.unwrap().unwrap();
+        assert!(rows.contains(&after));
+        assert_eq!(
+            (after.tries, after.expires_at, after.lease),
+            (5, before.expires_at, before.lease)
+        );
+        assert_eq!(
+            jobs.update(id, |_| {}).await.unwrap(),
+            Some(after),
+            "nothing is written"
+        );
+    }
+    assert_eq!(jobs.update(3, |job| job.tries += 1).await.unwrap(), None);
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_update_with_an_unknown_outcome_is_not_repeated() {
+    let short = |config: Config| config.request_timeout(Duration::from_millis(300));
+    let cluster = crate::testing::Cluster::start_with(1, short).await.unwrap();
+    let (jobs, long) = (cluster.node(0).table("job:"), Duration::from_secs(60));
+    jobs.put(1, &job("new", 0)).timeout(long).await.unwrap();
+    let mut calls = 0;
+    // On a busy machine, a request can time out before it is sent.
+    loop {
+        let stalling = |job: &mut Job| {
+            cluster.stall_disk(0);
+            (calls, job.tries) = (calls + 1, job.tries + 1);
+        };
+        let error = jobs.update(1, stalling).await.unwrap_err();
+        cluster.release_disk(0);
+        if error.may_have_written() {
+            break;
+        }
+        calls = 0;
+    }
+    cluster.node(0).put("later", "x").timeout(long).await.unwrap();
+    let rows = jobs.list().with(|scan| scan.timeout(long)).await.unwrap();
+    assert!(calls == 1 && rows[0].tries <= 1);
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_ensured_index_is_ready_and_has_the_wanted_definition() {
+    let (db, jobs) = open().await;
+    let many = (0..1_500).map(|id| (jobs.key(id), Doc(job("same", id))));
+    for items in many.collect::<Vec<_>>().chunks(500) {
+        db.put_many(items.iter().cloned()).await.unwrap();
+    }
+    let ensure = || jobs.ensure_index("i", "$.tries").unique().into_future();
+    try_join_all([ensure(), ensure(), ensure()]).await.unwrap();
+    assert_eq!(ids(jobs.lookup("i").equal(1_499).await), "1499");
+    assert_eq!(ensure().await.unwrap().entries, 1_500);
+
+    let other = jobs.ensure_index("i", "$.state").await.unwrap_err();
+    let both = "index i is unique on `$.tries` of the keys `job:*`, not on `$.state` of the keys `job:*`";
+    assert!(other.message().starts_with(both), "{other}");
+    db.create_index("partial", "$.state")
+        .without_existing()
+        .await
+        .unwrap();
+    for (ensure, code) in [
+        (jobs.ensure_index("i", "$.tries"), "already_exists"),
+        (db.ensure_index("i", "$.tries").unique(), "already_exists"),
+        (db.ensure_index("partial", "$.state"), "already_exists"),
+        (jobs.ensure_index("state", "$.state").unique(), "unique_violation"),
+        (jobs.ensure_index("broken", "$["), "invalid_request"),
+    ] {
+        assert_eq!(ensure.await.unwrap_err().code(), code);
+    }
+    db.shutdown().await.unwrap();
+}
