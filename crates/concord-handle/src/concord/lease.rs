@@ -18,6 +18,7 @@ use super::read::{read_options, takes_plan};
 use super::write::{Write, WriteKind};
 use super::{Concord, call};
 use crate::answer::Answer;
+use crate::clock::{self, Renewals};
 use crate::error::{Error, ErrorKind};
 use crate::limits;
 use concord_core::options::ReadConsistency;
@@ -46,7 +47,7 @@ impl Concord {
     ///
     /// Those of [`Concord::lease_grant`]. Cancelling is safe: a lease that no client renews expires.
     pub async fn lease(&self, ttl: Duration) -> Result<HeldLease, Error> {
-        let asked = Instant::now();
+        let asked = clock::now(self);
         let granted = self.lease_grant(ttl).await?;
         Ok(HeldLease::hold(self.clone(), granted, asked))
     }
@@ -57,7 +58,7 @@ impl Concord {
     ///
     /// Those of [`Concord::lease_keep_alive`].
     pub async fn hold_lease(&self, id: LeaseId) -> Result<HeldLease, Error> {
-        let asked = Instant::now();
+        let asked = clock::now(self);
         let renewed = self.lease_keep_alive(id).await?;
         Ok(HeldLease::hold(self.clone(), renewed, asked))
     }
@@ -386,7 +387,7 @@ impl HeldLease {
     fn hold(concord: Concord, lease: Leased, asked: Instant) -> Self {
         let Leased { id, ttl, .. } = lease;
         let (sender, held) = watch::channel(Renewal::new(lease, asked));
-        let keeper = tokio::spawn(keep(concord.clone(), id, ttl, asked, sender));
+        let keeper = tokio::spawn(keep(Renewals::new(&concord, id), id, ttl, asked, sender));
         Self {
             concord,
             id,
@@ -409,7 +410,7 @@ impl HeldLease {
         self.held
             .borrow()
             .until
-            .is_some_and(|until| Instant::now() < until)
+            .is_some_and(|until| clock::now(&self.concord) < until)
     }
 
     /// Waits until the lease is no longer certainly alive.
@@ -418,14 +419,14 @@ impl HeldLease {
         loop {
             let until = held.borrow_and_update().until;
             match until {
-                Some(until) if Instant::now() < until => {
+                Some(until) if clock::now(&self.concord) < until => {
                     tokio::select! {
                         biased;
                         // A renewal is handled before the deadline that it may extend.
                         changed = held.changed() => if changed.is_err() {
                             return;
                         },
-                        () = tokio::time::sleep_until(until) => {}
+                        () = clock::sleep_until(&self.concord, until) => {}
                     }
                 }
                 Some(_) | None => return,
@@ -481,12 +482,12 @@ fn stopped() -> Error {
 }
 
 /// Renews the lease three times within its time to live, until the lease has expired.
-async fn keep(concord: Concord, id: LeaseId, ttl: Duration, asked: Instant, held: watch::Sender<Renewal>) {
-    let pause = ttl / 3;
+async fn keep(renewals: Renewals, id: LeaseId, ttl: Duration, asked: Instant, held: watch::Sender<Renewal>) {
+    let (concord, pause) = (renewals.concord(), ttl / 3);
     let mut next = asked + pause;
     let ended = loop {
-        tokio::time::sleep_until(next).await;
-        let asked = Instant::now();
+        renewals.wait_until(next).await;
+        let asked = clock::now(concord);
         // After this time, a new attempt is better than waiting for the answer. A remote handle tries its other
         // servers within it.
         let patience = pause.max(limits::LEASE_PATIENCE_MIN);
