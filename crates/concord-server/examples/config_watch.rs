@@ -1,11 +1,11 @@
-//! Configuration in the store: reads the current settings, and then watches for changes.
+//! Configuration in the store: a mirror keeps the settings in memory, and reports each change.
 //! Run it, and write to it from elsewhere:
 //! `cargo run -p concord-server --example config_watch -- /tmp/concord-config 127.0.0.1:4000` and
 //! `concord put config:colour blue`.
 
 use std::collections::BTreeMap;
 
-use concord_server::{Concord, Config, Error, ErrorKind, WatchEvent};
+use concord_server::{Concord, Config};
 
 #[expect(clippy::print_stdout, reason = "an example shows what it did")]
 #[tokio::main]
@@ -16,50 +16,18 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         config = config.http(address);
     }
     let db = Concord::open(config).await?;
-    let follower = tokio::spawn({
-        let db = db.clone();
-        async move { follow(&db, |settings| println!("settings are now {settings:?}")).await }
-    });
+    let mut settings = db.mirror::<String>("config:").await?;
     db.put("config:greeting", "hello").await?;
-    tokio::signal::ctrl_c().await?;
-    db.shutdown().await?;
-    let ended = follower.await?;
-    assert!(ended.is_err_and(|error| error.kind() == ErrorKind::ShuttingDown));
-    Ok(())
-}
-
-/// Keeps a copy of the settings in the store, and calls `changed` after each change.
-async fn follow(db: &Concord, changed: impl Fn(&BTreeMap<String, String>)) -> Result<(), Error> {
+    let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
     loop {
-        let page = db.scan().prefix("config:").all().await?;
-        let mut settings = BTreeMap::new();
-        for record in &page.records {
-            let value = record.value.as_text().unwrap_or_default();
-            settings.insert(record.key.to_string(), value.to_owned());
-        }
-        changed(&settings);
-        // The watch begins directly after the revision of the scan, so it misses no change.
-        let watch = db.watch().prefix("config:").from_revision(page.revision.next());
-        let mut watcher = match watch.await {
-            Err(error) if error.kind() == ErrorKind::Compacted => continue,
-            opened => opened?,
+        let now = tokio::select! {
+            biased;
+            // The user's wish to stop comes first.
+            _ = &mut interrupted => return Ok(db.shutdown().await?),
+            now = settings.changed() => now?,
         };
-        while let Some(batch) = watcher.next().await {
-            match batch {
-                Ok(batch) => batch.events.iter().for_each(|event| take(&mut settings, event)),
-                // Compaction has overtaken the watch: read all settings again.
-                Err(error) if error.kind() == ErrorKind::Compacted => break,
-                Err(error) => return Err(error),
-            }
-            changed(&settings);
-        }
+        let values: BTreeMap<_, _> = now.iter().map(|row| (&row.id, &row.value)).collect();
+        println!("settings are now {values:?}");
+        now.errors().for_each(|error| println!("ignored: {error}"));
     }
-}
-
-fn take(settings: &mut BTreeMap<String, String>, event: &WatchEvent) {
-    let value = event.record.as_ref().and_then(|record| record.value.as_text());
-    match value {
-        Some(value) => settings.insert(event.key.to_string(), value.to_owned()),
-        None => settings.remove(&event.key.to_string()),
-    };
 }

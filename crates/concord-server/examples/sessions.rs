@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use concord_kv::txn::prefix;
-use concord_kv::{Concord, Config, Error, ErrorKind};
+use concord_kv::{Concord, Config, Error};
 use serde::{Deserialize, Serialize};
 
 const IDLE: Duration = Duration::from_secs(30 * 60);
@@ -30,22 +30,11 @@ async fn sign_in(db: &Concord, user: &str, id: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Changes a session, and renews its TTL. Retries if another request has changed it meanwhile.
+/// Changes a session, which keeps its deadline. Retries if another request has changed it meanwhile.
 async fn add_to_cart(db: &Concord, user: &str, id: &str, item: &str) -> Result<bool, Error> {
-    loop {
-        let found = db.get(key(user, id)).await?;
-        let Some(entry) = found.as_ref() else {
-            return Ok(false);
-        };
-        let mut session: Session = entry.to_doc()?;
-        session.cart.push(item.to_owned());
-        let put = db.put_doc(key(user, id), &session).ttl(IDLE);
-        match put.if_mod_revision(entry.mod_revision()).await {
-            Ok(_) => return Ok(true),
-            Err(error) if error.kind() == ErrorKind::ConditionFailed => {}
-            Err(error) => return Err(error),
-        }
-    }
+    let sessions = db.table::<Session>("session:");
+    let add = |session: &mut Session| session.cart.push(item.to_owned());
+    Ok(sessions.update(format!("{user}:{id}"), add).await?.is_some())
 }
 
 #[expect(clippy::print_stdout, reason = "an example shows what it did")]
@@ -68,7 +57,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("in the cart: {cart:?}");
     assert_eq!(cart.len(), 2);
 
-    // A request without changes also renews the TTL.
+    // A request of the user renews the TTL.
     db.touch(key("ada", "laptop"), IDLE).await?;
     println!(
         "idle for at most {:?}",
