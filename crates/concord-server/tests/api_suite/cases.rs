@@ -191,8 +191,8 @@ async fn members_change(db: &Concord, secret: Secret) {
     eventually("a new leader", leader).await;
     put(db, "members", "four").await;
     assert_eq!(get(&new, "members").await, Some(json!("four")));
-    let is_gone = async || (db.remove_member(id.get()).await.err()?.code() == "not_found").then_some(());
-    eventually("the removal", is_gone).await;
+    eventually("the removal", async || db.remove_member(id.get()).await.ok()).await;
+    assert!(db.transfer_leadership(Some(id.get())).await.is_err());
     new.shutdown().await.unwrap();
 }
 

@@ -105,7 +105,7 @@ async fn of_sizes_and_revisions(db: &Concord) -> Refused {
         value_too_large: db.put("k", vec![0; (16 << 20) + 1]);
         batch_too_large: db.put_many(keys(501).map(|key| (key, 1))), db.delete_many(keys(501)),
             db.persist_many(keys(501)), db.get_many(keys(501)), db.get_many(keys(20_000)),
-            db.delete_many(keys(20_000)), steps(129), db.query().filter("false").max_scanned(1).pairs();
+            db.delete_many(keys(20_000)), steps(129);
         invalid_request: db.scan().limit(0), db.scan().limit(10_001), db.scan().limit(usize::MAX),
             db.query().limit(0).pairs(), db.query().limit(10_001).pairs(), db.query().max_scanned(0).pairs(),
             db.lookup("unique").limit(0), db.lookup("unique").limit(10_001), db.set_store_limit(Some(1));

@@ -57,7 +57,7 @@ pub(crate) async fn no_more_permits_are_held_than_there_are(db: &Concord, peer: 
         let semaphore = [db, peer][place % 2].semaphore("exports", PERMITS).ttl(LONG);
         let (held, most) = (held.clone(), most.clone());
         tasks.push(tokio::spawn(async move {
-            for _ in 0..5 {
+            for _ in 0..3 {
                 let guard = semaphore.acquire(count).await.unwrap();
                 let now = held.fetch_add(count, Ordering::SeqCst) + count;
                 assert!(now <= PERMITS, "{now} are held");

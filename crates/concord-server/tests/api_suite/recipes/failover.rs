@@ -10,6 +10,7 @@ use tokio::sync::watch;
 
 use super::{LONG, PATIENCE, soon, until, until_in_line};
 use crate::cluster::Cluster;
+use crate::patience::eventually;
 
 /// A holder, a waiting client, a registration and an observer continue after `outage`.
 pub(crate) async fn holders_and_waiters_outlast(db: &Concord, outage: impl Future<Output = ()>) {
@@ -101,4 +102,18 @@ async fn a_holder_whose_server_is_silent_renews_and_watches_at_another_one() {
     until("a renewal", async || end().await > before).await;
     assert!(kept.is_held() && !taken.is_held());
     cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_holder_notices_a_loss_without_a_watch_and_without_a_server() {
+    let cluster = Cluster::start_as(1, |config| config.watches_max(1)).await;
+    let _only = cluster.node(0).watch().await.unwrap();
+    let db = Concord::connect([cluster.url(0)]).unwrap();
+    let guard = db.lock("read").ttl(LONG).acquire().await.unwrap();
+    db.delete(guard.key()).await.unwrap();
+    soon("a read shows the loss", guard.lost()).await;
+    let brief = db.lock("brief").ttl(Duration::from_secs(1));
+    let guard = eventually("a short lease", async || brief.acquire().await.ok()).await;
+    cluster.stop().await;
+    soon("its own clock shows the loss", guard.lost()).await;
 }

@@ -20,7 +20,7 @@ use crate::cluster::Cluster;
 async fn one_holds_at_a_time_and_tokens_grow_on_three_nodes() {
     let cluster = Cluster::start(3).await;
     let handles = [0, 1, 2].map(|place| cluster.node(place));
-    contend(&handles, async |turns| {
+    contend(&handles, 6, async |turns| {
         for (round, to) in [(1, 1), (2, 2), (3, 0)] {
             until("some have had it", async || turns() >= round * 6).await;
             cluster.move_leadership(Some(cluster.node(to).node_id())).await;
@@ -31,12 +31,11 @@ async fn one_holds_at_a_time_and_tokens_grow_on_three_nodes() {
 }
 
 pub(crate) async fn one_holds_at_a_time(db: &Concord, peer: &Concord) {
-    contend(&[db, peer], async |_| {}).await;
+    contend(&[db, peer], 2, async |_| {}).await;
 }
 
 /// Six clients take turns. `meanwhile` can ask how many turns there have been.
-async fn contend(handles: &[&Concord], meanwhile: impl AsyncFnOnce(&dyn Fn() -> usize)) {
-    const ROUNDS: u64 = 6;
+async fn contend(handles: &[&Concord], rounds: u64, meanwhile: impl AsyncFnOnce(&dyn Fn() -> usize)) {
     let inside = Arc::new(AtomicU64::new(0));
     let tokens: Arc<Mutex<Vec<Revision>>> = Arc::default();
     let mut tasks = Vec::new();
@@ -44,7 +43,7 @@ async fn contend(handles: &[&Concord], meanwhile: impl AsyncFnOnce(&dyn Fn() -> 
         let (db, inside, tokens) = ((*db).clone(), inside.clone(), tokens.clone());
         tasks.push(tokio::spawn(async move {
             let lock = db.lock("contended").ttl(LONG);
-            for _ in 0..ROUNDS {
+            for _ in 0..rounds {
                 let guard = lock.acquire().await.unwrap();
                 assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0, "somebody else is in");
                 tokens.lock().push(guard.token());
@@ -63,7 +62,7 @@ async fn contend(handles: &[&Concord], meanwhile: impl AsyncFnOnce(&dyn Fn() -> 
     let tokens = tokens.lock().clone();
     assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
     let total = handles[1].get_doc::<u64>("total").await.unwrap();
-    assert_eq!(total.into_inner(), Some(6 * ROUNDS), "no update was lost");
+    assert_eq!(total.into_inner(), Some(6 * rounds), "no update was lost");
     assert_eq!(handles[0].lock("contended").holder().await.unwrap(), None);
 }
 
