@@ -24,8 +24,7 @@ pub trait Link: fmt::Debug + Send + Sync + 'static {
     ///
     /// `unsupported` if the system has none.
     fn random(&self, bytes: &mut [u8]) -> Result<(), Error> {
-        getrandom::fill(bytes)
-            .map_err(|_| Error::new(ErrorKind::Unsupported, "the system provides no random bytes"))
+        system_random(bytes)
     }
 }
 
@@ -69,4 +68,9 @@ impl fmt::Debug for Delivery {
             .field("revision", &self.revision)
             .finish_non_exhaustive()
     }
+}
+
+pub(crate) fn system_random(bytes: &mut [u8]) -> Result<(), Error> {
+    getrandom::fill(bytes)
+        .map_err(|_| Error::new(ErrorKind::Unsupported, "the system provides no random bytes"))
 }

@@ -13,7 +13,7 @@ use axum::http::HeaderValue;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use bytes::Bytes;
-use concord_api::calls::{BATCH_BYTES_MAX, CALL_HEAD_BYTES, Call, FrameHead, MEDIA_TYPE};
+use concord_api::calls::{BATCH_BYTES_MAX, CALL_HEAD_BYTES, Call, FRAME_HEAD_BYTES, FrameHead, MEDIA_TYPE};
 use concord_core::wire::Wire as _;
 use concord_kv::interface::room::{self, Seat};
 use concord_kv::interface::{Answered, LocalNode, answer_call};
@@ -107,6 +107,8 @@ struct Batch {
 struct Frame {
     head: FrameHead,
     bytes: Bytes,
+    /// The memory of a large answer, until its copy in the response is counted.
+    _seat: Option<Seat>,
 }
 
 type More = BoxStream<'static, Result<Bytes, Error>>;
@@ -115,8 +117,10 @@ impl Batch {
     /// Answers the only call of a request, which may be a watch.
     async fn alone(self: Arc<Self>, id: u32, timeout: Duration, call: Bytes) -> Body {
         let (first, more) = self.run(id, timeout, call, true).await;
-        if more.is_none() && !first.is_large() {
-            return Body::from(first.into_parts().0);
+        if more.is_none() {
+            let bytes = first.to_vec();
+            room::count_answer(bytes.len());
+            return Body::from(bytes);
         }
         let more = stream::unfold(more, |more| async move {
             let mut more = more?;
@@ -124,11 +128,8 @@ impl Batch {
             let more = answer.is_ok().then_some(more);
             Some((answer, more))
         });
-        let frames = stream::iter([first]).chain(more.map(move |answer| self.frame(id, answer)));
-        let parts = frames
-            .map(Frame::into_parts)
-            .flat_map(|(head, rest)| stream::iter([head].into_iter().chain(rest)));
-        Body::from_stream(parts.map(Ok::<_, Infallible>))
+        let frames = stream::iter([first]).chain(more.map(move |answer| self.frame(id, answer, None)));
+        Body::from_stream(frames.map(|frame| Ok::<_, Infallible>(counted(frame.to_vec()))))
     }
 
     /// Runs a call with its own share of the memory for answers, and counts it as a request.
@@ -148,13 +149,7 @@ impl Batch {
                     .unwrap_or_default(),
             );
         }
-        let mut frame = self.frame(id, answer);
-        if frame.is_large()
-            && let Some(seat) = Seat::fit(seat, frame.bytes.len())
-        {
-            frame.bytes = seat.hold(frame.bytes);
-        }
-        (frame, more)
+        (self.frame(id, answer, seat), more)
     }
 
     async fn answer(&self, timeout: Duration, call: Bytes, is_alone: bool) -> Result<Answered, Error> {
@@ -183,7 +178,7 @@ impl Batch {
         Ok(answered)
     }
 
-    fn frame(&self, id: u32, answer: Result<Bytes, Error>) -> Frame {
+    fn frame(&self, id: u32, answer: Result<Bytes, Error>, seat: Option<Seat>) -> Frame {
         let is_error = answer.is_err();
         let bytes = answer.unwrap_or_else(|error| error.to_wire());
         let head = FrameHead {
@@ -192,28 +187,32 @@ impl Batch {
             revision: self.concord.revision(),
             length: bytes.len(),
         };
-        Frame { head, bytes }
+        Frame {
+            head,
+            bytes,
+            _seat: seat,
+        }
     }
 }
 
 impl Frame {
-    fn is_large(&self) -> bool {
-        self.bytes.len() > ANSWER_SMALL_BYTES
-    }
-
-    /// Appends the frame. A large answer is returned instead, because its memory is reserved and a copy's is not.
-    fn write(self, out: &mut Vec<u8>) -> Option<Bytes> {
+    fn write(&self, out: &mut Vec<u8>) {
+        out.reserve(FRAME_HEAD_BYTES + self.bytes.len());
         self.head.write(out);
-        if self.is_large() {
-            return Some(self.bytes);
-        }
         out.extend_from_slice(&self.bytes);
-        None
     }
 
-    fn into_parts(self) -> (Bytes, Option<Bytes>) {
+    fn to_vec(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        let rest = self.write(&mut out);
-        (out.into(), rest)
+        self.write(&mut out);
+        out
+    }
+}
+
+/// Counts a large chunk against the memory for answers until it is sent.
+fn counted(chunk: Vec<u8>) -> Bytes {
+    match (chunk.len() > ANSWER_SMALL_BYTES).then(|| Seat::fit(None, chunk.len())) {
+        Some(Some(seat)) => seat.hold(chunk.into()),
+        Some(None) | None => chunk.into(),
     }
 }

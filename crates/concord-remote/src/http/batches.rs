@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 use super::exchange::{Batch, Exchange};
 use super::{Client, ClientError, IDLE_MAX};
+use crate::link::system_random;
 use crate::{Attempt, Delivery, Link};
 
 /// The number of requests of one queue behind which calls wait. With two, the node works while the client does.
@@ -32,6 +33,9 @@ const TURNS: usize = 2;
 const TURN_TIME: Duration = Duration::from_micros(500);
 /// The largest number of calls in a queue.
 const QUEUED_MAX: usize = 65_536;
+
+/// The random bytes that one system call fetches. Each write needs some for its id.
+const RANDOM_BYTES: usize = 4_096;
 
 type Outcome = Result<Delivery, ClientError>;
 /// The index of an endpoint, and a token.
@@ -49,6 +53,8 @@ struct Pool {
     client: Client,
     /// A queue exists while it has calls or open requests.
     queues: Mutex<BTreeMap<Target, Queue>>,
+    /// Unused random bytes. A forked process does not repeat them, because it has a runtime of its own.
+    random: Mutex<Vec<u8>>,
 }
 
 #[derive(Default)]
@@ -86,6 +92,7 @@ impl HttpLink {
         let pool = Arc::new(Pool {
             client: self.client.with_own_connections()?,
             queues: Mutex::default(),
+            random: Mutex::default(),
         });
         pools.push((runtime, now, Arc::clone(&pool)));
         Ok(pool)
@@ -93,6 +100,23 @@ impl HttpLink {
 }
 
 impl Link for HttpLink {
+    fn random(&self, bytes: &mut [u8]) -> Result<(), Error> {
+        let Some(pool) = Handle::try_current()
+            .ok()
+            .and_then(|_| self.pool(Instant::now()).ok())
+        else {
+            return system_random(bytes);
+        };
+        let mut stock = pool.random.lock();
+        if stock.len() < bytes.len() {
+            let mut fresh = vec![0; RANDOM_BYTES.max(bytes.len())];
+            system_random(&mut fresh)?;
+            *stock = fresh;
+        }
+        bytes.fill_with(|| stock.pop().unwrap_or_default());
+        Ok(())
+    }
+
     fn send(&self, attempt: Attempt) -> BoxStream<'static, Outcome> {
         let since = Instant::now();
         let pool = match self.pool(since) {

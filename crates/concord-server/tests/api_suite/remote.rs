@@ -13,6 +13,7 @@ use concord_remote::RemoteConfig;
 use concord_remote::http::ClientTls;
 use concord_server::{AuditConfig, Concord, Config, ErrorKind, HttpConfig, Watcher};
 use futures::future::join_all;
+use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 
 use self::gateway::{Fault, Gateway, MARKED};
@@ -88,6 +89,25 @@ async fn a_silent_server_does_not_prolong_the_wait_for_readiness() {
     let error = db.wait_until_ready(Duration::from_secs(1)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotReady);
     assert!(began.elapsed() < Duration::from_secs(2));
+}
+
+#[tokio::test]
+async fn a_dropped_call_closes_its_request() {
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let db = connect([silent.local_addr().unwrap().to_string()]);
+    let arrived = async {
+        let (mut stream, _) = silent.accept().await.unwrap();
+        stream.read_u8().await.unwrap();
+        stream
+    };
+    let mut stream = tokio::select! {
+        answer = db.get("k").timeout(10 * PATIENCE).into_future() => panic!("{answer:?}"),
+        stream = arrived => stream,
+    };
+    let closed = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut Vec::new()))
+        .await
+        .is_ok();
+    assert!(closed);
 }
 
 #[tokio::test]

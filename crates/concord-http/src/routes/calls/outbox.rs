@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
-use concord_kv::interface::room::{self, Seat};
+use concord_kv::interface::room;
 use concord_kv::limits::{ANSWER_SMALL_BYTES, HTTP_READ_TIMEOUT, HTTP_READ_TIMEOUT_SCARCE};
 use concord_kv::trace;
 use futures::FutureExt as _;
@@ -21,16 +21,16 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::Frame;
+use super::{Frame, counted};
 
 /// The interval between two checks whether the client reads.
 const LOOK: Duration = Duration::from_millis(250);
 
 /// The answers that the connection has not taken yet.
 pub(super) struct Outbox {
-    /// Large answers, and full chunks of small ones. Their memory is counted.
+    /// Chunks that are full. Their memory is counted.
     chunks: VecDeque<Bytes>,
-    /// The small answers behind `chunks`.
+    /// The answers behind `chunks`.
     last: Vec<u8>,
     /// The number of calls without an answer.
     missing: usize,
@@ -49,7 +49,7 @@ impl Outbox {
         };
         let mut next = frames.next().await;
         while let Some(frame) = next {
-            outbox.push(frame);
+            outbox.push(&frame);
             next = frames.next().now_or_never().flatten();
             if next.is_none() && outbox.missing > 0 {
                 // The writes of a batch usually share a commit, whose answers are being handed out now.
@@ -86,17 +86,14 @@ impl Outbox {
         }))
     }
 
-    fn push(&mut self, frame: Frame) {
+    fn push(&mut self, frame: &Frame) {
         if self.is_empty() {
             self.taken = Instant::now();
         }
         self.missing = self.missing.saturating_sub(1);
-        let large = frame.write(&mut self.last);
-        if large.is_some() || self.last.len() > ANSWER_SMALL_BYTES {
-            let chunk = Bytes::from(mem::take(&mut self.last));
-            self.chunks
-                .extend(Seat::fit(None, chunk.len()).map(|seat| seat.hold(chunk)));
-            self.chunks.extend(large);
+        frame.write(&mut self.last);
+        if self.last.len() > ANSWER_SMALL_BYTES {
+            self.chunks.push_back(counted(mem::take(&mut self.last)));
         }
     }
 
@@ -134,12 +131,48 @@ async fn fill(frames: BoxStream<'static, Frame>, shared: Arc<(Mutex<Outbox>, Not
         tokio::select! {
             biased;
             Some(frame) = frames.next() => {
-                shared.0.lock().push(frame);
+                shared.0.lock().push(&frame);
                 shared.1.notify_one();
             }
             _ = look.tick() => if shared.0.lock().give_up() {
                 return;
             },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use concord_api::calls::FrameHead;
+    use concord_core::Revision;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_end_without_a_reader_whose_answers_are_dropped_in_time() {
+        let bytes = Bytes::from(vec![0; ANSWER_SMALL_BYTES]);
+        let (ended, end) = tokio::sync::oneshot::channel();
+        let frame = || Frame {
+            head: FrameHead {
+                id: 0,
+                is_error: false,
+                revision: Revision::EMPTY,
+                length: bytes.len(),
+            },
+            bytes: bytes.clone(),
+            _seat: None,
+        };
+        let (first, second) = (frame(), frame());
+        let later = async move {
+            // tidy-allow(sleep): the clock is paused.
+            tokio::time::sleep(LOOK).await;
+            ended.send(()).unwrap();
+            second
+        };
+        let body = Outbox::body(stream::iter([first]).chain(stream::once(later)).boxed(), 2).await;
+        end.await.unwrap();
+        // tidy-allow(sleep): the clock is paused.
+        tokio::time::sleep(2 * HTTP_READ_TIMEOUT).await;
+        assert!(axum::body::to_bytes(body, usize::MAX).await.unwrap().is_empty());
     }
 }
