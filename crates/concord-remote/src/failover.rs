@@ -16,6 +16,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use concord_core::error::{Detail, Error};
+use concord_core::mutant;
 use tokio::time::Instant;
 
 use crate::endpoint_order::EndpointOrder;
@@ -179,7 +180,8 @@ impl Failover {
             if matches!(error, ClientError::Unknown { .. }) {
                 order.fell_silent(at);
             }
-            if !self.is_write || !(others_run || tried.is_open()) || !error.decides_no_earlier() {
+            let is_open = (others_run || tried.is_open()) && !mutant!("last-attempt-decides-the-outcome");
+            if !self.is_write || !is_open || !error.decides_no_earlier() {
                 return Err(failure);
             }
             // Another node may have applied the write, or may still. No further one can say more now.

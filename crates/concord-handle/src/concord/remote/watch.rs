@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use concord_core::mutant;
 use concord_core::options::ReadPlan;
 use concord_core::wire::Wire as _;
 use concord_query::watch::{Position, WatchBatch, WatcherStatus};
@@ -96,6 +97,10 @@ impl Following {
                 Some(answers) => match answers.next(silence).await {
                     Ok(answer) => {
                         let batch: WatchBatch = decode(&answer, Effect::Reads)?;
+                        if mutant!("resumed-watch-repeats-a-batch") && !batch.events.is_empty() {
+                            self.request.after = Some(Position::before(batch.revision));
+                            return Ok(batch);
+                        }
                         self.request.after = Some(batch.position);
                         return Ok(batch);
                     }
@@ -112,6 +117,9 @@ impl Following {
                 return Err(failure);
             }
             tracing::debug!(error = %failure, "a watch has lost its server, and continues on the next one");
+            if mutant!("resumed-watch-starts-at-the-present") {
+                self.request.after = None;
+            }
             // A large batch on a slow network looks like silence. It gets more time, so that it arrives in the end.
             if self.answers.take().is_some() && began.elapsed() >= silence {
                 silence = (silence * 2).min(REQUEST_TIMEOUT_MAX);

@@ -33,7 +33,7 @@ fn post(cluster: &Cluster, body: Vec<u8>) -> reqwest::RequestBuilder {
 }
 
 /// Returns the answers in the order of their calls.
-async fn answers(cluster: &Cluster, calls: &[&[u8]]) -> Vec<Result<Bytes, ErrorKind>> {
+pub(super) async fn answers(cluster: &Cluster, calls: &[&[u8]]) -> Vec<Result<Bytes, ErrorKind>> {
     let response = post(cluster, batch(calls)).send().await.unwrap();
     let (mut rest, mut answers) = (response.bytes().await.unwrap(), Vec::new());
     while let Some(head) = rest.first_chunk() {
