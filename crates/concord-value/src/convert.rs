@@ -110,17 +110,17 @@ impl IntoValue for serde_json::Value {
 }
 
 macro_rules! integers {
-    ($wide:ty: $($integer:ty),+) => {$(
+    ($($integer:ty => $wide:ty),+) => {$(
         impl IntoValue for $integer {
             fn into_value(self) -> Result<Value, UnfitValue> {
-                let wide: Result<$wide, _> = self.try_into();
-                Document::integer(wide.map_err(|_| UnfitValue::new("integer has more than 64 bits"))?).into_value()
+                // No supported platform has pointers of more than 64 bits.
+                Document::integer(self as $wide).into_value()
             }
         }
     )+};
 }
-integers!(i64: i8, i16, i32, i64, isize);
-integers!(u64: u8, u16, u32, u64, usize);
+integers!(i8 => i64, i16 => i64, i32 => i64, i64 => i64, isize => i64);
+integers!(u8 => u64, u16 => u64, u32 => u64, u64 => u64, usize => u64);
 
 impl IntoValue for bool {
     fn into_value(self) -> Result<Value, UnfitValue> {

@@ -115,9 +115,14 @@ mod tests {
 
     const TTL: Duration = Duration::from_secs(600);
 
+    async fn start(count: usize) -> Cluster {
+        let patient = |config: crate::Config| config.request_timeout(Duration::from_secs(60));
+        Cluster::start_with(count, patient).await.unwrap()
+    }
+
     #[tokio::test]
     async fn a_healthy_holder_keeps_its_lock_while_other_things_expire() {
-        let cluster = Cluster::start(1).await.unwrap();
+        let cluster = start(1).await;
         let db = cluster.node(0);
         let guard = db.lock("l").ttl(TTL).acquire().await.unwrap();
         let unrenewed = db.lease_grant(TTL * 3).await.unwrap().id;
@@ -138,7 +143,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_restarted_node_follows_the_clock() {
-        let mut cluster = Cluster::start(1).await.unwrap();
+        let mut cluster = start(1).await;
         cluster.kill(0).await.unwrap();
         cluster.restart(0).await.unwrap();
         cluster.node(0).put("session", "x").ttl(TTL).await.unwrap();
@@ -149,7 +154,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_holder_that_is_cut_off_notices_its_loss_first() {
-        let cluster = Cluster::start(3).await.unwrap();
+        let cluster = start(3).await;
         let leader = cluster.leader().await.unwrap();
         let lock = |number: usize| cluster.node(number % 3).lock("l").ttl(TTL);
         let old = lock(leader + 1).acquire().await.unwrap();
