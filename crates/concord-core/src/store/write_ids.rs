@@ -23,7 +23,6 @@ use crate::limits::{
     WRITE_ID_BYTES_MAX, WRITE_ID_BYTES_MIN, WRITE_ID_KEEP_MS, WRITE_ID_SMALL_REPLY_BYTES,
     WRITE_IDS_FORGOTTEN_PER_BATCH,
 };
-use crate::mutants::mutant;
 use crate::policy::PrincipalId;
 use crate::reply::{Rejection, Reply};
 use crate::request::{Request, WriteId};
@@ -42,8 +41,7 @@ impl Store {
         let last = self.state.write_ids.get(FORGOTTEN);
         let may_be_forgotten = last.is_some_and(|last| position.as_slice() <= last.as_bytes());
         // A future position comes from another cluster. To forget it would reject the ids of all other callers.
-        if id.position >= self.state.applied || may_be_forgotten && !mutant!("forgotten-write-applies-again")
-        {
+        if id.position >= self.state.applied || may_be_forgotten {
             return Reply::Rejected(Rejection::WriteForgotten);
         }
         let reply = self.perform(request);

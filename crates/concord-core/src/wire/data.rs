@@ -45,7 +45,6 @@ wire_as! {
 }
 
 wire_structs! {
-    Record { key, value, create_revision, mod_revision, version, expires_at, lease }
     HistoryRequest { key, direction, limit, after }
     Settings { value_bytes_max, compaction }
     Compaction { keep_ms, keep_revisions, keep_bytes }
@@ -63,6 +62,35 @@ wire_enums! {
     ChangeKind { 0 Put, 1 Delete, 2 Expire }
     Version { 0 Record(record), 1 Removed { revision, kind } }
     IndexProgress { 0 WritesSince(revision), 1 Filling { keys }, 2 Ready, 3 Failed { duplicate } }
+}
+
+/// A read of keys only returns records with their format and an empty value, which is no valid document.
+impl Wire for Record {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.key.write(out);
+        self.value.write(out);
+        (self.create_revision, self.mod_revision).write(out);
+        (self.version, (self.expires_at, self.lease)).write(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        let (key, (format, bytes)) = <(Key, (ValueFormat, Bytes))>::read(input)?;
+        let value = match bytes.is_empty() {
+            true => Value::trusted(format, bytes),
+            false => Value::new(format, bytes).map_err(|_| input.error("invalid Value"))?,
+        };
+        let (create_revision, mod_revision) = Wire::read(input)?;
+        let (version, (expires_at, lease)) = Wire::read(input)?;
+        Ok(Self {
+            key,
+            value,
+            create_revision,
+            mod_revision,
+            version,
+            expires_at,
+            lease,
+        })
+    }
 }
 
 /// A position never travels in a request: it is in a cursor, which a node may have sealed.

@@ -58,3 +58,10 @@ fn an_error_arrives_with_all_its_facts() {
     assert_eq!(received.current_record(), Some(&record()));
     assert_eq!(received.revision(), sent.revision());
 }
+
+#[test]
+fn a_document_of_a_read_of_keys_arrives_without_its_bytes() {
+    let value = Value::trusted(crate::ValueFormat::Document, bytes::Bytes::new());
+    let sent = Record { value, ..record() };
+    assert_eq!(Record::from_wire(&sent.to_wire()), Ok(sent));
+}
