@@ -215,3 +215,94 @@ fn decode<T: Wire>(answer: &Bytes, effect: Effect) -> Result<T, Error> {
         Error::new(kind, format!("cannot read the answer of the server: {error}"))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use concord_core::Revision;
+    use concord_remote::http::ClientError;
+    use concord_remote::{Attempt, Delivery, Link};
+    use futures::stream::{self, BoxStream, StreamExt as _};
+
+    use super::*;
+
+    /// A server that loses the answer to the first write.
+    #[derive(Debug)]
+    struct Server {
+        position: Option<LogIndex>,
+        attempts: Mutex<Vec<Attempt>>,
+    }
+
+    impl Link for Server {
+        fn send(&self, attempt: Attempt) -> BoxStream<'static, Result<Delivery, ClientError>> {
+            let revision = Revision::new(1);
+            let answer = Ok(match attempt.is_write {
+                true => Reply::Written {
+                    revision,
+                    previous: None,
+                }
+                .to_wire(),
+                false => self.position.to_wire(),
+            });
+            let is_lost = attempt.is_write && self.writes().is_empty();
+            if !attempt.call.is_empty() {
+                self.attempts.lock().push(attempt);
+            }
+            stream::iter((!is_lost).then_some(Ok(Delivery { revision, answer }))).boxed()
+        }
+    }
+
+    impl Server {
+        fn start(position: Option<LogIndex>) -> (Arc<Self>, Concord) {
+            let server = Arc::new(Self {
+                position,
+                attempts: Mutex::default(),
+            });
+            let calls = Calls::over(server.clone(), vec!["server".to_owned()], Duration::from_secs(60));
+            (server, Concord::from(calls))
+        }
+
+        fn writes(&self) -> Vec<Bytes> {
+            let attempts = self.attempts.lock();
+            attempts
+                .iter()
+                .filter(|attempt| attempt.is_write)
+                .map(|attempt| attempt.call.clone())
+                .collect()
+        }
+
+        fn reads(&self) -> usize {
+            self.attempts
+                .lock()
+                .iter()
+                .filter(|attempt| !attempt.is_write)
+                .count()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn each_write_has_one_id_with_a_recent_position() {
+        let (server, db) = Server::start(Some(LogIndex::new(7)));
+        for _ in 0..2 {
+            db.clone().put("k", "v").await.unwrap();
+        }
+        let writes = server.writes();
+        assert!(writes.len() == 3 && writes[0] == writes[1] && writes[1] != writes[2]);
+        assert_eq!(server.reads(), 1);
+        tokio::time::advance(limits::WRITE_POSITION_AGE_MAX).await;
+        db.put("k", "v").await.unwrap();
+        assert_eq!(server.reads(), 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn before_machine_version_4_only_a_write_with_a_key_is_repeated() {
+        let (server, db) = Server::start(None);
+        assert_eq!(
+            db.put("k", "v").await.unwrap_err().kind(),
+            ErrorKind::OutcomeUnknown
+        );
+        assert_eq!(server.writes().len(), 1);
+        let (server, db) = Server::start(None);
+        db.put("k", "v").idempotency_key("key").await.unwrap();
+        assert_eq!((server.writes().len(), server.reads()), (2, 0));
+    }
+}
