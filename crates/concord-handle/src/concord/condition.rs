@@ -137,7 +137,8 @@ impl<K: Conditional> Write<'_, K> {
         self.if_true(expression)
     }
 
-    /// Binds a name in the expression of [`Write::if_true`] to a value. The value is data, whatever it contains: see [`Query::bind`](crate::query::Query::bind).
+    /// Binds a name in the expression of [`Write::if_true`] to a value. The value is data, whatever it contains: see
+    /// [`Query::bind`](crate::query::Query::bind).
     pub fn bind(mut self, name: &str, value: impl Serialize) -> Self {
         self.kind
             .only()

@@ -198,9 +198,9 @@ impl<'a> Query<'a> {
         self.filter(expression)
     }
 
-    /// Binds a name in the expressions of [`Query::filter`], [`Query::select`] and [`Query::order_by`] to a value, before
-    /// or after them. Use it for every value from outside the program: the value is data, whatever it contains. It can
-    /// use an index like a literal.
+    /// Binds a name in the expressions of [`Query::filter`], [`Query::select`] and [`Query::order_by`] to a value,
+    /// before or after them. Use it for every value from outside the program: the value is data, whatever it contains.
+    /// It can use an index like a literal.
     ///
     /// A value is null, a bool, a number, text, bytes or a list of these. A float that is not finite is null, as in a
     /// document. The request fails with `invalid_request` if a name is unbound, unused, bound twice or that of a

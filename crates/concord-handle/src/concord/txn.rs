@@ -189,7 +189,8 @@ pub struct When {
 }
 
 impl When {
-    /// Binds a name in the expression of this compare to a value. The value is data, whatever it contains: see [`Query::bind`](crate::query::Query::bind).
+    /// Binds a name in the expression of this compare to a value. The value is data, whatever it contains: see
+    /// [`Query::bind`](crate::query::Query::bind).
     #[must_use]
     pub fn bind(mut self, name: &str, value: impl Serialize) -> Self {
         self.predicate.bindings.bind(name, &value);

@@ -176,7 +176,8 @@ impl Watch<'_> {
         self.only_if(expression)
     }
 
-    /// Binds a name in the expression of [`Watch::only_if`] to a value. The value is data, whatever it contains: see [`Query::bind`](crate::query::Query::bind).
+    /// Binds a name in the expression of [`Watch::only_if`] to a value. The value is data, whatever it contains: see
+    /// [`Query::bind`](crate::query::Query::bind).
     pub fn bind(mut self, name: &str, value: impl Serialize) -> Self {
         self.predicate.bindings.bind(name, &value);
         self

@@ -34,8 +34,8 @@ struct AuthorizedWrite {
 type Refused = (Error, Box<Request>);
 
 impl Service {
-    /// Returns a current position of the log, for the ids of a remote handle's writes. `None` while the cluster's machine
-    /// version has no such ids.
+    /// Returns a current position of the log, for the ids of a remote handle's writes. `None` while the cluster's
+    /// machine version has no such ids.
     ///
     /// # Errors
     ///
