@@ -1,5 +1,7 @@
 //! Leases: groups of keys that are deleted when the lease expires.
 
+mod clock;
+
 use std::future::IntoFuture;
 use std::time::Duration;
 
@@ -12,13 +14,13 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use self::clock::Renewals;
 use super::convert::ttl_millis;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
 use super::write::{Write, WriteKind};
 use super::{Concord, call};
 use crate::answer::Answer;
-use crate::clock::{self, Renewals};
 use crate::error::{Error, ErrorKind};
 use crate::limits;
 use concord_core::options::ReadConsistency;
