@@ -12,7 +12,6 @@
 //! ```
 
 mod answer;
-mod clock;
 mod concord;
 pub mod error;
 pub mod limits;

@@ -15,7 +15,7 @@ fn of_test(concord: &Concord) -> Option<&(std::sync::Arc<concord_node::testing::
     concord.node().ok()?.test_clock().get()
 }
 
-pub(crate) fn now(concord: &Concord) -> Instant {
+pub(super) fn now(concord: &Concord) -> Instant {
     #[cfg(feature = "testing")]
     if let Some((clock, _)) = of_test(concord) {
         return clock.holders_now();
@@ -23,7 +23,7 @@ pub(crate) fn now(concord: &Concord) -> Instant {
     Instant::now()
 }
 
-pub(crate) async fn sleep_until(concord: &Concord, deadline: Instant) {
+pub(super) async fn sleep_until(concord: &Concord, deadline: Instant) {
     #[cfg(feature = "testing")]
     if let Some((clock, _)) = of_test(concord) {
         return clock.holders_sleep_until(deadline).await;
@@ -32,7 +32,7 @@ pub(crate) async fn sleep_until(concord: &Concord, deadline: Instant) {
 }
 
 /// The schedule of the task that renews a lease. A test moves the clock from one renewal to the next.
-pub(crate) struct Renewals {
+pub(super) struct Renewals {
     concord: Concord,
     #[cfg(feature = "testing")]
     lease: LeaseId,
@@ -40,7 +40,7 @@ pub(crate) struct Renewals {
 
 impl Renewals {
     /// Call it before the task starts, so that a test waits for the task.
-    pub(crate) fn new(concord: &Concord, lease: LeaseId) -> Self {
+    pub(super) fn new(concord: &Concord, lease: LeaseId) -> Self {
         let renewals = Self {
             concord: concord.clone(),
             #[cfg(feature = "testing")]
@@ -51,12 +51,12 @@ impl Renewals {
         renewals
     }
 
-    pub(crate) const fn concord(&self) -> &Concord {
+    pub(super) const fn concord(&self) -> &Concord {
         &self.concord
     }
 
     /// Waits until the next renewal is due.
-    pub(crate) async fn wait_until(&self, due: Instant) {
+    pub(super) async fn wait_until(&self, due: Instant) {
         #[cfg(feature = "testing")]
         self.announce(due);
         sleep_until(&self.concord, due).await;
