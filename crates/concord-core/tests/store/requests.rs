@@ -130,7 +130,10 @@ fn large_replies_displace_no_id() {
     let mut log = at_version(4);
     let small = with_id(add_one("n"), log.index, 0);
     let first = one(&mut log, &small);
-    log.put("large", &"x".repeat(WRITE_ID_BYTES_MAX as usize / 5));
+    log.put(
+        "large",
+        &"x".repeat(usize::try_from(WRITE_ID_BYTES_MAX / 5).unwrap()),
+    );
     let get = Operation::Get {
         keys: Keys::One(key("large")),
         limit: None,

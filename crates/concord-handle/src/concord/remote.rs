@@ -195,10 +195,9 @@ impl Remote {
                 Err(_) => {}
             }
             if began.elapsed() >= timeout {
-                return Err(match failure.kind() {
-                    ErrorKind::NotReady => failure,
-                    _ => Error::new(ErrorKind::NotReady, failure.message()),
-                });
+                let is_not_ready = failure.kind() == ErrorKind::NotReady;
+                let other = Error::new(ErrorKind::NotReady, failure.message());
+                return Err(if is_not_ready { failure } else { other });
             }
             tokio::time::sleep(limits::READY_POLL_INTERVAL).await;
         }

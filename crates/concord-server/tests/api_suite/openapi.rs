@@ -327,15 +327,12 @@ async fn requests_and_answers_fit_the_document() {
 #[test]
 fn the_document_has_no_form_that_generators_of_clients_misread() {
     fn check(value: &Json, place: &str) {
-        let inner: Vec<(String, &Json)> = match value {
-            Json::Object(fields) => fields.iter().map(|(name, inner)| (name.clone(), inner)).collect(),
-            other => other
-                .as_array()
-                .into_iter()
-                .flatten()
-                .map(|inner| (String::new(), inner))
-                .collect(),
-        };
+        let fields = value
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(name, inner)| (name.as_str(), inner));
+        let inner = fields.chain(value.as_array().into_iter().flatten().map(|inner| ("", inner)));
         let variants = value["oneOf"].as_array().into_iter().flatten();
         let unnamed = variants
             .filter(|variant| variant["properties"].is_object())
