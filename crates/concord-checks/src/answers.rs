@@ -34,6 +34,11 @@ pub struct Counts {
 
 /// Checks all requests.
 pub fn check(requests: &[Request], ledger: &Ledger) -> Result<Counts, String> {
+    check_beside(&[], requests, ledger)
+}
+
+/// Does the same if keys with these prefixes also change by requests that are not recorded, such as those of recipes.
+pub fn check_beside(prefixes: &[&str], requests: &[Request], ledger: &Ledger) -> Result<Counts, String> {
     let mut checker = Checker {
         requests,
         known_at_call: vec![1; requests.len()],
@@ -59,7 +64,7 @@ pub fn check(requests: &[Request], ledger: &Ledger) -> Result<Counts, String> {
             checker.known_at_call[number] = known_upto;
         }
     }
-    checker.explain_the_rest()?;
+    checker.explain_the_rest(prefixes)?;
     Ok(checker.counts)
 }
 
@@ -197,7 +202,7 @@ impl Checker<'_> {
 
     /// Each other revision must be an expiry, or the effect of a request with an unknown outcome. Each of these requests
     /// explains at most one revision.
-    fn explain_the_rest(&mut self) -> Result<(), String> {
+    fn explain_the_rest(&mut self, unrecorded: &[&str]) -> Result<(), String> {
         let requests = self.requests;
         let unknown: Vec<usize> = (0..requests.len())
             .filter(|number| matches!(requests[*number].answer, Answer::Unknown))
@@ -205,11 +210,12 @@ impl Checker<'_> {
         let mut matching = Matching::default();
         for revision in 2..=self.ledger.last() {
             let changes = self.ledger.changes(revision);
-            let is_end = changes.iter().all(|event| event.kind == ChangeKind::Expire);
+            let is_unrecorded = |key: &[u8]| unrecorded.iter().any(|prefix| key.starts_with(prefix.as_bytes()));
+            let needs_no_request = changes.iter().all(|event| event.kind == ChangeKind::Expire || is_unrecorded(&event.key));
             let Some(before) = self.ledger.state(revision - 1) else {
                 continue;
             };
-            if is_end || self.claimed.contains_key(&revision) {
+            if needs_no_request || self.claimed.contains_key(&revision) {
                 continue;
             }
             let fits = |request: &Request| {

@@ -1,6 +1,6 @@
 //! Elections as etcd makes them: the candidate with the oldest key under a prefix leads, and its value describes it.
 //!
-//! Every observer sees the leader of the revision that it has reached. Only the leader proclaims a new value, so a deposed
+//! An observer sees only leaders, in their order. Only the leader proclaims a new value, so a deposed
 //! leader does not return by that (D-REC-1, D-REC-3). [`locks`](crate::locks) checks the tokens of the elected.
 
 use std::collections::BTreeMap;
@@ -9,6 +9,7 @@ use concord_core::Record;
 
 use crate::history::Sighting;
 use crate::ledger::Ledger;
+use crate::locks::check_was_oldest;
 use crate::watches::State;
 
 /// The prefix of the keys of all candidates.
@@ -41,18 +42,13 @@ fn leader_in(state: &State) -> Option<&Record> {
     records.min_by_key(|record| record.create_revision)
 }
 
-/// Checks each sighting against its revision, and that no observer sees a leader after its successor.
+/// Checks that observers see only leaders, and none after its successor.
 fn check_sightings(sightings: &[Sighting], ledger: &Ledger) -> Result<u64, String> {
     let mut tokens = BTreeMap::new();
     let mut successions = 0;
     for sighting in sightings {
-        let leader = ledger.state(sighting.revision).map(leader_in);
-        if let Some(leader) = leader.filter(|leader| *leader != sighting.leader.as_ref()) {
-            return Err(format!("D-REC-1: {sighting:?}, but the leader was {leader:?}"));
-        }
-        let Some(token) = sighting.leader.as_ref().map(|leader| leader.create_revision) else {
-            continue;
-        };
+        check_was_oldest(&sighting.leader, ledger)?;
+        let token = sighting.leader.token;
         let before = tokens.insert(sighting.observer, token).unwrap_or(token);
         if token < before {
             return Err(format!(
@@ -96,6 +92,7 @@ mod tests {
     use concord_core::{Command, Key};
 
     use super::*;
+    use crate::history::Acquired;
     use crate::tests::{ledger_of, put_of, store_after};
 
     /// Returns the ledger of two candidates with the tokens 2 and 3, and of further commands.
@@ -115,19 +112,19 @@ mod tests {
     #[test]
     fn an_observer_that_sees_a_wrong_leader_or_an_earlier_one_is_found() {
         let ledger = after(&[depose_a()]);
-        let leader_at = |revision| leader_in(ledger.state(revision).unwrap()).cloned();
-        let seen = |revision, leader| Sighting {
+        let seen = |key: &str, token| Sighting {
             observer: 1,
-            revision,
-            leader,
+            leader: Acquired {
+                lock: ELECTION.into(),
+                key: key.into(),
+                token,
+            },
         };
-        let [nobody, first, second] = [1, 3, 4].map(|revision| seen(revision, leader_at(revision)));
-        let counts = check(&[nobody, first.clone(), second.clone()], &ledger).unwrap();
+        let (first, second) = (seen("election:a", 2), seen("election:b", 3));
+        let counts = check(&[first.clone(), second.clone()], &ledger).unwrap();
         assert_eq!(counts.successions, 1);
-        for wrong in [seen(4, leader_at(3)), seen(3, leader_at(4)), seen(3, None)] {
-            let error = check(&[wrong], &ledger).unwrap_err();
-            assert!(error.contains("but the leader was"), "{error}");
-        }
+        let error = check(&[seen("election:a", 3)], &ledger).unwrap_err();
+        assert!(error.contains("never the holder"), "{error}");
         let error = check(&[second, first], &ledger).unwrap_err();
         assert!(error.contains("after the leader with token 3"), "{error}");
     }

@@ -1,69 +1,76 @@
-//! No write takes effect with a revoked permission (I22, D-SEC-1). The value of each write is the policy revision by
-//! which it was authorized. After a change of the policy, no write with an older revision may follow.
+//! A revoked token has no effect (I22, D-SEC-1): no write of it is applied, and no watch of it receives a later change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use concord_core::{Command, Reply};
-
-use crate::history::{Answer, Call, Request};
 use crate::ledger::Ledger;
 
-/// The prefix of the keys of guarded writes.
+/// The prefix of the keys that tokens write. Each value is the id of the token.
 pub const GUARDED: &str = "guarded:";
 
-/// Checks the writes against the acknowledged changes of the policy. Returns the number of writes.
-pub fn check(requests: &[Request], ledger: &Ledger) -> Result<u64, String> {
-    // The newest policy revision, by the revision of the store after which it applies.
-    let mut changes: BTreeMap<u64, u64> = BTreeMap::new();
-    let mut makers: BTreeMap<u64, u64> = BTreeMap::new();
-    for request in requests {
-        let Call::Command(Command::EditPolicy(_)) = &request.call else {
-            continue;
-        };
-        let Answer::Reply(Reply::PolicyEdited {
-            revision,
-            policy_revision,
-        }) = &request.answer
-        else {
-            continue;
-        };
-        let made = makers.insert(*policy_revision, revision.get());
-        if made.is_some() {
-            return Err(format!("I22: two changes made policy {policy_revision}"));
-        }
-        let newest = changes.entry(revision.get()).or_default();
-        *newest = (*newest).max(*policy_revision);
-    }
-    check_writes(&changes, ledger)
+/// The tokens of a run.
+#[derive(Debug, Default)]
+pub struct Rights {
+    /// The newest revision of the policy that a replica has shown, and its tokens.
+    policy: u64,
+    tokens: BTreeSet<String>,
+    /// By token: a revision of the store at which it was revoked.
+    revoked: BTreeMap<String, u64>,
+    /// By token: the revision of the last change that a watch of it has received.
+    pub watched: BTreeMap<String, u64>,
 }
 
-fn check_writes(changes: &BTreeMap<u64, u64>, ledger: &Ledger) -> Result<u64, String> {
-    let (mut newest, mut checked) = (0, 0);
-    let mut changes = changes.iter().peekable();
-    for revision in 2..=ledger.last() {
-        // A change of the policy applies after the revision in its answer, and before all later ones.
-        while let Some((_, changed)) = changes.next_if(|(at, _)| **at < revision) {
-            newest = newest.max(*changed);
-        }
-        for event in ledger.changes(revision) {
-            let Some(record) = event
-                .record
-                .as_ref()
-                .filter(|_| event.key.starts_with(GUARDED.as_bytes()))
-            else {
-                continue;
-            };
-            let text = record.value.as_text().and_then(|text| text.parse().ok());
-            let policy: u64 = text.unwrap_or(0);
-            if policy < newest {
-                return Err(format!(
-                    "I22: policy {policy} authorized a write at revision {revision}, after the change to policy {newest}"
-                ));
-            }
-            // This also proves a change of the policy whose answer was lost.
-            newest = policy;
-            checked += 1;
+impl Rights {
+    /// Records the tokens of a replica at a revision of the store and of the policy.
+    pub fn look(&mut self, revision: u64, policy: u64, tokens: impl FnOnce() -> BTreeSet<String>) {
+        if policy > self.policy {
+            let before = std::mem::replace(&mut self.tokens, tokens());
+            let gone = before.difference(&self.tokens).map(|token| (token.clone(), revision));
+            self.revoked.extend(gone);
+            self.policy = policy;
         }
     }
-    Ok(checked)
+
+    /// Checks the writes and watches of all tokens. Returns the number of writes.
+    pub fn check(&self, ledger: &Ledger) -> Result<u64, String> {
+        let check = |token: &str, what, revision| match self.revoked.get(token) {
+            Some(revoked) if *revoked < revision => Err(format!(
+                "I22: token {token} was revoked at revision {revoked}, but it {what} revision {revision}"
+            )),
+            Some(_) | None => Ok(()),
+        };
+        for (token, revision) in &self.watched {
+            check(token, "watched", *revision)?;
+        }
+        let mut writes = 0;
+        for revision in 2..=ledger.last() {
+            let changes = ledger.changes(revision).iter();
+            for event in changes.filter(|event| event.key.starts_with(GUARDED.as_bytes())) {
+                let token = event.record.as_ref().and_then(|record| record.text());
+                check(token.unwrap_or_default(), "wrote", revision)?;
+                writes += 1;
+            }
+        }
+        Ok(writes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{ledger_of, put_of, store_after};
+
+    #[test]
+    fn a_write_or_a_watch_of_a_revoked_token_is_found() {
+        let ledger = ledger_of(&store_after(&[put_of("guarded:0", "a"), put_of("guarded:0", "a")]).0);
+        let check = |revoked, watched| {
+            let mut rights = Rights::default();
+            rights.look(1, 1, || BTreeSet::from(["a".to_owned()]));
+            rights.look(revoked, 2, BTreeSet::new);
+            rights.watched.insert("a".to_owned(), watched);
+            rights.check(&ledger)
+        };
+        assert_eq!(check(3, 3), Ok(2));
+        assert!(check(2, 2).unwrap_err().ends_with("wrote revision 3"));
+        assert!(check(3, 4).unwrap_err().ends_with("watched revision 4"));
+    }
 }

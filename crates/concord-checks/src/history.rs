@@ -149,8 +149,8 @@ pub struct Request {
     pub answer: Answer,
 }
 
-/// A client has seen that it holds a lock.
-#[derive(Clone, Debug)]
+/// A holder of a lock, or the leader of an election.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acquired {
     /// The prefix of the keys of all contenders.
     pub lock: Vec<u8>,
@@ -158,19 +158,15 @@ pub struct Acquired {
     pub key: Vec<u8>,
     /// The fencing token.
     pub token: u64,
-    /// The revision of the view in which it was seen.
-    pub revision: u64,
 }
 
-/// An observer of an election has looked who leads.
+/// An observer of an election has received a leader.
 #[derive(Clone, Debug)]
 pub struct Sighting {
     /// The number of the observer.
     pub observer: u64,
-    /// The revision that it had reached.
-    pub revision: u64,
-    /// The record of the leader. `None`: there was no candidate.
-    pub leader: Option<Record>,
+    /// The leader.
+    pub leader: Acquired,
 }
 
 #[derive(Debug, Default)]
@@ -262,7 +258,7 @@ impl History {
         });
     }
 
-    /// Records that a client has seen that it holds a lock.
+    /// Records that a client is certain at this moment that it holds a lock.
     pub fn acquire(&self, acquired: Acquired) {
         self.with(|inner| inner.acquired.push(acquired));
     }
@@ -282,7 +278,7 @@ impl History {
         })
     }
 
-    /// Returns what clients saw when they held a lock.
+    /// Returns the holders, in the order in which they were certain.
     pub fn acquired(&self) -> Vec<Acquired> {
         self.with(|inner| inner.acquired.clone())
     }

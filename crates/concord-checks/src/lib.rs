@@ -2,7 +2,7 @@
 //!
 //! [`fuzz`] feeds generated input to parsers.
 //!
-//! A test records requests and answers in a [`history`], and changes in [`watches`]. The simulator of `concord-raft` and
+//! A test records requests and answers in a [`history`], and changes in [`watches`]. The simulator `concord-sim` and
 //! the fault tests of `concord-server` use the same checks. The messages name the violated invariants of
 //! `docs/internals/invariants.md`. Not here: nodes, faults and clients. No product depends on this crate.
 
@@ -28,6 +28,7 @@ pub mod locks;
 pub mod model;
 pub mod quotas;
 pub mod revisions;
+pub mod streams;
 
 pub mod fuzz;
 

@@ -1,5 +1,5 @@
 //! Locks as etcd makes them: the client with the oldest key under a prefix holds the lock. The creation revision of that
-//! key is the fencing token. Two holders never have the same token, and every new holder has a greater one. After a write
+//! key is the fencing token. A holder is no longer certain of its lock when the next one is. After a write
 //! with one token, no write with an older token follows (D-REC-1, D-REC-3).
 
 use std::collections::BTreeMap;
@@ -12,44 +12,41 @@ pub const LOCK: &str = "lock:";
 /// The prefix of the keys to which the holders write their tokens.
 pub const FENCED: &str = "fenced:";
 
-/// Checks what holders saw and wrote. Returns how often the holder changed.
-pub fn check(acquired: &[Acquired], ledger: &Ledger) -> Result<u64, String> {
-    let mut by_lock: BTreeMap<&[u8], Vec<&Acquired>> = BTreeMap::new();
-    for holder in acquired {
-        by_lock.entry(&holder.lock).or_default().push(holder);
-    }
+/// Checks what holders saw and wrote. Returns how often the holder changed. Unless `leases_last`, a lease can end before its
+/// holder expects it.
+pub fn check(acquired: &[Acquired], leases_last: bool, ledger: &Ledger) -> Result<u64, String> {
+    let mut newest: BTreeMap<&[u8], &Acquired> = BTreeMap::new();
     let mut changes = 0;
-    for holders in by_lock.values_mut() {
-        holders.sort_by_key(|holder| holder.revision);
-        for holder in holders.iter() {
-            check_oldest(holder, ledger)?;
+    for holder in acquired {
+        let before = newest.insert(&holder.lock, holder);
+        if before == Some(holder) {
+            continue;
         }
-        for pair in holders.windows(2) {
-            let same = pair[0].key == pair[1].key;
-            let grows = pair[0].token < pair[1].token;
-            if same != (pair[0].token == pair[1].token) || !(same || grows) {
-                return Err(format!(
-                    "D-REC-3: tokens must grow from holder to holder: {pair:?}"
-                ));
-            }
-            changes += u64::from(!same);
+        check_was_oldest(holder, ledger)?;
+        let Some(before) = before else { continue };
+        if leases_last && holder.token <= before.token {
+            return Err(format!("D-REC-3: {holder:?} is certain of its lock after {before:?} was"));
         }
+        changes += 1;
     }
     check_fenced(ledger)?;
     Ok(changes)
 }
 
-/// Checks that a holder had the oldest key in the view that it read.
-fn check_oldest(holder: &Acquired, ledger: &Ledger) -> Result<(), String> {
-    let Some(state) = ledger.state(holder.revision) else {
-        return Ok(());
-    };
-    let contenders = state.iter().filter(|(key, _)| key.starts_with(&holder.lock));
-    let oldest = contenders.min_by_key(|(_, record)| record.create_revision);
-    match oldest {
-        Some((key, record)) if *key == holder.key && record.create_revision.get() == holder.token => Ok(()),
-        other => Err(format!("D-REC-3: {holder:?} was not the holder, but {other:?}")),
+/// Checks that the key of a holder was the oldest one at some revision.
+pub(crate) fn check_was_oldest(holder: &Acquired, ledger: &Ledger) -> Result<(), String> {
+    for revision in holder.token.. {
+        let Some(state) = ledger.state(revision) else { break };
+        let created = |key: &Vec<u8>| state.get(key).map(|record| record.create_revision.get());
+        if created(&holder.key) != Some(holder.token) {
+            return Err(format!("D-REC-3: {holder:?} was never the holder"));
+        }
+        let contenders = state.keys().filter(|key| key.starts_with(&holder.lock));
+        if contenders.filter_map(created).min() == Some(holder.token) {
+            break;
+        }
     }
+    Ok(())
 }
 
 /// Checks that the written tokens never decrease.

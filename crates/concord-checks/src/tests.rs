@@ -403,7 +403,6 @@ fn correct_history() -> (Vec<Request>, Ledger) {
 pub(crate) fn ledger_of(view: &concord_core::ReadView) -> Ledger {
     let watches = Watches::default();
     watches.look(0, view).unwrap();
-    watches.check().unwrap();
     watches.with(|observed| Ledger::new(observed)).unwrap()
 }
 
@@ -680,36 +679,27 @@ fn wrong_records_in_the_change_log_are_found() {
 /// D-REC-1, D-REC-3: each holder has its own, greater token, and no write with an older token follows.
 #[test]
 fn locks_that_are_held_twice_or_written_under_old_tokens_are_found() {
-    let wanters = [put_of("lock:0/1", ""), put_of("lock:0/2", "")];
-    let ledger = ledger_of(&store_after(&wanters).0);
-    let holder = |key: &str, token, revision| Acquired {
-        lock: b"lock:0/".to_vec(),
-        key: key.as_bytes().to_vec(),
-        token,
-        revision,
+    let delete = |key: &str| Command::Delete {
+        key: Key::copy_of(key.as_bytes()).unwrap(),
+        condition: None,
+        return_previous: false,
     };
-    let first = holder("lock:0/1", 2, 2);
-    assert_eq!(locks::check(&[first.clone(), first.clone()], &ledger), Ok(0));
-    let error = locks::check(&[first.clone(), holder("lock:0/2", 3, 3)], &ledger).unwrap_err();
-    assert!(error.contains("was not the holder"), "{error}");
+    let after = |leaves| ledger_of(&store_after(&[put_of("lock:1", ""), put_of("lock:2", ""), delete(leaves)]).0);
+    let [first, second] = [("lock:1", 2), ("lock:2", 3)].map(|(key, token)| Acquired {
+        lock: b"lock:".to_vec(),
+        key: key.into(),
+        token,
+    });
+    let holders = [first.clone(), first.clone(), second, first];
+    assert_eq!(locks::check(&holders[..3], true, &after("lock:1")), Ok(1));
+    let error = locks::check(&holders, true, &after("lock:1")).unwrap_err();
+    assert!(error.contains("is certain of its lock after"), "{error}");
+    let error = locks::check(&holders[..3], true, &after("lock:2")).unwrap_err();
+    assert!(error.contains("never the holder"), "{error}");
 
     let fenced = [put_of("fenced:0", "5"), put_of("fenced:0", "4")];
-    let error = locks::check(&[], &ledger_of(&store_after(&fenced).0)).unwrap_err();
+    let error = locks::check(&[], true, &ledger_of(&store_after(&fenced).0)).unwrap_err();
     assert!(error.contains("after token 5"), "{error}");
-}
-
-/// D-EVT-4: the check finds events that a watcher received twice, in the wrong order, or not at all.
-#[test]
-fn watchers_must_account_for_every_change() {
-    let view = store_with(&["a", "b", "c"]);
-    let watches = Watches::default();
-    assert!(watches.read("one", b"b", &view, 1));
-    assert!(watches.read("one", b"b", &view, 1));
-    assert!(!watches.read("one", b"b", &view, 9));
-    watches.check().unwrap();
-    watches.with(|observed| observed.drop_last_event("one"));
-    let error = watches.check().unwrap_err();
-    assert!(error.starts_with("D-EVT-4"), "{error}");
 }
 
 /// A watcher may only receive `compacted` after a compaction that a client requested.
@@ -722,11 +712,9 @@ fn a_compaction_without_a_request_is_found() {
     assert!(Watches::default().look(0, &view).is_err());
     let watches = Watches::default();
     watches.compaction_requested(3);
-    watches.read("late", b"", &view, 9);
-    watches.read("late", b"", &view, 9);
-    watches.check().unwrap();
+    watches.look(0, &view).unwrap();
     watches.with(|observed| {
-        assert_eq!((observed.jumps, observed.events.len()), (1, 1));
+        assert_eq!((observed.jumps, observed.events.len()), (2, 1));
         assert!(observed.states.contains_key(&4));
     });
 }

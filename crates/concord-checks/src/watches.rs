@@ -1,8 +1,8 @@
 //! Every watcher receives each change once and in order, the same on every replica, also if nodes restart meanwhile
 //! (D-EVT-2, D-EVT-4).
 //!
-//! The events of all watchers are collected. They form the change log by which the requests are checked. In the end, the
-//! events of each watcher are compared with it.
+//! These watchers read all keys. Their events form the change log by which requests and [`streams`](crate::streams) are
+//! checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -16,6 +16,9 @@ use crate::clock::Clock;
 
 /// The position of a change: its revision, and its order within the revision.
 pub type Place = (u64, u32);
+
+/// The position before all changes.
+pub const START: Place = (Revision::EMPTY.get(), u32::MAX);
 
 /// The live records at a revision.
 pub type State = BTreeMap<Vec<u8>, Arc<Record>>;
@@ -31,18 +34,6 @@ pub struct Event {
     pub record: Option<Arc<Record>>,
     /// The record before the change.
     pub previous: Option<Arc<Record>>,
-}
-
-/// A watcher. It is kept when the node from which it reads stops.
-#[derive(Clone, Debug)]
-struct Watcher {
-    prefix: Vec<u8>,
-    /// The last change that it has read.
-    at: Place,
-    /// The changes of its keys, in the order in which it received them.
-    got: Vec<Place>,
-    /// The gaps that it skipped because history was compacted: from a change to a revision.
-    jumps: Vec<(Place, u64)>,
 }
 
 /// The observations of all watchers.
@@ -63,7 +54,8 @@ pub struct Observations {
     pub seen_ms: BTreeMap<u64, u64>,
     /// The revisions up to which clients requested compactions.
     compactions: BTreeSet<u64>,
-    watchers: BTreeMap<String, Watcher>,
+    /// The last change that each watcher has read. It is kept when the node from which it reads stops.
+    watchers: BTreeMap<String, Place>,
     /// The number of events that several watchers received.
     pub compared: u64,
     /// The number of times that a watcher fell behind a compaction.
@@ -72,10 +64,6 @@ pub struct Observations {
     pub kept_revisions: Option<u64>,
     /// Whether backups are restored. Each restore compacts the history before it.
     pub has_restores: bool,
-    /// Whether the watchers read without pauses, so that all of them reach the end.
-    pub without_pauses: bool,
-    /// The first violation that a watcher found in the background.
-    violation: Option<String>,
 }
 
 /// The watchers of a run, shared by all of its parts.
@@ -105,23 +93,8 @@ impl Watches {
     /// Lets two watchers read on: one that always reads from this node, and one that reads from all nodes in turn.
     pub fn look(&self, seat: usize, view: &ReadView) -> Result<(), String> {
         self.with(|observed| {
-            if let Some(violation) = observed.violation.take() {
-                return Err(violation);
-            }
-            observed.read(&format!("of node {seat}"), b"", view, usize::MAX)?;
-            observed.read("of all nodes", b"", view, usize::MAX)?;
-            Ok(())
-        })
-    }
-
-    /// Lets a watcher of the keys with a prefix read at most `page` more changes. Returns whether there are more.
-    pub fn read(&self, name: &str, prefix: &[u8], view: &ReadView, page: usize) -> bool {
-        self.with(|observed| match observed.read(name, prefix, view, page) {
-            Ok(more) => more,
-            Err(violation) => {
-                observed.violation.get_or_insert(violation);
-                false
-            }
+            observed.read(&format!("of node {seat}"), view)?;
+            observed.read("of all nodes", view)
         })
     }
 
@@ -149,26 +122,14 @@ impl Watches {
                 .watchers
                 .iter()
                 .filter(|(name, _)| name.starts_with(&of_seat));
-            watchers.all(|(_, watcher)| watcher.at.0 >= revision.get())
+            watchers.all(|(_, at)| at.0 >= revision.get())
         })
     }
 
-    /// Compares the events of each watcher with the change log.
-    pub fn check(&self) -> Result<(), String> {
-        self.with(|observed| {
-            if let Some(violation) = observed.violation.take() {
-                return Err(violation);
-            }
-            observed
-                .watchers
-                .iter()
-                .try_for_each(|(name, watcher)| observed.check_watcher(name, watcher))
-        })
-    }
 }
 
 impl Observations {
-    fn read(&mut self, name: &str, prefix: &[u8], view: &ReadView, page: usize) -> Result<bool, String> {
+    fn read(&mut self, name: &str, view: &ReadView) -> Result<(), String> {
         let (revision, now) = (view.revision().get(), view.now().get());
         let earliest = self.clock.entry(revision).or_insert(now);
         *earliest = now.min(*earliest);
@@ -177,10 +138,10 @@ impl Observations {
         self.seen_ms
             .entry(revision)
             .or_insert_with(|| self.clock_of_run.now_ms());
-        let mut watcher = self.watcher(name, prefix);
-        let more = self.read_on(name, &mut watcher, view, page);
-        self.watchers.insert(name.to_owned(), watcher);
-        more
+        let mut at = self.place_of(name);
+        self.read_on(name, &mut at, view)?;
+        self.watchers.insert(name.to_owned(), at);
+        Ok(())
     }
 
     fn receive(
@@ -193,62 +154,40 @@ impl Observations {
         self.seen_ms
             .entry(revision)
             .or_insert_with(|| self.clock_of_run.now_ms());
-        let mut watcher = self.watcher(name, b"");
+        let mut at = self.place_of(name);
         for event in events {
-            let order = match watcher.at {
-                (at, order) if at == revision => order.saturating_add(1),
+            let order = match at {
+                (last, order) if last == revision => order.saturating_add(1),
                 _ => 0,
             };
-            self.take(name, &mut watcher, (revision, order), event)?;
+            self.take(name, &mut at, (revision, order), event)?;
         }
         if is_last {
             self.complete.insert(revision);
-            watcher.at.1 = u32::MAX;
+            at.1 = u32::MAX;
         }
-        self.watchers.insert(name.to_owned(), watcher);
+        self.watchers.insert(name.to_owned(), at);
         Ok(())
     }
 
-    /// Takes a watcher out, to change it together with the observations.
-    fn watcher(&mut self, name: &str, prefix: &[u8]) -> Watcher {
-        self.watchers.remove(name).unwrap_or_else(|| Watcher {
-            prefix: prefix.to_vec(),
-            at: (Revision::EMPTY.get(), u32::MAX),
-            got: Vec::new(),
-            jumps: Vec::new(),
-        })
+    fn place_of(&self, name: &str) -> Place {
+        self.watchers.get(name).copied().unwrap_or(START)
     }
 
-    fn read_on(
-        &mut self,
-        name: &str,
-        watcher: &mut Watcher,
-        view: &ReadView,
-        page: usize,
-    ) -> Result<bool, String> {
-        let (revision, order) = watcher.at;
-        if revision > view.revision().get() || watcher.at == (view.revision().get(), u32::MAX) {
-            return Ok(false);
+    fn read_on(&mut self, name: &str, at: &mut Place, view: &ReadView) -> Result<(), String> {
+        if at.0 >= view.revision().get() {
+            return Ok(());
         }
-        let revision = Revision::new(revision);
-        let changes = if order == u32::MAX {
-            view.changes(revision)
-        } else {
-            view.changes_within(revision, order)
-        };
-        let changes = match changes {
+        let changes = match view.changes(Revision::new(at.0)) {
             Ok(changes) => changes,
             // The watcher continues after the compacted revision.
             Err(ViewError::Compacted { compact_revision }) => {
-                self.skip(name, watcher, compact_revision, view)?;
-                return Ok(true);
+                self.skip(name, at, compact_revision, view)?;
+                return self.read_on(name, at, view);
             }
             Err(error) => return Err(format!("the watcher {name} cannot read: {error}")),
         };
-        for (number, change) in changes.enumerate() {
-            if number == page {
-                return Ok(true);
-            }
+        for change in changes {
             let place = (change.revision().get(), change.order());
             let event = Event {
                 kind: change.kind(),
@@ -260,37 +199,34 @@ impl Observations {
                     .previous()
                     .map(|record| Arc::new(record.to_record().expect("no value is damaged here"))),
             };
-            self.take(name, watcher, place, event)?;
+            self.take(name, at, place, event)?;
         }
-        if watcher.at.0 != view.revision().get() {
+        if at.0 != view.revision().get() {
             return Err(format!(
                 "D-EVT-4: the watcher {name} got nothing between {:?} and {}",
-                watcher.at,
+                at,
                 view.revision()
             ));
         }
-        self.complete.insert(watcher.at.0);
-        watcher.at.1 = u32::MAX;
-        Ok(false)
+        self.complete.insert(at.0);
+        at.1 = u32::MAX;
+        Ok(())
     }
 
     /// Adds the next event of a watcher.
-    fn take(&mut self, name: &str, watcher: &mut Watcher, place: Place, event: Event) -> Result<(), String> {
+    fn take(&mut self, name: &str, at: &mut Place, place: Place, event: Event) -> Result<(), String> {
         // Each revision has at least one change. The first one has order 0.
-        let follows = watcher.at.1.checked_add(1).map(|order| (watcher.at.0, order));
-        if Some(place) != follows && place != (watcher.at.0 + 1, 0) {
+        let follows = at.1.checked_add(1).map(|order| (at.0, order));
+        if Some(place) != follows && place != (at.0 + 1, 0) {
             return Err(format!(
                 "D-EVT-4: the watcher {name} got {place:?} after {:?}",
-                watcher.at
+                at
             ));
         }
-        if place.0 > watcher.at.0 {
-            self.complete.insert(watcher.at.0);
+        if place.0 > at.0 {
+            self.complete.insert(at.0);
         }
-        watcher.at = place;
-        if event.key.starts_with(&watcher.prefix) {
-            watcher.got.push(place);
-        }
+        *at = place;
         self.note(name, place, event)
     }
 
@@ -327,15 +263,15 @@ impl Observations {
     fn skip(
         &mut self,
         name: &str,
-        watcher: &mut Watcher,
+        at: &mut Place,
         compacted: Revision,
         view: &ReadView,
     ) -> Result<(), String> {
-        let is_behind = watcher.at < (compacted.get(), u32::MAX);
+        let is_behind = *at < (compacted.get(), u32::MAX);
         if !is_behind || !self.is_due(compacted.get(), view) {
             return Err(format!(
                 "D-EVT-4: the watcher {name} at {:?} received a compaction of {compacted}, which was not due",
-                watcher.at
+                at
             ));
         }
         let all = KeyRange::all();
@@ -348,39 +284,8 @@ impl Observations {
         }
         self.states.entry(view.revision().get()).or_insert(state);
         self.jumps += 1;
-        watcher.jumps.push((watcher.at, compacted.get()));
-        watcher.at = (compacted.get(), u32::MAX);
+        *at = (compacted.get(), u32::MAX);
         Ok(())
     }
 
-    /// Removes the last event of a watcher, to test the check.
-    pub fn drop_last_event(&mut self, name: &str) {
-        let watcher = self.watchers.get_mut(name).expect("a watcher");
-        watcher.got.pop();
-    }
-
-    /// Checks that a watcher received each change exactly once and in order, except in the gaps that it skipped.
-    fn check_watcher(&self, name: &str, watcher: &Watcher) -> Result<(), String> {
-        let jumped = |place: &Place| {
-            let within = |(from, to): &(Place, u64)| place > from && place.0 <= *to;
-            watcher.jumps.iter().any(within)
-        };
-        let concerns = |(place, event): &(&Place, &Event)| {
-            event.key.starts_with(&watcher.prefix) && **place <= watcher.at && !jumped(place)
-        };
-        let expected = self.events.iter().filter(concerns).map(|(place, _)| place);
-        if let Some((got, expected)) = watcher
-            .got
-            .iter()
-            .map(Some)
-            .chain(std::iter::repeat(None))
-            .zip(expected.map(Some).chain([None]))
-            .find(|(got, expected)| got != expected)
-        {
-            return Err(format!(
-                "D-EVT-4: the watcher {name} got {got:?} instead of {expected:?}"
-            ));
-        }
-        Ok(())
-    }
 }

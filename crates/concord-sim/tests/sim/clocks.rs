@@ -1,11 +1,10 @@
 //! Wall clocks jump by hours while leaders change and whole clusters stop. Leases must still last for their
 //! whole time (I25).
 
-use crate::machines::TestStore;
 use crate::plan::{Fault, Plan};
 use crate::scenario;
 use crate::tests::is_simulation;
-use crate::workload::data::Data;
+use crate::workload::data::{Data, Kind};
 
 fn plan(seed: u64) -> Plan {
     let mut plan = Plan::from_seed(seed);
@@ -21,7 +20,10 @@ fn plan(seed: u64) -> Plan {
     (plan.rolling, plan.workload.featured) = (false, false);
     plan.workload.restorers = 0;
     plan.workload.data = Data {
-        lockers: 2,
+        percent: 60,
+        kinds: vec![(Kind::Put, 3), (Kind::Grant, 2), (Kind::KeepAlive, 1)],
+        ttl_ms_max: 2_000,
+        lockers: 1,
         ..Data::none()
     };
     plan
@@ -32,7 +34,7 @@ fn leases_last_their_time_whatever_the_clocks_show() {
     let mut checked = 0;
     let seeds = if is_simulation() { 3 } else { 1 };
     for seed in 0..seeds {
-        let report = scenario::run::<TestStore>(plan(seed)).unwrap_or_else(|violation| panic!("{violation}"));
+        let report = scenario::run(plan(seed)).unwrap_or_else(|violation| panic!("{violation}"));
         for (mark, times) in report.trace.marks() {
             if mark == "checked: lease lasted its time" {
                 checked += times;

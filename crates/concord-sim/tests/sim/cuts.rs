@@ -3,39 +3,26 @@
 //! One node writes, takes snapshots and restarts. Each change gives a copy of its disk. Another node starts from each copy
 //! after a power cut. It must have every acknowledged write (I5, I12).
 
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
-use concord_checks::history::Action;
 use concord_checks::random::Random;
-use concord_checks::register;
-use concord_core::{Key, ReadView};
-use concord_raft::config::{NodeConfig, StartMode};
-use concord_raft::identity::DataDirectory;
-use concord_raft::log::Host;
-use concord_raft::node::Node;
-use concord_raft::ports::{Disk, Ports};
-use concord_raft::read::ReadConsistency;
+use concord_core::ReadView;
+use concord_kv::{Concord, Config};
 use concord_raft::sim_disk::SimDisk;
-use tokio::runtime::{Builder, Runtime};
-use tokio::time::Instant;
 
-use crate::machines::TestStore;
 use crate::network::Network;
-use crate::surroundings::{SimClock, SimEntropy};
+use crate::surroundings::{Process, ROOT, SimClock, SimEntropy};
 use crate::tests::is_simulation;
 use crate::trace::Trace;
-use crate::workload::{key_bytes, number_in};
+use crate::workload::{key_bytes, number_in, replica};
+use crate::world::new_runtime;
 
-const ROOT: &str = "/data";
 /// Write number n, from 1 on, stores n in key n % `KEYS`.
 const KEYS: u64 = 20;
 const WRITES_BETWEEN_RESTARTS: u64 = 100;
 /// Each cut keeps another part of the unsynced data.
 const CUTS_OF_A_CHANGE: u64 = 2;
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The numbers of the last write that was sent, and of the last one that was acknowledged.
 #[derive(Default)]
@@ -47,50 +34,36 @@ struct Progress {
 /// A copy of the disk. Its last write must be in the range.
 type Image = (SimDisk, std::ops::RangeInclusive<u64>);
 
-fn runtime() -> Runtime {
-    let mut builder = Builder::new_current_thread();
-    builder
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .expect("a runtime")
-}
-
-async fn start(disk: &SimDisk, seed: u64) -> Result<Node<TestStore>, String> {
-    let mut config = NodeConfig::new(ROOT);
+async fn start(disk: &SimDisk, seed: u64) -> Result<Concord, String> {
+    let mut config = Config::at(ROOT);
     config.log.segment_bytes = 8 << 10;
     config.snapshot.after_entries = 40;
     config.snapshot.log_entries_kept = 10;
-    config.host = Host::Task;
-    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    let entropy = SimEntropy::new(Random::new(seed));
-    let directory = DataDirectory::open(Path::new(ROOT), None, Arc::clone(&disk), &*entropy);
-    let ports = Ports {
-        disk,
-        transport: Network::new(1, Random::new(seed), Trace::default()).transport(0),
+    config.replace_damaged = false;
+    let process = Process {
+        number: 0,
+        disk: disk.clone(),
         clock: SimClock::new(&Arc::default(), 0),
-        entropy,
+        entropy: SimEntropy::new(Random::new(seed)),
+        network: Network::new(1, Random::new(seed), Trace::default()),
+        trace: Trace::default(),
+        observer: None,
+        is_old: false,
+        is_damaged: false,
+        has_lost_data: Arc::default(),
+        reported: Arc::default(),
     };
-    let node = Node::start(config, directory.map_err(|error| error.to_string())?, ports).await;
-    let node = node.map_err(|error| error.to_string())?;
-    node.form(StartMode::Alone)
-        .await
-        .map_err(|error| error.to_string())?;
-    Ok(node)
+    process.open(config).await.map_err(|error| error.to_string())
 }
 
 fn key_of(write: u64) -> usize {
     usize::try_from(write % KEYS).expect("few keys")
 }
 
-async fn write(node: &Node<TestStore>, number: u64, progress: &Progress) {
-    let key = Key::new(key_bytes(key_of(number))).expect("a short key");
-    let value = number.cast_signed();
-    let request = register::command(Action::Put { value }, key).to_bytes();
+async fn write(node: &Concord, number: u64, progress: &Progress) {
     progress.sent.store(number, Ordering::Relaxed);
-    node.propose(request, Instant::now() + PATIENCE)
-        .await
-        .expect("the disk works");
+    let put = node.put(key_bytes(key_of(number)), number.to_string());
+    put.await.expect("the disk works");
     progress.acknowledged.store(number, Ordering::Relaxed);
 }
 
@@ -109,12 +82,10 @@ fn last_write(view: &ReadView) -> Result<u64, String> {
 fn check((disk, allowed): &Image, seed: u64) -> Result<(), String> {
     let disk = disk.fork(seed);
     disk.power_cut();
-    let last = runtime().block_on(async {
+    let last = new_runtime(0).block_on(async {
         let node = start(&disk, seed).await?;
-        let read = node
-            .read(ReadConsistency::Strong, Instant::now() + PATIENCE)
-            .await;
-        last_write(&read.map_err(|error| error.to_string())?.view)
+        node.settings().strong().await.map_err(|error| error.to_string())?;
+        last_write(&replica(&node).published().view)
     })?;
     if allowed.contains(&last) {
         return Ok(());
@@ -134,12 +105,12 @@ fn a_node_has_all_acknowledged_writes_after_a_power_cut_at_every_change() {
     });
     let mut cuts = 0;
     for first in (1..=writes).step_by(usize::try_from(WRITES_BETWEEN_RESTARTS).expect("small")) {
-        runtime().block_on(async {
+        new_runtime(0).block_on(async {
             let node = start(&disk, first).await.expect("the disk works");
             for number in first..(first + WRITES_BETWEEN_RESTARTS).min(writes + 1) {
                 write(&node, number, &progress).await;
             }
-            node.shutdown().await;
+            node.shutdown().await.expect("the disk works");
         });
         for image in std::mem::take(&mut *images.lock().expect("no task has panicked")) {
             for _ in 0..CUTS_OF_A_CHANGE {

@@ -1,4 +1,4 @@
-//! A whole cluster in one thread from one seed: real nodes on a simulated network,
+//! A whole cluster in one thread from one seed: real nodes and real handles on a simulated network,
 //! simulated disks and simulated time, with faults. The checks compare the answers that clients received.
 //!
 //! ```text
@@ -9,7 +9,7 @@
 //!                         watches ─> every change once, in order, on every node (D-EVT-2, D-EVT-4).
 //!                                    These changes explain requests with many keys (I3, I5, I7), expiry
 //!                                    (I17, I19, I25), locks and elections (D-REC-3), and writes while
-//!                                    permissions change (I22)
+//!                                    tokens are revoked (I22)
 //!                         views ─> a restored backup is visible completely or not at all (I23)
 //! ```
 //!
@@ -27,20 +27,17 @@
 mod checks;
 mod clocks;
 mod cuts;
-mod machines;
+mod link;
 #[cfg(concord_mutants)]
 mod mutants;
 mod network;
 mod panics;
 mod parallel;
 mod plan;
-#[path = "../../src/mutants.rs"]
-mod planted;
 mod scenario;
 mod slow;
 mod surroundings;
 mod trace;
-mod watchers;
 mod workload;
 mod world;
 

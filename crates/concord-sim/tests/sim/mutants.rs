@@ -7,13 +7,13 @@
 
 mod table;
 
+use std::cell::Cell;
 use std::fmt::Write as _;
 use std::time::Instant;
 
 use concord_core::mutants;
 
 use self::table::{MUTANTS, Mutant};
-use crate::machines::TestStore;
 use crate::panics;
 use crate::parallel;
 use crate::plan::Plan;
@@ -27,6 +27,25 @@ const MEDIAN_MAX: u64 = 100;
 /// The number of seeds for each mutant in a run without settings.
 const SEEDS_IN_CI: u64 = 40;
 
+/// The mutant that only the new release has.
+const OF_NEW_RELEASE: &str = "replica-applies-by-its-own-release";
+
+thread_local! {
+    static IS_OF_NEW_RELEASE: Cell<bool> = const { Cell::new(false) };
+}
+
+fn plant(name: &'static str) {
+    IS_OF_NEW_RELEASE.set(name == OF_NEW_RELEASE);
+    mutants::plant(name);
+}
+
+/// Sets whether the node that runs next has the old release.
+pub(crate) fn run_as(is_old: bool) {
+    if IS_OF_NEW_RELEASE.get() {
+        mutants::plant(if is_old { "" } else { OF_NEW_RELEASE });
+    }
+}
+
 /// How a mutant was found.
 struct Found {
     /// The number of seeds up to this one.
@@ -38,14 +57,14 @@ struct Found {
 fn search(mutant: &Mutant, base: u64, seeds: u64) -> Option<Found> {
     let found = parallel::first(seeds, |number| {
         let plan = Plan::from_seed(base.wrapping_add(number));
-        mutants::plant(mutant.name);
+        plant(mutant.name);
         panics::expect(true);
-        let outcome = scenario::run::<TestStore>(plan.clone());
+        let outcome = scenario::run(plan.clone());
         panics::expect(false);
-        mutants::plant("");
+        plant("");
         let violation = outcome.err()?;
         // A seed that also fails without the mutant proves nothing.
-        if let Err(violation) = scenario::run::<TestStore>(plan) {
+        if let Err(violation) = scenario::run(plan) {
             panic!("without the mutant {}: {violation}", mutant.name);
         }
         Some(violation.reason)

@@ -432,6 +432,15 @@ impl Network {
         (inbox, Duplex { sender, receiver })
     }
 
+    /// Returns how long a message of a remote handle, or one to it, travels. `None`: it is lost.
+    pub(crate) fn travel(&self, from: usize, to: usize, message: &[u8]) -> Option<Duration> {
+        self.with(|net| {
+            net.trace.event("remote", message);
+            let arrival = (!net.is_lost(from, to)).then(|| net.call_arrival(from, to, message.len()))?;
+            Some(Duration::from_millis(arrival - net.now_ms))
+        })
+    }
+
     /// Returns the transport of one node.
     pub(crate) fn transport(&self, node: usize) -> Arc<dyn Transport> {
         Arc::new(SimTransport {

@@ -229,6 +229,7 @@ impl Plan {
         if random.chance(25) {
             plan.bandwidth.bytes_per_ms = *random.pick(&[250, 1_000]);
         }
+        plan.workload.remote_percent = *random.pick(&[0, 50, 50, 100]);
         match seed % SPECIAL_EVERY {
             LATE_ANSWERS_AT => plan.answer_late(),
             OLDER_COPIES_AT => plan.copy_directories(),
@@ -256,7 +257,7 @@ impl Plan {
         (self.snapshot_after_entries, self.segment_bytes) = (20, 64 << 10);
         self.election_spread_ms = 500;
         (self.workload.data, self.workload.has_election) = (Data::none(), false);
-        self.workload.weights = [6, 0, 2, 1, 1, 1, 0];
+        (self.workload.weights, self.workload.remote_percent) = ([6, 0, 2, 1, 1, 1, 0], 0);
         (self.workload.think_ms, self.workload.burst) = (think_ms, 1);
     }
 

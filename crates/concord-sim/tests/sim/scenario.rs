@@ -1,23 +1,24 @@
 //! One run from one seed: forms a cluster, injects faults, ends them, and checks the history.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
+use concord_checks::elections::ELECTION;
 use concord_checks::ledger::Ledger;
+use concord_checks::locks::{FENCED, LOCK};
 use concord_checks::quotas::{self, Limited};
-use concord_checks::{answers, elections, guards, leases, linearizability, locks, revisions};
-use concord_core::{Command, Compaction, NamespaceEdit, NamespaceQuota, PolicyChange, Settings};
-use concord_raft::read::ReadConsistency;
-use tokio::time::Instant;
+use concord_checks::{answers, elections, leases, linearizability, locks, revisions};
+use concord_core::{Command, Compaction, Settings};
+use concord_kv::read::ReadConsistency;
+use concord_kv::{Concord, Error, ErrorKind};
+use parking_lot::Mutex;
 
 use crate::checks::replicas;
 use crate::panics;
 use crate::plan::Plan;
 use crate::slow;
 use crate::trace::Trace;
-use crate::workload::StoreLike;
+use crate::workload::replica;
 use crate::world::World;
 
 /// How long the cluster may take to form, and to serve again after all faults have ended.
@@ -64,9 +65,9 @@ impl std::fmt::Display for Violation {
 }
 
 /// Runs a plan, and checks its history.
-pub(crate) fn run<M: StoreLike>(plan: Plan) -> Result<Report, Box<Violation>> {
+pub(crate) fn run(plan: Plan) -> Result<Report, Box<Violation>> {
     panics::watch();
-    let mut world = World::<M>::new(plan.clone());
+    let mut world = World::new(plan.clone());
     let outcome = run_phases(&mut world).and_then(|()| check(&world));
     match outcome {
         Ok(()) => {
@@ -88,13 +89,13 @@ pub(crate) fn run<M: StoreLike>(plan: Plan) -> Result<Report, Box<Violation>> {
     }
 }
 
-fn run_phases<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
+fn run_phases(world: &mut World) -> Result<(), String> {
     world.start_founders();
     world.run_until("a cluster", LIVENESS_BOUND, |world| {
         world.is_founded() && world.statuses().iter().any(|(_, status)| status.is_ready())
     })?;
     limit_history(world)?;
-    set_quotas(world)?;
+    create_tenants(world)?;
     match world.plan().slowness {
         Some(slowness) => slow::run(world, slowness)?,
         None => {
@@ -114,8 +115,8 @@ fn run_phases<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
 }
 
 /// Waits until all nodes are ready after the faults.
-fn recover<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
-    let wait = |world: &mut World<M>| world.run_until("all nodes are ready", LIVENESS_BOUND, World::is_whole);
+fn recover(world: &mut World) -> Result<(), String> {
+    let wait = |world: &mut World| world.run_until("all nodes are ready", LIVENESS_BOUND, World::is_whole);
     match wait(world) {
         Err(reason) if reason.starts_with("liveness") && world.redirect_joiners() => wait(world),
         waited => waited,
@@ -123,7 +124,7 @@ fn recover<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
 }
 
 /// Sets how many revisions the cluster keeps. Every run then has automatic compactions, and its snapshots stay small.
-fn limit_history<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
+fn limit_history(world: &mut World) -> Result<(), String> {
     let kept_revisions = world.plan().kept_revisions;
     let compaction = Compaction {
         keep_revisions: Some(kept_revisions),
@@ -135,78 +136,66 @@ fn limit_history<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
     };
     let watches = &world.clients().watches;
     watches.with(|observed| observed.kept_revisions = Some(kept_revisions));
-    send(world, "history is limited", &Command::Configure(settings)).map(drop)
+    retry(world, "history is limited", move |db| async move {
+        db.perform(Command::Configure(settings), db.request_timeout()).await.map(drop)
+    })
 }
 
-/// Sets the quotas of the plan. They hold until the end.
-fn set_quotas<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
-    let limited = world.plan().workload.data.limited();
-    if limited.is_empty() {
-        return Ok(());
+/// Creates the tenants of the plan. Their quotas hold until the end.
+fn create_tenants(world: &mut World) -> Result<(), String> {
+    for (namespace, quota) in world.plan().workload.data.limited() {
+        let since = retry(world, "a tenant exists", move |db| async move {
+            let create = db.tenants().create(namespace).max_keys(quota.max_keys);
+            let create = create.max_storage_bytes(quota.max_storage_bytes);
+            match create.max_ops_per_sec(quota.max_ops_per_sec).await {
+                Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(error),
+                Ok(_) | Err(_) => Ok(db.settings().strong().await?.revision.get()),
+            }
+        })?;
+        world.limited.push(Limited { namespace, quota, since });
     }
-    let edit = |(namespace, quota): &(&'static str, NamespaceQuota)| NamespaceEdit {
-        namespace: Bytes::from_static(namespace.as_bytes()),
-        quota: *quota,
-        delete_keys: false,
-    };
-    let change = PolicyChange::unjudged(Vec::new()).with_namespaces(limited.iter().map(edit).collect());
-    let since = send(world, "quotas are set", &Command::EditPolicy(change))?;
-    let limited = limited.into_iter().map(|(namespace, quota)| Limited {
-        namespace,
-        quota,
-        since,
-    });
-    world.limited = limited.collect();
     Ok(())
 }
 
-/// Sends a command until it is answered. Returns the revision in the answer.
-fn send<M: StoreLike>(world: &mut World<M>, what: &str, command: &Command) -> Result<u64, String> {
-    let revision = Arc::new(AtomicU64::new(0));
-    let (number, node) = world.nodes().remove(0);
-    let (request, answered) = (command.to_bytes(), Arc::clone(&revision));
+/// Repeats an operation on the first node until it succeeds.
+fn retry<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send>(
+    world: &mut World,
+    what: &str,
+    operation: impl Fn(Concord) -> F + Send + 'static,
+) -> Result<T, String> {
+    let (done, (number, db)) = (Arc::new(Mutex::new(None)), world.nodes().remove(0));
+    let result = Arc::clone(&done);
     world.spawn_at(number, async move {
-        let patience = Duration::from_secs(1);
         loop {
-            if let Ok(reply) = node.propose(request.clone(), Instant::now() + patience).await {
-                answered.store(answers::revision_of(&reply), Ordering::Relaxed);
-                return;
+            if let Ok(answer) = operation(db.clone()).await {
+                return *result.lock() = Some(answer);
             }
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
     });
-    world.run_until(what, LIVENESS_BOUND, |_| revision.load(Ordering::Relaxed) > 0)?;
-    Ok(revision.load(Ordering::Relaxed))
+    world.run_until(what, LIVENESS_BOUND, |_| done.lock().is_some())?;
+    Ok(done.lock().take().expect("the operation is done"))
 }
 
 /// Writes and reads every key through every node. All requests must succeed.
-fn use_all_nodes<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
+fn use_all_nodes(world: &mut World) -> Result<(), String> {
     let before = world.clients().history.answered();
-    let mut clients = world.clients().clone();
-    clients.workload.patience = Duration::from_secs(20);
-    let done = Arc::new(AtomicUsize::new(0));
-    // A requested removal may still happen during a request.
-    let nodes: Vec<_> = world
-        .nodes()
-        .into_iter()
-        .filter(|(number, _)| !world.may_be_removed(*number))
-        .collect();
-    let expected = nodes.len();
-    for (number, node) in nodes {
-        let (clients, done) = (clients.clone(), Arc::clone(&done));
-        world.spawn_at(number, async move {
-            for key in 0..clients.workload.keys {
-                let _ = clients.write(&node, number, key, clients.last_write()).await;
-                let _ = clients.get(&node, number, key, ReadConsistency::Strong).await;
-                let _ = clients.get(&node, number, key, ReadConsistency::Leader).await;
+    let (nodes, done) = (staying(world), Arc::new(Mutex::new(0)));
+    for (number, db) in &nodes {
+        let patient = db.node().expect("an embedded node").clone().with_timeout(Duration::from_secs(20));
+        let (client, done) = (world.clients().on(*number, 0, patient.into()), Arc::clone(&done));
+        world.spawn_at(*number, async move {
+            for key in 0..client.workload.keys {
+                client.write(key, client.last_write()).await;
+                client.get(key, ReadConsistency::Strong).await;
+                client.get(key, ReadConsistency::Leader).await;
             }
-            done.fetch_add(1, Ordering::Relaxed);
+            *done.lock() += 1;
         });
     }
-    world.run_until("every node serves", LIVENESS_BOUND, |_| {
-        done.load(Ordering::Relaxed) == expected
-    })?;
+    world.run_until("every node serves", LIVENESS_BOUND, |_| *done.lock() == nodes.len())?;
     let answered = world.clients().history.answered() - before;
-    let requests = expected * clients.workload.keys * 3;
+    let requests = nodes.len() * world.plan().workload.keys * 3;
     if answered < requests {
         return Err(format!(
             "liveness: {answered} of {requests} last requests were answered; {}",
@@ -216,34 +205,38 @@ fn use_all_nodes<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
     Ok(())
 }
 
+/// Returns the nodes whose removal was not requested. Such a removal may still happen at any time.
+fn staying(world: &World) -> Vec<(usize, Concord)> {
+    let mut nodes = world.nodes();
+    nodes.retain(|(number, _)| !world.may_be_removed(*number));
+    nodes
+}
+
 /// Waits until all replicas have the same state, without clients.
-fn settle<M: StoreLike>(world: &mut World<M>) -> Result<(), String> {
+fn settle(world: &mut World) -> Result<(), String> {
     world.stop_clients();
+    let views = |world: &World| {
+        let nodes = staying(world).into_iter();
+        nodes.map(|(number, db)| (number, replica(&db).published()))
+    };
     world.run_until("all replicas have applied the same", LIVENESS_BOUND, |world| {
-        let states: Vec<_> = world
-            .nodes()
-            .iter()
-            .filter(|(number, _)| !world.may_be_removed(*number))
-            .map(|(_, node)| replicas::fingerprint::<M>(&node.published().view))
-            .collect();
+        let states: Vec<_> = views(world).map(|(_, newest)| replicas::fingerprint(&newest.view)).collect();
         states.windows(2).all(|pair| pair[0] == pair[1])
     })?;
     // I25: all leases must expire, also if a clock is behind. Clients have stopped renewing them, and no TTL exceeds 2 s.
-    world.run_until("all leases have ended", LEASES_BOUND, |world| {
-        let nodes = world.nodes();
-        let mut staying = nodes.iter().filter(|(number, _)| !world.may_be_removed(*number));
-        staying.all(|(_, node)| node.published().view.lease_count() == 0)
+    world.run_until("all leases have ended", LEASES_BOUND + world.plan().workload.patience, |world| {
+        views(world).all(|(_, newest)| newest.view.lease_count() == 0)
     })?;
-    let watches = world.clients().watches.clone();
-    watches.with(|observed| observed.without_pauses = true);
     world.run_until("all watchers have seen everything", LIVENESS_BOUND, |world| {
-        let nodes = world.nodes();
-        let mut staying = nodes.iter().filter(|(number, _)| !world.may_be_removed(*number));
-        staying.all(|(number, node)| watches.have_reached(*number, node.published().view.revision()))
+        let streams = world.clients().streams.lock();
+        views(world).all(|(number, newest)| {
+            let mut own = streams.iter().filter(|((seat, _), _)| *seat == number);
+            own.all(|(_, stream)| stream.at.0 >= newest.view.revision().get())
+        })
     })
 }
 
-fn check<M: StoreLike>(world: &World<M>) -> Result<(), String> {
+fn check(world: &World) -> Result<(), String> {
     let history = world.clients().history.operations();
     let eventual = world.clients().history.eventual_reads();
     revisions::check(&history)?;
@@ -253,24 +246,27 @@ fn check<M: StoreLike>(world: &World<M>) -> Result<(), String> {
 }
 
 /// Checks requests with many keys against the changes that watchers received.
-fn check_requests<M: StoreLike>(world: &World<M>) -> Result<(), String> {
+fn check_requests(world: &World) -> Result<(), String> {
     let clients = world.clients();
-    clients.watches.check()?;
     let (requests, acquired) = (clients.history.requests(), clients.history.acquired());
     let (ledger, clock, seen_ms) = clients.watches.with(|observed| {
         Ledger::new(observed).map(|ledger| (ledger, observed.clock.clone(), observed.seen_ms.clone()))
     })?;
-    let counts = answers::check(&requests, &ledger)?;
+    let trace = world.trace();
+    for ((seat, kind), stream) in &*clients.streams.lock() {
+        let compared = stream.check(&format!("of node {seat} {kind}"), &ledger)?;
+        trace.mark_times("watch: event compared", compared);
+    }
+    let counts = answers::check_beside(&[LOCK, FENCED, ELECTION], &requests, &ledger)?;
     let ended = leases::check(&requests, &ledger, &clock)?;
     let in_time = if world.keeps_leases() {
         leases::check_in_time(&requests, &ledger, &seen_ms)?
     } else {
         0
     };
-    let lock_changes = locks::check(&acquired, &ledger)?;
+    let lock_changes = locks::check(&acquired, world.keeps_leases(), &ledger)?;
     let election = elections::check(&clients.history.sightings(), &ledger)?;
-    let guarded = guards::check(&requests, &ledger)?;
-    let trace = world.trace();
+    let guarded = clients.rights.lock().check(&ledger)?;
     for limited in &world.limited {
         trace.mark_times("checked: quota used up", quotas::check(limited, &ledger)?);
         let writes = clients
@@ -287,11 +283,6 @@ fn check_requests<M: StoreLike>(world: &World<M>) -> Result<(), String> {
     trace.mark_times("checked: observer saw a new leader", election.successions);
     trace.mark_times("checked: value proclaimed", election.proclaimed);
     trace.mark_times("checked: guarded write", guarded);
-    let (compared, jumps) = clients
-        .watches
-        .with(|observed| (observed.compared, observed.jumps));
-    trace.mark_times("watch: event compared", compared);
-    trace.mark_times("watch: behind compaction", jumps);
     trace.mark_times("index compared with all records", world.replicas.indexes_compared);
     trace.mark_times("view of a restored backup", world.replicas.backups_seen);
     Ok(())

@@ -7,11 +7,10 @@ use concord_checks::history::Call;
 use concord_checks::random::Random;
 use concord_core::{Command, Key, Lifetime, Value};
 use concord_raft::status::{NodeStatus, Role};
-use tokio::time::Instant;
 
 use crate::network::Bandwidth;
 use crate::plan::Slowness;
-use crate::workload::StoreLike;
+use crate::workload::replica;
 use crate::world::World;
 
 const BOUND: Duration = Duration::from_secs(30);
@@ -24,7 +23,7 @@ const STALLED: Duration = Duration::from_millis(2_500);
 const LARGE_KEY: &str = "large";
 
 /// Injects the slowness, and returns when the cluster has coped with it.
-pub(crate) fn run<M: StoreLike>(world: &mut World<M>, slowness: Slowness) -> Result<(), String> {
+pub(crate) fn run(world: &mut World, slowness: Slowness) -> Result<(), String> {
     world.run_until("all nodes are ready", BOUND, World::is_whole)?;
     world.trace().mark(slowness.name());
     let mut random = Random::new(world.plan().seed ^ 0x510);
@@ -37,8 +36,8 @@ pub(crate) fn run<M: StoreLike>(world: &mut World<M>, slowness: Slowness) -> Res
 }
 
 /// One write needs more than ten seconds on each link. It must be committed in that time, without an election.
-fn send_large_entry<M: StoreLike>(
-    world: &mut World<M>,
+fn send_large_entry(
+    world: &mut World,
     queue_ms: u64,
     random: &mut Random,
 ) -> Result<(), String> {
@@ -94,7 +93,7 @@ fn send_large_entry<M: StoreLike>(
 }
 
 /// A follower needs a snapshot, and the leader takes several more while it travels. One must be enough.
-fn send_long_snapshot<M: StoreLike>(world: &mut World<M>, random: &mut Random) -> Result<(), String> {
+fn send_long_snapshot(world: &mut World, random: &mut Random) -> Result<(), String> {
     let (bytes_per_ms, travel_ms) = (random.within(40..60), random.within(3_000..5_000));
     let (leader, _) = leader_of(world)?;
     let follower = (leader + 1 + random.index(2)) % 3;
@@ -117,7 +116,7 @@ fn send_long_snapshot<M: StoreLike>(world: &mut World<M>, random: &mut Random) -
 }
 
 /// A disk completes no write for longer than any stream waits. Its node must name it, and the others must serve.
-fn stall_disk<M: StoreLike>(world: &mut World<M>, random: &mut Random) -> Result<(), String> {
+fn stall_disk(world: &mut World, random: &mut Random) -> Result<(), String> {
     let victim = random.index(3);
     world.disk(victim).stall();
     let last = status_of(world, victim).last_index;
@@ -151,7 +150,7 @@ fn stall_disk<M: StoreLike>(world: &mut World<M>, random: &mut Random) -> Result
 }
 
 /// Writes random bytes, which no snapshot can compress. The history records an unknown outcome.
-fn put_large<M: StoreLike>(world: &World<M>, through: usize, size_bytes: u64, random: &mut Random) {
+fn put_large(world: &World, through: usize, size_bytes: u64, random: &mut Random) {
     let bytes: Vec<u8> = (0..size_bytes / 8)
         .flat_map(|_| random.bits().to_le_bytes())
         .collect();
@@ -162,28 +161,27 @@ fn put_large<M: StoreLike>(world: &World<M>, through: usize, size_bytes: u64, ra
         condition: None,
         return_previous: false,
     };
-    let request = command.to_bytes();
-    let _ = world.clients().history.begin_request(Call::Command(command));
+    let _ = world.clients().history.begin_request(Call::Command(command.clone()));
     let (_, node) = world.nodes().remove(through);
     world.spawn_at(through, async move {
         // The state of the nodes shows the outcome.
-        let _ = node.propose(request, Instant::now() + BOUND).await;
+        let _ = node.perform(command, BOUND).await;
     });
 }
 
-fn all_have_large<M: StoreLike>(world: &World<M>) -> bool {
+fn all_have_large(world: &World) -> bool {
     let nodes = world.nodes();
     nodes
         .iter()
-        .all(|(_, node)| node.published().view.get(LARGE_KEY.as_bytes()).is_some())
+        .all(|(_, node)| replica(node).published().view.get(LARGE_KEY.as_bytes()).is_some())
 }
 
 /// Returns the status of a node. All nodes run.
-fn status_of<M: StoreLike>(world: &World<M>, number: usize) -> NodeStatus {
+fn status_of(world: &World, number: usize) -> NodeStatus {
     world.statuses().remove(number).1
 }
 
-fn leader_of<M: StoreLike>(world: &World<M>) -> Result<(usize, NodeStatus), String> {
+fn leader_of(world: &World) -> Result<(usize, NodeStatus), String> {
     let mut statuses = world.statuses().into_iter();
     let leader = statuses.find(|(_, status)| status.role == Role::Leader);
     leader.ok_or_else(|| format!("liveness: no node leads; {}", world.describe()))

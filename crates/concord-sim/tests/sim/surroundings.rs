@@ -1,13 +1,113 @@
-//! The simulated clock and entropy of a node.
+//! The simulated surroundings of a node. The node starts, repairs its directory and joins its cluster by its own code.
 
 use std::cell::RefCell;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use concord_checks::random::Random;
 use concord_core::ids::Timestamp;
-use concord_raft::ports::{Clock, Entropy};
+use concord_core::version::MachineVersion;
+use concord_kv::{Concord, Config, OpenError};
+use concord_node::surroundings::{Step, Surroundings};
+use concord_raft::log::Host;
+use concord_raft::ports::{Clock, Disk, Entropy, Transport};
+use concord_raft::sim_disk::SimDisk;
+use concord_raft::{NodeConfig, Observer};
+
+use crate::network::Network;
+use crate::trace::Trace;
+
+/// The data directory of every node.
+pub(crate) const ROOT: &str = "/data";
+
+/// What a process has reported since its start.
+#[derive(Debug, Default)]
+pub(crate) struct Reported {
+    pub(crate) is_formed: bool,
+    pub(crate) failure: Option<String>,
+    /// The node has not set its damaged data aside, because that may be the only copy.
+    pub(crate) keeps_its_copy: bool,
+}
+
+/// The surroundings of one process of a node.
+#[derive(Debug)]
+pub(crate) struct Process {
+    pub(crate) number: usize,
+    pub(crate) disk: SimDisk,
+    pub(crate) clock: Arc<SimClock>,
+    pub(crate) entropy: Arc<SimEntropy>,
+    pub(crate) network: Network,
+    pub(crate) trace: Trace,
+    pub(crate) observer: Option<Arc<dyn Observer>>,
+    /// Whether the node has the first release.
+    pub(crate) is_old: bool,
+    /// Whether the disk may have damage, or an outdated directory. Otherwise a repair is a failure.
+    pub(crate) is_damaged: bool,
+    /// Set when the node gives its data up.
+    pub(crate) has_lost_data: Arc<AtomicBool>,
+    pub(crate) reported: Arc<parking_lot::Mutex<Reported>>,
+}
+
+impl Process {
+    pub(crate) async fn open(self, config: Config) -> Result<Concord, OpenError> {
+        concord_node::open_with(config, Arc::new(self)).await.map(Concord::from)
+    }
+}
+
+impl Surroundings for Process {
+    fn disk(&self) -> Arc<dyn Disk> {
+        Arc::new(self.disk.clone())
+    }
+
+    fn clock(&self) -> Arc<dyn Clock> {
+        Arc::<SimClock>::clone(&self.clock)
+    }
+
+    fn entropy(&self) -> Arc<dyn Entropy> {
+        Arc::<SimEntropy>::clone(&self.entropy)
+    }
+
+    fn memory_bytes(&self) -> Option<u64> {
+        Some(1 << 30)
+    }
+
+    fn host(&self) -> Host {
+        Host::Task
+    }
+
+    fn has_sockets(&self) -> bool {
+        false
+    }
+
+    fn transport(&self, _: Arc<dyn Transport>) -> Arc<dyn Transport> {
+        self.network.transport(self.number)
+    }
+
+    fn adjust(&self, settings: &mut NodeConfig) {
+        settings.machine_upto = self.is_old.then_some(MachineVersion::BASE);
+        settings.observer.clone_from(&self.observer);
+    }
+
+    fn reached(&self, step: Step<'_>) {
+        let mut reported = self.reported.lock();
+        match step {
+            Step::FoundDamage(damage) if self.is_damaged => {
+                self.trace.note(format_args!("node {} found damage: {damage}", self.number));
+            }
+            Step::FoundDamage(damage) => reported.failure = Some(format!("start: {damage}")),
+            Step::Rewritten => self.trace.mark("damaged files rewritten"),
+            Step::SetsAside => {
+                self.has_lost_data.store(true, Ordering::Relaxed);
+                self.trace.mark("damaged data set aside");
+            }
+            Step::KeptOnlyCopy => reported.keeps_its_copy = true,
+            Step::Started(inbound) => self.network.attach(self.number, inbound),
+            Step::Formed(Ok(())) => reported.is_formed = true,
+            Step::Formed(Err(error)) => reported.failure = Some(format!("form: {error}")),
+        }
+    }
+}
 
 thread_local! {
     /// The simulated time of the run in this thread.

@@ -6,36 +6,37 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::machines::TestStore;
 use crate::parallel;
 use crate::plan::{Fault, Plan};
 use crate::scenario::{self, Report};
 use crate::workload::data::Data;
 
 /// Seeds that have failed before, with the reason.
-const COMMITTED: &str = include_str!("../../testdata/seeds/sim.txt");
+const COMMITTED: &str = include_str!("../../testdata/seeds.txt");
 /// The number of seeds in a run without settings, whose build is slow. They count up from `BASE_SEED`, so that a commit
 /// always gives the same result. Campaigns use random seeds.
 const SEEDS: u64 = 2;
 const BASE_SEED: u64 = 1_000;
 /// The number of seeds from which every kind of fault must have happened.
 const SEEDS_FOR_ALL_FAULTS: u64 = 30;
-/// What must have happened besides the faults.
-const EVENTS: [&str; 32] = [
+/// What must have happened besides the faults. The names with `_` are errors of writes.
+const EVENTS: &[&str] = &[
     "checked: lease expired",
     "checked: lock changed its holder",
     "checked: unknown outcome was applied",
     "watch: behind compaction",
-    "lock lost",
-    "elected candidate deposed",
+    "write of a former holder rejected",
+    "watch: resumed within a revision",
+    "remote call cut",
     "checked: observer saw a new leader",
     "checked: value proclaimed",
     "crowd divided among entries",
     "index compared with all records",
     "retried with its idempotency key",
-    "idempotency key rejected",
+    "idempotency_conflict",
     "checked: guarded write",
-    "rejected: the policy has changed",
+    "unauthorized",
+    "watch of a revoked token ended",
     "node upgraded",
     "older copy recognised",
     "damaged data set aside",
@@ -43,13 +44,11 @@ const EVENTS: [&str; 32] = [
     "query by index",
     "query by index at an older revision",
     "query by key",
-    "compressed value sent",
-    "rejected: quota",
-    "rejected: rate limit",
+    "quota_exceeded",
+    "rate_limited",
     "checked: quota used up",
     "checked: write under a rate limit",
     "new command rejected by its node",
-    "new command rejected at apply",
     "restored",
     "restore abandoned",
     "restore replaced by another",
@@ -127,7 +126,7 @@ impl Totals {
 
 /// Runs a seed, and records its result.
 fn run_seed(seed: u64, totals: &Mutex<Totals>) {
-    let outcome = scenario::run::<TestStore>(Plan::from_seed(seed));
+    let outcome = scenario::run(Plan::from_seed(seed));
     let mut totals = totals.lock().expect("no thread panics while it holds the totals");
     match outcome {
         Ok(report) => {
@@ -182,7 +181,7 @@ fn all_seeds_hold() {
     totals.conclude();
     assert!(totals.answered > 100, "too few answers for a result");
     if totals.seeds >= SEEDS_FOR_ALL_FAULTS {
-        for mark in Fault::ALL.map(Fault::name).into_iter().chain(EVENTS) {
+        for mark in Fault::ALL.map(Fault::name).into_iter().chain(EVENTS.iter().copied()) {
             assert!(
                 totals.marks.get(mark).is_some_and(|times| *times > 0),
                 "{mark} never happened"
@@ -196,7 +195,7 @@ fn all_seeds_hold() {
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     let run = |seed| {
-        scenario::run::<TestStore>(Plan::from_seed(seed))
+        scenario::run(Plan::from_seed(seed))
             .unwrap_or_else(|violation| panic!("{violation}"))
             .trace
     };
@@ -228,7 +227,7 @@ fn a_restore_during_faults_is_complete_or_has_no_effect() {
     for seed in 0..3 {
         let mut plan = Plan::from_seed(seed);
         restoring(&mut plan);
-        match scenario::run::<TestStore>(plan) {
+        match scenario::run(plan) {
             Ok(report) => totals.add(&report),
             Err(violation) => totals.violations.push(violation.to_string()),
         }

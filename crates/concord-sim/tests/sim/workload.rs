@@ -1,39 +1,45 @@
-//! The clients of a run. They send all kinds of requests for few keys, and record every outcome.
+//! The clients of a run. They use embedded and remote handles, send all kinds of requests for few keys, and record every
+//! outcome.
 
-mod contender;
 mod crowds;
 pub(crate) mod data;
-mod elections;
 mod guarded;
-mod locks;
 mod queries;
+mod recipes;
+mod requests;
 pub(crate) mod restores;
+mod watchers;
 
-use std::ops::ControlFlow;
+use std::collections::BTreeMap;
+use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_checks::history::{Action, Answer, EventualRead, History, Outcome};
+use concord_checks::clock::Clock;
+use concord_checks::guards::Rights;
+use concord_checks::history::{Action, History};
 use concord_checks::random::Random;
 use concord_checks::register;
+use concord_checks::streams::Stream;
 use concord_checks::watches::Watches;
 use concord_core::ids::LeaseId;
-use concord_core::machine::Machine;
-use concord_core::{Command, Key, ReadView, Reply, ValueFormat};
-use concord_raft::node::Node;
-use concord_raft::read::ReadConsistency;
+use concord_core::{ReadView, Store, ValueFormat};
+use concord_kv::read::ReadConsistency;
+use concord_kv::{Concord, ErrorKind};
+use concord_raft::{Node, Published};
+use futures::future::{BoxFuture, FutureExt as _};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use crate::machines::featured;
+use crate::link::SimLink;
+use crate::surroundings::real_ms;
 use crate::trace::Trace;
 use crate::workload::data::Data;
 
-/// The machines that this workload can use.
-pub(crate) trait StoreLike: Machine<Reply = Reply, View = ReadView> {}
-
-impl<M: Machine<Reply = Reply, View = ReadView>> StoreLike for M {}
+/// How often a client that waits looks whether all clients are stopped.
+const STOP_LOOK: Duration = Duration::from_millis(50);
 
 /// The settings of the clients of a run.
 #[derive(Clone, Debug)]
@@ -49,7 +55,9 @@ pub(crate) struct Workload {
     pub(crate) think_ms: u64,
     /// The number of concurrent requests of one client.
     pub(crate) burst: u64,
-    /// Some writes are of a kind that the previous release does not support.
+    /// The chance in percent that a client has a remote handle.
+    pub(crate) remote_percent: u64,
+    /// Some requests are of a kind that the previous release does not support.
     pub(crate) featured: bool,
     /// The number of clients of each node that restore backups. If there are any, every write sets all keys to one value.
     pub(crate) restorers: usize,
@@ -77,6 +85,7 @@ impl Workload {
             patience: random.millis(300..3_000),
             think_ms: *random.pick(&[15, 50, 120]),
             burst: *random.pick(&[1, 1, 4]),
+            remote_percent: 0,
             featured: false,
             restorers: 0,
             has_election: false,
@@ -107,6 +116,34 @@ pub(crate) struct Clients {
     /// Some of the granted leases.
     pub(crate) leases: Arc<Mutex<Vec<LeaseId>>>,
     pub(crate) watches: Watches,
+    /// What the watches of clients have received, by seat and kind.
+    pub(crate) streams: Arc<Mutex<BTreeMap<(usize, &'static str), Stream>>>,
+    pub(crate) rights: Arc<Mutex<Rights>>,
+}
+
+/// One client. It runs in the process of a node, and ends with it.
+#[derive(Clone)]
+pub(crate) struct Client {
+    all: Clients,
+    seat: usize,
+    incarnation: u64,
+    /// The handle of its own node.
+    local: Concord,
+    /// The handle that it uses: the same one, or a remote one.
+    db: Concord,
+}
+
+impl Deref for Client {
+    type Target = Clients;
+
+    fn deref(&self) -> &Clients {
+        &self.all
+    }
+}
+
+/// Returns the replica of an embedded handle, which checks and faults use.
+pub(crate) fn replica(db: &Concord) -> &Node<Store> {
+    db.service().node()
 }
 
 /// Returns the name of key number `key`.
@@ -130,173 +167,66 @@ fn text_number_in(view: &ReadView, key: usize) -> Option<i64> {
         .then(|| register::number_of(&record.to_record().expect("no value is damaged here")))
 }
 
+/// Returns the kind on which a number falls, if each kind has as many numbers as its weight.
+fn weighted<T>(kinds: impl Iterator<Item = (T, u64)> + Clone, random: &mut Random) -> T {
+    let mut drawn = random.within(0..kinds.clone().map(|(_, weight)| weight).sum());
+    for (kind, weight) in kinds {
+        match drawn.checked_sub(weight) {
+            Some(rest) => drawn = rest,
+            None => return kind,
+        }
+    }
+    unreachable!("less than all weights was drawn")
+}
+
 impl Clients {
+    pub(crate) fn new(workload: Workload, trace: Trace) -> Self {
+        Self {
+            workload,
+            history: History::new(Clock::new(real_ms)),
+            trace,
+            next_value: Arc::new(AtomicI64::new(1_000)),
+            stopped: Arc::default(),
+            crowds_sent: Arc::default(),
+            leases: Arc::default(),
+            watches: Watches::new(Clock::new(real_ms)),
+            streams: Arc::default(),
+            rights: Arc::default(),
+        }
+    }
+
+    /// Returns a client with the handle of a node.
+    pub(crate) fn on(&self, seat: usize, incarnation: u64, db: Concord) -> Client {
+        Client {
+            all: self.clone(),
+            seat,
+            incarnation,
+            local: db.clone(),
+            db,
+        }
+    }
+
     fn are_stopped(&self) -> bool {
         self.stopped.load(Ordering::Relaxed)
     }
 
-    /// Starts the clients of a node in its runtime. They end with the node.
-    pub(crate) fn start<M: StoreLike>(
-        &self,
-        node: &Node<M>,
-        (at, incarnation): (usize, u64),
-        plain: usize,
-        mut random: Random,
-    ) {
-        for _ in 0..plain {
-            tokio::spawn(self.clone().run(node.clone(), at, incarnation, random.fork()));
-        }
-        for _ in 0..self.workload.data.lockers {
-            tokio::spawn(self.clone().run_locker(node.clone(), random.fork()));
-        }
-        for _ in 0..self.workload.data.guarded {
-            tokio::spawn(self.clone().run_guarded(node.clone(), random.fork()));
-        }
-        for _ in 0..self.workload.restorers {
-            tokio::spawn(self.clone().run_restorer(node.clone(), at, random.fork()));
-        }
-        if self.workload.has_election {
-            tokio::spawn(self.clone().run_candidate(node.clone(), random.fork()));
-            tokio::spawn(self.clone().run_observer(node.clone(), random.fork()));
-        }
-        if self.workload.crowds > 0 {
-            tokio::spawn(self.clone().run_crowds(node.clone(), random.fork()));
-        }
-    }
-
-    /// Runs one client until its node stops or all clients are stopped.
-    async fn run<M: StoreLike>(self, node: Node<M>, at: usize, incarnation: u64, mut random: Random) {
-        while !self.are_stopped() {
-            sleep(random.millis(0..self.workload.think_ms)).await;
-            let requests = random.within(1..self.workload.burst + 1);
-            let requests = (0..requests).map(|_| {
-                let random = random.fork();
-                self.request(&node, at, incarnation, random)
-            });
-            // These requests are concurrent. The next ones begin after all of them.
-            let ends = futures::future::join_all(requests).await;
-            if ends.iter().any(ControlFlow::is_break) {
-                return;
+    /// Runs `work`, and drops it when all clients are stopped.
+    async fn until_stopped(&self, work: impl Future<Output = ()>) {
+        let stopped = async {
+            while !self.are_stopped() {
+                sleep(STOP_LOOK).await;
             }
-        }
-    }
-
-    async fn request<M: StoreLike>(
-        &self,
-        node: &Node<M>,
-        at: usize,
-        incarnation: u64,
-        mut random: Random,
-    ) -> ControlFlow<()> {
-        let key = random.index(self.workload.keys);
-        let value = self.next_value.fetch_add(1_000, Ordering::Relaxed);
-        if random.chance(self.workload.data.percent) {
-            return self.request_data(node, random, value).await;
-        }
-        let total = self.workload.weights.iter().sum();
-        let mut drawn = random.within(0..total);
-        let kind = self
-            .workload
-            .weights
-            .iter()
-            .position(|weight| match drawn.checked_sub(*weight) {
-                Some(rest) => {
-                    drawn = rest;
-                    false
-                }
-                None => true,
-            });
-        match kind {
-            Some(0) => self.write(node, at, key, Action::Put { value }).await,
-            Some(1) => self.write(node, at, key, Action::Delete).await,
-            Some(2) => self.write(node, at, key, Action::Increment { delta: 1 }).await,
-            Some(3) => self.get(node, at, key, ReadConsistency::Strong).await,
-            Some(4) => self.get(node, at, key, ReadConsistency::Leader).await,
-            Some(6) => {
-                let expected = text_number_in(&node.published().view, key).filter(|_| random.chance(80));
-                self.write(node, at, key, Action::PutIf { value, expected }).await
-            }
-            _ => self.get_eventually(node, at, incarnation, key).await,
-        }
-    }
-
-    pub(crate) async fn write<M: StoreLike>(
-        &self,
-        node: &Node<M>,
-        at: usize,
-        key: usize,
-        action: Action,
-    ) -> ControlFlow<()> {
-        let ticket = self.history.begin(at, key, action);
-        let command = self.command_for(action, key);
-        let number = self.next_value.fetch_add(1_000, Ordering::Relaxed) / 1_000;
-        let bytes = match number % 4 {
-            0 if self.workload.featured => featured(&command, false),
-            1 if self.workload.featured => featured(&command, true),
-            _ => command.to_bytes(),
         };
-        let (answer, flow) = self.send_bytes(node, command, bytes).await;
-        match answer {
-            Answer::Reply(reply) => {
-                let (outcome, revision) = register::outcome(&reply);
-                self.history.end(ticket, outcome, revision);
-            }
-            // The operation never returns, because it may be applied at any later time.
-            Answer::Unknown => {}
-            Answer::Never | Answer::Records(..) => self.history.end(ticket, Outcome::Never, None),
+        tokio::select! {
+            // Work that is complete need not be dropped.
+            biased;
+            () = work => {}
+            () = stopped => {}
         }
-        flow
     }
 
-    pub(crate) async fn get<M: StoreLike>(
-        &self,
-        node: &Node<M>,
-        at: usize,
-        key: usize,
-        level: ReadConsistency,
-    ) -> ControlFlow<()> {
-        let ticket = self.history.begin(at, key, Action::Get);
-        let keys = vec![Key::new(key_bytes(key)).expect("a short key")];
-        let (published, flow) = self.read_all(node, level, keys).await;
-        match published {
-            Some(published) => {
-                let value = number_in(&published.view, key);
-                let revision = published.view.revision().get();
-                self.history.end(ticket, Outcome::Value(value), Some(revision));
-            }
-            None => self.history.end(ticket, Outcome::Never, None),
-        }
-        flow
-    }
-
-    async fn get_eventually<M: StoreLike>(
-        &self,
-        node: &Node<M>,
-        at: usize,
-        incarnation: u64,
-        key: usize,
-    ) -> ControlFlow<()> {
-        let published = node.published();
-        self.trace.mark("eventual read");
-        self.history.read_eventually(EventualRead {
-            node: at,
-            incarnation,
-            key,
-            value: number_in(&published.view, key),
-            revision: published.view.revision().get(),
-        });
-        ControlFlow::Continue(())
-    }
-}
-
-impl Clients {
-    fn command_for(&self, action: Action, key: usize) -> Command {
-        if let Action::Put { value } = action
-            && self.workload.restorers > 0
-        {
-            return restores::write(value);
-        }
-        register::command(action, Key::new(key_bytes(key)).expect("a short key"))
+    fn new_value(&self) -> i64 {
+        self.next_value.fetch_add(1_000, Ordering::Relaxed)
     }
 
     /// Returns a write for the end of a run.
@@ -304,7 +234,78 @@ impl Clients {
         if self.workload.restorers == 0 {
             return Action::Increment { delta: 1 };
         }
-        let value = self.next_value.fetch_add(1_000, Ordering::Relaxed);
-        Action::Put { value }
+        Action::Put { value: self.new_value() }
+    }
+}
+
+impl Client {
+    /// Returns the newest view of its own node, by which it chooses its requests.
+    fn published(&self) -> Arc<Published<ReadView>> {
+        replica(&self.local).published()
+    }
+
+    /// Starts all clients of a node in its runtime.
+    pub(crate) fn start(&self, link: &SimLink, plain: usize, mut random: Random) {
+        let workload = &self.workload;
+        let mut next = || {
+            let mut client = self.clone();
+            if random.chance(workload.remote_percent) {
+                client.db = link.connect(workload.patience);
+            }
+            (client, random.fork())
+        };
+        let mut spawn = |count: usize, run: &dyn Fn(Self, Random) -> BoxFuture<'static, ()>| {
+            for (client, random) in std::iter::repeat_with(&mut next).take(count) {
+                tokio::spawn(run(client, random));
+            }
+        };
+        let elections = usize::from(workload.has_election);
+        spawn(plain, &|client, random| client.run(random).boxed());
+        spawn(workload.data.lockers, &|client, random| client.run_locker(random).boxed());
+        spawn(workload.data.guarded, &|client, random| client.run_guarded(random).boxed());
+        spawn(workload.restorers, &|client, random| client.run_restorer(random).boxed());
+        spawn(elections, &|client, random| client.run_candidate(random).boxed());
+        spawn(elections, &|client, random| client.run_observer(random).boxed());
+        spawn(usize::from(workload.crowds > 0), &|client, random| client.run_crowds(random).boxed());
+        for kind in watchers::kinds(self.seat) {
+            spawn(1, &|client, random| client.run_watcher(kind, random).boxed());
+        }
+    }
+
+    /// Sends requests until all clients are stopped.
+    async fn run(self, mut random: Random) {
+        while !self.are_stopped() {
+            sleep(random.millis(0..self.workload.think_ms)).await;
+            let requests = random.within(1..self.workload.burst + 1);
+            // These requests are concurrent. The next ones begin after all of them.
+            futures::future::join_all((0..requests).map(|_| self.request(random.fork()))).await;
+        }
+    }
+
+    async fn request(&self, mut random: Random) {
+        let (key, value) = (random.index(self.workload.keys), self.new_value());
+        if self.workload.featured && random.chance(2) {
+            let set = self.db.set_store_limit(None);
+            if let Ok(Err(error)) = tokio::time::timeout(self.workload.patience, set).await
+                && error.kind() == ErrorKind::Unsupported
+            {
+                self.trace.mark("new command rejected by its node");
+            }
+        }
+        if random.chance(self.workload.data.percent) {
+            return self.request_data(random, value).await;
+        }
+        match weighted(self.workload.weights.into_iter().enumerate(), &mut random) {
+            0 => self.write(key, Action::Put { value }).await,
+            1 => self.write(key, Action::Delete).await,
+            2 => self.write(key, Action::Increment { delta: 1 }).await,
+            3 => self.get(key, ReadConsistency::Strong).await,
+            4 => self.get(key, ReadConsistency::Leader).await,
+            6 => {
+                let expected = text_number_in(&self.published().view, key).filter(|_| random.chance(80));
+                self.write(key, Action::PutIf { value, expected }).await;
+            }
+            _ => self.get_eventually(key).await,
+        }
     }
 }

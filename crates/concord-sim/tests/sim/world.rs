@@ -6,41 +6,35 @@
 
 mod damage;
 mod faults;
-mod incarnation;
+mod process;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::marker::PhantomData;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use concord_checks::clock::Clock;
-use concord_checks::history::History;
 use concord_checks::quotas::Limited;
 use concord_checks::random::Random;
-use concord_checks::watches::Watches;
 use concord_core::ids::{LogIndex, NodeId, Term};
 use concord_core::version::MachineVersion;
-use concord_raft::config::{NodeConfig, StartMode};
+use concord_kv::Concord;
 use concord_raft::error::StopReason;
-use concord_raft::log::Host;
-use concord_raft::node::Node;
-use concord_raft::ports::Ports;
 use concord_raft::sim_disk::SimDisk;
 use concord_raft::status::{NodeStatus, Role};
-use tokio::runtime::{Builder, Runtime};
+use parking_lot::Mutex;
+use tokio::runtime::Runtime;
 
 use self::damage::{Damage, VotersSeen};
-use self::incarnation::Incarnation;
+pub(crate) use self::process::new_runtime;
 use crate::checks::replicas::Replicas;
-use crate::machines;
+use crate::link::Servers;
 use crate::network::{Network, address_of};
 use crate::panics;
 use crate::plan::Plan;
-use crate::surroundings::{SimClock, SimEntropy, real_ms};
+use crate::surroundings::{Reported, SimClock};
 use crate::trace::Trace;
-use crate::workload::{Clients, StoreLike};
+use crate::workload::{Clients, replica};
 
 /// How often [`World::run_until`] asks whether the condition holds.
 const ASK_EVERY_MS: u128 = 5;
@@ -48,22 +42,13 @@ const ASK_EVERY_MS: u128 = 5;
 /// How often the replicas are checked.
 const LOOK_EVERY_MS: u64 = 50;
 
-/// The state of a node, which its own task updates.
-struct Slot<M: StoreLike> {
-    node: Option<Node<M>>,
-    formed: bool,
-    failure: Option<String>,
-    /// The node has not set its damaged data aside, because that may be the only copy.
-    keeps_its_copy: bool,
-}
-
 /// A machine of the cluster. It outlives the process of its node.
-struct Seat<M: StoreLike> {
+struct Seat {
     disk: SimDisk,
     clock: Arc<SimClock>,
     random: Random,
     runtime: Option<Runtime>,
-    slot: Arc<Mutex<Slot<M>>>,
+    reported: Arc<Mutex<Reported>>,
     incarnation: u64,
     /// The end of a pause.
     paused_until: Option<u64>,
@@ -94,12 +79,9 @@ struct Seat<M: StoreLike> {
     lost_disk: Option<SimDisk>,
 }
 
-impl<M: StoreLike> Seat<M> {
+impl Seat {
     fn is_formed(&self) -> bool {
-        self.slot
-            .lock()
-            .expect("no task panics while it holds its slot")
-            .formed
+        self.reported.lock().is_formed
     }
 }
 
@@ -126,13 +108,14 @@ enum Later {
 }
 
 /// The world of a run.
-pub(crate) struct World<M: StoreLike> {
+pub(crate) struct World {
     plan: Plan,
     random: Random,
     now_ms: u64,
     time_ms: Arc<AtomicU64>,
     network: Network,
-    seats: Vec<Seat<M>>,
+    servers: Servers,
+    seats: Vec<Seat>,
     clients: Clients,
     later: BTreeMap<(u64, u64), Later>,
     later_number: u64,
@@ -141,10 +124,9 @@ pub(crate) struct World<M: StoreLike> {
     /// The namespaces with a quota.
     pub(crate) limited: Vec<Limited>,
     trace: Trace,
-    machine: PhantomData<fn() -> M>,
 }
 
-impl<M: StoreLike> World<M> {
+impl World {
     pub(crate) fn new(plan: Plan) -> Self {
         let mut random = Random::new(plan.seed ^ 0x5EED);
         let trace = Trace::default();
@@ -158,7 +140,7 @@ impl<M: StoreLike> World<M> {
                     clock: SimClock::new(&time_ms, drift_per_mille),
                     random: random.fork(),
                     runtime: None,
-                    slot: new_slot(),
+                    reported: Arc::default(),
                     incarnation: 0,
                     paused_until: None,
                     paused_since: 0,
@@ -177,22 +159,14 @@ impl<M: StoreLike> World<M> {
                 }
             })
             .collect();
-        let clients = Clients {
-            workload: plan.workload.clone(),
-            history: History::new(Clock::new(real_ms)),
-            trace: trace.clone(),
-            next_value: Arc::new(AtomicI64::new(1_000)),
-            stopped: Arc::default(),
-            crowds_sent: Arc::default(),
-            leases: Arc::default(),
-            watches: Watches::new(Clock::new(real_ms)),
-        };
+        let clients = Clients::new(plan.workload.clone(), trace.clone());
         let replicas = Replicas::new(clients.watches.clone(), plan.workload.restorers > 0);
         Self {
             plan,
             random,
             now_ms: 0,
             time_ms,
+            servers: Servers::default(),
             network,
             seats,
             clients,
@@ -202,7 +176,6 @@ impl<M: StoreLike> World<M> {
             replicas,
             limited: Vec::new(),
             trace,
-            machine: PhantomData,
         }
     }
 
@@ -235,130 +208,6 @@ impl<M: StoreLike> World<M> {
         for number in 0..self.plan.nodes {
             self.start(number);
         }
-    }
-
-    fn mode_of(&mut self, number: usize) -> StartMode {
-        let founders = self.plan.nodes;
-        if let Some(mode) = self.mode_after_damage(number) {
-            mode
-        } else if number >= founders {
-            // The node joins through a member that is not to be removed. If all members are to be removed, none of
-            // these removals can happen before another node has joined.
-            let is_member = |other: &usize| {
-                let seat = &self.seats[*other];
-                *other != number && !seat.retired && (*other < founders || seat.is_formed())
-            };
-            let present: Vec<_> = (0..self.seats.len()).filter(is_member).collect();
-            let staying: Vec<_> = present
-                .iter()
-                .copied()
-                .filter(|other| !self.may_be_removed(*other))
-                .collect();
-            // A member that has joined may be stopped, or may just be starting.
-            let returns = |other: &usize| {
-                let seat = &self.seats[*other];
-                *other != number && seat.was_formed && !seat.retired && !self.may_be_removed(*other)
-            };
-            let returning = (0..self.seats.len()).filter(returns).collect();
-            let mut choices = [staying, returning, present].into_iter();
-            let members = choices.find(|members| !members.is_empty()).unwrap_or_default();
-            // There is no other member only if this node is the last one. It then belongs to the cluster already, and
-            // does not use the address.
-            let through = if members.is_empty() {
-                0
-            } else {
-                *self.random.pick(&members)
-            };
-            StartMode::Join(address_of(through))
-        } else if founders == 1 {
-            StartMode::Alone
-        } else {
-            StartMode::Seeds((0..founders).map(address_of).collect())
-        }
-    }
-
-    fn start(&mut self, number: usize) {
-        if self.seats[number].runtime.is_some() || self.seats[number].retired {
-            return;
-        }
-        let mode = self.mode_of(number);
-        let seat = &mut self.seats[number];
-        seat.incarnation += 1;
-        seat.joins_through = if let StartMode::Join(address) = &mode {
-            Some(address.clone())
-        } else {
-            None
-        };
-        seat.is_old &= seat.incarnation == 1;
-        seat.slot = new_slot();
-        seat.disk_stopped = false;
-        self.trace.note(format_args!(
-            "{} ms: node {number} starts, incarnation {}",
-            self.now_ms, seat.incarnation
-        ));
-        let mut config = NodeConfig::new(incarnation::ROOT);
-        config.node_id = seat.node_id;
-        config.peer_address = Some(address_of(number));
-        config.timing.election_max =
-            config.timing.election_min + Duration::from_millis(self.plan.election_spread_ms);
-        config.log.segment_bytes = self.plan.segment_bytes;
-        config.snapshot.after_entries = self.plan.snapshot_after_entries;
-        config.snapshot.log_entries_kept = self.plan.snapshot_after_entries / 4;
-        config.host = Host::Task;
-        config.machine_upto = seat.is_old.then_some(MachineVersion::BASE);
-        let incarnation = Incarnation {
-            number,
-            incarnation: seat.incarnation,
-            config,
-            ports: Ports {
-                disk: Arc::new(seat.disk.clone()),
-                transport: self.network.transport(number),
-                clock: Arc::clone(&seat.clock) as _,
-                entropy: SimEntropy::new(seat.random.fork()),
-            },
-            mode,
-            network: self.network.clone(),
-            slot: Arc::clone(&seat.slot),
-            is_damaged: seat.damage.is_some() || seat.has_older_copy,
-            has_lost_data: Arc::clone(&seat.has_lost_data),
-            trace: self.trace.clone(),
-            clients: self.clients.clone(),
-            plain_clients: self.plan.clients_per_node,
-            random: seat.random.fork(),
-        };
-        let runtime = new_runtime(seat.random.bits());
-        runtime.spawn(incarnation.run());
-        seat.runtime = Some(runtime);
-    }
-
-    /// Ends a process at once. `loses_power`: the machine fails too, so unsynced data is lost.
-    fn crash(&mut self, number: usize, loses_power: bool) {
-        let seat = &mut self.seats[number];
-        let Some(runtime) = seat.runtime.take() else {
-            return;
-        };
-        self.trace.note(format_args!(
-            "{} ms: node {number} ends, loses power: {loses_power}",
-            self.now_ms
-        ));
-        // Between two ticks, everything that the node has told others is durable.
-        let slot = seat.slot.lock().expect("no task panics while it holds its slot");
-        if let Some(node) = slot.node.as_ref().filter(|_| !seat.disk_stopped) {
-            let status = status_of(Some(&runtime), node);
-            seat.last_term = Some((status.node_id, status.term));
-        }
-        seat.was_formed |= slot.formed;
-        drop(slot);
-        self.network.detach(number);
-        // First the disk, because the ending process must not write any more.
-        if loses_power {
-            seat.disk.power_cut();
-        } else {
-            seat.disk.kill();
-        }
-        seat.slot = new_slot();
-        seat.paused_until = None;
-        drop(runtime);
     }
 
     fn at(&mut self, delay_ms: u64, later: Later) {
@@ -398,7 +247,8 @@ impl<M: StoreLike> World<M> {
     fn run_seat(&mut self, number: usize) {
         let seat = &mut self.seats[number];
         let Some(runtime) = &seat.runtime else { return };
-        machines::run_as(seat.is_old);
+        #[cfg(concord_mutants)]
+        crate::mutants::run_as(seat.is_old);
         match seat.paused_until {
             Some(until) if self.now_ms < until => return,
             Some(_) => {
@@ -441,21 +291,20 @@ impl<M: StoreLike> World<M> {
     /// Checks every running replica: I8, I9, I16, and that no node has stopped by itself.
     fn look(&mut self) -> Result<(), String> {
         let (mut removed, mut damaged) = (Vec::new(), Vec::new());
-        let is_old = |seat: &Seat<M>| seat.is_old && !seat.removal_requested;
+        let is_old = |seat: &Seat| seat.is_old && !seat.removal_requested;
         let old = self.seats.iter().position(is_old);
         for (number, seat) in self.seats.iter_mut().enumerate() {
             if seat.runtime.is_none() {
                 continue;
             }
-            let slot = seat.slot.lock().expect("no task panics while it holds its slot");
-            if let Some(failure) = &slot.failure
+            if let Some(failure) = &seat.reported.lock().failure
                 && !seat.disk_stopped
                 && !seat.removal_requested
             {
                 return Err(format!("node {number} failed: {failure}"));
             }
-            let Some(node) = &slot.node else { continue };
-            let status = status_of(seat.runtime.as_ref(), node);
+            let Some(db) = self.servers.node(number) else { continue };
+            let (node, status) = (replica(&db), status_of(seat.runtime.as_ref(), &db));
             seat.node_id = Some(status.node_id);
             if let Some((node_id, last_term)) = seat.last_term
                 && node_id == status.node_id
@@ -494,7 +343,7 @@ impl<M: StoreLike> World<M> {
                 ));
             }
             self.replicas
-                .look::<M>(number, seat.incarnation, &status, &node.published())?;
+                .look(number, seat.incarnation, &status, &node.published())?;
         }
         for number in removed {
             self.retire(number);
@@ -516,8 +365,7 @@ impl<M: StoreLike> World<M> {
     pub(crate) fn describe(&self) -> String {
         let mut lines = vec![format!("at {} ms", self.now_ms)];
         for (number, seat) in self.seats.iter().enumerate() {
-            let slot = seat.slot.lock().expect("no task panics while it holds its slot");
-            lines.push(match (&seat.runtime, &slot.node) {
+            lines.push(match (&seat.runtime, &self.servers.node(number)) {
                 (None, _) => format!("node {number}: down"),
                 (Some(_), None) => format!("node {number}: starting"),
                 (Some(_), Some(node)) => {
@@ -530,7 +378,7 @@ impl<M: StoreLike> World<M> {
                         status.last_index,
                         status.commit_index,
                         status.applied_index,
-                        slot.formed,
+                        seat.is_formed(),
                         members_of(&status),
                     )
                 }
@@ -540,17 +388,14 @@ impl<M: StoreLike> World<M> {
     }
 
     /// Returns the running nodes, with their seats.
-    pub(crate) fn nodes(&self) -> Vec<(usize, Node<M>)> {
-        let running = |(number, seat): (usize, &Seat<M>)| {
-            let slot = seat.slot.lock().expect("no task panics while it holds its slot");
-            Some((number, slot.node.clone()?))
-        };
-        self.seats.iter().enumerate().filter_map(running).collect()
+    pub(crate) fn nodes(&self) -> Vec<(usize, Concord)> {
+        let running = |number| Some((number, self.servers.node(number)?));
+        (0..self.seats.len()).filter_map(running).collect()
     }
 
     /// Returns the statuses of the running nodes, with their seats.
     pub(crate) fn statuses(&self) -> Vec<(usize, NodeStatus)> {
-        let status = |(number, node): (usize, Node<M>)| {
+        let status = |(number, node): (usize, Concord)| {
             let runtime = self.seats[number].runtime.as_ref();
             (number, status_of(runtime, &node))
         };
@@ -577,7 +422,7 @@ impl<M: StoreLike> World<M> {
         if is_changing {
             return false;
         }
-        let out = |seat: &Seat<M>| {
+        let out = |seat: &Seat| {
             seat.removal_requested
                 && seat.runtime.is_some()
                 && seat.node_id.is_none_or(|id| !voters.contains(&id))
@@ -588,7 +433,7 @@ impl<M: StoreLike> World<M> {
         for number in out {
             self.retire(number);
         }
-        let taking_part = |seat: &&Seat<M>| seat.incarnation > 0 && !seat.retired;
+        let taking_part = |seat: &&Seat| seat.incarnation > 0 && !seat.retired;
         self.seats.iter().filter(taking_part).all(|seat| {
             seat.is_formed()
                 && seat.node_id.is_some_and(|id| voters.contains(&id))
@@ -663,7 +508,7 @@ impl<M: StoreLike> World<M> {
             .filter(|(_, seat)| seat.retired)
             .map(|(number, _)| address_of(number))
             .collect();
-        let is_stranded = |seat: &Seat<M>| {
+        let is_stranded = |seat: &Seat| {
             let asks_in_vain = seat
                 .joins_through
                 .as_ref()
@@ -726,7 +571,7 @@ impl<M: StoreLike> World<M> {
     }
 }
 
-impl<M: StoreLike> Drop for World<M> {
+impl Drop for World {
     fn drop(&mut self) {
         for number in 0..self.seats.len() {
             self.crash(number, false);
@@ -735,9 +580,9 @@ impl<M: StoreLike> Drop for World<M> {
 }
 
 /// Returns the status of a node. This needs the clock of its runtime, because tokio uses real time elsewhere.
-fn status_of<M: StoreLike>(runtime: Option<&Runtime>, node: &Node<M>) -> NodeStatus {
+fn status_of(runtime: Option<&Runtime>, node: &Concord) -> NodeStatus {
     let _clock = runtime.map(Runtime::enter);
-    node.status()
+    replica(node).status()
 }
 
 /// Describes the members, for example `0001v 0002v 0003`: the last digits of each id, with `v` for a voter.
@@ -749,23 +594,3 @@ fn members_of(status: &NodeStatus) -> String {
     status.members.iter().map(describe).collect::<Vec<_>>().join(" ")
 }
 
-/// A runtime with paused time. Tokio's own choices (which of several waiters is woken first)
-/// come from the seed only in a build with `--cfg tokio_unstable`, as `cargo xtask sim` makes it.
-fn new_runtime(seed: u64) -> Runtime {
-    let mut builder = Builder::new_current_thread();
-    builder.enable_time().start_paused(true);
-    #[cfg(tokio_unstable)]
-    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
-    #[cfg(not(tokio_unstable))]
-    let _ = seed;
-    builder.build().expect("a runtime")
-}
-
-fn new_slot<M: StoreLike>() -> Arc<Mutex<Slot<M>>> {
-    Arc::new(Mutex::new(Slot {
-        node: None,
-        formed: false,
-        failure: None,
-        keeps_its_copy: false,
-    }))
-}

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use concord_checks::watches::Watches;
 use concord_checks::{indexes, leases};
 use concord_core::ids::{LogIndex, NodeId, Term};
+use concord_core::{Machine as _, ReadView, Store};
 use concord_raft::Published;
 use concord_raft::status::{NodeStatus, Role};
 
 use super::restores;
 use crate::trace;
-use crate::workload::StoreLike;
 
 /// The observations of all replicas so far.
 #[derive(Debug, Default)]
@@ -42,12 +42,12 @@ impl Replicas {
     }
 
     /// Checks one replica.
-    pub(crate) fn look<M: StoreLike>(
+    pub(crate) fn look(
         &mut self,
         seat: usize,
         incarnation: u64,
         status: &NodeStatus,
-        published: &Published<M::View>,
+        published: &Published<ReadView>,
     ) -> Result<(), String> {
         if status.role == Role::Leader {
             let leader = *self.leaders.entry(status.term).or_insert(status.node_id);
@@ -65,13 +65,14 @@ impl Replicas {
                 published.applied
             ));
         }
+        // A replica also changes without a batch, when it installs a snapshot.
         self.watches.look(seat, &published.view)?;
         leases::look(&published.view)?;
         if self.has_restores {
             self.backups_seen += u64::from(restores::look(&published.view)?);
         }
         self.indexes_compared += u64::from(indexes::look(&published.view)?);
-        let state = fingerprint::<M>(&published.view);
+        let state = fingerprint(&published.view);
         let (other, owner) = *self
             .states
             .entry(published.view.applied())
@@ -95,6 +96,6 @@ impl Replicas {
 }
 
 /// Returns a hash of the snapshot's bytes (I4: equal states have equal bytes).
-pub(crate) fn fingerprint<M: StoreLike>(view: &M::View) -> u64 {
-    M::snapshot(view).fold(trace::START, |hash, chunk| trace::mix(hash, &chunk))
+pub(crate) fn fingerprint(view: &ReadView) -> u64 {
+    Store::snapshot(view).fold(trace::START, |hash, chunk| trace::mix(hash, &chunk))
 }

@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use concord_checks::random::Random;
 use concord_core::{Command, Key, Lifetime, Value};
 use concord_raft::Role;
-use concord_raft::node::Node;
+use concord_kv::Concord;
 use tokio::time::sleep;
 
-use super::{Clients, StoreLike};
+use super::{Client, replica};
 
 /// The size of a crowd. A leader divides 512 requests or more.
 const CALLERS: std::ops::Range<u64> = 520..800;
@@ -18,12 +18,12 @@ const VALUE_BYTES: usize = 130;
 /// The chance in percent that a crowd comes to a node that does not lead.
 const AT_FOLLOWER_PERCENT: u64 = 15;
 
-impl Clients {
+impl Client {
     /// Sends crowds to a node at random times, until the run has had all of its crowds.
-    pub(super) async fn run_crowds<M: StoreLike>(self, node: Node<M>, mut random: Random) {
+    pub(super) async fn run_crowds(self, mut random: Random) {
         loop {
             sleep(random.millis(500..4_000)).await;
-            if node.status().role != Role::Leader && !random.chance(AT_FOLLOWER_PERCENT) {
+            if replica(&self.local).status().role != Role::Leader && !random.chance(AT_FOLLOWER_PERCENT) {
                 continue;
             }
             if self.are_stopped() || self.crowds_sent.fetch_add(1, Ordering::Relaxed) >= self.workload.crowds
@@ -31,17 +31,17 @@ impl Clients {
                 return;
             }
             self.trace.mark("crowd of writers");
-            let parts_before = parts(&node);
-            let puts = (0..random.within(CALLERS)).map(|caller| self.send(&node, self.put_of(caller)));
+            let parts_before = parts(&self.local);
+            let puts = (0..random.within(CALLERS)).map(|caller| self.send(self.put_of(caller)));
             futures::future::join_all(puts).await;
-            if parts(&node) >= parts_before + 2 {
+            if parts(&self.local) >= parts_before + 2 {
                 self.trace.mark("crowd divided among entries");
             }
         }
     }
 
     fn put_of(&self, caller: u64) -> Command {
-        let value = self.next_value.fetch_add(1_000, Ordering::Relaxed);
+        let value = self.new_value();
         Command::Put {
             key: Key::new(format!("crowd:{}", caller % 2)).expect("a short key"),
             value: Value::text(format!("{value:0VALUE_BYTES$}")).into(),
@@ -53,8 +53,8 @@ impl Clients {
 }
 
 /// Returns how many entries of a node had 257 to 512 requests, which is a part of a crowd.
-fn parts<M: StoreLike>(node: &Node<M>) -> u64 {
-    let counts = node.stats().requests_an_entry.counts();
+fn parts(db: &Concord) -> u64 {
+    let counts = replica(db).stats().requests_an_entry.counts();
     let bucket = counts.buckets().find(|(bound, _)| *bound == Some(512));
     bucket.map_or(0, |(_, entries)| entries)
 }

@@ -1,12 +1,10 @@
 //! Requests that may concern several keys: conditions, bulk, transactions, lifetimes, leases, compaction. They are recorded
 //! with their answers, and compared with the change log.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use concord_checks::guards::GUARDED;
-use concord_checks::history::{Answer, Call};
+use concord_checks::history::Answer;
 use concord_checks::indexes::{DATA, INDEX};
 use concord_checks::random::Random;
 use concord_core::expr::{Binary, Expr, Variable};
@@ -14,15 +12,11 @@ use concord_core::ids::{LeaseId, Millis, Revision};
 use concord_core::index::{Extractor, IndexDefinition, IndexName};
 use concord_core::{
     Command, Compare, Condition, Expression, Filter, IdempotencyKey, Key, KeyRange, Keys, Lifetime,
-    NamespaceQuota, Operation, Operator, PutItem, ReadView, Record, Rejection, Reply, Test, TouchItem, Txn,
+    NamespaceQuota, Operation, Operator, PutItem, ReadView, Record, Reply, Test, TouchItem, Txn,
     Value,
 };
-use concord_raft::node::Node;
-use concord_raft::proposer::ProposeError;
-use concord_raft::read::{ReadConsistency, ReadError};
-use tokio::time::Instant;
 
-use super::{Clients, StoreLike};
+use super::{Client, weighted};
 
 /// The number of leases that clients use and renew.
 const LEASES_KEPT: usize = 4;
@@ -30,8 +24,7 @@ const LEASES_KEPT: usize = 4;
 const CHOSEN_LEASES: u64 = 1 << 40;
 
 /// The length of a value that becomes smaller when it is compressed.
-const LONG: usize = 100;
-const PACKING_LEVEL: i32 = 3;
+pub(crate) const LONG: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -80,13 +73,13 @@ pub(crate) struct Data {
     pub(crate) ttl_ms_max: u64,
     /// The number of clients of each node that use locks.
     pub(crate) lockers: usize,
-    /// The number of clients of each node that write with permissions of a changing policy.
+    /// The number of clients of each node that use tokens which are revoked.
     pub(crate) guarded: usize,
     /// The quota of the keys that these requests use.
     pub(crate) quota: NamespaceQuota,
-    /// Some values are long, and are compressed before they are sent.
+    /// Some values are long, and the nodes compress them.
     pub(crate) has_packed_values: bool,
-    /// The rate limit of the tenant to which the clients with permissions belong.
+    /// The rate limit of the tenant to which these tokens belong.
     pub(crate) max_ops_per_sec: Option<u64>,
 }
 
@@ -125,14 +118,14 @@ impl Data {
         self.max_ops_per_sec = *random.pick(&[None, Some(5), Some(20)]);
     }
 
-    /// Returns the namespaces with a quota.
+    /// Returns the tenants, with their quotas.
     pub(crate) fn limited(&self) -> Vec<(&'static str, NamespaceQuota)> {
         let rate = NamespaceQuota {
             max_ops_per_sec: self.max_ops_per_sec,
             ..NamespaceQuota::UNLIMITED
         };
         let mut all = vec![(DATA, self.quota), (GUARDED, rate)];
-        all.retain(|(_, quota)| *quota != NamespaceQuota::UNLIMITED);
+        all.retain(|(prefix, quota)| *quota != NamespaceQuota::UNLIMITED || (*prefix == GUARDED && self.guarded > 0));
         all.into_iter()
             .map(|(prefix, quota)| (prefix.trim_end_matches(':'), quota))
             .collect()
@@ -449,208 +442,45 @@ impl Maker<'_> {
     }
 }
 
-impl Clients {
+impl Client {
     /// Sends a random request of these kinds.
-    pub(super) async fn request_data<M: StoreLike>(
-        &self,
-        node: &Node<M>,
-        mut random: Random,
-        value: i64,
-    ) -> ControlFlow<()> {
+    pub(super) async fn request_data(&self, mut random: Random, value: i64) {
         let data = &self.workload.data;
-        let total = data.kinds.iter().map(|(_, weight)| weight).sum();
-        let mut drawn = random.within(0..total);
-        let mut kinds = data.kinds.iter();
-        let kind = loop {
-            let (kind, weight) = kinds.next().expect("less than all weights was drawn");
-            match drawn.checked_sub(*weight) {
-                Some(rest) => drawn = rest,
-                None => break *kind,
-            }
-        };
-        let command = {
-            let leases = self
-                .leases
-                .lock()
-                .expect("no task panics while it holds the leases")
-                .clone();
-            let published = node.published();
-            let mut maker = Maker {
-                data,
-                view: &published.view,
-                leases: &leases,
-                random: &mut random,
-                next_value: value,
-            };
-            maker.command(kind)
-        };
-        let command = command.map(|command| {
-            if random.chance(30) && !matches!(command, Command::Compact { .. } | Command::LeaseGrant { .. }) {
-                // Every request has its own value, so its key is unique. Some requests use the key of an earlier one, and
-                // must be rejected if that one was applied. Without a value, both could be the same request.
-                let mut has_value = false;
-                command.clone().each_value(&mut |_| has_value = true);
-                let is_reused = has_value && random.chance(10);
-                let number = value - i64::from(is_reused) * 1_000;
-                let key = IdempotencyKey::new(format!("request {number}")).expect("a short name");
-                let command = Box::new(command);
-                return Command::Idempotent { key, command };
-            }
-            command
-        });
-        let Some(command) = command else {
+        let kind = weighted(data.kinds.iter().copied(), &mut random);
+        let command = Maker {
+            data,
+            view: &self.published().view,
+            leases: &self.leases.lock(),
+            random: &mut random,
+            next_value: value,
+        }
+        .command(kind);
+        let Some(mut command) = command else {
             if random.chance(50) {
-                return self.query(node, random).await;
+                return self.query(random).await;
             }
-            return self
-                .read_all(node, ReadConsistency::Strong, data.all_keys())
-                .await
-                .1;
+            return self.read_all(data.all_keys()).await;
         };
         if let Command::Compact { revision } = &command {
             self.watches.compaction_requested(revision.get());
+        } else if random.chance(30) && !matches!(command, Command::LeaseGrant { .. }) {
+            // Every request has its own value, so its key is unique. Some requests use the key of an earlier one, and
+            // must be rejected if that one was applied. Without a value, both could be the same request.
+            let mut has_value = false;
+            command.each_value(&mut |_| has_value = true);
+            let is_reused = has_value && random.chance(10);
+            let number = value - i64::from(is_reused) * 1_000;
+            command = Command::Idempotent {
+                key: IdempotencyKey::new(format!("request {number}")).expect("a short name"),
+                command: Box::new(command),
+            };
         }
-        let bytes = self.packed(&command).to_bytes();
-        let (answer, flow) = self.send_bytes(node, command, bytes).await;
-        if let Answer::Reply(Reply::LeaseGranted { lease, .. }) = answer {
-            let mut leases = self
-                .leases
-                .lock()
-                .expect("no task panics while it holds the leases");
+        if let Answer::Reply(Reply::LeaseGranted { lease, .. }) = self.send(command).await {
+            let mut leases = self.leases.lock();
             if leases.len() == LEASES_KEPT {
                 leases.remove(0);
             }
             leases.push(lease);
-        }
-        flow
-    }
-
-    /// Returns the command with compressed values, as `concord_kv` sends it.
-    fn packed(&self, command: &Command) -> Command {
-        let mut packed = command.clone();
-        if self.workload.data.has_packed_values {
-            packed.each_value(&mut |value| {
-                value.pack(PACKING_LEVEL);
-                if value.is_packed() {
-                    self.trace.mark("compressed value sent");
-                }
-            });
-        }
-        packed
-    }
-
-    /// Sends a command, and records the answer.
-    pub(super) async fn send<M: StoreLike>(
-        &self,
-        node: &Node<M>,
-        command: Command,
-    ) -> (Answer, ControlFlow<()>) {
-        let bytes = command.to_bytes();
-        self.send_bytes(node, command, bytes).await
-    }
-
-    /// Sends a command that is encoded as these bytes.
-    pub(super) async fn send_bytes<M: StoreLike>(
-        &self,
-        node: &Node<M>,
-        command: Command,
-        bytes: Bytes,
-    ) -> (Answer, ControlFlow<()>) {
-        let ticket = self.history.begin_request(Call::Command(command.clone()));
-        let mut answer = node.propose(bytes, Instant::now() + self.workload.patience).await;
-        // With an idempotency key, the request can be retried. It still applies once.
-        if let Command::Idempotent { .. } = &command
-            && let Err(ProposeError::OutcomeUnknown { .. }) = answer
-        {
-            self.trace.mark("retried with its idempotency key");
-            answer = node
-                .propose(command.to_bytes(), Instant::now() + self.workload.patience)
-                .await;
-            // An error of the retry says nothing about the first attempt.
-            if answer.is_err() {
-                let waited_ms = 0;
-                answer = Err(ProposeError::OutcomeUnknown { waited_ms });
-            }
-        }
-        let (answer, mark, flow) = match answer {
-            // I24: not every member supports this command yet, so it is never applied.
-            Ok(Reply::Rejected(Rejection::Unsupported { .. })) => (
-                Answer::Never,
-                "new command rejected at apply",
-                ControlFlow::Continue(()),
-            ),
-            Err(ProposeError::NotYet { .. }) => (
-                Answer::Never,
-                "new command rejected by its node",
-                ControlFlow::Continue(()),
-            ),
-            Ok(reply @ Reply::Rejected(Rejection::IdempotencyConflict)) => (
-                Answer::Reply(reply),
-                "idempotency key rejected",
-                ControlFlow::Continue(()),
-            ),
-            Ok(reply @ Reply::Rejected(Rejection::QuotaExceeded { .. })) => {
-                (Answer::Reply(reply), "rejected: quota", ControlFlow::Continue(()))
-            }
-            Ok(reply @ Reply::Rejected(Rejection::RateLimited { .. })) => (
-                Answer::Reply(reply),
-                "rejected: rate limit",
-                ControlFlow::Continue(()),
-            ),
-            Ok(reply) => (Answer::Reply(reply), "write answered", ControlFlow::Continue(())),
-            Err(ProposeError::OutcomeUnknown { .. }) => {
-                (Answer::Unknown, "write unknown", ControlFlow::Continue(()))
-            }
-            Err(ProposeError::ShuttingDown) => {
-                (Answer::Never, "write refused at shutdown", ControlFlow::Break(()))
-            }
-            Err(_) => (Answer::Never, "write refused", ControlFlow::Continue(())),
-        };
-        self.trace.mark(mark);
-        self.trace.event(mark, &[]);
-        // A request with an unknown outcome never ends, because it may be applied at any later time.
-        if !matches!(answer, Answer::Unknown) {
-            self.history.end_request(ticket, answer.clone());
-        }
-        (answer, flow)
-    }
-
-    /// Reads keys in one view, and returns the view.
-    pub(super) async fn read_all<M: StoreLike>(
-        &self,
-        node: &Node<M>,
-        level: ReadConsistency,
-        keys: Vec<Key>,
-    ) -> (Option<Arc<concord_raft::Published<ReadView>>>, ControlFlow<()>) {
-        let ticket = self.history.begin_request(Call::Read(keys.clone()));
-        match node.read(level, Instant::now() + self.workload.patience).await {
-            Ok(published) => {
-                let view = &published.view;
-                let revision = view.revision().get();
-                let record = |key: &Key| {
-                    view.get(key.as_bytes())
-                        .map(|record| record.to_record().expect("no value is damaged here"))
-                };
-                let records = keys.iter().map(record).collect();
-                self.trace.mark("read answered");
-                self.trace.event("read", &revision.to_le_bytes());
-                self.history
-                    .end_request(ticket, Answer::Records(revision, records));
-                (Some(published), ControlFlow::Continue(()))
-            }
-            Err(error) => {
-                self.trace.mark("read refused");
-                self.history.end_request(ticket, Answer::Never);
-                let ends = error == ReadError::ShuttingDown;
-                (
-                    None,
-                    if ends {
-                        ControlFlow::Break(())
-                    } else {
-                        ControlFlow::Continue(())
-                    },
-                )
-            }
         }
     }
 }

@@ -1,72 +1,66 @@
-//! Clients whose writes are authorized by the policy of their node. This policy may be stale, and other clients change it
-//! before the write arrives.
+//! Clients of a tenant. Each gets a token, writes and watches with it, and continues while the token is revoked.
 
-use std::ops::ControlFlow;
-
-use bytes::Bytes;
 use concord_checks::guards::GUARDED;
-use concord_checks::history::Answer;
 use concord_checks::random::Random;
-use concord_core::{
-    Command, Guard, Key, Lifetime, PolicyChange, PolicyEdit, PrincipalId, Rejection, Reply, Value,
-};
-use concord_raft::node::Node;
-use tokio::time::sleep;
+use concord_core::{Command, Key, Lifetime, Reply, Value};
+use concord_kv::{Concord, ErrorKind};
+use tokio::time::{sleep, timeout};
 
-use super::{Clients, StoreLike};
+use super::Client;
 
-impl Clients {
-    /// Runs one such client until its node stops or all clients are stopped.
-    pub(super) async fn run_guarded<M: StoreLike>(self, node: Node<M>, mut random: Random) {
+impl Client {
+    /// Runs one such client until all clients are stopped.
+    pub(super) async fn run_guarded(self, mut random: Random) {
+        let role = format!("tenant_{}", GUARDED.trim_end_matches(':'));
         while !self.are_stopped() {
-            sleep(random.millis(0..self.workload.think_ms)).await;
-            if self.write_guarded(&node, &mut random).await.is_break() {
-                return;
+            sleep(random.millis(1..200)).await;
+            let Ok(token) = self.db.create_token().role(&role).await else { continue };
+            let (tenant, id) = (self.db.as_principal(token.secret.expose()), token.id.to_string());
+            let (valid_for, used_for) = (random.millis(50..700), random.millis(700..1_200));
+            let revoke = async {
+                sleep(valid_for).await;
+                if self.db.revoke_token(&id).await.is_ok() {
+                    self.trace.mark("token revoked");
+                }
+            };
+            let write = self.write_guarded(&tenant, &id, random.fork());
+            let use_token = futures::future::join(write, self.watch_guarded(&tenant, &id));
+            drop(futures::future::join(revoke, timeout(used_for, use_token)).await);
+        }
+    }
+
+    async fn write_guarded(&self, tenant: &Concord, token: &str, mut random: Random) {
+        let mut is_revoked = false;
+        while !is_revoked && !self.are_stopped() {
+            sleep(random.millis(1..self.workload.think_ms.min(100))).await;
+            let key = Key::new(format!("{GUARDED}{}", random.index(2))).expect("a short key");
+            let command = Command::Put {
+                key: key.clone(),
+                value: Value::text(token.to_owned()).into(),
+                lifetime: Lifetime::Forever,
+                condition: None,
+                return_previous: false,
+            };
+            let put = async {
+                let done = tenant.put(&key, token).await;
+                is_revoked = done.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unauthorized);
+                done.map(|done| Reply::Written {
+                    revision: done.revision,
+                    previous: None,
+                })
+            };
+            self.record(command, put).await;
+        }
+    }
+
+    async fn watch_guarded(&self, tenant: &Concord, token: &str) {
+        let Ok(mut watcher) = tenant.watch().prefix(GUARDED).await else { return };
+        while let Some(batch) = watcher.next().await {
+            match batch {
+                Ok(batch) => drop(self.rights.lock().watched.insert(token.to_owned(), batch.revision.get())),
+                Err(error) if error.kind() == ErrorKind::Unauthorized => self.trace.mark("watch of a revoked token ended"),
+                Err(_) => {}
             }
         }
     }
-
-    async fn write_guarded<M: StoreLike>(&self, node: &Node<M>, random: &mut Random) -> ControlFlow<()> {
-        let policy = node.published().view.policy_revision();
-        // The policy can change between the authorization and the write.
-        sleep(random.millis(0..20)).await;
-        let command = if random.chance(20) {
-            revoke(policy, random)
-        } else {
-            let is_limited = self.workload.data.max_ops_per_sec.is_some();
-            write(policy, is_limited, random)
-        };
-        let (answer, flow) = self.send(node, command).await;
-        if let Answer::Reply(Reply::Rejected(Rejection::PolicyChanged { .. })) = answer {
-            self.trace.mark("rejected: the policy has changed");
-        }
-        flow
-    }
-}
-
-fn revoke(policy: u64, random: &mut Random) -> Command {
-    let edit = PolicyEdit {
-        key: Bytes::from_static(b"token"),
-        record: random.chance(50).then(|| Bytes::from_static(b"rights")),
-    };
-    Command::EditPolicy(PolicyChange::new(policy, vec![edit]))
-}
-
-fn write(policy: u64, is_limited: bool, random: &mut Random) -> Command {
-    let guard = Guard {
-        policy_revision: policy,
-        expires_at: None,
-        principal: PrincipalId::new(b"writer").expect("a short id"),
-        is_confined: false,
-        tenant: is_limited.then(|| Bytes::from_static(GUARDED.trim_end_matches(':').as_bytes())),
-    };
-    let put = Command::Put {
-        key: Key::new(format!("{GUARDED}{}", random.index(2))).expect("a short key"),
-        value: Value::text(policy.to_string()).into(),
-        lifetime: Lifetime::Forever,
-        condition: None,
-        return_previous: false,
-    };
-    let command = Box::new(put);
-    Command::Guarded { guard, command }
 }

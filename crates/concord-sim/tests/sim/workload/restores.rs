@@ -5,7 +5,6 @@
 //! register, and a restore is a write to it. A view in which the keys differ shows a partial restore.
 
 use std::ops::ControlFlow;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use concord_checks::history::{Action, Outcome};
@@ -17,11 +16,10 @@ use concord_core::{
     Command, Key, Keys, Lifetime, Operation, PutItem, Rejection, Reply, RestoreId, RestoreStep, Store, Txn,
     Value,
 };
-use concord_raft::node::Node;
 use concord_raft::proposer::ProposeError;
 use tokio::time::{Instant, sleep};
 
-use super::{Clients, StoreLike, key_bytes};
+use super::{Client, key_bytes, replica};
 use crate::checks::restores::{LIVE, PARTS, RESTORED, WHOLE};
 
 /// The size of a piece, so small that a backup needs many entries.
@@ -110,26 +108,26 @@ fn pieces(value: i64) -> Vec<RestoreStep> {
     pieces
 }
 
-impl Clients {
+impl Client {
     /// Runs one client that restores backups, until its node stops or all clients are stopped.
-    pub(super) async fn run_restorer<M: StoreLike>(self, node: Node<M>, at: usize, mut random: Random) {
+    pub(super) async fn run_restorer(self, mut random: Random) {
         while !self.are_stopped() {
             sleep(random.millis(0..1_500)).await;
-            if self.restore(&node, at, &mut random).await.is_break() {
+            if self.restore(&mut random).await.is_break() {
                 return;
             }
         }
     }
 
-    async fn restore<M: StoreLike>(&self, node: &Node<M>, at: usize, random: &mut Random) -> ControlFlow<()> {
-        let value = self.next_value.fetch_add(1_000, Ordering::Relaxed);
+    async fn restore(&self, random: &mut Random) -> ControlFlow<()> {
+        let value = self.new_value();
         let restore = RestoreId::new(u128::from(random.bits()) << 64 | u128::from(random.bits()));
         let pieces = pieces(value);
         // Some clients abandon the restore, at any piece. A stopped node has the same effect.
         let abandons_at = random.chance(40).then(|| random.index(pieces.len() + 1));
         let begin = RestoreStep::Begin { keep_policy: false };
         for (number, step) in [begin].into_iter().chain(pieces).enumerate() {
-            let stepped = self.step(node, restore, step).await?;
+            let stepped = self.step(restore, step).await?;
             match stepped.reply {
                 Some(Reply::Restoring { .. }) => {}
                 None | Some(Reply::Rejected(Rejection::RestoreNotFound)) => {
@@ -141,27 +139,25 @@ impl Clients {
             if abandons_at == Some(number) {
                 self.trace.mark("restore abandoned");
                 if random.chance(30) {
-                    self.step(node, restore, RestoreStep::Abort).await?;
+                    self.step(restore, RestoreStep::Abort).await?;
                 }
                 return ControlFlow::Continue(());
             }
             sleep(random.millis(0..20)).await;
         }
-        self.commit(node, at, restore, value).await
+        self.commit(restore, value).await
     }
 
     /// Commits a restore. Only from here on may a view show it, so the history contains it from here on.
-    async fn commit<M: StoreLike>(
+    async fn commit(
         &self,
-        node: &Node<M>,
-        at: usize,
         restore: RestoreId,
         value: i64,
     ) -> ControlFlow<()> {
-        let ticket = self.history.begin(at, 0, Action::Put { value });
+        let ticket = self.history.begin(self.seat, 0, Action::Put { value });
         let mut is_doubtful = false;
         loop {
-            let stepped = self.step(node, restore, RestoreStep::Commit).await?;
+            let stepped = self.step(restore, RestoreStep::Commit).await?;
             is_doubtful |= stepped.is_doubtful;
             match stepped.reply {
                 Some(Reply::Restoring { .. }) => {}
@@ -184,10 +180,9 @@ impl Clients {
         }
     }
 
-    /// Sends one step, as `concord_kv` does. Every step can be repeated.
-    async fn step<M: StoreLike>(
+    /// Sends one step to the replica: a restore of the handle reads a real file. Every step can be repeated.
+    async fn step(
         &self,
-        node: &Node<M>,
         restore: RestoreId,
         step: RestoreStep,
     ) -> ControlFlow<(), Stepped> {
@@ -195,7 +190,7 @@ impl Clients {
         let mut is_doubtful = false;
         for _ in 0..ATTEMPTS {
             let deadline = Instant::now() + self.workload.patience;
-            match node.propose(request.clone(), deadline).await {
+            match replica(&self.local).propose(request.clone(), deadline).await {
                 Ok(reply) => {
                     let reply = Some(reply);
                     return ControlFlow::Continue(Stepped { reply, is_doubtful });

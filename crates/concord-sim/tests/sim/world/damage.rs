@@ -9,14 +9,14 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
 use concord_core::ids::{LogIndex, NodeId, Term};
-use concord_raft::config::StartMode;
+use concord_kv::config::Start;
 use concord_raft::sim_disk::{SECTOR_BYTES, SimDisk};
 use concord_raft::status::{NodeStatus, Role};
 
 use super::{Later, World};
 use crate::network::address_of;
 use crate::plan::Fault;
-use crate::workload::StoreLike;
+use crate::workload::replica;
 
 /// Where a node keeps the data that it has set aside.
 const SET_ASIDE: &str = "/data/damaged";
@@ -54,7 +54,7 @@ impl VotersSeen {
     }
 }
 
-impl<M: StoreLike> World<M> {
+impl World {
     /// Records since when the leader has had its voters.
     pub(super) fn look_at_voters(&mut self) {
         if self.plan.faults.contains(&Fault::BytesRot)
@@ -121,7 +121,7 @@ impl<M: StoreLike> World<M> {
     }
 
     /// Returns the mode of a damaged node whose own settings may name no intact member. The operator gives it one.
-    pub(super) fn mode_after_damage(&mut self, number: usize) -> Option<StartMode> {
+    pub(super) fn mode_after_damage(&mut self, number: usize) -> Option<Start> {
         let founders = self.plan.nodes;
         let has_seeds = number < founders && founders > 1 && !self.seats.iter().any(|seat| seat.retired);
         self.seats[number].damage.filter(|_| !has_seeds)?;
@@ -130,7 +130,7 @@ impl<M: StoreLike> World<M> {
             (seat.is_formed() || seat.was_formed) && seat.damage.is_none() && !seat.removal_requested
         };
         let intact: Vec<_> = (0..self.seats.len()).filter(is_intact).collect();
-        (!intact.is_empty()).then(|| StartMode::Join(address_of(*self.random.pick(&intact))))
+        (!intact.is_empty()).then(|| Start::Join(address_of(*self.random.pick(&intact))))
     }
 
     /// Returns whether most voters remain intact, and no change of the members is under way.
@@ -219,7 +219,7 @@ impl<M: StoreLike> World<M> {
         };
         let trace = self.trace.clone();
         self.spawn_at(number, async move {
-            if !node.check_files().await {
+            if !replica(&node).check_files().await {
                 trace.mark("running node found its damage");
             }
         });
@@ -237,11 +237,7 @@ impl<M: StoreLike> World<M> {
                 });
             }
             let Some(damage) = seat.damage else { continue };
-            if seat
-                .slot
-                .lock()
-                .expect("no task panics while it holds its slot")
-                .keeps_its_copy
+            if seat.reported.lock().keeps_its_copy
             {
                 // The damage has taken the newest membership, or the node had not received it.
                 self.trace.mark("damaged data kept as the only copy");

@@ -7,9 +7,8 @@ use concord_raft::status::{NodeStatus, Role};
 
 use super::{Later, World};
 use crate::plan::Fault;
-use crate::workload::StoreLike;
 
-impl<M: StoreLike> World<M> {
+impl World {
     /// Injects faults for the time in the plan.
     pub(crate) fn inject_faults(&mut self) -> Result<(), String> {
         let end = self.now_ms + u64::try_from(self.plan.unsafe_for.as_millis()).expect("seconds");
@@ -182,7 +181,7 @@ impl<M: StoreLike> World<M> {
             if fault == Fault::Transfer {
                 let _ = node.transfer_leadership(None).await;
             } else {
-                let _ = node.snapshot_now().await;
+                let _ = node.snapshot().await;
             }
         });
         true
@@ -222,7 +221,7 @@ impl<M: StoreLike> World<M> {
 
     /// Removes a member through another one, if at least two remain.
     fn remove(&mut self, victim: usize) -> bool {
-        let stays = |seat: &&super::Seat<M>| seat.incarnation > 0 && !seat.removal_requested;
+        let stays = |seat: &&super::Seat| seat.incarnation > 0 && !seat.removal_requested;
         let staying = self.seats.iter().filter(stays).count();
         let Some(id) = self.seats[victim].node_id.filter(|_| staying > 2) else {
             return false;
@@ -246,7 +245,7 @@ impl<M: StoreLike> World<M> {
         self.seats[victim].removal_requested = true;
         self.spawn_at(number, async move {
             // The removal may fail because of other faults. No check depends on it.
-            let _ = node.remove(id).await;
+            let _ = node.remove_member(id.get()).await;
         });
         // The nodes then know different parts of the change.
         if self.random.chance(50) {
