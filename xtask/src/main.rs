@@ -36,7 +36,7 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   tidy                      style rules that the compiler cannot check
   deps                      rules for dependencies, licences and sources
   sim [--seed N | --seeds N | --minutes M | --mutants | --mutant NAME | --flips] [--profile-guided]
-                            the simulated cluster: the seeds of CI, one seed, fresh ones, or planted bugs
+                            the simulated cluster: fixed seeds, one seed, fresh ones, or planted bugs
   chaos [--minutes M] [--seed N] [--small-disks] [--clocks] [--program PATH]
                             real nodes under faults: one run, or runs for that long
   fuzz [--minutes M] [--seed N] [--parser NAME]

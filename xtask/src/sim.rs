@@ -1,12 +1,13 @@
-//! `sim`: the deterministic simulation of a cluster (`crates/concord-raft/tests/sim`).
+//! `sim`: the deterministic simulation of a cluster (`crates/concord-sim`), in an optimized build.
 //!
 //! The budget reaches it by environment: `CONCORD_SIM_SEED` runs one seed,
 //! `CONCORD_SIM_SEEDS` that many beside the committed ones, `CONCORD_SIM_MINUTES` for that
 //! long; they count up from `CONCORD_SIM_BASE_SEED`. `CONCORD_SIM_MUTANTS` names the mutant to search for, or `all`.
-//! `CONCORD_SIM_FLIPS` flips all bits of `tests/crash_images/flips.rs` instead of a sample.
+//! `CONCORD_SIM_FLIPS` flips all bits in the tests `crash_images` of `concord-raft` instead of a sample.
 //!
-//! The gate of CI always runs the same seeds, so that the result of a commit does not change. `--seeds` and
-//! `--minutes` run new seeds. With `--profile-guided`, the build takes ten minutes longer, and twice as many seeds run in an
+//! Without options, it always runs the same seeds, and the long form of all tests that CI runs in a short one. `--seeds` and
+//! `--minutes` run new seeds.
+//! With `--profile-guided`, the build takes ten minutes longer, and twice as many seeds run in an
 //! hour.
 
 use std::path::PathBuf;
@@ -16,8 +17,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use crate::args::Args;
 use crate::{Failure, guided, shell};
 
-/// Seeds that every CI run tries after the committed ones.
-const SEEDS_IN_CI: u64 = 30;
+/// The seeds that a run without options tries after the committed ones.
+const FIXED_SEEDS: &str = "30";
+
+/// The test programs, each with its package.
+const SIM: [&str; 4] = ["--package", "concord-sim", "--test", "sim"];
+const CRASH_IMAGES: [&str; 4] = ["--package", "concord-raft", "--test", "crash_images"];
 
 /// The test that runs seeds.
 const ALL_SEEDS: Option<&str> = Some("tests::all_seeds_hold");
@@ -45,25 +50,23 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
         }
     };
     match (seed, seeds, minutes, mutant) {
-        (None, None, None, None) if has_flips && !is_guided => Build::usual().simulate(
-            &["crash_images"],
-            Some("flips::"),
-            &[("CONCORD_SIM_FLIPS", "all")],
-        ),
+        (None, None, None, None) if has_flips && !is_guided => {
+            Build::usual().simulate(CRASH_IMAGES, Some("flips::"), &[("CONCORD_SIM_FLIPS", "all")])
+        }
         _ if has_flips => Err("--flips takes no other option".to_owned()),
         (None, None, None, None) if is_guided => {
             Err("--profile-guided needs one of --seed, --seeds, --minutes, --mutant and --mutants".to_owned())
         }
-        (None, None, None, None) => gate(),
+        (None, None, None, None) => fixed(),
         (Some(seed), None, None, None) => {
             let seed = number(&seed)?.to_string();
-            build()?.simulate(&["sim"], ALL_SEEDS, &[("CONCORD_SIM_SEED", &seed)])
+            build()?.simulate(SIM, ALL_SEEDS, &[("CONCORD_SIM_SEED", &seed)])
         }
         (None, Some(seeds), None, None) => campaign(&build()?, ("CONCORD_SIM_SEEDS", seeds)),
         (None, None, Some(minutes), None) => campaign(&build()?, ("CONCORD_SIM_MINUTES", minutes)),
         (None, None, None, Some(mutant)) => {
             check_mutant(&mutant)?;
-            build()?.simulate(&["sim"], MUTANTS, &[("CONCORD_SIM_MUTANTS", &mutant)])
+            build()?.simulate(SIM, MUTANTS, &[("CONCORD_SIM_MUTANTS", &mutant)])
         }
         _ => Err("use one of --seed, --seeds, --minutes, --mutant and --mutants".to_owned()),
     }
@@ -71,7 +74,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
 
 /// Rejects an unknown mutant before the build, which takes minutes.
 fn check_mutant(name: &str) -> Result<(), Failure> {
-    let table = shell::root().join("crates/concord-raft/tests/sim/mutants/table.rs");
+    let table = shell::root().join("crates/concord-sim/tests/sim/mutants/table.rs");
     let table = std::fs::read_to_string(&table).map_err(|error| format!("{}: {error}", table.display()))?;
     if name == "all" || table.contains(&format!("\"{name}\"")) {
         return Ok(());
@@ -90,11 +93,10 @@ fn number(text: &str) -> Result<u64, Failure> {
     .map_err(|error| format!("--seed {text}: {error}"))
 }
 
-/// The gate of CI: the committed seeds, then a fixed series, and the log after every crash (`tests/crash_images`), of
-/// which other test runs try a tenth.
-pub(crate) fn gate() -> Result<(), Failure> {
-    let seeds = SEEDS_IN_CI.to_string();
-    Build::usual().simulate(&["sim", "crash_images"], None, &[("CONCORD_SIM_SEEDS", &seeds)])
+/// The committed seeds, then a fixed series, and the log after every crash, of which other test runs try a tenth.
+fn fixed() -> Result<(), Failure> {
+    let simulate = |test| Build::usual().simulate(test, None, &[("CONCORD_SIM_SEEDS", FIXED_SEEDS)]);
+    simulate(SIM).and_then(|()| simulate(CRASH_IMAGES))
 }
 
 /// Fresh seeds; the base is printed with the command, so the run can be repeated.
@@ -104,7 +106,7 @@ fn campaign(build: &Build, (budget, amount): (&str, u64)) -> Result<(), Failure>
         .map_or(1, |since| since.as_secs());
     let (amount, base) = (amount.to_string(), base.to_string());
     build.simulate(
-        &["sim"],
+        SIM,
         ALL_SEEDS,
         &[(budget, &amount), ("CONCORD_SIM_BASE_SEED", &base)],
     )
@@ -137,43 +139,21 @@ impl Build {
             is_whole: true,
         };
         let flags = guided::flags(&target, |flags| {
-            with(flags).simulate(&["sim"], ALL_SEEDS, GUIDING_RUNS)
+            with(flags).simulate(SIM, ALL_SEEDS, GUIDING_RUNS)
         })?;
         Ok(with(&flags))
     }
 
-    /// Builds test programs, and runs their tests whose names contain `filter`, if it is given.
+    /// Builds a test program, and runs its tests whose names contain `filter`, if it is given.
     fn simulate(
         &self,
-        tests: &[&str],
+        test: [&str; 4],
         filter: Option<&str>,
         settings: &[(&str, &str)],
     ) -> Result<(), Failure> {
-        if !shell::root().join("crates/concord-raft/tests/sim").is_dir() {
-            return Err("there is no simulation in crates/concord-raft/tests/sim".to_owned());
-        }
-        let mut command = self.cargo("test");
-        for test in tests {
-            command.args(["--test", test]);
-        }
-        command.args(["--", "--nocapture"]);
-        command.args(filter);
-        for (name, value) in settings {
-            command.env(name, value);
-        }
-        shell::run(&mut command)
-    }
-
-    fn cargo(&self, subcommand: &str) -> Command {
-        let mut command = shell::cargo(&[
-            subcommand,
-            "--locked",
-            "--package",
-            "concord-raft",
-            "--profile",
-            "sim",
-            "--quiet",
-        ]);
+        let mut command = shell::cargo(&["test", "--locked", "--profile", "sim", "--quiet"]);
+        command.args(test).args(["--", "--nocapture"]).args(filter);
+        command.envs(settings.iter().copied());
         // With `tokio_unstable`, tokio's own choices come from the seed. With `concord_mutants`, bugs can be planted. A
         // directory of its own, so that these builds and all others do not undo each other.
         let flags = format!("{} --cfg tokio_unstable --cfg concord_mutants", self.flags);
@@ -183,11 +163,6 @@ impl Build {
             command.env("CARGO_PROFILE_SIM_LTO", "fat");
             command.env("CARGO_PROFILE_SIM_CODEGEN_UNITS", "1");
         }
-        command
+        shell::run(&mut command)
     }
-}
-
-/// Returns a cargo command that uses the build of the simulation.
-pub(crate) fn cargo(subcommand: &str) -> Command {
-    Build::usual().cargo(subcommand)
 }

@@ -210,8 +210,11 @@ impl Checker<'_> {
         let mut matching = Matching::default();
         for revision in 2..=self.ledger.last() {
             let changes = self.ledger.changes(revision);
-            let is_unrecorded = |key: &[u8]| unrecorded.iter().any(|prefix| key.starts_with(prefix.as_bytes()));
-            let needs_no_request = changes.iter().all(|event| event.kind == ChangeKind::Expire || is_unrecorded(&event.key));
+            let is_unrecorded =
+                |key: &[u8]| unrecorded.iter().any(|prefix| key.starts_with(prefix.as_bytes()));
+            let needs_no_request = changes
+                .iter()
+                .all(|event| event.kind == ChangeKind::Expire || is_unrecorded(&event.key));
             let Some(before) = self.ledger.state(revision - 1) else {
                 continue;
             };

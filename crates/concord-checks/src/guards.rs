@@ -24,7 +24,9 @@ impl Rights {
     pub fn look(&mut self, revision: u64, policy: u64, tokens: impl FnOnce() -> BTreeSet<String>) {
         if policy > self.policy {
             let before = std::mem::replace(&mut self.tokens, tokens());
-            let gone = before.difference(&self.tokens).map(|token| (token.clone(), revision));
+            let gone = before
+                .difference(&self.tokens)
+                .map(|token| (token.clone(), revision));
             self.revoked.extend(gone);
             self.policy = policy;
         }

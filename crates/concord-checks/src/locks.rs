@@ -25,7 +25,9 @@ pub fn check(acquired: &[Acquired], leases_last: bool, ledger: &Ledger) -> Resul
         check_was_oldest(holder, ledger)?;
         let Some(before) = before else { continue };
         if leases_last && holder.token <= before.token {
-            return Err(format!("D-REC-3: {holder:?} is certain of its lock after {before:?} was"));
+            return Err(format!(
+                "D-REC-3: {holder:?} is certain of its lock after {before:?} was"
+            ));
         }
         changes += 1;
     }
@@ -36,7 +38,9 @@ pub fn check(acquired: &[Acquired], leases_last: bool, ledger: &Ledger) -> Resul
 /// Checks that the key of a holder was the oldest one at some revision.
 pub(crate) fn check_was_oldest(holder: &Acquired, ledger: &Ledger) -> Result<(), String> {
     for revision in holder.token.. {
-        let Some(state) = ledger.state(revision) else { break };
+        let Some(state) = ledger.state(revision) else {
+            break;
+        };
         let created = |key: &Vec<u8>| state.get(key).map(|record| record.create_revision.get());
         if created(&holder.key) != Some(holder.token) {
             return Err(format!("D-REC-3: {holder:?} was never the holder"));

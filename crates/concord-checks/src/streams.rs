@@ -40,14 +40,21 @@ impl Stream {
             };
             changes.filter(concerns).map(move |(_, event)| (revision, event))
         });
-        let known = self.got.iter().filter(|(revision, _)| !ledger.changes(*revision).is_empty());
+        let known = self
+            .got
+            .iter()
+            .filter(|(revision, _)| !ledger.changes(*revision).is_empty());
         let mut received = known.map(|(revision, event)| (*revision, event));
         let mut compared = 0;
         loop {
             match (received.next(), expected.next()) {
                 (None, None) => return Ok(compared),
                 (got, expected) if got == expected => compared += 1,
-                (got, expected) => return Err(format!("D-EVT-4: the watch {name} got {got:?} instead of {expected:?}")),
+                (got, expected) => {
+                    return Err(format!(
+                        "D-EVT-4: the watch {name} got {got:?} instead of {expected:?}"
+                    ));
+                }
             }
         }
     }

@@ -684,7 +684,8 @@ fn locks_that_are_held_twice_or_written_under_old_tokens_are_found() {
         condition: None,
         return_previous: false,
     };
-    let after = |leaves| ledger_of(&store_after(&[put_of("lock:1", ""), put_of("lock:2", ""), delete(leaves)]).0);
+    let after =
+        |leaves| ledger_of(&store_after(&[put_of("lock:1", ""), put_of("lock:2", ""), delete(leaves)]).0);
     let [first, second] = [("lock:1", 2), ("lock:2", 3)].map(|(key, token)| Acquired {
         lock: b"lock:".to_vec(),
         key: key.into(),

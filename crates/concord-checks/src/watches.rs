@@ -125,7 +125,6 @@ impl Watches {
             watchers.all(|(_, at)| at.0 >= revision.get())
         })
     }
-
 }
 
 impl Observations {
@@ -287,5 +286,4 @@ impl Observations {
         *at = (compacted.get(), u32::MAX);
         Ok(())
     }
-
 }

@@ -4,8 +4,8 @@
 //! Unlike times, these counts are almost the same in every run, whatever else the machine does. They need `valgrind`.
 //! Without it, the check says that it counts nothing, and succeeds.
 //!
-//! An optimized build of the whole server would take minutes. So each program belongs to a build that CI makes anyway:
-//! the state machine and the log to the optimized build of the simulation, the HTTP request to the build of the tests.
+//! An optimized build of the whole server would take minutes. So only the state machine and the log are optimized, and
+//! the HTTP request belongs to the build of the tests.
 //! The count of the request therefore shows whether it does more work, not how fast it is.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::executable;
-use crate::{Failure, ci, shell, sim};
+use crate::{Failure, ci, shell};
 
 /// The committed figures: the version of the compiler, then an operation and its instructions in each line.
 const FIGURES: &str = "benches/instructions.txt";
@@ -76,7 +76,8 @@ fn unavailable() -> Option<String> {
 
 /// Builds the programs, and counts their operations.
 fn count_all() -> Result<Counts, Failure> {
-    let state_and_log = sim::cargo("build");
+    let mut state_and_log = shell::cargo(&["build", "--locked", "--quiet", "--profile", "sim"]);
+    state_and_log.args(["--package", "concord-raft"]);
     // The same packages and features as in the build of the tests.
     let mut request = shell::cargo(&["build", "--locked", "--quiet"]);
     request.args(ci::ALL);

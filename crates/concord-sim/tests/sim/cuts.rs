@@ -84,7 +84,10 @@ fn check((disk, allowed): &Image, seed: u64) -> Result<(), String> {
     disk.power_cut();
     let last = new_runtime(0).block_on(async {
         let node = start(&disk, seed).await?;
-        node.settings().strong().await.map_err(|error| error.to_string())?;
+        node.settings()
+            .strong()
+            .await
+            .map_err(|error| error.to_string())?;
         last_write(&replica(&node).published().view)
     })?;
     if allowed.contains(&last) {

@@ -74,21 +74,45 @@ impl SimLink {
     }
 
     /// Answers a call in the runtime of its node. A call that was sent arrives even if its handle has stopped waiting.
-    async fn serve(self, db: Concord, attempt: Attempt, delay: Option<Duration>, out: mpsc::Sender<Travelling>) {
-        let Some(delay) = delay else { return out.closed().await };
+    async fn serve(
+        self,
+        db: Concord,
+        attempt: Attempt,
+        delay: Option<Duration>,
+        out: mpsc::Sender<Travelling>,
+    ) {
+        let Some(delay) = delay else {
+            return out.closed().await;
+        };
         sleep(delay).await;
-        let caller = attempt.token.as_deref().map_or(Caller::Anonymous, Caller::showing);
+        let caller = attempt
+            .token
+            .as_deref()
+            .map_or(Caller::Anonymous, Caller::showing);
         let node = db.node().expect("an embedded node").on_behalf_of(caller);
         let mut answers = match answer_call(node.with_timeout(attempt.timeout), attempt.call).await {
-            Ok(answered) => stream::iter([Ok(answered.first)]).chain(stream::iter(answered.more).flatten()).boxed(),
+            Ok(answered) => stream::iter([Ok(answered.first)])
+                .chain(stream::iter(answered.more).flatten())
+                .boxed(),
             Err(error) => stream::iter([Err(error)]).boxed(),
         };
         while let Some(answer) = answers.next().await {
-            let (is_last, bytes) = (answer.is_err(), answer.as_ref().map_or(Bytes::new(), Bytes::clone));
-            let delay = self.network.travel(self.seat_of(attempt.endpoint), self.from, &bytes);
-            let arrival_ms = delay.map(|delay| real_ms() + u64::try_from(delay.as_millis()).expect("seconds"));
+            let (is_last, bytes) = (
+                answer.is_err(),
+                answer.as_ref().map_or(Bytes::new(), Bytes::clone),
+            );
+            let delay = self
+                .network
+                .travel(self.seat_of(attempt.endpoint), self.from, &bytes);
+            let arrival_ms =
+                delay.map(|delay| real_ms() + u64::try_from(delay.as_millis()).expect("seconds"));
             let revision = db.revision();
-            if out.send((Delivery { revision, answer }, arrival_ms)).await.is_err() || is_last {
+            if out
+                .send((Delivery { revision, answer }, arrival_ms))
+                .await
+                .is_err()
+                || is_last
+            {
                 return;
             }
         }
@@ -96,12 +120,18 @@ impl SimLink {
 
     async fn receive(&self, answers: &mut mpsc::Receiver<Travelling>) -> Option<Delivery> {
         let (delivery, arrival_ms) = answers.recv().await?;
-        let Some(arrival_ms) = arrival_ms else { return std::future::pending().await };
+        let Some(arrival_ms) = arrival_ms else {
+            return std::future::pending().await;
+        };
         sleep(Duration::from_millis(arrival_ms.saturating_sub(real_ms()))).await;
         let mut drawn = [0];
         self.entropy.fill(&mut drawn);
         let is_cut = drawn[0] < CUTS;
-        self.trace.mark(if is_cut { "remote call cut" } else { "remote answer" });
+        self.trace.mark(if is_cut {
+            "remote call cut"
+        } else {
+            "remote answer"
+        });
         (!is_cut).then_some(delivery)
     }
 }

@@ -25,7 +25,7 @@ const SEEDS_MAX: u64 = 1_000;
 /// The number of seeds within which half of the mutants must be found.
 const MEDIAN_MAX: u64 = 100;
 /// The number of seeds for each mutant in a run without settings.
-const SEEDS_IN_CI: u64 = 40;
+const SEEDS_QUICK: u64 = 40;
 
 /// The mutant that only the new release has.
 const OF_NEW_RELEASE: &str = "replica-applies-by-its-own-release";
@@ -122,7 +122,7 @@ fn report(mutants: &[&Mutant], seeds: u64) -> Vec<u64> {
 fn known_bugs_are_found() {
     let Some(wanted) = std::env::var_os("CONCORD_SIM_MUTANTS") else {
         let quick: Vec<_> = MUTANTS.iter().filter(|mutant| mutant.is_quick).collect();
-        report(&quick, SEEDS_IN_CI);
+        report(&quick, SEEDS_QUICK);
         return;
     };
     let is_wanted = |mutant: &&Mutant| wanted == "all" || wanted == mutant.name;

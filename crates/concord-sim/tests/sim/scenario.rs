@@ -137,7 +137,9 @@ fn limit_history(world: &mut World) -> Result<(), String> {
     let watches = &world.clients().watches;
     watches.with(|observed| observed.kept_revisions = Some(kept_revisions));
     retry(world, "history is limited", move |db| async move {
-        db.perform(Command::Configure(settings), db.request_timeout()).await.map(drop)
+        db.perform(Command::Configure(settings), db.request_timeout())
+            .await
+            .map(drop)
     })
 }
 
@@ -152,7 +154,11 @@ fn create_tenants(world: &mut World) -> Result<(), String> {
                 Ok(_) | Err(_) => Ok(db.settings().strong().await?.revision.get()),
             }
         })?;
-        world.limited.push(Limited { namespace, quota, since });
+        world.limited.push(Limited {
+            namespace,
+            quota,
+            since,
+        });
     }
     Ok(())
 }
@@ -182,7 +188,11 @@ fn use_all_nodes(world: &mut World) -> Result<(), String> {
     let before = world.clients().history.answered();
     let (nodes, done) = (staying(world), Arc::new(Mutex::new(0)));
     for (number, db) in &nodes {
-        let patient = db.node().expect("an embedded node").clone().with_timeout(Duration::from_secs(20));
+        let patient = db
+            .node()
+            .expect("an embedded node")
+            .clone()
+            .with_timeout(Duration::from_secs(20));
         let (client, done) = (world.clients().on(*number, 0, patient.into()), Arc::clone(&done));
         world.spawn_at(*number, async move {
             for key in 0..client.workload.keys {
@@ -193,7 +203,9 @@ fn use_all_nodes(world: &mut World) -> Result<(), String> {
             *done.lock() += 1;
         });
     }
-    world.run_until("every node serves", LIVENESS_BOUND, |_| *done.lock() == nodes.len())?;
+    world.run_until("every node serves", LIVENESS_BOUND, |_| {
+        *done.lock() == nodes.len()
+    })?;
     let answered = world.clients().history.answered() - before;
     let requests = nodes.len() * world.plan().workload.keys * 3;
     if answered < requests {
@@ -220,13 +232,17 @@ fn settle(world: &mut World) -> Result<(), String> {
         nodes.map(|(number, db)| (number, replica(&db).published()))
     };
     world.run_until("all replicas have applied the same", LIVENESS_BOUND, |world| {
-        let states: Vec<_> = views(world).map(|(_, newest)| replicas::fingerprint(&newest.view)).collect();
+        let states: Vec<_> = views(world)
+            .map(|(_, newest)| replicas::fingerprint(&newest.view))
+            .collect();
         states.windows(2).all(|pair| pair[0] == pair[1])
     })?;
     // I25: all leases must expire, also if a clock is behind. Clients have stopped renewing them, and no TTL exceeds 2 s.
-    world.run_until("all leases have ended", LEASES_BOUND + world.plan().workload.patience, |world| {
-        views(world).all(|(_, newest)| newest.view.lease_count() == 0)
-    })?;
+    world.run_until(
+        "all leases have ended",
+        LEASES_BOUND + world.plan().workload.patience,
+        |world| views(world).all(|(_, newest)| newest.view.lease_count() == 0),
+    )?;
     world.run_until("all watchers have seen everything", LIVENESS_BOUND, |world| {
         let streams = world.clients().streams.lock();
         views(world).all(|(number, newest)| {

@@ -36,11 +36,7 @@ pub(crate) fn run(world: &mut World, slowness: Slowness) -> Result<(), String> {
 }
 
 /// One write needs more than ten seconds on each link. It must be committed in that time, without an election.
-fn send_large_entry(
-    world: &mut World,
-    queue_ms: u64,
-    random: &mut Random,
-) -> Result<(), String> {
+fn send_large_entry(world: &mut World, queue_ms: u64, random: &mut Random) -> Result<(), String> {
     let (bytes_per_ms, travel_ms) = (random.within(8..16), random.within(11_000..14_000));
     world.network().set_bandwidth(Bandwidth {
         bytes_per_ms,
@@ -161,7 +157,10 @@ fn put_large(world: &World, through: usize, size_bytes: u64, random: &mut Random
         condition: None,
         return_previous: false,
     };
-    let _ = world.clients().history.begin_request(Call::Command(command.clone()));
+    let _ = world
+        .clients()
+        .history
+        .begin_request(Call::Command(command.clone()));
     let (_, node) = world.nodes().remove(through);
     world.spawn_at(through, async move {
         // The state of the nodes shows the outcome.

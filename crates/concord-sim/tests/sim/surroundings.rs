@@ -51,7 +51,9 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) async fn open(self, config: Config) -> Result<Concord, OpenError> {
-        concord_node::open_with(config, Arc::new(self)).await.map(Concord::from)
+        concord_node::open_with(config, Arc::new(self))
+            .await
+            .map(Concord::from)
     }
 }
 
@@ -93,7 +95,8 @@ impl Surroundings for Process {
         let mut reported = self.reported.lock();
         match step {
             Step::FoundDamage(damage) if self.is_damaged => {
-                self.trace.note(format_args!("node {} found damage: {damage}", self.number));
+                self.trace
+                    .note(format_args!("node {} found damage: {damage}", self.number));
             }
             Step::FoundDamage(damage) => reported.failure = Some(format!("start: {damage}")),
             Step::Rewritten => self.trace.mark("damaged files rewritten"),

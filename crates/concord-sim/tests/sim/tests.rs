@@ -13,9 +13,9 @@ use crate::workload::data::Data;
 
 /// Seeds that have failed before, with the reason.
 const COMMITTED: &str = include_str!("../../testdata/seeds.txt");
-/// The number of seeds in a run without settings, whose build is slow. They count up from `BASE_SEED`, so that a commit
-/// always gives the same result. Campaigns use random seeds.
-const SEEDS: u64 = 2;
+/// The seeds of a run without settings, whose build is slow. Between them they have all kinds of clients.
+const SHORT_RUN: [u64; 9] = [4, 6, 8, 11, 12, 14, 15, 31, 47];
+/// The first of the seeds that follow the committed ones. Campaigns choose another one.
 const BASE_SEED: u64 = 1_000;
 /// The number of seeds from which every kind of fault must have happened.
 const SEEDS_FOR_ALL_FAULTS: u64 = 30;
@@ -156,10 +156,14 @@ fn all_seeds_hold() {
         totals.into_inner().expect("no thread has panicked").conclude();
         return;
     }
-    let committed = if is_simulation() { committed() } else { Vec::new() };
+    let committed = if is_simulation() {
+        committed()
+    } else {
+        SHORT_RUN.to_vec()
+    };
     let base = setting("CONCORD_SIM_BASE_SEED").unwrap_or(BASE_SEED);
     let limit = setting("CONCORD_SIM_MINUTES").map(|minutes| Duration::from_secs(60 * minutes));
-    let seeds = setting("CONCORD_SIM_SEEDS").unwrap_or(SEEDS);
+    let seeds = setting("CONCORD_SIM_SEEDS").unwrap_or(0);
     println!("seeds from {base:#x}");
     let began = Instant::now();
     parallel::each(|number| {
@@ -181,7 +185,11 @@ fn all_seeds_hold() {
     totals.conclude();
     assert!(totals.answered > 100, "too few answers for a result");
     if totals.seeds >= SEEDS_FOR_ALL_FAULTS {
-        for mark in Fault::ALL.map(Fault::name).into_iter().chain(EVENTS.iter().copied()) {
+        for mark in Fault::ALL
+            .map(Fault::name)
+            .into_iter()
+            .chain(EVENTS.iter().copied())
+        {
             assert!(
                 totals.marks.get(mark).is_some_and(|times| *times > 0),
                 "{mark} never happened"

@@ -234,7 +234,9 @@ impl Clients {
         if self.workload.restorers == 0 {
             return Action::Increment { delta: 1 };
         }
-        Action::Put { value: self.new_value() }
+        Action::Put {
+            value: self.new_value(),
+        }
     }
 }
 
@@ -261,12 +263,20 @@ impl Client {
         };
         let elections = usize::from(workload.has_election);
         spawn(plain, &|client, random| client.run(random).boxed());
-        spawn(workload.data.lockers, &|client, random| client.run_locker(random).boxed());
-        spawn(workload.data.guarded, &|client, random| client.run_guarded(random).boxed());
-        spawn(workload.restorers, &|client, random| client.run_restorer(random).boxed());
+        spawn(workload.data.lockers, &|client, random| {
+            client.run_locker(random).boxed()
+        });
+        spawn(workload.data.guarded, &|client, random| {
+            client.run_guarded(random).boxed()
+        });
+        spawn(workload.restorers, &|client, random| {
+            client.run_restorer(random).boxed()
+        });
         spawn(elections, &|client, random| client.run_candidate(random).boxed());
         spawn(elections, &|client, random| client.run_observer(random).boxed());
-        spawn(usize::from(workload.crowds > 0), &|client, random| client.run_crowds(random).boxed());
+        spawn(usize::from(workload.crowds > 0), &|client, random| {
+            client.run_crowds(random).boxed()
+        });
         for kind in watchers::kinds(self.seat) {
             spawn(1, &|client, random| client.run_watcher(kind, random).boxed());
         }

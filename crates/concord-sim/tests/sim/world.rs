@@ -303,7 +303,9 @@ impl World {
             {
                 return Err(format!("node {number} failed: {failure}"));
             }
-            let Some(db) = self.servers.node(number) else { continue };
+            let Some(db) = self.servers.node(number) else {
+                continue;
+            };
             let (node, status) = (replica(&db), status_of(seat.runtime.as_ref(), &db));
             seat.node_id = Some(status.node_id);
             if let Some((node_id, last_term)) = seat.last_term
@@ -593,4 +595,3 @@ fn members_of(status: &NodeStatus) -> String {
     };
     status.members.iter().map(describe).collect::<Vec<_>>().join(" ")
 }
-

@@ -38,10 +38,14 @@ impl Applied {
         if view.applied().get().is_multiple_of(CHECKED_EVERY) {
             invariants::check(store).map_err(|violation| violation.to_string())?;
         }
-        self.rights.lock().look(view.revision().get(), view.policy_revision(), || {
-            let tokens = Policy::of(&view).tokens(None, 1_000).expect("the policy is intact");
-            tokens.iter().map(|token| token.id.to_string()).collect()
-        });
+        self.rights
+            .lock()
+            .look(view.revision().get(), view.policy_revision(), || {
+                let tokens = Policy::of(&view)
+                    .tokens(None, 1_000)
+                    .expect("the policy is intact");
+                tokens.iter().map(|token| token.id.to_string()).collect()
+            });
         self.watches.look(self.seat, &view)
     }
 }

@@ -7,7 +7,7 @@ pub(super) struct Mutant {
     pub(super) breaks: &'static str,
     /// A system that had this bug, a text that describes it, or its id in `docs/internals/pitfalls.md`.
     pub(super) origin: &'static str,
-    /// Whether CI searches for it.
+    /// Whether `cargo xtask sim` without options searches for it.
     pub(super) is_quick: bool,
 }
 
@@ -20,7 +20,7 @@ const fn mutant(name: &'static str, breaks: &'static str, origin: &'static str) 
     }
 }
 
-/// A mutant that CI searches for.
+/// A mutant that few seeds find.
 const fn quick(name: &'static str, breaks: &'static str, origin: &'static str) -> Mutant {
     Mutant {
         is_quick: true,
@@ -323,5 +323,45 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "leader-remembers-entries-of-a-lost-directory",
         "a leader keeps the progress of a member that has returned without its data, so the member never catches up",
         "Raft dissertation §4.4",
+    ),
+    mutant(
+        "holder-trusts-its-lease-too-long",
+        "a holder is still certain of its lock when the next one has it",
+        "D-REC-3",
+    ),
+    mutant(
+        "waiter-does-not-look-again",
+        "a waiting client takes the lock when another waiting client leaves",
+        "D-REC-1",
+    ),
+    mutant(
+        "watch-ignores-revoked-rights",
+        "a watch continues after its token was revoked",
+        "ZooKeeper, CVE-2024-23944",
+    ),
+    mutant(
+        "watch-sleeps-through-a-snapshot",
+        "a watch misses the changes in a snapshot that its node installs",
+        "D-EVT-4",
+    ),
+    mutant(
+        "resumed-watch-repeats-a-batch",
+        "a remote watch receives its last batch again from the next server",
+        "D-EVT-4",
+    ),
+    mutant(
+        "resumed-watch-starts-at-the-present",
+        "a remote watch misses the changes between two connections",
+        "D-EVT-4",
+    ),
+    mutant(
+        "remote-write-is-repeated-without-an-id",
+        "a remote handle repeats a write, and the cluster applies it twice",
+        "D-RAFT-14",
+    ),
+    mutant(
+        "last-attempt-decides-the-outcome",
+        "a remote write that was applied is reported as refused, because its repetition was",
+        "FoundationDB, commit_unknown_result",
     ),
 ];

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering;
 
 use concord_checks::random::Random;
 use concord_core::{Command, Key, Lifetime, Value};
-use concord_raft::Role;
 use concord_kv::Concord;
+use concord_raft::Role;
 use tokio::time::sleep;
 
 use super::{Client, replica};

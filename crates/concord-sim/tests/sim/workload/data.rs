@@ -12,8 +12,7 @@ use concord_core::ids::{LeaseId, Millis, Revision};
 use concord_core::index::{Extractor, IndexDefinition, IndexName};
 use concord_core::{
     Command, Compare, Condition, Expression, Filter, IdempotencyKey, Key, KeyRange, Keys, Lifetime,
-    NamespaceQuota, Operation, Operator, PutItem, ReadView, Record, Reply, Test, TouchItem, Txn,
-    Value,
+    NamespaceQuota, Operation, Operator, PutItem, ReadView, Record, Reply, Test, TouchItem, Txn, Value,
 };
 
 use super::{Client, weighted};
@@ -125,7 +124,9 @@ impl Data {
             ..NamespaceQuota::UNLIMITED
         };
         let mut all = vec![(DATA, self.quota), (GUARDED, rate)];
-        all.retain(|(prefix, quota)| *quota != NamespaceQuota::UNLIMITED || (*prefix == GUARDED && self.guarded > 0));
+        all.retain(|(prefix, quota)| {
+            *quota != NamespaceQuota::UNLIMITED || (*prefix == GUARDED && self.guarded > 0)
+        });
         all.into_iter()
             .map(|(prefix, quota)| (prefix.trim_end_matches(':'), quota))
             .collect()

@@ -14,7 +14,9 @@ impl Client {
         let role = format!("tenant_{}", GUARDED.trim_end_matches(':'));
         while !self.are_stopped() {
             sleep(random.millis(1..200)).await;
-            let Ok(token) = self.db.create_token().role(&role).await else { continue };
+            let Ok(token) = self.db.create_token().role(&role).await else {
+                continue;
+            };
             let (tenant, id) = (self.db.as_principal(token.secret.expose()), token.id.to_string());
             let (valid_for, used_for) = (random.millis(50..700), random.millis(700..1_200));
             let revoke = async {
@@ -43,7 +45,9 @@ impl Client {
             };
             let put = async {
                 let done = tenant.put(&key, token).await;
-                is_revoked = done.as_ref().is_err_and(|error| error.kind() == ErrorKind::Unauthorized);
+                is_revoked = done
+                    .as_ref()
+                    .is_err_and(|error| error.kind() == ErrorKind::Unauthorized);
                 done.map(|done| Reply::Written {
                     revision: done.revision,
                     previous: None,
@@ -54,11 +58,20 @@ impl Client {
     }
 
     async fn watch_guarded(&self, tenant: &Concord, token: &str) {
-        let Ok(mut watcher) = tenant.watch().prefix(GUARDED).await else { return };
+        let Ok(mut watcher) = tenant.watch().prefix(GUARDED).await else {
+            return;
+        };
         while let Some(batch) = watcher.next().await {
             match batch {
-                Ok(batch) => drop(self.rights.lock().watched.insert(token.to_owned(), batch.revision.get())),
-                Err(error) if error.kind() == ErrorKind::Unauthorized => self.trace.mark("watch of a revoked token ended"),
+                Ok(batch) => drop(
+                    self.rights
+                        .lock()
+                        .watched
+                        .insert(token.to_owned(), batch.revision.get()),
+                ),
+                Err(error) if error.kind() == ErrorKind::Unauthorized => {
+                    self.trace.mark("watch of a revoked token ended")
+                }
                 Err(_) => {}
             }
         }

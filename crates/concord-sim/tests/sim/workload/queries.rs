@@ -21,7 +21,12 @@ impl Client {
         let view = &self.published().view;
         let (predicate, is_past) = (predicate(view, &mut random), random.chance(30));
         let level = *random.pick(&[ReadConsistency::Strong, ReadConsistency::Leader]);
-        let mut query = self.db.query().prefix(DATA).filter(&predicate.to_string()).consistency(level);
+        let mut query = self
+            .db
+            .query()
+            .prefix(DATA)
+            .filter(&predicate.to_string())
+            .consistency(level);
         if is_past {
             let back = random.within(1..REVISIONS_BACK);
             query = query.revision(Revision::new(view.revision().get().saturating_sub(back).max(1)));
@@ -32,7 +37,9 @@ impl Client {
             Access::Index(_) => "query by index",
             Access::Nothing | Access::Keys(_) => "query by key",
         };
-        let ticket = self.history.begin_request(Call::Query(Query { predicate, is_past }));
+        let ticket = self
+            .history
+            .begin_request(Call::Query(Query { predicate, is_past }));
         let answer = match query.pairs().await {
             Ok(mut page) => {
                 self.trace.mark(mark);
@@ -82,4 +89,3 @@ fn predicate(view: &ReadView, random: &mut Random) -> Expression {
     };
     Expression::new(root).expect("a small expression")
 }
-

@@ -41,7 +41,8 @@ impl Client {
                 let Ok(Some(guard)) = acquired else { continue };
                 self.trace.mark("lock taken");
                 let write = || guard.put(format!("{FENCED}{name}"), guard.token().to_string());
-                self.hold(&format!("{LOCK}{name}#"), &guard, write, &mut random).await;
+                self.hold(&format!("{LOCK}{name}#"), &guard, write, &mut random)
+                    .await;
                 if random.chance(50) {
                     // If this fails, the lease expires.
                     drop(guard.release().await);
@@ -57,7 +58,9 @@ impl Client {
             loop {
                 sleep(random.millis(1..200)).await;
                 let election = self.db.election("one").ttl(random.millis(100..2_000));
-                let Ok(Some(leader)) = election.campaign_within(random.millis(50..4_000), "").await else { continue };
+                let Ok(Some(leader)) = election.campaign_within(random.millis(50..4_000), "").await else {
+                    continue;
+                };
                 self.trace.mark("candidate elected");
                 let write = || leader.proclaim(format!("{LEADS}{}", leader.token()));
                 self.hold(ELECTION, &leader, write, &mut random).await;
@@ -88,7 +91,9 @@ impl Client {
                 drop(self.db.delete(guard.key()).await);
                 sleep(random.millis(0..800)).await;
             }
-            let is_lost = write().await.is_err_and(|error| error.kind() == ErrorKind::ConditionFailed);
+            let is_lost = write()
+                .await
+                .is_err_and(|error| error.kind() == ErrorKind::ConditionFailed);
             if is_lost {
                 self.trace.mark("write of a former holder rejected");
             }

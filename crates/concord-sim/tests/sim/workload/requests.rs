@@ -16,8 +16,14 @@ pub(super) async fn write_with(db: &Concord, key: &Key, action: Action) -> Resul
     let put = |value: i64| db.put(key, value.to_string());
     let put = match action {
         Action::Put { value } => put(value),
-        Action::PutIf { value, expected: None } => put(value).if_absent(),
-        Action::PutIf { value, expected: Some(number) } => put(value).if_value(number.to_string()),
+        Action::PutIf {
+            value,
+            expected: None,
+        } => put(value).if_absent(),
+        Action::PutIf {
+            value,
+            expected: Some(number),
+        } => put(value).if_value(number.to_string()),
         Action::Delete => {
             return db.delete(key).await.map(|done| Reply::Deleted {
                 revision: done.revision,
@@ -41,17 +47,28 @@ pub(super) async fn write_with(db: &Concord, key: &Key, action: Action) -> Resul
 
 /// Returns the rejection that an error reports, if the checks can verify its reason.
 fn rejection(error: &Error) -> Option<Rejection> {
-    let has = |name, text: String| error.details().any(|detail| detail == (name, &Detail::Text(text.clone())));
+    let has = |name, text: String| {
+        error
+            .details()
+            .any(|detail| detail == (name, &Detail::Text(text.clone())))
+    };
     match error.kind() {
         ErrorKind::ConditionFailed => Some(Rejection::ConditionFailed {
-            current: error.current_record().map(|record| Box::new(record.clone().into())),
+            current: error
+                .current_record()
+                .map(|record| Box::new(record.clone().into())),
         }),
-        ErrorKind::NotFound => error.details().any(|(name, _)| name == "key").then_some(Rejection::NotFound),
+        ErrorKind::NotFound => error
+            .details()
+            .any(|(name, _)| name == "key")
+            .then_some(Rejection::NotFound),
         ErrorKind::LeaseNotFound => Some(Rejection::LeaseNotFound {
             lease: LeaseId::new(error.number("lease")?),
         }),
         ErrorKind::QuotaExceeded => Some(Rejection::QuotaExceeded {
-            quota: [Quota::NamespaceKeys, Quota::NamespaceBytes].into_iter().find(|quota| has("quota", quota.to_string()))?,
+            quota: [Quota::NamespaceKeys, Quota::NamespaceBytes]
+                .into_iter()
+                .find(|quota| has("quota", quota.to_string()))?,
             limit: error.number("limit")?,
         }),
         _ => None,
@@ -68,7 +85,11 @@ fn key_of(key: usize) -> Key {
 
 impl Client {
     /// Records a command, and the answer of the request that sends it.
-    pub(super) async fn record(&self, command: Command, send: impl Future<Output = Result<Reply, Error>>) -> Answer {
+    pub(super) async fn record(
+        &self,
+        command: Command,
+        send: impl Future<Output = Result<Reply, Error>>,
+    ) -> Answer {
         let ticket = self.history.begin_request(Call::Command(command));
         let (answer, mark) = match send.await {
             Ok(reply) => (Answer::Reply(reply), "write answered"),
@@ -89,11 +110,17 @@ impl Client {
 
     /// Sends a command as it is. Only an embedded handle can do that.
     pub(super) async fn send(&self, command: Command) -> Answer {
-        let perform = async || self.local.perform(command.clone(), self.local.request_timeout()).await;
+        let perform = async || {
+            self.local
+                .perform(command.clone(), self.local.request_timeout())
+                .await
+        };
         let send = async {
             match perform().await {
                 // With an idempotency key, the request can be retried. It still applies once.
-                Err(unknown) if unknown.may_have_written() && matches!(command, Command::Idempotent { .. }) => {
+                Err(unknown)
+                    if unknown.may_have_written() && matches!(command, Command::Idempotent { .. }) =>
+                {
                     self.trace.mark("retried with its idempotency key");
                     // An error of the retry says nothing about the first attempt.
                     perform().await.map_err(|_| unknown)
@@ -136,7 +163,9 @@ impl Client {
     }
 
     pub(super) async fn get_eventually(&self, key: usize) {
-        let Ok(found) = self.local.get(key_of(key)).eventual().await else { return };
+        let Ok(found) = self.local.get(key_of(key)).eventual().await else {
+            return;
+        };
         self.history.read_eventually(EventualRead {
             node: self.seat,
             incarnation: self.incarnation,
@@ -149,10 +178,19 @@ impl Client {
     /// Reads keys at one revision.
     pub(super) async fn read_all(&self, keys: Vec<Key>) {
         let ticket = self.history.begin_request(Call::Read(keys.clone()));
-        let answer = self.db.get_many(&keys).strong().await.map_or(Answer::Never, |found| {
-            let record = |(entry, key): (&Option<Entry>, Key)| entry.as_ref().map(|entry| entry.to_record(key));
-            Answer::Records(found.revision.get(), found.data.iter().zip(keys).map(record).collect())
-        });
+        let answer = self
+            .db
+            .get_many(&keys)
+            .strong()
+            .await
+            .map_or(Answer::Never, |found| {
+                let record =
+                    |(entry, key): (&Option<Entry>, Key)| entry.as_ref().map(|entry| entry.to_record(key));
+                Answer::Records(
+                    found.revision.get(),
+                    found.data.iter().zip(keys).map(record).collect(),
+                )
+            });
         self.history.end_request(ticket, answer);
     }
 }

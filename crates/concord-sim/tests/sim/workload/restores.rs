@@ -149,11 +149,7 @@ impl Client {
     }
 
     /// Commits a restore. Only from here on may a view show it, so the history contains it from here on.
-    async fn commit(
-        &self,
-        restore: RestoreId,
-        value: i64,
-    ) -> ControlFlow<()> {
+    async fn commit(&self, restore: RestoreId, value: i64) -> ControlFlow<()> {
         let ticket = self.history.begin(self.seat, 0, Action::Put { value });
         let mut is_doubtful = false;
         loop {
@@ -181,11 +177,7 @@ impl Client {
     }
 
     /// Sends one step to the replica: a restore of the handle reads a real file. Every step can be repeated.
-    async fn step(
-        &self,
-        restore: RestoreId,
-        step: RestoreStep,
-    ) -> ControlFlow<(), Stepped> {
+    async fn step(&self, restore: RestoreId, step: RestoreStep) -> ControlFlow<(), Stepped> {
         let request = Command::Restore { restore, step }.to_bytes();
         let mut is_doubtful = false;
         for _ in 0..ATTEMPTS {

@@ -75,13 +75,17 @@ fn event_of(event: WatchEvent) -> (u64, Event) {
 impl Client {
     fn with_stream<T>(&self, kind: Kind, act: impl FnOnce(&mut Stream) -> T) -> T {
         let mut streams = self.streams.lock();
-        act(streams.entry((self.seat, kind.name)).or_insert_with(|| Stream::new(kind.prefix)))
+        act(streams
+            .entry((self.seat, kind.name))
+            .or_insert_with(|| Stream::new(kind.prefix)))
     }
 
     /// Watches until its process ends.
     pub(super) async fn run_watcher(self, kind: Kind, mut random: Random) {
         loop {
-            let Err(error) = self.watch(kind, &mut random).await else { continue };
+            let Err(error) = self.watch(kind, &mut random).await else {
+                continue;
+            };
             let Some(compacted) = error.compact_revision().map(Revision::get) else {
                 sleep(RETRY_PAUSE).await;
                 continue;
@@ -102,7 +106,12 @@ impl Client {
     /// Opens a watch, and records its changes until it ends or the client closes it.
     async fn watch(&self, kind: Kind, random: &mut Random) -> Result<(), Error> {
         let mut at = self.with_stream(kind, |stream| stream.at);
-        let watch = self.db.watch().prefix(kind.prefix).with_previous().progress(PROGRESS);
+        let watch = self
+            .db
+            .watch()
+            .prefix(kind.prefix)
+            .with_previous()
+            .progress(PROGRESS);
         let mut watcher = watch.after(position_of(at)).await?;
         while let Some(batch) = watcher.next().await {
             let mut batch = batch?;
@@ -110,10 +119,20 @@ impl Client {
             at = if interrupts {
                 let last = random.index(batch.events.len());
                 batch.events.truncate(last + 1);
-                let first = if at.0 == batch.revision.get() { at.1.wrapping_add(1) } else { 0 };
-                (batch.revision.get(), first + u32::try_from(last).expect("few changes"))
+                let first = if at.0 == batch.revision.get() {
+                    at.1.wrapping_add(1)
+                } else {
+                    0
+                };
+                (
+                    batch.revision.get(),
+                    first + u32::try_from(last).expect("few changes"),
+                )
             } else {
-                (batch.position.revision().get(), batch.position.order().unwrap_or(u32::MAX))
+                (
+                    batch.position.revision().get(),
+                    batch.position.order().unwrap_or(u32::MAX),
+                )
             };
             self.trace.event("watched", &at.0.to_le_bytes());
             self.with_stream(kind, |stream| {

@@ -237,8 +237,7 @@ impl World {
                 });
             }
             let Some(damage) = seat.damage else { continue };
-            if seat.reported.lock().keeps_its_copy
-            {
+            if seat.reported.lock().keeps_its_copy {
                 // The damage has taken the newest membership, or the node had not received it.
                 self.trace.mark("damaged data kept as the only copy");
                 self.exchange_disk(number);

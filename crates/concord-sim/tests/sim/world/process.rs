@@ -61,7 +61,8 @@ impl World {
         let mut config = Config::at(ROOT).peers(peers);
         config.node_id = self.seats[number].node_id;
         config.request_timeout = self.plan.workload.patience;
-        config.timing.election_max = config.timing.election_min + Duration::from_millis(self.plan.election_spread_ms);
+        config.timing.election_max =
+            config.timing.election_min + Duration::from_millis(self.plan.election_spread_ms);
         config.log.segment_bytes = self.plan.segment_bytes;
         config.snapshot.after_entries = self.plan.snapshot_after_entries;
         config.snapshot.log_entries_kept = self.plan.snapshot_after_entries / 4;
@@ -79,7 +80,11 @@ impl World {
         let seats = self.seats.len();
         let seat = &mut self.seats[number];
         seat.incarnation += 1;
-        seat.joins_through = if let Start::Join(address) = start { Some(address) } else { None };
+        seat.joins_through = if let Start::Join(address) = start {
+            Some(address)
+        } else {
+            None
+        };
         seat.is_old &= seat.incarnation == 1;
         seat.disk_stopped = false;
         self.trace.note(format_args!(
@@ -112,7 +117,11 @@ impl World {
             trace: self.trace.clone(),
             entropy: Arc::clone(&process.entropy),
         };
-        let (clients, servers, reported) = (self.clients.clone(), self.servers.clone(), Arc::clone(&seat.reported));
+        let (clients, servers, reported) = (
+            self.clients.clone(),
+            self.servers.clone(),
+            Arc::clone(&seat.reported),
+        );
         let (incarnation, plain, random) = (seat.incarnation, self.plan.clients_per_node, seat.random.fork());
         let runtime = new_runtime(seat.random.bits());
         runtime.spawn(async move {
