@@ -54,11 +54,9 @@ use std::time::Duration;
 use concord_core::ids::Revision;
 
 pub use self::bulk::{DeleteMany, GetMany, Item, PutMany, TouchMany};
-#[cfg(feature = "embedded")]
 pub use self::condition::predicate;
 pub use self::condition::{Conditional, Only};
 pub use self::convert::IntoValue;
-#[cfg(feature = "embedded")]
 pub use self::convert::ttl_millis;
 pub use self::index::{
     CreateIndex, DropIndex, GetIndex, IndexValue, ListIndexes, Lookup, LookupPage, Reindex,
@@ -174,6 +172,11 @@ impl Concord {
     /// Returns whether [`Concord::shutdown`] has completed.
     pub(crate) fn is_stopped(&self) -> bool {
         by_backend!(self, local => local.running().is_stopped(), remote => remote.calls.is_closed())
+    }
+
+    /// Returns whether the handle uses remote servers.
+    pub(crate) fn is_remote(&self) -> bool {
+        by_backend!(self, _ => false, _ => true)
     }
 
     /// Returns random bytes for an id.
