@@ -11,6 +11,7 @@ use concord_auth::{Place, Principal, Read};
 use concord_core::Keys;
 use concord_core::ids::Timestamp;
 use concord_core::key::KeyRange;
+use concord_core::mutant;
 use concord_core::view::{KeyFilter, ReadView};
 use concord_query::watch::Selector;
 use tokio::time::Sleep;
@@ -116,7 +117,10 @@ impl WatchAccess {
 
     /// Authorizes the watch again if the view has another policy. Returns whether it has.
     pub(super) fn renew(&mut self, view: &ReadView) -> Result<bool, Error> {
-        if !self.is_restricted() || view.policy_revision() == self.authorized_by {
+        if !self.is_restricted()
+            || view.policy_revision() == self.authorized_by
+            || mutant!("watch-ignores-revoked-rights")
+        {
             return Ok(false);
         }
         let request = match &self.whole {

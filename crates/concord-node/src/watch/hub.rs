@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use concord_core::ids::Revision;
+use concord_core::mutant;
 use concord_core::view::ReadView;
 use concord_query::watch::{Filter, Position, Router};
 use concord_raft::{StopReason, Views};
@@ -278,7 +279,7 @@ impl Shared {
             // This node installed a snapshot, which lacks the changes in between. Each watcher must check whether it
             // has missed any.
             for slot in registry.slots.values() {
-                if slot.mark(from.next(), latest) {
+                if !mutant!("watch-sleeps-through-a-snapshot") && slot.mark(from.next(), latest) {
                     touched.push(Arc::clone(slot));
                 }
             }
