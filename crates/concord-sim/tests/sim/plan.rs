@@ -1,0 +1,310 @@
+//! The plan of a run, derived from its seed: cluster, settings, faults and workload.
+
+use std::time::Duration;
+
+use concord_checks::random::Random;
+
+use crate::network::Bandwidth;
+use crate::workload::Workload;
+use crate::workload::data::Data;
+
+/// One of this many seeds restores backups: the one with the remainder [`RESTORES_AT`].
+const RESTORES_EVERY: u64 = 8;
+const RESTORES_AT: u64 = 2;
+/// One of this many seeds tries only one situation, depending on the remainder: late answers, older copies of a data
+/// directory, rotting bytes, removals, a single node that grows into a cluster, or slowness.
+const SPECIAL_EVERY: u64 = 16;
+const LATE_ANSWERS_AT: u64 = 9;
+const OLDER_COPIES_AT: u64 = 5;
+const GROWTH_AT: u64 = 13;
+const ROTTING_AT: u64 = 1;
+const REMOVALS_AT: u64 = 7;
+const SLOWNESS_AT: u64 = 15;
+/// With this remainder, a run also has crowds of writers.
+const CROWDS_AT: u64 = 3;
+
+/// The shortest maximum pause of a client whose node is alone.
+const SINGLE_NODE_THINK_MS: u64 = 50;
+
+/// A fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fault {
+    /// A process ends at once. After the restart it finds everything that it wrote.
+    Kill,
+    /// A machine loses power. Unsynced data is lost in whole or in part.
+    PowerCut,
+    /// All machines lose power at once.
+    PowerCutOfAll,
+    /// The disk fails during an operation. Then the process ends.
+    DiskStop,
+    /// A process pauses and then continues.
+    Pause,
+    /// Two parts of the cluster cannot reach each other.
+    Partition,
+    /// One node can send but not receive, or receive but not send.
+    OneWay,
+    /// The leader is cut off from the others, but not from its clients.
+    IsolateLeader,
+    /// Connections break.
+    Resets,
+    /// Messages take long or are lost.
+    Turbulence,
+    /// A wall clock jumps, in either direction.
+    ClockJump,
+    /// An administrator transfers leadership.
+    Transfer,
+    /// An administrator requests a snapshot.
+    Snapshot,
+    /// A new node joins.
+    Join,
+    /// A member is removed.
+    Remove,
+    /// The answers of the followers are held back, then also the messages of the leader. Later all of them arrive, link by
+    /// link.
+    LateAnswers,
+    /// Bits flip or sectors are lost on the disks of a minority.
+    BytesRot,
+    /// A follower restarts with an older copy of its data directory. Not in [`Fault::ALL`]: together with most other
+    /// faults, it can lose writes.
+    OlderCopy,
+}
+
+impl Fault {
+    pub(crate) const ALL: [Self; 17] = [
+        Self::Kill,
+        Self::PowerCut,
+        Self::PowerCutOfAll,
+        Self::DiskStop,
+        Self::Pause,
+        Self::Partition,
+        Self::OneWay,
+        Self::IsolateLeader,
+        Self::Resets,
+        Self::Turbulence,
+        Self::ClockJump,
+        Self::Transfer,
+        Self::Snapshot,
+        Self::Join,
+        Self::Remove,
+        Self::LateAnswers,
+        Self::BytesRot,
+    ];
+    /// The number of faults that old seeds choose from. It must not change, so that these seeds give the same plan.
+    const FIRST: usize = 15;
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Kill => "fault: kill",
+            Self::PowerCut => "fault: power cut",
+            Self::PowerCutOfAll => "fault: power cut of all",
+            Self::DiskStop => "fault: disk stop",
+            Self::Pause => "fault: pause",
+            Self::Partition => "fault: partition",
+            Self::OneWay => "fault: one-way link",
+            Self::IsolateLeader => "fault: leader isolated",
+            Self::Resets => "fault: connections reset",
+            Self::Turbulence => "fault: turbulence",
+            Self::ClockJump => "fault: clock jump",
+            Self::Transfer => "fault: leadership moved",
+            Self::Snapshot => "fault: snapshot now",
+            Self::Join => "fault: node joins",
+            Self::Remove => "fault: member removed",
+            Self::LateAnswers => "fault: late answers",
+            Self::BytesRot => "fault: bytes rot",
+            Self::OlderCopy => "fault: older copy",
+        }
+    }
+}
+
+/// Something slow, with which a cluster must cope while it lasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Slowness {
+    /// One entry needs more than ten seconds on every link.
+    LargeEntry,
+    /// The leader takes several snapshots while one travels to a follower.
+    LongSnapshot,
+    /// A disk completes no write for several seconds.
+    StalledDisk,
+    /// Like [`Slowness::LargeEntry`], and heartbeats wait behind the entry for longer than an election timeout.
+    LongQueue,
+}
+
+impl Slowness {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::LargeEntry => "slow: large entry",
+            Self::LongSnapshot => "slow: long snapshot",
+            Self::StalledDisk => "slow: stalled disk",
+            Self::LongQueue => "slow: long queue",
+        }
+    }
+}
+
+/// One run.
+#[derive(Clone, Debug)]
+pub(crate) struct Plan {
+    pub(crate) seed: u64,
+    pub(crate) nodes: usize,
+    /// Nodes that may join later.
+    pub(crate) spares: usize,
+    pub(crate) clients_per_node: usize,
+    /// How long faults are injected.
+    pub(crate) unsafe_for: Duration,
+    pub(crate) faults: Vec<Fault>,
+    /// The longest time between two faults.
+    pub(crate) fault_every_ms: u64,
+    pub(crate) latency_ms_max: u64,
+    /// The bandwidth of each link while faults are injected.
+    pub(crate) bandwidth: Bandwidth,
+    /// Takes the place of the faults.
+    pub(crate) slowness: Option<Slowness>,
+    pub(crate) snapshot_after_entries: u64,
+    pub(crate) segment_bytes: u64,
+    pub(crate) workload: Workload,
+    /// The difference between the longest and the shortest election timeout.
+    pub(crate) election_spread_ms: u64,
+    /// The number of revisions that the cluster keeps.
+    pub(crate) kept_revisions: u64,
+    /// The largest jump of a wall clock.
+    pub(crate) clock_jump_hours: i64,
+    /// The founders start with the previous release, and are upgraded by their first restart.
+    pub(crate) rolling: bool,
+}
+
+impl Plan {
+    /// Returns the plan of a seed. The order of the draws must not change.
+    pub(crate) fn from_seed(seed: u64) -> Self {
+        let mut random = Random::new(seed);
+        let nodes = *random.pick(&[1, 3, 3, 3, 5]);
+        let first = Fault::ALL.iter().take(Fault::FIRST);
+        let mut faults: Vec<_> = first.copied().filter(|_| random.chance(50)).collect();
+        if faults.is_empty() {
+            faults.push(*random.pick(&Fault::ALL[..Fault::FIRST]));
+        }
+        let mut plan = Self {
+            seed,
+            nodes,
+            spares: random.index(3),
+            clients_per_node: random.index(3) + 1,
+            unsafe_for: random.millis(3_000..10_000),
+            faults,
+            fault_every_ms: *random.pick(&[400, 1_000, 2_500]),
+            latency_ms_max: *random.pick(&[2, 4, 30]),
+            bandwidth: Bandwidth::FAST,
+            slowness: None,
+            snapshot_after_entries: *random.pick(&[20, 100, 100_000]),
+            segment_bytes: *random.pick(&[8 << 10, 64 << 10, 1 << 20]),
+            workload: Workload::draw(&mut random),
+            election_spread_ms: 0,
+            kept_revisions: 0,
+            clock_jump_hours: 0,
+            rolling: seed.is_multiple_of(2),
+        };
+        plan.workload.featured = plan.rolling;
+        plan.workload.data = Data::draw(&mut random);
+        if seed % RESTORES_EVERY == RESTORES_AT {
+            plan.workload.data = Data::none();
+            plan.workload.restore();
+        }
+        plan.faults
+            .extend(random.chance(50).then_some(Fault::LateAnswers));
+        plan.kept_revisions = *random.pick(&[200, 1_000]);
+        if nodes == 1 {
+            // It decides alone until others have joined.
+            plan.faults.extend([Fault::Join, Fault::IsolateLeader]);
+            // Without a network, clients would send thousands of requests.
+            plan.workload.think_ms = plan.workload.think_ms.max(SINGLE_NODE_THINK_MS);
+        }
+        // Nodes with nearly equal timeouts often become candidates at the same time.
+        plan.election_spread_ms = *random.pick(&[500, 500, 60]);
+        plan.faults.extend(random.chance(50).then_some(Fault::BytesRot));
+        if plan.workload.restorers == 0 {
+            plan.workload.data.draw_quotas(&mut random);
+            // The model does not know the size of compressed values.
+            let data = &mut plan.workload.data;
+            data.has_packed_values = data.quota.max_storage_bytes.is_none() && random.chance(40);
+        }
+        plan.clock_jump_hours = *random.pick(&[1, 12]);
+        plan.workload.has_election = plan.workload.restorers == 0 && random.chance(35);
+        if random.chance(25) {
+            plan.bandwidth.bytes_per_ms = *random.pick(&[250, 1_000]);
+        }
+        plan.workload.remote_percent = *random.pick(&[0, 50, 50, 100]);
+        match seed % SPECIAL_EVERY {
+            LATE_ANSWERS_AT => plan.answer_late(),
+            OLDER_COPIES_AT => plan.copy_directories(),
+            GROWTH_AT => plan.grow(),
+            ROTTING_AT => plan.rot(),
+            REMOVALS_AT => plan.shrink(),
+            SLOWNESS_AT => plan.slow_down(),
+            // The watchers must see all changes of a crowd before they are compacted.
+            CROWDS_AT => (plan.workload.crowds, plan.kept_revisions) = (2, 1_000),
+            _ => {}
+        }
+        plan
+    }
+
+    /// Restricts the plan to one kind of slowness. The writes of the clients need a small part of a slow link.
+    fn slow_down(&mut self) {
+        let (slowness, think_ms) = match self.seed / SPECIAL_EVERY % 4 {
+            0 => (Slowness::LargeEntry, 1_500),
+            1 => (Slowness::LongSnapshot, 200),
+            2 => (Slowness::StalledDisk, 400),
+            _ => (Slowness::LongQueue, 1_500),
+        };
+        self.slowness = Some(slowness);
+        (self.nodes, self.spares, self.clients_per_node) = (3, 0, 1);
+        (self.snapshot_after_entries, self.segment_bytes) = (20, 64 << 10);
+        self.election_spread_ms = 500;
+        (self.workload.data, self.workload.has_election) = (Data::none(), false);
+        (self.workload.weights, self.workload.remote_percent) = ([6, 0, 2, 1, 1, 1, 0], 0);
+        (self.workload.think_ms, self.workload.burst) = (think_ms, 1);
+    }
+
+    /// Restricts the plan to late answers, with many reads that begin shortly before the answers arrive.
+    fn answer_late(&mut self) {
+        (self.nodes, self.spares, self.clients_per_node) = (3, 0, 3);
+        self.faults = vec![Fault::LateAnswers];
+        self.unsafe_for = Duration::from_secs(20);
+        self.workload.data = Data::none();
+        self.workload.weights = [3, 0, 1, 4, 2, 0, 0];
+        self.workload.patience = Duration::from_millis(300);
+        (self.workload.keys, self.workload.think_ms) = (1, 50);
+    }
+
+    /// Restricts the plan to a follower that restarts with an older copy of its data directory.
+    fn copy_directories(&mut self) {
+        (self.nodes, self.spares) = (3, 0);
+        self.faults = vec![Fault::OlderCopy, Fault::ClockJump];
+        self.unsafe_for = Duration::from_secs(10);
+    }
+
+    /// Restricts the plan to rotting bytes, with many files. Two of the five nodes can be damaged at once.
+    fn rot(&mut self) {
+        (self.nodes, self.spares, self.clients_per_node) = (5, 0, 1);
+        self.faults = vec![Fault::BytesRot, Fault::BytesRot, Fault::Kill];
+        self.fault_every_ms = 1_000;
+        self.unsafe_for = Duration::from_secs(12);
+        (self.snapshot_after_entries, self.segment_bytes) = (100, 8 << 10);
+        self.workload.think_ms = self.workload.think_ms.max(50);
+    }
+
+    /// Restricts the plan to removals, half of which a power cut interrupts. The network is slow, so that a new leader
+    /// needs long to apply its log.
+    fn shrink(&mut self) {
+        (self.nodes, self.spares, self.clients_per_node) = (5, 2, 1);
+        self.faults = vec![Fault::Join, Fault::Remove, Fault::Remove, Fault::Remove];
+        (self.fault_every_ms, self.latency_ms_max) = (2_500, 30);
+        self.unsafe_for = Duration::from_secs(20);
+        self.workload.think_ms = self.workload.think_ms.max(200);
+    }
+
+    /// Restricts the plan to a single node that two others join. It is then cut off, and they continue without it.
+    fn grow(&mut self) {
+        (self.nodes, self.spares, self.clients_per_node) = (1, 2, 3);
+        self.faults = vec![Fault::Join, Fault::IsolateLeader];
+        self.fault_every_ms = 2_500;
+        self.unsafe_for = Duration::from_secs(15);
+        self.workload.think_ms = SINGLE_NODE_THINK_MS;
+    }
+}

@@ -1,0 +1,255 @@
+//! Runs of many seeds, and runs with special plans.
+
+use std::collections::BTreeMap;
+#[cfg(tokio_unstable)]
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use crate::parallel;
+use crate::plan::{Fault, Plan};
+use crate::scenario::{self, Report};
+use crate::workload::data::Data;
+
+/// Seeds that have failed before, with the reason.
+const COMMITTED: &str = include_str!("../../testdata/seeds.txt");
+/// The seeds of a run without settings, whose build is slow. Between them they have all kinds of clients.
+const SHORT_RUN: [u64; 9] = [4, 6, 8, 11, 12, 14, 15, 31, 47];
+/// The first of the seeds that follow the committed ones. Campaigns choose another one.
+const BASE_SEED: u64 = 1_000;
+/// The number of seeds from which every kind of fault must have happened.
+const SEEDS_FOR_ALL_FAULTS: u64 = 30;
+/// What must have happened besides the faults. The names with `_` are errors of writes.
+const EVENTS: &[&str] = &[
+    "checked: lease expired",
+    "checked: lock changed its holder",
+    "checked: unknown outcome was applied",
+    "watch: behind compaction",
+    "write of a former holder rejected",
+    "watch: resumed within a revision",
+    "remote call cut",
+    "checked: observer saw a new leader",
+    "checked: value proclaimed",
+    "crowd divided among entries",
+    "index compared with all records",
+    "retried with its idempotency key",
+    "idempotency_conflict",
+    "checked: guarded write",
+    "unauthorized",
+    "watch of a revoked token ended",
+    "node upgraded",
+    "older copy recognised",
+    "damaged data set aside",
+    "damaged member replaced",
+    "query by index",
+    "query by index at an older revision",
+    "query by key",
+    "quota_exceeded",
+    "rate_limited",
+    "checked: quota used up",
+    "checked: write under a rate limit",
+    "new command rejected by its node",
+    "restored",
+    "restore abandoned",
+    "restore replaced by another",
+    "view of a restored backup",
+];
+
+fn number(text: &str) -> u64 {
+    let parsed = match text.trim().strip_prefix("0x") {
+        Some(digits) => u64::from_str_radix(digits, 16),
+        None => text.trim().parse(),
+    };
+    parsed.unwrap_or_else(|_| panic!("{text:?} is not a seed or a number"))
+}
+
+pub(crate) fn setting(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| number(&text))
+}
+
+/// Returns whether this is a run of `cargo xtask sim`, whose build is fast.
+pub(crate) fn is_simulation() -> bool {
+    setting("CONCORD_SIM_SEEDS")
+        .or(setting("CONCORD_SIM_MINUTES"))
+        .is_some()
+}
+
+fn committed() -> Vec<u64> {
+    let seeds = COMMITTED.lines().filter_map(|line| line.split('#').next());
+    seeds.filter(|seed| !seed.trim().is_empty()).map(number).collect()
+}
+
+/// The totals of all runs.
+#[derive(Default)]
+struct Totals {
+    seeds: u64,
+    operations: usize,
+    answered: usize,
+    terms_led: usize,
+    states_compared: u64,
+    simulated: Duration,
+    marks: BTreeMap<&'static str, u64>,
+    violations: Vec<String>,
+}
+
+impl Totals {
+    fn add(&mut self, report: &Report) {
+        self.seeds += 1;
+        self.operations += report.operations;
+        self.answered += report.answered;
+        self.terms_led += report.terms_led;
+        self.states_compared += report.states_compared;
+        self.simulated += report.simulated;
+        for (mark, times) in report.trace.marks() {
+            *self.marks.entry(mark).or_default() += times;
+        }
+    }
+
+    /// Prints the totals, and fails if any run violated an invariant.
+    fn conclude(&self) {
+        println!(
+            "{} seeds, {:?} simulated, {} operations, {} answered, {} terms led, {} states compared",
+            self.seeds, self.simulated, self.operations, self.answered, self.terms_led, self.states_compared
+        );
+        for (mark, times) in &self.marks {
+            println!("  {times:>8} {mark}");
+        }
+        let broken = &self.violations;
+        assert!(
+            broken.is_empty(),
+            "{} seeds violated an invariant:\n{}",
+            broken.len(),
+            broken.join("\n")
+        );
+    }
+}
+
+/// Runs a seed, and records its result.
+fn run_seed(seed: u64, totals: &Mutex<Totals>) {
+    let outcome = scenario::run(Plan::from_seed(seed));
+    let mut totals = totals.lock().expect("no thread panics while it holds the totals");
+    match outcome {
+        Ok(report) => {
+            println!(
+                "seed {seed:#x}: trace {:016x}, {} of {} operations answered, {} terms",
+                report.trace.hash(),
+                report.answered,
+                report.operations,
+                report.terms_led
+            );
+            totals.add(&report);
+        }
+        Err(violation) => {
+            println!("{violation}\nagain: cargo xtask sim --seed {seed}\n");
+            totals
+                .violations
+                .push(format!("seed {seed:#x}: {}", violation.reason));
+        }
+    }
+}
+
+#[test]
+fn all_seeds_hold() {
+    let totals = Mutex::new(Totals::default());
+    if let Some(seed) = setting("CONCORD_SIM_SEED") {
+        run_seed(seed, &totals);
+        totals.into_inner().expect("no thread has panicked").conclude();
+        return;
+    }
+    let committed = if is_simulation() {
+        committed()
+    } else {
+        SHORT_RUN.to_vec()
+    };
+    let base = setting("CONCORD_SIM_BASE_SEED").unwrap_or(BASE_SEED);
+    let limit = setting("CONCORD_SIM_MINUTES").map(|minutes| Duration::from_secs(60 * minutes));
+    let seeds = setting("CONCORD_SIM_SEEDS").unwrap_or(0);
+    println!("seeds from {base:#x}");
+    let began = Instant::now();
+    parallel::each(|number| {
+        let before = committed.len() as u64;
+        let seed = match number.checked_sub(before) {
+            None => committed[usize::try_from(number).expect("one of few seeds")],
+            Some(number) => {
+                let is_over = limit.map_or(number >= seeds, |limit| began.elapsed() >= limit);
+                if is_over {
+                    return false;
+                }
+                base.wrapping_add(number)
+            }
+        };
+        run_seed(seed, &totals);
+        true
+    });
+    let totals = totals.into_inner().expect("no thread has panicked");
+    totals.conclude();
+    assert!(totals.answered > 100, "too few answers for a result");
+    if totals.seeds >= SEEDS_FOR_ALL_FAULTS {
+        for mark in Fault::ALL
+            .map(Fault::name)
+            .into_iter()
+            .chain(EVENTS.iter().copied())
+        {
+            assert!(
+                totals.marks.get(mark).is_some_and(|times| *times > 0),
+                "{mark} never happened"
+            );
+        }
+    }
+}
+
+// Only where tokio's own choices come from the seed: see `world::new_runtime`.
+#[cfg(tokio_unstable)]
+#[test]
+fn the_same_seed_gives_the_same_trace() {
+    let run = |seed| {
+        scenario::run(Plan::from_seed(seed))
+            .unwrap_or_else(|violation| panic!("{violation}"))
+            .trace
+    };
+    let mut hashes = BTreeSet::new();
+    for seed in 1..=6 {
+        let (first, second) = (run(seed), run(seed));
+        assert_eq!(
+            first.hash(),
+            second.hash(),
+            "seed {seed}: {}",
+            first.first_difference(&second)
+        );
+        hashes.insert(first.hash());
+    }
+    assert_eq!(hashes.len(), 6, "different seeds give different traces");
+}
+
+fn restoring(plan: &mut Plan) {
+    (plan.nodes, plan.spares) = (3, 0);
+    plan.faults = vec![Fault::Kill, Fault::Transfer, Fault::Resets];
+    plan.workload.data = Data::none();
+    plan.workload.restore();
+}
+
+/// I23: leaders change, and clients abandon restores or stop during them.
+#[test]
+fn a_restore_during_faults_is_complete_or_has_no_effect() {
+    let mut totals = Totals::default();
+    for seed in 0..3 {
+        let mut plan = Plan::from_seed(seed);
+        restoring(&mut plan);
+        match scenario::run(plan) {
+            Ok(report) => totals.add(&report),
+            Err(violation) => totals.violations.push(violation.to_string()),
+        }
+    }
+    totals.conclude();
+    for mark in [
+        "restored",
+        "restore abandoned",
+        "view of a restored backup",
+        "watch: behind compaction",
+    ] {
+        assert!(
+            totals.marks.get(mark).is_some_and(|times| *times > 0),
+            "{mark} never happened"
+        );
+    }
+}
