@@ -114,6 +114,7 @@ const PROMISED: &[&str] = &[
     "get /health",
     "get /metrics",
     "get /ready",
+    "post /api/v1/calls",
     "post /api/v1/cluster/compact",
     "post /api/v1/cluster/members",
     "post /api/v1/cluster/members/{id}/promote",
