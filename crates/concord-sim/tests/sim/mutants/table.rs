@@ -1,0 +1,367 @@
+//! The mutants: what each of them breaks, and where this bug is known from.
+
+/// A known bug that can be planted.
+pub(super) struct Mutant {
+    /// The name that the code gives to `mutant!`.
+    pub(super) name: &'static str,
+    pub(super) breaks: &'static str,
+    /// A system that had this bug, a text that describes it, or its id in `docs/internals/pitfalls.md`.
+    pub(super) origin: &'static str,
+    /// Whether `cargo xtask sim` without options searches for it.
+    pub(super) is_quick: bool,
+}
+
+const fn mutant(name: &'static str, breaks: &'static str, origin: &'static str) -> Mutant {
+    Mutant {
+        name,
+        breaks,
+        origin,
+        is_quick: false,
+    }
+}
+
+/// A mutant that few seeds find.
+const fn quick(name: &'static str, breaks: &'static str, origin: &'static str) -> Mutant {
+    Mutant {
+        is_quick: true,
+        ..mutant(name, breaks, origin)
+    }
+}
+
+pub(super) const MUTANTS: &[Mutant] = &[
+    quick(
+        "log-acknowledges-before-sync",
+        "entries are acknowledged before they are synced",
+        "etcd #14370",
+    ),
+    mutant(
+        "vote-is-not-synced",
+        "a power cut makes a node forget its vote",
+        "Raft §5.2",
+    ),
+    mutant(
+        "truncation-is-not-written",
+        "entries of a deposed leader return at a restart",
+        "Raft §5.3",
+    ),
+    mutant(
+        "restart-applies-uncommitted-entries",
+        "a restarted node takes its whole log for committed",
+        "Raft §5.3",
+    ),
+    mutant(
+        "file-gets-its-name-before-sync",
+        "a power cut leaves a snapshot with its name but without its content",
+        "ALICE, OSDI 2014",
+    ),
+    mutant(
+        "damage-counts-as-torn-tail",
+        "a damaged log is cut before the damage, and acknowledged entries are lost",
+        "Protocol-Aware Recovery, FAST 2018",
+    ),
+    mutant(
+        "name-of-a-file-is-not-synced",
+        "a snapshot disappears after the log before it was purged",
+        "ALICE, OSDI 2014",
+    ),
+    mutant(
+        "restart-skips-an-entry",
+        "a restarted node counts an entry as applied that its state lacks",
+        "etcd #13766",
+    ),
+    quick(
+        "sent-entries-count-as-stored",
+        "the leader commits entries that no other node has",
+        "Raft §5.3",
+    ),
+    mutant(
+        "every-candidate-gets-the-vote",
+        "a node votes twice in one term",
+        "Raft §5.2",
+    ),
+    mutant(
+        "short-log-can-win-an-election",
+        "a leader lacks committed entries",
+        "Raft §5.4",
+    ),
+    mutant(
+        "older-copy-is-accepted",
+        "a member continues with an older copy of its data directory",
+        "Concord 0.1",
+    ),
+    mutant(
+        "cluster-is-raised-too-early",
+        "replicas of different releases apply by different rules",
+        "D-OPS-4",
+    ),
+    quick(
+        "leader-confirms-itself",
+        "a deposed leader serves stale reads",
+        "Consul, default reads",
+    ),
+    mutant(
+        "late-answer-confirms-leader",
+        "a late answer confirms a deposed leader, which then serves stale reads",
+        "openraft 0.10.0-alpha.37",
+    ),
+    mutant(
+        "read-index-is-what-is-applied",
+        "a new leader serves reads before it knows what is committed",
+        "Raft dissertation §6.4",
+    ),
+    mutant(
+        "read-joins-an-earlier-round",
+        "a read relies on a confirmation from before it began",
+        "etcd #20418",
+    ),
+    mutant(
+        "read-does-not-wait-for-apply",
+        "a follower serves a read before it has applied the read index",
+        "Raft dissertation §6.4",
+    ),
+    mutant(
+        "only-voter-stays-in-charge",
+        "a node that was the only voter still reads without a quorum",
+        "D-RAFT-12",
+    ),
+    quick(
+        "retry-applies-again",
+        "a session does not recall its replies",
+        "D-RAFT-14",
+    ),
+    mutant(
+        "retry-gets-a-new-number",
+        "a request is numbered again when it is sent again",
+        "D-RAFT-14",
+    ),
+    mutant(
+        "nodes-share-a-session",
+        "the requests of two nodes have the same numbers",
+        "Raft dissertation §6.3",
+    ),
+    mutant(
+        "sent-request-is-called-unsent",
+        "a write that was applied is reported as refused",
+        "FoundationDB, commit_unknown_result",
+    ),
+    mutant(
+        "lost-request-counts-as-unsent",
+        "after a change of leader, a write that was applied is reported as refused",
+        "Raft dissertation §6.3",
+    ),
+    mutant(
+        "idempotency-key-is-forgotten",
+        "a retry under an idempotency key applies again",
+        "D-RAFT-14",
+    ),
+    mutant(
+        "idempotency-key-answers-another-request",
+        "a new request under an old idempotency key is answered, but not applied",
+        "IETF draft Idempotency-Key",
+    ),
+    mutant(
+        "leader-uses-its-wall-clock",
+        "leases end early or never when wall clocks differ",
+        "Concord 0.1",
+    ),
+    mutant(
+        "clock-runs-back",
+        "the replicated clock follows a leader that is behind",
+        "D-DATA-6",
+    ),
+    mutant(
+        "keys-expire-after-the-requests",
+        "a request finds keys that have expired",
+        "D-DATA-4",
+    ),
+    mutant(
+        "old-deadline-ends-the-new-record",
+        "a record without a TTL expires at the deadline of the one before",
+        "D-V3-7",
+    ),
+    quick(
+        "lease-ends-without-its-keys",
+        "keys outlive their lease",
+        "D-V3-2",
+    ),
+    mutant(
+        "restart-renews-leases",
+        "a restored replica gives leases more time",
+        "etcd #9888",
+    ),
+    quick(
+        "only-the-first-compare-counts",
+        "a transaction succeeds although a compare does not hold",
+        "D-DATA-3",
+    ),
+    mutant(
+        "condition-compares-compressed-bytes",
+        "a condition does not hold although the compressed value is the expected one",
+        "D-DATA-2",
+    ),
+    mutant(
+        "rejected-batch-applies-in-part",
+        "the first items of a rejected batch are written",
+        "D-DATA-3",
+    ),
+    mutant(
+        "index-keeps-old-values",
+        "an index finds records by values that they no longer have",
+        "D-DATA-1",
+    ),
+    mutant(
+        "index-range-lacks-its-last-value",
+        "a query by an index misses the records at the end of its range",
+        "D-DATA-1",
+    ),
+    mutant(
+        "usage-counts-old-values",
+        "overwritten values count towards a quota",
+        "D-SEC-8",
+    ),
+    mutant(
+        "quota-misses-concurrent-writes",
+        "writes that arrive together exceed a quota",
+        "D-SEC-8",
+    ),
+    quick(
+        "revoked-rights-still-apply",
+        "a write takes effect after its permission was revoked",
+        "D-SEC-7",
+    ),
+    quick(
+        "watch-misses-compaction-by-one",
+        "a watcher that is one revision behind compaction misses changes unnoticed",
+        "etcd #19179",
+    ),
+    mutant(
+        "watch-repeats-an-event",
+        "a resumed watcher receives a change twice",
+        "etcd #17247",
+    ),
+    mutant(
+        "compaction-drops-the-next-delete",
+        "a delete directly after the compaction revision reaches no watcher",
+        "etcd #18089",
+    ),
+    mutant(
+        "restart-takes-revision-from-keys",
+        "the revision goes back at a restart if the last change was a delete",
+        "etcd #17780",
+    ),
+    mutant(
+        "snapshot-lacks-sessions",
+        "a replica that was restored from a snapshot applies retries again",
+        "D-RAFT-4",
+    ),
+    mutant(
+        "snapshot-lacks-policy-revision",
+        "a restored replica rejects writes that the others accept",
+        "etcd #14571",
+    ),
+    quick(
+        "restore-needs-no-commit",
+        "a backup is visible before its restore is committed",
+        "D-BAK-6",
+    ),
+    mutant(
+        "restore-turns-revision-back",
+        "after a restore, watchers miss changes because revisions repeat",
+        "etcd #16028",
+    ),
+    mutant(
+        "restore-keeps-old-keys",
+        "a restored store also has keys from before the restore",
+        "D-BAK-1",
+    ),
+    mutant(
+        "removed-node-joins-again",
+        "a removed node gets its membership back from a leader that has not applied the removal",
+        "Concord 0.1",
+    ),
+    quick(
+        "replica-applies-by-its-own-release",
+        "upgraded replicas apply a command before the others support it",
+        "D-RAFT-5",
+    ),
+    quick(
+        "holder-writes-without-its-token",
+        "a client writes after it has lost its lock",
+        "D-REC-3",
+    ),
+    mutant(
+        "deposed-leader-proclaims",
+        "the deposed leader of an election becomes a candidate again by proclaiming a value",
+        "D-REC-3",
+    ),
+    mutant(
+        "time-limit-ignores-moving-bytes",
+        "an entry that needs long on a slow link is sent again and again, and all writes stop",
+        "Concord 0.2",
+    ),
+    mutant(
+        "arriving-bytes-count-as-silence",
+        "heartbeats wait behind a large entry, and the followers start an election",
+        "Concord 0.2",
+    ),
+    mutant(
+        "leader-that-cannot-commit-is-ready",
+        "a leader is ready although no write can be committed",
+        "Concord 0.2",
+    ),
+    mutant(
+        "log-is-purged-behind-a-travelling-snapshot",
+        "a follower on a slow link needs one snapshot after the other",
+        "Concord 0.2",
+    ),
+    mutant(
+        "stalled-disk-counts-as-ready",
+        "a node is ready although its disk completes no write",
+        "Concord 0.2",
+    ),
+    mutant(
+        "leader-remembers-entries-of-a-lost-directory",
+        "a leader keeps the progress of a member that has returned without its data, so the member never catches up",
+        "Raft dissertation §4.4",
+    ),
+    mutant(
+        "holder-trusts-its-lease-too-long",
+        "a holder is still certain of its lock when the next one has it",
+        "D-REC-3",
+    ),
+    mutant(
+        "waiter-does-not-look-again",
+        "a waiting client takes the lock when another waiting client leaves",
+        "D-REC-1",
+    ),
+    mutant(
+        "watch-ignores-revoked-rights",
+        "a watch continues after its token was revoked",
+        "ZooKeeper, CVE-2024-23944",
+    ),
+    mutant(
+        "watch-sleeps-through-a-snapshot",
+        "a watch misses the changes in a snapshot that its node installs",
+        "D-EVT-4",
+    ),
+    mutant(
+        "resumed-watch-repeats-a-batch",
+        "a remote watch receives its last batch again from the next server",
+        "D-EVT-4",
+    ),
+    mutant(
+        "resumed-watch-starts-at-the-present",
+        "a remote watch misses the changes between two connections",
+        "D-EVT-4",
+    ),
+    mutant(
+        "remote-write-is-repeated-without-an-id",
+        "a remote handle repeats a write, and the cluster applies it twice",
+        "D-RAFT-14",
+    ),
+    mutant(
+        "last-attempt-decides-the-outcome",
+        "a remote write that was applied is reported as refused, because its repetition was",
+        "FoundationDB, commit_unknown_result",
+    ),
+];
