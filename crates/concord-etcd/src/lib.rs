@@ -26,6 +26,7 @@ mod limits;
 mod listener;
 mod lock;
 mod maintenance;
+pub mod members;
 mod metrics;
 mod node;
 mod pages;

@@ -357,7 +357,7 @@ impl Service {
 
     /// Authorizes a change of the cluster by the current policy of the whole cluster, makes the change and records the
     /// outcome. All changes of the cluster use this function.
-    pub(crate) async fn administer<T>(
+    pub async fn administer<T>(
         &self,
         caller: &Caller,
         request: AdminRequest,

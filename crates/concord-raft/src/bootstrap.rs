@@ -19,6 +19,7 @@ mod returning;
 mod seeds;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -63,6 +64,8 @@ pub(crate) struct Formation<M: Machine> {
     /// The address at which peers reach this node.
     address: Option<String>,
     mode: RwLock<Option<StartMode>>,
+    /// Whether the node waits for a promotion after it has joined.
+    pub(crate) stays_learner: AtomicBool,
     formed: watch::Sender<bool>,
     /// True while a member adds this node and has not answered yet.
     joining: watch::Sender<bool>,
@@ -128,6 +131,7 @@ impl<M: Machine> Formation<M> {
             blocking,
             address,
             mode: RwLock::new(None),
+            stays_learner: AtomicBool::new(false),
             formed: watch::Sender::new(formed),
             joining: watch::Sender::new(false),
             turn: tokio::sync::Mutex::new(()),
@@ -185,7 +189,8 @@ impl<M: Machine> Formation<M> {
     pub(crate) fn wants_to_vote(&self) -> bool {
         let comeback = self.stored().and_then(|stored| stored.comeback);
         let was_voter = comeback.is_some_and(|comeback| comeback.was_voter);
-        was_voter || !matches!(*self.mode.read(), Some(StartMode::Alone) | None)
+        let has_joined = !matches!(*self.mode.read(), Some(StartMode::Alone) | None);
+        was_voter || (has_joined && !self.stays_learner.load(Ordering::Acquire))
     }
 
     /// Returns further addresses at which members may be, from the node's start options.

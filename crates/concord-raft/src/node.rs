@@ -172,6 +172,22 @@ impl<M: Machine> Node<M> {
         Arc::clone(&self.inner.server) as Arc<dyn Inbound>
     }
 
+    /// Keeps the node from asking for a vote after it has joined a cluster. Call it before [`Node::form`]. A voter that
+    /// returns without its data still gets its vote back.
+    pub fn stay_learner(&self) {
+        self.inner.formation.stays_learner.store(true, Ordering::Release);
+    }
+
+    /// Returns whether [`Node::stay_learner`] was called.
+    pub fn stays_learner(&self) -> bool {
+        self.inner.formation.stays_learner.load(Ordering::Acquire)
+    }
+
+    /// Returns how long each other member has taken to answer the periodic request for its version, in microseconds.
+    pub fn round_trips(&self) -> Vec<(NodeId, crate::stats::HistogramCounts)> {
+        self.inner.engine.versions.round_trips()
+    }
+
     /// Makes the node part of a cluster.
     ///
     /// Call it at every start: it does nothing if the node's directory already belongs to a cluster, whatever `mode`

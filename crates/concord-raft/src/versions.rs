@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use crate::message::admin::VersionsKnown;
 use crate::message::{self, Kind};
 use crate::ports::{Lane, PeerAddress, Transport};
+use crate::stats::{Histogram, HistogramCounts};
 use crate::storage_error::StorageError;
 use crate::types::Peer;
 
@@ -66,6 +67,8 @@ pub(crate) struct Versions {
     own: VersionsKnown,
     /// Where clients reach this node, once it has announced that.
     client_url: Mutex<String>,
+    /// The times of the answers of each other member.
+    round_trips: Mutex<BTreeMap<u64, Histogram>>,
     /// The answer of each member that was asked. `None`: it did not answer.
     others: Mutex<BTreeMap<u64, Option<VersionsKnown>>>,
 }
@@ -79,6 +82,7 @@ impl Versions {
                 client_url: String::new(),
             },
             client_url: Mutex::default(),
+            round_trips: Mutex::default(),
             others: Mutex::default(),
         }
     }
@@ -111,8 +115,22 @@ impl Versions {
         self.others.lock().get(&node).map(Option::is_some)
     }
 
+    /// Records how long a member has taken to answer.
+    pub(crate) fn answered_after(&self, node: u64, time: Duration) {
+        self.round_trips.lock().entry(node).or_default().record_time(time);
+    }
+
+    /// Returns the times of the answers of each other member.
+    pub(crate) fn round_trips(&self) -> Vec<(NodeId, HistogramCounts)> {
+        let all = self.round_trips.lock();
+        all.iter()
+            .map(|(id, times)| (NodeId::new(*id), times.counts()))
+            .collect()
+    }
+
     /// Records the answers of all members that were asked.
     pub(crate) fn heard(&self, asked: BTreeSet<u64>, mut answers: BTreeMap<u64, VersionsKnown>) {
+        self.round_trips.lock().retain(|id, _| asked.contains(id));
         let others = asked.into_iter().map(|id| (id, answers.remove(&id)));
         *self.others.lock() = others.collect();
     }

@@ -2,6 +2,7 @@
 
 use crate::authorizer::uses::Uses;
 use std::sync::Arc;
+use std::time::Duration;
 
 use concord_auth::token::TokenId;
 use concord_auth::{Edit, Policy, Principal, authorize};
@@ -22,15 +23,16 @@ impl Service {
     pub(crate) async fn write_down(&self, tokens: &[TokenId], day: u32) -> Result<(), Error> {
         for some in tokens.chunks(TOKEN_USES_AT_ONCE) {
             let edits = Policy::of(&self.views.load().view).mark_used(some, day);
-            self.note_beside_the_policy(edits).await?;
+            self.note_beside_the_policy(edits, TOKEN_USES_RETRY).await?;
             // Removes the records of tokens that were revoked in the meantime.
             let gone = Policy::of(&self.views.load().view).unmark_gone(some);
-            self.note_beside_the_policy(gone).await?;
+            self.note_beside_the_policy(gone, TOKEN_USES_RETRY).await?;
         }
         Ok(())
     }
 
-    async fn note_beside_the_policy(&self, edits: Vec<Edit>) -> Result<(), Error> {
+    /// Writes records that do not affect authorization. The caller must have authorized the change.
+    pub async fn note_beside_the_policy(&self, edits: Vec<Edit>, timeout: Duration) -> Result<(), Error> {
         if edits.is_empty() {
             return Ok(());
         }
@@ -38,7 +40,7 @@ impl Service {
             &Principal::embedder(),
             concord_core::request::Request::from(Command::EditPolicy(PolicyChange::unjudged(edits))),
         )?;
-        let deadline = Instant::now() + TOKEN_USES_RETRY;
+        let deadline = Instant::now() + timeout;
         let applied = self.propose(command, CompressionMode::Skipped, deadline).await?;
         applied.map(drop).map_err(Error::from)
     }

@@ -178,8 +178,10 @@ impl<M: Machine> Inner<M> {
     async fn ask(&self, others: &BTreeMap<u64, Peer>) -> BTreeMap<u64, VersionsKnown> {
         let (transport, own) = (self.members.transport(), self.engine.versions.own());
         let asked = others.iter().map(|(id, peer)| async move {
-            let known = versions::ask(&**transport, NodeId::new(*id), peer, own).await;
-            known.map(|known| (*id, known))
+            let began = tokio::time::Instant::now();
+            let known = versions::ask(&**transport, NodeId::new(*id), peer, own).await?;
+            self.engine.versions.answered_after(*id, began.elapsed());
+            Some((*id, known))
         });
         join_all(asked).await.into_iter().flatten().collect()
     }
