@@ -103,10 +103,8 @@ async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<Lo
     let ports = ports(peers.as_ref(), around);
     let (traces, telemetry) = observers(config, node_id)?;
     let backups = BackupPlace::open(&config.data_dir, &config.backup)?;
-    let peer_address = match &peers {
-        Some(peers) => Some(peers.address.clone()),
-        None => config.peers.as_ref().map(|peers| peers.listen.clone()),
-    };
+    let listen = config.peers.as_ref().map(|peers| &peers.listen);
+    let peer_address = peers.as_ref().map(|peers| &peers.address).or(listen).cloned();
     let node_observer = node_observer(node_id, &traces, &telemetry);
     let settings = node_config(config, around, peer_address.clone(), node_observer);
     let node = Node::<Store>::start(settings, directory, ports).boxed().await?;

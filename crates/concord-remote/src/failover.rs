@@ -20,7 +20,7 @@ use concord_core::mutant;
 use tokio::time::Instant;
 
 use crate::endpoint_order::EndpointOrder;
-use crate::http::ClientError;
+use crate::error::ClientError;
 
 /// The longest time without an answer before the client also tries the next node.
 const PATIENCE_MAX: Duration = Duration::from_secs(2);

@@ -5,6 +5,7 @@
 mod calls;
 mod config;
 mod endpoint_order;
+mod error;
 mod failover;
 pub mod http;
 mod link;

@@ -9,7 +9,7 @@ use concord_core::Revision;
 use concord_core::error::{Error, ErrorKind};
 use futures::stream::BoxStream;
 
-use crate::http::ClientError;
+use crate::error::ClientError;
 
 /// Carries calls to the servers of a cluster. A simulator replaces it: see [`Calls::over`](crate::Calls::over).
 pub trait Link: fmt::Debug + Send + Sync + 'static {
