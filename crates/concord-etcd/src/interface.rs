@@ -1,5 +1,7 @@
 //! The etcd API as an interface of a node: checks the settings, binds the address, starts and stops the listener.
 
+mod places;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,10 +9,11 @@ use std::time::Duration;
 use concord_kv::config::{ConfigError, EtcdConfig, check_address};
 use concord_kv::interface::{Bound, Interface, Server};
 use concord_kv::{Concord, Config, OpenError, limits};
-use concord_listener::{Address, Exposure, Limits, Listener, certificates, check_certificates};
+use concord_listener::{Address, Limits, Listener, certificates, check_certificates};
 use concord_net::tls::Tls;
 use futures::future::{BoxFuture, FutureExt as _};
 
+use self::places::Place;
 use crate::cluster;
 use crate::node::Node;
 use crate::router;
@@ -45,19 +48,14 @@ impl Etcd {
     pub const fn new(config: EtcdConfig) -> Self {
         Self { config }
     }
-
-    fn exposure(&self) -> Exposure<'_> {
-        Exposure {
-            listen: &self.config.listen,
-            tls: self.config.http.tls.as_ref(),
-            plaintext: self.config.http.plaintext,
-        }
-    }
 }
 
 impl Interface for Etcd {
     fn check(&self, config: &Config) -> Result<(), ConfigError> {
-        self.exposure().check("etcd.listen", config)?;
+        for place in Place::all(&self.config)? {
+            place.exposure(&self.config).check(place.setting, config)?;
+        }
+        places::check_member(&self.config)?;
         Limits::check(&self.config.http)?;
         if self.config.auth_by_certificate {
             check_certificates(self.config.http.tls.as_ref())?;
@@ -67,32 +65,32 @@ impl Interface for Etcd {
     }
 
     fn warnings(&self, config: &Config) -> Vec<String> {
-        self.exposure()
-            .warning("the etcd API", config)
-            .into_iter()
-            .collect()
+        let places = Place::all(&self.config).unwrap_or_default();
+        let for_clients = places.iter().filter(|place| place.has_services);
+        let warning = |place: &Place| place.exposure(&self.config).warning("the etcd API", config);
+        for_clients.filter_map(warning).collect()
     }
 
     fn certificates(&self) -> Result<Option<(&'static str, Tls)>, ConfigError> {
-        let Some(tls) = self.config.http.tls.clone() else {
-            return Ok(None);
-        };
-        Ok(Some(("etcd", certificates(tls)?)))
+        Ok(certificates(&self.config.http)?.map(|tls| ("etcd", tls)))
     }
 
     fn bind(&self) -> BoxFuture<'_, Result<Box<dyn Bound>, OpenError>> {
         async move {
-            let address = Address::bind("etcd", &self.config.listen).await?;
+            let mut addresses = Vec::new();
+            for place in Place::all(&self.config)? {
+                addresses.push((Address::bind("etcd", &place.address).await?, place));
+            }
             let config = self.config.clone();
-            Ok(Box::new(Reserved { address, config }) as Box<dyn Bound>)
+            Ok(Box::new(Reserved { addresses, config }) as Box<dyn Bound>)
         }
         .boxed()
     }
 }
 
-/// The bound address, before the listener accepts connections.
+/// The bound addresses, before the listeners accept connections.
 struct Reserved {
-    address: Address,
+    addresses: Vec<(Address, Place)>,
     config: EtcdConfig,
 }
 
@@ -104,7 +102,10 @@ impl Bound for Reserved {
         tls: Option<Arc<Tls>>,
     ) -> Result<Vec<Box<dyn Server>>, OpenError> {
         let node = &Concord::from(node.clone());
-        let Self { address, config: own } = *self;
+        let Self {
+            addresses,
+            config: own,
+        } = *self;
         Limits::set_budget(&own.http);
         let mut limits = Limits::new(&own.http).within_open_files(config, "etcd");
         limits.streams_max = limits::ETCD_STREAMS_MAX;
@@ -113,21 +114,40 @@ impl Bound for Reserved {
             .with_token_ttl(own.token_ttl)
             .election_timeout(config.timing.election_max)
             .progress_every(own.watch_progress);
-        let is_secure = tls.is_some();
+        // The addresses for clients share the limit.
+        limits.connections_max = limits.connections_max.div_ceil(own.listen_urls.len().max(1));
+        let mut few = limits;
+        few.connections_max = limits::METRICS_CONNECTIONS_MAX;
+        let is_secure = addresses.first().is_some_and(|(_, place)| place.is_secure);
         let served = router::build(&services, &own, is_secure);
-        let services = served.services.clone();
-        let listener = address.serve(|socket| Listener::start(socket, served, &limits, tls))?;
-        cluster::announce(node, &own, listener.local_addr().port(), is_secure);
-        Ok(vec![Box::new(Running {
-            listener,
-            services,
-            drain: own.http.drain,
-        })])
+        let mut servers: Vec<Box<dyn Server>> = Vec::new();
+        for (address, place) in addresses {
+            let tls = tls.clone().filter(|_| place.is_secure);
+            let (name, served, limits) = match place.has_services {
+                true => ("etcd", served.clone(), &limits),
+                false => ("etcd metrics", served.only_probes(), &few),
+            };
+            let services = served.services.clone();
+            let listener = address.serve(|socket| Listener::start(socket, served, limits, tls))?;
+            if servers.is_empty() {
+                cluster::announce(node, &own, listener.local_addr().port(), is_secure);
+            } else {
+                tracing::info!("{name} listening on {}", listener.local_addr());
+            }
+            servers.push(Box::new(Running {
+                name,
+                listener,
+                services,
+                drain: own.http.drain,
+            }));
+        }
+        Ok(servers)
     }
 }
 
-/// The running listener.
+/// A running listener.
 struct Running {
+    name: &'static str,
     listener: Listener,
     services: Services,
     drain: Option<Duration>,
@@ -135,7 +155,7 @@ struct Running {
 
 impl Server for Running {
     fn name(&self) -> &'static str {
-        "etcd"
+        self.name
     }
 
     fn local_addr(&self) -> SocketAddr {

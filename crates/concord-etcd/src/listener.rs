@@ -31,6 +31,10 @@ pub(crate) struct Served {
     pub(crate) services: Services,
     /// The JSON gateway and the other pages.
     pub(crate) pages: Router,
+    /// Of these pages, the probes and the metrics.
+    pub(crate) probes: Router,
+    /// Whether the listener serves gRPC.
+    pub(crate) has_services: bool,
     /// A handle without a caller.
     pub(crate) concord: Concord,
     /// Whether a client certificate can replace a token. Only then do the services see it.
@@ -39,8 +43,18 @@ pub(crate) struct Served {
 }
 
 impl Served {
+    /// Returns what a listener for the probes and the metrics serves.
+    pub(crate) fn only_probes(&self) -> Self {
+        Self {
+            pages: self.probes.clone(),
+            has_services: false,
+            traffic: Arc::default(),
+            ..self.clone()
+        }
+    }
+
     async fn answer(self: Arc<Self>, request: Request<Incoming>, progress: Progress) -> Response {
-        if is_grpc(&request) && !is_of_web_page(&request) {
+        if self.has_services && is_grpc(&request) && !is_of_web_page(&request) {
             return self.services.call(request).await;
         }
         // Clients such as Patroni send a body with every request, also to pages that do not read it.

@@ -8,7 +8,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, on};
-use concord_kv::interface::blocking;
+use concord_kv::interface::{Caller, blocking};
 use concord_listener::Traffic;
 use concord_raft::NodeStatus;
 use tower::Service as _;
@@ -32,8 +32,16 @@ struct Pages {
     traffic: Arc<Traffic>,
 }
 
-/// Returns the router of all pages. `traffic` are the bytes of the listener.
-pub(crate) fn router(node: &Node, services: &Services, traffic: Arc<Traffic>) -> Router {
+/// Adds the JSON gateway to the probes.
+pub(crate) fn all(probes: Router, services: &Services) -> Router {
+    probes
+        .merge(gateway::router(services.clone()))
+        .fallback(async || (StatusCode::NOT_FOUND, "404 page not found\n"))
+        .method_not_allowed_fallback(async || (StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n"))
+}
+
+/// Returns the router of the probes and the metrics. `traffic` are the bytes of the listener.
+pub(crate) fn probes(node: &Node, services: &Services, traffic: Arc<Traffic>, is_public: bool) -> Router {
     let pages = Pages {
         node: node.clone(),
         services: services.clone(),
@@ -41,7 +49,12 @@ pub(crate) fn router(node: &Node, services: &Services, traffic: Arc<Traffic>) ->
     };
     // The metrics need the same right as those over HTTP.
     let metrics = Router::new().route("/metrics", on(MethodFilter::GET, metrics));
-    let metrics = authenticate::add(metrics.with_state(pages.clone()), node);
+    let metrics = match is_public {
+        true => metrics
+            .with_state(pages.clone())
+            .layer(axum::Extension(Caller::Public)),
+        false => authenticate::add(metrics.with_state(pages.clone()), node),
+    };
     let metrics = async move |request: Request| {
         let Ok(answer) = metrics.clone().call(gateway::translated(request)).await;
         gateway::readable(answer)
@@ -53,9 +66,6 @@ pub(crate) fn router(node: &Node, services: &Services, traffic: Arc<Traffic>) ->
         .route("/readyz", on(PROBE, ready))
         .with_state(pages)
         .route("/metrics", on(MethodFilter::GET, metrics))
-        .merge(gateway::router(services.clone()))
-        .fallback(async || (StatusCode::NOT_FOUND, "404 page not found\n"))
-        .method_not_allowed_fallback(async || (StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n"))
 }
 
 async fn version() -> Response {

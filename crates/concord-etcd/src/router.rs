@@ -35,8 +35,11 @@ pub(crate) fn build(node: &Node, config: &EtcdConfig, is_secure: bool) -> Served
         .into_axum_router();
     let services = Services::new(cluster::note_host(services, is_secure)).with_node(node);
     let traffic = Arc::new(Traffic::default());
+    let probes = pages::probes(node, &services, Arc::clone(&traffic), config.metrics_public);
     Served {
-        pages: pages::router(node, &services, Arc::clone(&traffic)),
+        pages: pages::all(probes.clone(), &services),
+        probes,
+        has_services: true,
         services,
         concord: node.unauthenticated(),
         by_certificate: config.auth_by_certificate,

@@ -202,10 +202,14 @@ fn table(document: &OpenApi) -> Table {
     routes.collect()
 }
 
-/// Returns a router that serves only `/metrics`.
+/// Returns a router that serves only `/metrics` and the probes, also under the names that Kubernetes uses.
 pub(crate) fn only_metrics(app: Shared) -> Router {
     Router::new()
         .route("/metrics", get(metrics::metrics))
+        .route("/health", get(health::health))
+        .route("/livez", get(health::health))
+        .route("/ready", get(health::ready))
+        .route("/readyz", get(health::ready))
         .with_state(app)
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_kv::config::{ConfigError, TlsNames, open_tls};
-use concord_net::tls::{CertificateFacts, Tls, TlsFailure, TlsPurpose, TlsServerStream, TlsSettings};
+use concord_kv::config::{ConfigError, HttpConfig, TlsNames, open_tls};
+use concord_net::tls::{CertificateFacts, Tls, TlsFailure, TlsPurpose, TlsServerStream};
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -28,13 +28,21 @@ const PLAINTEXT_BYTES_MAX: usize = 64 << 10;
 /// The time limit for that.
 const PLAINTEXT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Reads the certificates of a listener from their files. Blocks.
+/// Reads the certificates of a listener from their files. `None`: it uses no TLS. Blocks.
 ///
 /// # Errors
 ///
 /// Names the setting whose file is unusable.
-pub fn certificates(settings: TlsSettings) -> Result<Tls, ConfigError> {
-    open_tls(TLS_SETTINGS, TlsPurpose::Clients(PROTOCOLS), settings)
+pub fn certificates(http: &HttpConfig) -> Result<Option<Tls>, ConfigError> {
+    let open = |files| {
+        open_tls(
+            TLS_SETTINGS,
+            TlsPurpose::Clients(PROTOCOLS),
+            files,
+            &http.tls_rules,
+        )
+    };
+    http.tls.as_ref().map(open).transpose()
 }
 
 /// The verified certificate of a client. If client certificates are required, it is in the extensions of each

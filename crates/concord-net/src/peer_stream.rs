@@ -18,12 +18,10 @@ impl ProvenNode {
     /// accepted.
     pub(crate) fn check(&self, claimed: &PeerIdentity) -> Result<(), String> {
         let Some(facts) = &self.0 else { return Ok(()) };
-        if facts.node_id != Some(claimed.node_id) {
-            let named = facts
-                .node_id
-                .map_or_else(|| "no node".to_owned(), |id| format!("node {id}"));
+        // The TLS handshake has rejected a certificate without a node, unless the rules allow it.
+        if let Some(named) = facts.node_id.filter(|named| *named != claimed.node_id) {
             return Err(format!(
-                "its certificate names {named}, but it claims to be node {}",
+                "its certificate names node {named}, but it claims to be node {}",
                 claimed.node_id
             ));
         }

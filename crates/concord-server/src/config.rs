@@ -40,6 +40,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use concord_core::ids::NodeId;
+use concord_kv::cluster::Compaction;
 use concord_kv::telemetry::{Event, EventHook};
 
 pub use concord_kv::config::{
@@ -91,11 +92,18 @@ macro_rules! config {
             pub http: Option<HttpConfig>,
             /// The listener for clients of etcd. `None`: no such listener.
             pub etcd: Option<EtcdConfig>,
-            /// The `host:port` of a listener that serves only `/metrics`. `None`: only the HTTP listener serves
+            /// The `host:port` of a listener for `/metrics` and the probes. `None`: only the HTTP listener serves
             /// metrics.
             pub metrics_listen: Option<String>,
-            /// Serves the metrics there without a token, so that the program that scrapes them needs no rights to keys.
+            /// Serves the metrics there and to clients of etcd without a token, so that the program that scrapes them
+            /// needs no rights to keys.
             pub metrics_public: bool,
+            /// Uses no TLS at `metrics_listen` although the HTTP listener does.
+            pub metrics_plaintext: bool,
+            /// The history that the `concord` binary sets for the cluster when its node leads. `None`: no change.
+            pub keep_history: Option<Compaction>,
+            /// The limit of the store that the `concord` binary sets in the same way. `None`: no change.
+            pub store_bytes_max: Option<u64>,
             /// The log settings of the `concord` binary. An embedded node logs to the `tracing` subscriber of its
             /// application.
             pub logging: LoggingConfig,
@@ -112,6 +120,9 @@ macro_rules! config {
                     etcd: None,
                     metrics_listen: None,
                     metrics_public: false,
+                    metrics_plaintext: false,
+                    keep_history: None,
+                    store_bytes_max: None,
                     logging: LoggingConfig {
                         format: LogFormat::Human,
                         filter: "info".to_owned(),
@@ -132,12 +143,13 @@ macro_rules! config {
                     node = node.interface(crate::listeners::http(
                         config.http,
                         config.metrics_listen,
-                        config.metrics_public,
+                        (config.metrics_public, config.metrics_plaintext),
                         by_certificate,
                     ));
                 }
                 if let Some(mut etcd) = config.etcd {
                     etcd.auth_by_certificate = config.auth_by_certificate;
+                    etcd.metrics_public |= config.metrics_public;
                     node = node.interface(crate::listeners::etcd(etcd));
                 }
                 node

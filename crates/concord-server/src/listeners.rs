@@ -7,19 +7,25 @@ use concord_kv::interface::Interface;
 pub(crate) fn http(
     http: Option<HttpConfig>,
     metrics_listen: Option<String>,
-    metrics_public: bool,
+    (metrics_public, metrics_plaintext): (bool, bool),
     auth_by_certificate: bool,
 ) -> impl Interface + 'static {
     let mut interface = concord_http::Http::default();
     interface.http = http;
     interface.metrics_listen = metrics_listen;
     interface.metrics_public = metrics_public;
+    interface.metrics_plaintext = metrics_plaintext;
     interface.auth_by_certificate = auth_by_certificate;
     interface
 }
 
 #[cfg(not(feature = "http"))]
-pub(crate) fn http(_: Option<HttpConfig>, _: Option<String>, _: bool, _: bool) -> impl Interface + 'static {
+pub(crate) fn http(
+    _: Option<HttpConfig>,
+    _: Option<String>,
+    _: (bool, bool),
+    _: bool,
+) -> impl Interface + 'static {
     missing::Missing("HTTP interface (feature `http`)")
 }
 

@@ -18,6 +18,7 @@ mod certificate;
 mod files;
 mod policy;
 mod reasons;
+mod rules;
 mod stream;
 mod trusted;
 mod verify;
@@ -37,6 +38,7 @@ pub use self::certificate::{CLUSTER_URI, CertificateFacts, NODE_URI, UnfitCertif
 use self::files::PemFile;
 pub use self::files::TlsError;
 use self::policy::{Identity, Origin};
+pub use self::rules::TlsRules;
 pub use self::stream::{
     ALERT_RECORD, HANDSHAKE_RECORD, TlsFailure, TlsServerStream, is_peers_end, is_refused, words,
 };
@@ -87,6 +89,7 @@ pub enum TlsPurpose {
 pub struct Tls {
     purpose: TlsPurpose,
     settings: TlsSettings,
+    rules: TlsRules,
     current: RwLock<Arc<Loaded>>,
     /// Why the current content of the files is not in use.
     problem: Mutex<Option<String>>,
@@ -137,10 +140,20 @@ impl Tls {
     /// [`TlsError`] if a file is missing, unreadable or invalid, if the key does not belong to the certificate or is
     /// not private, or if there is no authority for peers.
     pub fn open(purpose: TlsPurpose, settings: TlsSettings) -> Result<Self, TlsError> {
-        let loaded = load(purpose, &settings, None)?.ok_or(TlsError::NoAuthority)?;
+        Self::open_with(purpose, settings, TlsRules::STANDARD)
+    }
+
+    /// Loads the files, and applies other rules than the standard ones. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Tls::open`].
+    pub fn open_with(purpose: TlsPurpose, settings: TlsSettings, rules: TlsRules) -> Result<Self, TlsError> {
+        let loaded = load(purpose, &settings, &rules, None)?.ok_or(TlsError::NoAuthority)?;
         Ok(Self {
             purpose,
             settings,
+            rules,
             current: RwLock::new(Arc::new(loaded)),
             problem: Mutex::default(),
             lines: LogWindow::default(),
@@ -162,18 +175,19 @@ impl Tls {
     /// Those of [`Tls::open`]. A certificate that names another node than before is also rejected.
     pub fn reload(&self) -> Result<Reloaded, TlsError> {
         let before = self.loaded();
-        let read = load(self.purpose, &self.settings, Some(&before.digests)).and_then(|loaded| {
-            let is_same_holder = loaded
-                .as_ref()
-                .is_none_or(|loaded| loaded.facts.node_id == before.facts.node_id);
-            match self.purpose {
-                TlsPurpose::Peers if !is_same_holder => Err(TlsError::unfit(
-                    &self.settings.certificate,
-                    "certificate names another node than before",
-                )),
-                TlsPurpose::Peers | TlsPurpose::Clients(_) => Ok(loaded),
-            }
-        });
+        let read =
+            load(self.purpose, &self.settings, &self.rules, Some(&before.digests)).and_then(|loaded| {
+                let is_same_holder = loaded
+                    .as_ref()
+                    .is_none_or(|loaded| loaded.facts.node_id == before.facts.node_id);
+                match self.purpose {
+                    TlsPurpose::Peers if !is_same_holder => Err(TlsError::unfit(
+                        &self.settings.certificate,
+                        "certificate names another node than before",
+                    )),
+                    TlsPurpose::Peers | TlsPurpose::Clients(_) => Ok(loaded),
+                }
+            });
         match read {
             Ok(loaded) => {
                 *self.problem.lock() = None;
@@ -252,10 +266,14 @@ fn with_cause(error: &TlsError) -> String {
 fn load(
     purpose: TlsPurpose,
     settings: &TlsSettings,
+    rules: &TlsRules,
     known: Option<&[[u8; 32]]>,
 ) -> Result<Option<Loaded>, TlsError> {
     let certificate = PemFile::read(&settings.certificate)?;
-    let key = PemFile::read_private(&settings.key)?;
+    let key = match rules.private_keys {
+        true => PemFile::read_private(&settings.key)?,
+        false => PemFile::read(&settings.key)?,
+    };
     let ca = settings.ca.as_deref().map(PemFile::read).transpose()?;
     let files = [Some(&certificate), Some(&key), ca.as_ref()];
     let digests: Vec<_> = files.into_iter().flatten().map(PemFile::digest).collect();
@@ -274,20 +292,20 @@ fn load(
     let clients = for_clients.map(policy::client_verifier).transpose()?;
     let (server, client) = match purpose {
         TlsPurpose::Peers => {
-            if identity.facts.node_id.is_none() {
+            if rules.node_ids && identity.facts.node_id.is_none() {
                 let reason = format!("certificate names no node (a URI such as {NODE_URI}1)");
                 return Err(TlsError::unfit(&settings.certificate, reason));
             }
             let roots = roots.ok_or(TlsError::NoAuthority)?;
             identity.check_both_uses(&settings.certificate, roots)?;
-            let server = policy::peer_server(&identity, roots, origin)?;
+            let server = policy::peer_server(&identity, roots, rules, origin)?;
             (
                 server,
-                Some(Arc::new(policy::peer_client(&identity, roots, origin)?)),
+                Some(Arc::new(policy::peer_client(&identity, roots, rules, origin)?)),
             )
         }
         TlsPurpose::Clients(alpn) => (
-            policy::client_server(&identity, clients.as_ref(), alpn, origin)?,
+            policy::client_server(&identity, clients.as_ref(), alpn, rules, origin)?,
             None,
         ),
     };

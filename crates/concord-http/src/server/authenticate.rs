@@ -22,10 +22,12 @@ use concord_kv::{Concord, Error};
 const API_KEY: &str = "x-api-key";
 
 /// The paths that need no token.
-const OPEN: [&str; 10] = [
+const OPEN: [&str; 12] = [
     "/",
     "/health",
     "/ready",
+    "/livez",
+    "/readyz",
     "/api/v1/health",
     "/api/v1/ready",
     "/openapi.json",

@@ -33,11 +33,13 @@ use crate::server::serve::{Proofs, serve, serve_metrics};
 pub struct Http {
     /// The main listener, which serves the API, the console and `/metrics`. `None`: no main listener.
     pub http: Option<HttpConfig>,
-    /// `host:port` of a second listener that serves only `/metrics`. `None`: only the main listener serves them.
+    /// `host:port` of a second listener for `/metrics` and the probes. `None`: only the main listener serves them.
     pub metrics_listen: Option<String>,
     /// Whether the metrics listener answers without a token. The program that collects the metrics then needs no
     /// rights to keys.
     pub metrics_public: bool,
+    /// Whether the metrics listener uses no TLS although the main listener does, for probes without a certificate.
+    pub metrics_plaintext: bool,
     /// Whether a client certificate can replace the token. A request without a token then has the rights of the token
     /// whose name equals the common name of the certificate. Requires authentication and a client CA.
     pub auth_by_certificate: bool,
@@ -81,10 +83,8 @@ impl Interface for Http {
     }
 
     fn certificates(&self) -> Result<Option<(&'static str, Tls)>, ConfigError> {
-        let Some(tls) = self.http.as_ref().and_then(|http| http.tls.clone()) else {
-            return Ok(None);
-        };
-        Ok(Some(("http", certificates(tls)?)))
+        let tls = self.http.as_ref().map(certificates).transpose()?;
+        Ok(tls.flatten().map(|tls| ("http", tls)))
     }
 
     fn bind(&self) -> BoxFuture<'_, Result<Box<dyn Bound>, OpenError>> {
@@ -143,6 +143,7 @@ impl Bound for Addresses {
                 true => proofs.without_tokens(),
                 false => proofs,
             };
+            let tls = tls.filter(|_| !self.interface.metrics_plaintext);
             let server = reserved.serve(|socket| serve_metrics(node, listen, socket, proofs, tls, stats))?;
             servers.push(Box::new(Running {
                 name: "metrics",
@@ -237,10 +238,10 @@ fn check_metrics(interface: &Http, config: &Config) -> Result<(), ConfigError> {
     check_address("metrics.listen", listen)?;
     // The metrics listener uses the certificates of the main listener, if there are any.
     let is_fine = |http: &HttpConfig| http.plaintext || http.tls.is_some();
-    let is_fine = interface.http.as_ref().is_some_and(is_fine);
+    let is_fine = interface.metrics_plaintext || interface.http.as_ref().is_some_and(is_fine);
     if config.profile == Profile::Prod && !is_fine && !is_loopback(listen) {
         let reason = "would serve plaintext to other machines; listen on a loopback address, or set \
-                      `http.plaintext = true`";
+                      `metrics.plaintext = true` or `http.plaintext = true`";
         return Err(ConfigError::invalid("metrics.listen", reason));
     }
     Ok(())

@@ -173,6 +173,8 @@ fn check_peers(profile: Profile, peers: &PeerConfig) -> Result<(), ConfigError> 
             Err(ConfigError::invalid("peers.secret", "must be 16 bytes or more"))
         }
         Some(_) => Ok(()),
+        // Gossip has no certificates.
+        None if !peers.secret_required && peers.gossip.is_none() => Ok(()),
         None if profile == Profile::Dev && is_local(peers) => Ok(()),
         None => {
             let reason = "other machines can reach the peer listener; set the same secret of 16 bytes or \
@@ -229,15 +231,23 @@ fn unused_retention(backup: &BackupConfig) -> Option<String> {
         .then(|| "backup.keep_count and backup.keep_days have no effect without backup.interval".to_owned())
 }
 
+/// Warns of peers that nothing proves.
+fn missing_secret(peers: &PeerConfig) -> Option<String> {
+    match (&peers.secret, peers.secret_required, &peers.tls) {
+        (Some(_), ..) | (None, false, Some(_)) => None,
+        (None, true, _) => Some(
+            "no cluster secret is set: peers use the built-in development secret, which is public".to_owned(),
+        ),
+        (None, false, None) => Some(format!(
+            "peers use neither TLS nor a secret: every program that reaches {} can read and change all data",
+            peers.listen
+        )),
+    }
+}
+
 pub(super) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
-    if let Some(peers) = &config.peers
-        && peers.secret.is_none()
-    {
-        warnings.push(
-            "no cluster secret is set: peers use the built-in development secret, which is public".to_owned(),
-        );
-    }
+    warnings.extend(config.peers.as_ref().and_then(missing_secret));
     warnings.extend(config.peers.as_ref().and_then(missing_seed));
     warnings.extend(unused_root_token(config));
     warnings.extend(unused_retention(&config.backup));

@@ -14,6 +14,22 @@ pub struct EtcdConfig {
     /// The `host:port` at which clients reach this node, for clients that take their endpoints from the list of
     /// members. `None`: derived from `listen`, the address of the node for its peers, and the requests of clients.
     pub advertise: Option<String>,
+    /// The URLs to listen at instead of `listen`: `http://host:port` or `https://host:port`.
+    pub listen_urls: Vec<String>,
+    /// The URLs at which clients reach this node, instead of `advertise`.
+    pub client_urls: Vec<String>,
+    /// The URLs of further listeners, which serve only the probes and the metrics of etcd.
+    pub metrics_urls: Vec<String>,
+    /// Whether `/metrics` needs no token.
+    pub metrics_public: bool,
+    /// The name of this member for the tools of etcd, at most 255 bytes.
+    pub name: Option<String>,
+    /// The peer URLs of this member for the tools of etcd. Empty: derived from its address for peers.
+    pub peer_urls: Vec<String>,
+    /// The version of etcd that the node reports: three numbers.
+    pub version: String,
+    /// Whether the list of members needs no token.
+    pub members_public: bool,
     /// How long the token of a login with a password is valid.
     pub token_ttl: Duration,
     /// How often a watch without events reports its progress, if its client wants that.
@@ -32,6 +48,14 @@ impl EtcdConfig {
         Self {
             listen: listen.into(),
             advertise: None,
+            listen_urls: Vec::new(),
+            client_urls: Vec::new(),
+            metrics_urls: Vec::new(),
+            metrics_public: false,
+            name: None,
+            peer_urls: Vec::new(),
+            version: "3.6.5".to_owned(),
+            members_public: false,
             token_ttl: limits::ETCD_TOKEN_TTL,
             watch_progress: limits::ETCD_WATCH_PROGRESS,
             auth_by_certificate: false,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use concord_net::tls::TlsSettings;
+use concord_net::tls::{TlsRules, TlsSettings};
 
 use crate::limits;
 
@@ -15,6 +15,8 @@ pub struct HttpConfig {
     /// Serves HTTPS with this certificate. If it has authorities for clients, each client must present a certificate
     /// signed by one of them. `None`: plaintext.
     pub tls: Option<TlsSettings>,
+    /// The rules for the key and the cipher suites.
+    pub tls_rules: TlsRules,
     /// Accepts plaintext connections from other machines. Only the prod profile requires this setting for them.
     pub plaintext: bool,
     /// The largest number of open connections.
@@ -50,6 +52,7 @@ impl HttpConfig {
         Self {
             listen: listen.into(),
             tls: None,
+            tls_rules: TlsRules::STANDARD,
             plaintext: false,
             connections_max: limits::HTTP_CONNECTIONS_MAX,
             header_timeout: limits::HTTP_HEADER_TIMEOUT,

@@ -1,6 +1,6 @@
 //! Certificates in the configuration: which settings require each other, and whether the files are usable.
 
-use concord_net::tls::{Tls, TlsError, TlsPurpose, TlsSettings};
+use concord_net::tls::{Tls, TlsError, TlsPurpose, TlsRules, TlsSettings};
 
 use super::{Config, PeerConfig};
 use crate::settings::ConfigError;
@@ -39,10 +39,15 @@ pub(super) fn check_peers(peers: &PeerConfig) -> Result<(), ConfigError> {
 
 /// Reads the certificates of the peer listener from their files. Blocks.
 pub(crate) fn peer_tls(config: &Config) -> Result<Option<Tls>, ConfigError> {
-    let settings = config.peers.as_ref().and_then(|peers| peers.tls.clone());
-    settings
-        .map(|settings| open_tls(PEERS, TlsPurpose::Peers, settings))
-        .transpose()
+    let open = |peers: &PeerConfig| {
+        Some(open_tls(
+            PEERS,
+            TlsPurpose::Peers,
+            peers.tls.as_ref()?,
+            &peers.tls_rules,
+        ))
+    };
+    config.peers.as_ref().and_then(open).transpose()
 }
 
 /// Reads the certificates of a listener from their files. Blocks.
@@ -50,8 +55,14 @@ pub(crate) fn peer_tls(config: &Config) -> Result<Option<Tls>, ConfigError> {
 /// # Errors
 ///
 /// Names the setting whose file is unusable.
-pub fn open_tls(names: TlsNames, purpose: TlsPurpose, settings: TlsSettings) -> Result<Tls, ConfigError> {
-    Tls::open(purpose, settings.clone()).map_err(|error| unusable(names, &settings, &error))
+pub fn open_tls(
+    names: TlsNames,
+    purpose: TlsPurpose,
+    settings: &TlsSettings,
+    rules: &TlsRules,
+) -> Result<Tls, ConfigError> {
+    Tls::open_with(purpose, settings.clone(), rules.clone())
+        .map_err(|error| unusable(names, settings, &error))
 }
 
 /// Converts an error in a file to an error of the setting that names the file.

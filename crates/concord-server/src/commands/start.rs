@@ -5,6 +5,7 @@
 
 mod again;
 mod announce;
+mod declared;
 #[cfg(target_os = "linux")]
 mod huge_pages;
 mod systemd;
@@ -67,6 +68,7 @@ async fn serve(config: Config, again: &mut again::Again) -> Result<(), CliError>
     let (data_dir, format) = (config.data_dir.display().to_string(), config.logging.format);
     let systemd = Arc::new(Systemd::from_environment());
     systemd.recovers().await;
+    let declared = declared::Declared::of(&config);
     let concord = tokio::select! {
         biased;
         () = stop.next() => {
@@ -83,6 +85,7 @@ async fn serve(config: Config, again: &mut again::Again) -> Result<(), CliError>
     let renewing = tokio::spawn(renew_on_signal(concord.clone(), hangups, Arc::clone(&systemd)));
     let reporting = tokio::spawn(Arc::clone(&systemd).report(concord.clone()));
     tokio::spawn(Arc::clone(&systemd).prove_life(concord.clone()));
+    let declaring = tokio::spawn(declared.keep(concord.clone()));
     tokio::spawn(announce::root(concord.clone(), format));
     let failure = tokio::select! {
         biased;
@@ -94,6 +97,7 @@ async fn serve(config: Config, again: &mut again::Again) -> Result<(), CliError>
         again.note_failure(&concord);
     }
     renewing.abort();
+    declaring.abort();
     reporting.abort();
     // Nothing may be announced after the stop.
     drop(reporting.await);

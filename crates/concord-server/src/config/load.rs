@@ -403,21 +403,35 @@ fn build(draft: Draft, places: &BTreeMap<&'static str, Place>) -> Result<Config,
     config.traces = super::traces::build(&draft.traces, places)?;
     config.http = http(&draft, places)?;
     config.etcd = etcd(&draft, places)?;
-    config.metrics_listen.clone_from(&draft.metrics_listen);
-    if draft.metrics_listen.is_none() {
-        unused(places, "metrics.", "metrics.listen", "has no effect without")?;
-    }
-    put(&mut config.metrics_public, draft.metrics_public);
+    metrics(&mut config, &draft, places)?;
+    config.keep_history = draft.keep_history;
+    config.store_bytes_max = draft.store_bytes_max;
     config.peers = peers(draft, places)?;
-    if !tls::is_used(&config) && places.contains_key("tls.reload_interval") {
-        let (key, other) = ("tls.reload_interval", "http.tls.certificate");
-        return Err(ConfigError::contradiction(
-            key,
-            "has no effect without `peers.tls.certificate` or",
-            other,
-        ));
+    if !tls::is_used(&config) {
+        let reason = "has no effect without `peers.tls.certificate` or";
+        unused(places, "tls.", "http.tls.certificate", reason)?;
     }
     Ok(config)
+}
+
+fn metrics(
+    config: &mut Config,
+    draft: &Draft,
+    places: &BTreeMap<&'static str, Place>,
+) -> Result<(), ConfigError> {
+    if draft.metrics_listen.is_none() {
+        // `metrics.public` applies to the listeners for etcd too.
+        let prefix = if config.etcd.is_some() {
+            "metrics.plaintext"
+        } else {
+            "metrics."
+        };
+        unused(places, prefix, "metrics.listen", "has no effect without")?;
+    }
+    config.metrics_listen.clone_from(&draft.metrics_listen);
+    put(&mut config.metrics_public, draft.metrics_public);
+    put(&mut config.metrics_plaintext, draft.metrics_plaintext);
+    Ok(())
 }
 
 const fn log_format(profile: Profile) -> LogFormat {
@@ -428,7 +442,8 @@ const fn log_format(profile: Profile) -> LogFormat {
 }
 
 /// The settings of HTTP that also apply to the listener for etcd.
-const SHARED: [&str; 9] = [
+const SHARED: [&str; 10] = [
+    "http.tls.cipher_suites",
     "http.in_flight_bytes_max",
     "http.plaintext",
     "http.connections_max",
@@ -442,9 +457,10 @@ const SHARED: [&str; 9] = [
 
 fn http(draft: &Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<HttpConfig>, ConfigError> {
     if draft.http_enabled != Some(false) {
-        return listener(draft).map(Some);
+        return listener(draft, places).map(Some);
     }
-    let is_used = |key: &str| key == "http.enabled" || (draft.etcd_listen.is_some() && SHARED.contains(&key));
+    let has_etcd = draft.etcd_listen.is_some() || draft.etcd_listen_urls.is_some();
+    let is_used = |key: &str| key == "http.enabled" || (has_etcd && SHARED.contains(&key));
     let mut keys = places.keys().filter(|key| key.starts_with("http."));
     match keys.find(|key| !is_used(key)) {
         Some(key) => Err(ConfigError::contradiction(
@@ -457,19 +473,37 @@ fn http(draft: &Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<
 }
 
 fn etcd(draft: &Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<EtcdConfig>, ConfigError> {
-    let Some(listen) = &draft.etcd_listen else {
+    for (key, other) in [
+        ("etcd.listen_urls", "etcd.listen"),
+        ("etcd.client_urls", "etcd.advertise"),
+    ] {
+        if places.contains_key(key) && places.contains_key(other) {
+            return Err(ConfigError::contradiction(key, "cannot be combined with", other));
+        }
+    }
+    let first = draft.etcd_listen_urls.iter().flatten().next();
+    let first = first.map(|url| url.split_once("://").map_or(url.as_str(), |(_, address)| address));
+    let Some(listen) = draft.etcd_listen.as_deref().or(first) else {
         unused(places, "etcd.", "etcd.listen", "has no effect without")?;
         return Ok(None);
     };
     let mut etcd = EtcdConfig::new(listen);
     etcd.advertise.clone_from(&draft.etcd_advertise);
+    put(&mut etcd.listen_urls, draft.etcd_listen_urls.clone());
+    put(&mut etcd.client_urls, draft.etcd_client_urls.clone());
+    put(&mut etcd.metrics_urls, draft.etcd_metrics_urls.clone());
+    put(&mut etcd.watch_progress, draft.etcd_watch_progress);
+    put(&mut etcd.peer_urls, draft.etcd_peer_urls.clone());
+    etcd.name.clone_from(&draft.etcd_name);
+    put(&mut etcd.version, draft.etcd_version.clone());
+    put(&mut etcd.members_public, draft.etcd_members_public);
     put(&mut etcd.token_ttl, draft.etcd_token_ttl);
-    etcd.http = listener(draft)?;
+    etcd.http = listener(draft, places)?;
     Ok(Some(etcd))
 }
 
 /// Builds the settings of the listeners for clients.
-fn listener(draft: &Draft) -> Result<HttpConfig, ConfigError> {
+fn listener(draft: &Draft, places: &BTreeMap<&'static str, Place>) -> Result<HttpConfig, ConfigError> {
     let mut http = HttpConfig::new(HTTP_LISTEN);
     put(&mut http.listen, draft.http_listen.clone());
     put(&mut http.plaintext, draft.http_plaintext);
@@ -498,10 +532,20 @@ fn listener(draft: &Draft) -> Result<HttpConfig, ConfigError> {
         draft.http_tls_key.clone(),
         draft.http_tls_client_ca.clone(),
     )?;
+    if http.tls.is_none() {
+        unused(
+            places,
+            "http.tls.",
+            tls::HTTP.certificate,
+            "has no effect without",
+        )?;
+    }
+    http.tls_rules = tls::rules(draft);
     Ok(http)
 }
 
 fn peers(draft: Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<PeerConfig>, ConfigError> {
+    let rules = tls::rules(&draft);
     let Some(listen) = draft.peers_listen.or_else(|| draft.gossip.peer_listener()) else {
         unused(places, "peers.", "peers.listen", "has no effect without")?;
         return Ok(None);
@@ -523,6 +567,17 @@ fn peers(draft: Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<
         draft.peers_tls_key,
         draft.peers_tls_ca,
     )?;
+    if peers.tls.is_none() {
+        unused(
+            places,
+            "peers.tls.",
+            tls::PEERS.certificate,
+            "has no effect without",
+        )?;
+    }
+    peers.tls_rules = rules;
+    put(&mut peers.secret_required, draft.peers_secret_required);
+    put(&mut peers.learner, draft.peers_learner);
     peers.plaintext = draft.peers_plaintext.unwrap_or(false);
     Ok(Some(peers))
 }

@@ -9,7 +9,7 @@ mod words;
 use std::sync::LazyLock;
 
 pub(super) use self::draft::Draft;
-use self::words::{choose, length, list, node_id, path, set, text};
+use self::words::{choose, length, list, node_id, path, set, some, text};
 use super::raw::Raw;
 use super::{AuthMode, Config, HttpConfig, Profile, RootToken, Secret, Start, tls};
 
@@ -219,16 +219,76 @@ static SETTINGS: &[Setting] = &[
         show: |config| path(of_clients(config)?.tls.as_ref()?.ca.as_ref()?),
     },
     Setting {
+        key: "http.tls.cipher_suites",
+        about: "IANA names of the cipher suites that clients may use with TLS 1.2, or none to require TLS 1.3; if not set, those with ECDHE and AES-GCM or ChaCha20, which are the only supported ones",
+        read: |draft, raw| set(&mut draft.tls12_suites, raw.list().and_then(tls::suites)),
+        show: |config| {
+            let suites = of_clients(config)?.tls_rules.tls12_suites.as_ref()?;
+            some(suites).or_else(|| Some(text("none")))
+        },
+    },
+    Setting {
         key: "etcd.listen",
         about: "host:port of the listener for clients of etcd, such as 127.0.0.1:2379, with the certificates and limits of HTTP; if not set, the etcd API is off",
         read: |draft, raw| set(&mut draft.etcd_listen, raw.text()),
-        show: |config| config.etcd.as_ref().map(|etcd| text(&etcd.listen)),
+        show: |config| {
+            let etcd = config.etcd.as_ref()?;
+            etcd.listen_urls.is_empty().then(|| text(&etcd.listen))
+        },
     },
     Setting {
         key: "etcd.advertise",
         about: "host:port at which clients of etcd reach this node, if it differs from etcd.listen",
         read: |draft, raw| set(&mut draft.etcd_advertise, raw.text()),
         show: |config| config.etcd.as_ref()?.advertise.as_deref().map(text),
+    },
+    Setting {
+        key: "etcd.listen_urls",
+        about: "URLs of listeners for clients of etcd, instead of etcd.listen: http://host:port or https://host:port; they share http.connections_max",
+        read: |draft, raw| set(&mut draft.etcd_listen_urls, raw.list()),
+        show: |config| some(&config.etcd.as_ref()?.listen_urls),
+    },
+    Setting {
+        key: "etcd.client_urls",
+        about: "URLs at which clients of etcd reach this node, instead of etcd.advertise",
+        read: |draft, raw| set(&mut draft.etcd_client_urls, raw.list()),
+        show: |config| some(&config.etcd.as_ref()?.client_urls),
+    },
+    Setting {
+        key: "etcd.peer_urls",
+        about: "peer URLs that the list of members of etcd shows for this node; if not set, that of its address for peers",
+        read: |draft, raw| set(&mut draft.etcd_peer_urls, raw.list()),
+        show: |config| some(&config.etcd.as_ref()?.peer_urls),
+    },
+    Setting {
+        key: "etcd.name",
+        about: "name that the list of members of etcd shows for this node",
+        read: |draft, raw| set(&mut draft.etcd_name, raw.text()),
+        show: |config| config.etcd.as_ref()?.name.as_deref().map(text),
+    },
+    Setting {
+        key: "etcd.members_public",
+        about: "show the list of members of etcd to clients without a token",
+        read: |draft, raw| set(&mut draft.etcd_members_public, raw.boolean()),
+        show: |config| Some(config.etcd.as_ref()?.members_public.to_string()),
+    },
+    Setting {
+        key: "etcd.version",
+        about: "version of etcd that the node reports",
+        read: |draft, raw| set(&mut draft.etcd_version, raw.text()),
+        show: |config| Some(text(&config.etcd.as_ref()?.version)),
+    },
+    Setting {
+        key: "etcd.metrics_urls",
+        about: "URLs of further listeners for only /health, /livez, /readyz, /version and /metrics of the etcd API",
+        read: |draft, raw| set(&mut draft.etcd_metrics_urls, raw.list()),
+        show: |config| some(&config.etcd.as_ref()?.metrics_urls),
+    },
+    Setting {
+        key: "etcd.watch_progress",
+        about: "how often a watch of etcd without events reports its progress, if its client wants that",
+        read: |draft, raw| set(&mut draft.etcd_watch_progress, raw.duration()),
+        show: |config| config.etcd.as_ref().map(|etcd| length(etcd.watch_progress)),
     },
     Setting {
         key: "etcd.token_ttl",
@@ -238,17 +298,28 @@ static SETTINGS: &[Setting] = &[
     },
     Setting {
         key: "metrics.listen",
-        about: "host:port of a listener for /metrics only, such as 127.0.0.1:9568; if not set, only the HTTP listener serves /metrics",
+        about: "host:port of a listener for only /metrics, /health, /ready, /livez and /readyz, such as 127.0.0.1:9568; if not set, only the HTTP listener serves /metrics",
         read: |draft, raw| set(&mut draft.metrics_listen, raw.text()),
         show: |config| config.metrics_listen.as_deref().map(text),
     },
     Setting {
         key: "metrics.public",
-        about: "serve /metrics at metrics.listen without a token; the metrics contain names of tenants, but no keys",
+        about: "serve /metrics at metrics.listen and at the listeners for etcd without a token; the metrics contain names of tenants, but no keys",
         read: |draft, raw| set(&mut draft.metrics_public, raw.boolean()),
         show: |config| {
-            config.metrics_listen.as_ref()?;
-            Some(config.metrics_public.to_string())
+            let has_effect = config.metrics_listen.is_some() || config.etcd.is_some();
+            has_effect.then(|| config.metrics_public.to_string())
+        },
+    },
+    Setting {
+        key: "metrics.plaintext",
+        about: "use no TLS at metrics.listen, for probes that have no client certificate",
+        read: |draft, raw| set(&mut draft.metrics_plaintext, raw.boolean()),
+        show: |config| {
+            config
+                .metrics_listen
+                .as_ref()
+                .map(|_| config.metrics_plaintext.to_string())
         },
     },
     Setting {
@@ -286,6 +357,12 @@ static SETTINGS: &[Setting] = &[
         about: "wait until an administrator adds this node to a cluster",
         read: |draft, raw| set(&mut draft.peers_wait, raw.boolean()),
         show: |config| (config.peers.as_ref()?.start == Start::Wait).then(|| "true".to_owned()),
+    },
+    Setting {
+        key: "peers.learner",
+        about: "after joining a cluster, stay a learner until an administrator promotes this node",
+        read: |draft, raw| set(&mut draft.peers_learner, raw.boolean()),
+        show: |config| Some(config.peers.as_ref()?.learner.to_string()),
     },
     Setting {
         key: "peers.discover",
@@ -342,6 +419,12 @@ static SETTINGS: &[Setting] = &[
         show: |_| None,
     },
     Setting {
+        key: "peers.secret_required",
+        about: "false: without a secret, only its certificate proves a peer; without TLS, every program that reaches peers.listen is accepted",
+        read: |draft, raw| set(&mut draft.peers_secret_required, raw.boolean()),
+        show: |config| Some(config.peers.as_ref()?.secret_required.to_string()),
+    },
+    Setting {
         key: "peers.plaintext",
         about: "prod: accept plaintext peers from other machines",
         read: |draft, raw| set(&mut draft.peers_plaintext, raw.boolean()),
@@ -364,6 +447,30 @@ static SETTINGS: &[Setting] = &[
         about: "PEM file with the authorities that issue the certificates of the other nodes",
         read: |draft, raw| set(&mut draft.peers_tls_ca, raw.text()),
         show: |config| path(config.peers.as_ref()?.tls.as_ref()?.ca.as_ref()?),
+    },
+    Setting {
+        key: "peers.tls.node_ids",
+        about: "false: a peer's certificate need not name a node, and every certificate of peers.tls.ca for both servers and clients is accepted; true if not set",
+        read: |draft, raw| set(&mut draft.peers_tls_node_ids, raw.boolean()),
+        show: |config| tls::of_peers(config).map(|rules| rules.node_ids.to_string()),
+    },
+    Setting {
+        key: "peers.tls.allowed_names",
+        about: "common names of which a peer's certificate must have one; any if not set",
+        read: |draft, raw| set(&mut draft.peers_tls_allowed_names, raw.list()),
+        show: |config| some(&tls::of_peers(config)?.allowed_names),
+    },
+    Setting {
+        key: "peers.tls.allowed_hosts",
+        about: "host names or addresses of which a peer's certificate must be valid for one; any if not set",
+        read: |draft, raw| set(&mut draft.peers_tls_allowed_hosts, raw.list()),
+        show: |config| some(&tls::of_peers(config)?.allowed_hosts),
+    },
+    Setting {
+        key: "tls.private_keys",
+        about: "false: accept a key file that other users can read; true if not set",
+        read: |draft, raw| set(&mut draft.tls_private_keys, raw.boolean()),
+        show: |config| tls::any_rules(config).map(|rules| rules.private_keys.to_string()),
     },
     Setting {
         key: "tls.reload_interval",

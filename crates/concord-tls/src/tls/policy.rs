@@ -19,6 +19,7 @@ use rustls::{
 
 use super::certificate::CertificateFacts;
 use super::files::{PemFile, TlsError};
+use super::rules::TlsRules;
 use super::trusted::OrTrusted;
 use super::verify::{self, DialerVerifier, ListenerVerifier};
 
@@ -159,14 +160,16 @@ pub(super) struct Origin<'a> {
 pub(super) fn peer_server(
     identity: &Identity,
     roots: &Arc<RootCertStore>,
+    rules: &TlsRules,
     origin: Origin<'_>,
 ) -> Result<ServerConfig, TlsError> {
     let clients = verify::required_clients(Arc::clone(roots), provider())
         .map_err(|reason| TlsError::unfit(origin.ca, reason))?;
+    let listeners = ListenerVerifier::new(Arc::clone(roots), &provider(), rules);
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(PEER_VERSIONS)
         .map_err(unusable(origin.key, origin.certificate))?
-        .with_client_cert_verifier(Arc::new(DialerVerifier::new(clients)))
+        .with_client_cert_verifier(Arc::new(DialerVerifier::new(clients, listeners)))
         .with_single_cert(identity.chain.clone(), identity.key.clone_key())
         .map_err(unusable(origin.key, origin.certificate))?;
     config.alpn_protocols = vec![PEER_ALPN.to_vec()];
@@ -178,10 +181,11 @@ pub(super) fn peer_server(
 pub(super) fn peer_client(
     identity: &Identity,
     roots: &Arc<RootCertStore>,
+    rules: &TlsRules,
     origin: Origin<'_>,
 ) -> Result<ClientConfig, TlsError> {
     let provider = provider();
-    let verifier = ListenerVerifier::new(Arc::clone(roots), &provider);
+    let verifier = ListenerVerifier::new(Arc::clone(roots), &provider, rules);
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(PEER_VERSIONS)
         .map_err(unusable(origin.key, origin.certificate))?
@@ -211,10 +215,20 @@ pub(super) fn client_server(
     identity: &Identity,
     clients: Option<&Arc<dyn ClientCertVerifier>>,
     alpn: &[&[u8]],
+    rules: &TlsRules,
     origin: Origin<'_>,
 ) -> Result<ServerConfig, TlsError> {
-    let builder = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(CLIENT_VERSIONS)
+    let mut provider = Arc::unwrap_or_clone(provider());
+    provider.cipher_suites.retain(|suite| {
+        suite.tls13().is_some()
+            || suite
+                .suite()
+                .as_str()
+                .is_some_and(|name| rules.allows_suite(name))
+    });
+    let has_tls12 = provider.cipher_suites.iter().any(|suite| suite.tls13().is_none());
+    let builder = ServerConfig::builder_with_provider(Arc::new(provider))
+        .with_protocol_versions(if has_tls12 { CLIENT_VERSIONS } else { PEER_VERSIONS })
         .map_err(unusable(origin.key, origin.certificate))?;
     let builder = match clients {
         Some(clients) => builder.with_client_cert_verifier(Arc::clone(clients)),

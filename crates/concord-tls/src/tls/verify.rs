@@ -1,8 +1,8 @@
 //! Verifies that the other side of a peer connection is a node.
 //!
 //! Host names are not checked, because the addresses of nodes come from seeds and from the membership. The authority of
-//! the peers must have signed the certificate, and the certificate must name a node. `listener` and `dialer` compare
-//! that name with the id that the node reports.
+//! the peers must have signed the certificate, and the certificate must meet the [`TlsRules`]: by default, it names a
+//! node. `listener` and `dialer` compare that name with the id that the node reports.
 
 use std::sync::Arc;
 
@@ -20,27 +20,19 @@ use rustls::{
 };
 
 use super::certificate::{CertificateFacts, UnfitCertificate};
+use super::rules::TlsRules;
 
 fn refusal(why: UnfitCertificate) -> Error {
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(why))))
 }
 
-/// Rejects a client's certificate from the right authority, because it does not name a node.
-fn check_is_node(certificate: &CertificateDer<'_>) -> Result<(), Error> {
-    let facts = CertificateFacts::read(certificate).map_err(refusal)?;
-    match facts.node_id {
-        Some(_) => Ok(()),
-        None => Err(refusal(UnfitCertificate("certificate names no node"))),
-    }
-}
-
 /// The checks of a listener for a connecting node.
 #[derive(Debug)]
-pub(super) struct DialerVerifier(Arc<dyn ClientCertVerifier>);
+pub(super) struct DialerVerifier(Arc<dyn ClientCertVerifier>, ListenerVerifier);
 
 impl DialerVerifier {
-    pub(super) fn new(inner: Arc<dyn ClientCertVerifier>) -> Self {
-        Self(inner)
+    pub(super) fn new(inner: Arc<dyn ClientCertVerifier>, listeners: ListenerVerifier) -> Self {
+        Self(inner, listeners)
     }
 }
 
@@ -64,7 +56,11 @@ impl ClientCertVerifier for DialerVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.0.verify_client_cert(end_entity, intermediates, now)?;
-        check_is_node(end_entity)?;
+        // Without a node in it, only its use for servers tells the certificate of a peer from that of a client.
+        if !self.1.rules.node_ids {
+            self.1.check_is_server(end_entity, intermediates, now)?;
+        }
+        self.1.check_rules(end_entity)?;
         Ok(verified)
     }
 
@@ -96,14 +92,37 @@ impl ClientCertVerifier for DialerVerifier {
 pub(super) struct ListenerVerifier {
     roots: Arc<RootCertStore>,
     algorithms: WebPkiSupportedAlgorithms,
+    rules: TlsRules,
 }
 
 impl ListenerVerifier {
-    pub(super) fn new(roots: Arc<RootCertStore>, provider: &CryptoProvider) -> Self {
+    pub(super) fn new(roots: Arc<RootCertStore>, provider: &CryptoProvider, rules: &TlsRules) -> Self {
         Self {
             roots,
             algorithms: provider.signature_verification_algorithms,
+            rules: rules.clone(),
         }
+    }
+
+    fn check_is_server(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let parsed = ParsedCertificate::try_from(end_entity)?;
+        verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            &self.roots,
+            intermediates,
+            now,
+            self.algorithms.all,
+        )
+    }
+
+    fn check_rules(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
+        let facts = CertificateFacts::read(certificate).map_err(refusal)?;
+        self.rules.check_peer(&facts).map_err(refusal)
     }
 }
 
@@ -116,15 +135,8 @@ impl ServerCertVerifier for ListenerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let parsed = ParsedCertificate::try_from(end_entity)?;
-        verify_server_cert_signed_by_trust_anchor(
-            &parsed,
-            &self.roots,
-            intermediates,
-            now,
-            self.algorithms.all,
-        )?;
-        check_is_node(end_entity)?;
+        self.check_is_server(end_entity, intermediates, now)?;
+        self.check_rules(end_entity)?;
         Ok(ServerCertVerified::assertion())
     }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use concord_core::ids::NodeId;
+use concord_kv::cluster::Compaction;
 
 use crate::config::audit::AuditDraft;
 use crate::config::gossip::GossipDraft;
@@ -81,4 +82,22 @@ pub(in crate::config) struct Draft {
     pub(in crate::config) replace_damaged: Option<bool>,
     pub(in crate::config) audit: AuditDraft,
     pub(in crate::config) traces: TracesDraft,
+    pub(in crate::config) peers_learner: Option<bool>,
+    pub(in crate::config) etcd_name: Option<String>,
+    pub(in crate::config) etcd_version: Option<String>,
+    pub(in crate::config) etcd_members_public: Option<bool>,
+    pub(in crate::config) etcd_peer_urls: Option<Vec<String>>,
+    pub(in crate::config) etcd_listen_urls: Option<Vec<String>>,
+    pub(in crate::config) etcd_client_urls: Option<Vec<String>>,
+    pub(in crate::config) etcd_metrics_urls: Option<Vec<String>>,
+    pub(in crate::config) etcd_watch_progress: Option<Duration>,
+    pub(in crate::config) metrics_plaintext: Option<bool>,
+    pub(in crate::config) peers_secret_required: Option<bool>,
+    pub(in crate::config) peers_tls_node_ids: Option<bool>,
+    pub(in crate::config) peers_tls_allowed_names: Option<Vec<String>>,
+    pub(in crate::config) peers_tls_allowed_hosts: Option<Vec<String>>,
+    pub(in crate::config) tls_private_keys: Option<bool>,
+    pub(in crate::config) tls12_suites: Option<Vec<String>>,
+    pub(in crate::config) keep_history: Option<Compaction>,
+    pub(in crate::config) store_bytes_max: Option<u64>,
 }

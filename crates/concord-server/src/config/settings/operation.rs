@@ -1,6 +1,6 @@
 //! The second part of the table of settings: audit log, traces, backups, logging and the care of the cluster.
 
-use super::words::{choose, length, set, text};
+use super::words::{choose, history, length, set, shown_history, text};
 use super::{NOT_SHOWN, Setting};
 use crate::config::s3::CredentialsName;
 use crate::config::traces::ExporterName;
@@ -319,6 +319,25 @@ pub(super) static SETTINGS: &[Setting] = &[
         about: "log and count requests that take at least this long, without their keys and values; off if not set",
         read: |draft, raw| set(&mut draft.slow_request, raw.duration()),
         show: |config| config.slow_request.map(length),
+    },
+    Setting {
+        key: "cluster.keep_history",
+        about: "history that this node sets for the cluster when it leads: a length of time, a number as `1000 revisions`, or `all` until a client compacts it; no change if not set",
+        read: |draft, raw| set(&mut draft.keep_history, history(raw)),
+        show: |config| config.keep_history.map(shown_history),
+    },
+    Setting {
+        key: "cluster.store_bytes_max",
+        about: "limit of the store that this node sets for the cluster when it leads; no change if not set",
+        read: |draft, raw| {
+            let is_enough = |bytes: &u64| *bytes >= concord_core::limits::STORE_BYTES_MIN;
+            let bytes = Some(raw.bytes()?).filter(is_enough);
+            set(
+                &mut draft.store_bytes_max,
+                bytes.ok_or_else(|| "must be at least 1 MiB".to_owned()),
+            )
+        },
+        show: |config| config.store_bytes_max.map(|bytes| bytes.to_string()),
     },
     Setting {
         key: "cluster.remove_dead_after",

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use concord_core::ids::NodeId;
+use concord_core::ids::{Millis, NodeId};
+use concord_kv::cluster::Compaction;
 use concord_query::duration;
 
 use crate::config::raw::Raw;
@@ -45,5 +46,37 @@ pub(super) fn node_id(id: u64) -> Result<NodeId, String> {
     match id {
         0 => Err("must be 1 or more".to_owned()),
         id => Ok(NodeId::new(id)),
+    }
+}
+
+/// Returns a list, unless it is empty.
+pub(super) fn some(items: &[String]) -> Option<String> {
+    (!items.is_empty()).then(|| list(items))
+}
+
+/// Parses how much history is kept.
+pub(super) fn history(raw: &Raw) -> Result<Compaction, String> {
+    let wrong = |_| "must be a length of time, a number as `1000 revisions`, or `all`".to_owned();
+    let word = raw.text().map_err(wrong)?;
+    let (mut keep_ms, mut keep_revisions) = (None, None);
+    if let Some(count) = word.strip_suffix(" revisions") {
+        let count = count.parse().ok().filter(|count| *count > 0);
+        keep_revisions = Some(count.ok_or_else(|| wrong(String::new()))?);
+    } else if word != "all" {
+        let length = raw.duration().map_err(wrong)?.as_millis();
+        keep_ms = Some(Millis::new(u64::try_from(length).unwrap_or(u64::MAX)));
+    }
+    Ok(Compaction {
+        keep_ms,
+        keep_revisions,
+        keep_bytes: None,
+    })
+}
+
+pub(super) fn shown_history(history: Compaction) -> String {
+    match (history.keep_ms, history.keep_revisions) {
+        (Some(millis), _) => length(Duration::from_millis(millis.get())),
+        (None, Some(count)) => text(&format!("{count} revisions")),
+        (None, None) => text("all"),
     }
 }
