@@ -10,8 +10,13 @@ use concord_kv::config::S3Config;
 
 use crate::{Loader, Overrides};
 
+/// Runs the command line of this process.
+pub(crate) fn main() -> std::process::ExitCode {
+    concord_cli::main(COMMANDS)
+}
+
 /// The commands that the command line delegates to this program.
-pub(crate) const COMMANDS: NodeCommands = NodeCommands {
+const COMMANDS: NodeCommands = NodeCommands {
     start: start::run,
     config: config::run,
     bucket,
