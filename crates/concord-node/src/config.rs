@@ -169,6 +169,13 @@ pub struct PeerConfig {
     pub tls: Option<TlsSettings>,
     /// Accepts plaintext connections from other machines. Only the prod profile requires this setting for them.
     pub plaintext: bool,
+    /// The rules for the certificates of peers.
+    pub tls_rules: concord_net::tls::TlsRules,
+    /// Whether a secret is required if other machines can reach the listener. Without one, only its certificate proves
+    /// a peer, and without TLS nothing does.
+    pub secret_required: bool,
+    /// Whether a node that joins stays a learner until it is promoted.
+    pub learner: bool,
 }
 
 impl CompressionConfig {
@@ -415,6 +422,9 @@ impl PeerConfig {
             gossip: None,
             tls: None,
             plaintext: false,
+            tls_rules: concord_net::tls::TlsRules::STANDARD,
+            secret_required: true,
+            learner: false,
         }
     }
 

@@ -100,7 +100,7 @@ pub mod cli {
 
     /// Runs the command line of this process.
     pub fn main() -> ExitCode {
-        concord_cli::main(crate::commands::COMMANDS)
+        crate::commands::main()
     }
 }
 
