@@ -70,6 +70,6 @@ pub fn free_address() -> io::Result<SocketAddr> {
     Err(io::Error::other("no port is free"))
 }
 
-fn named(name: &OsStr, error: &io::Error) -> io::Error {
+pub(crate) fn named(name: &OsStr, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", name.display()))
 }

@@ -7,6 +7,8 @@ use std::process::{Child, ChildStderr, ChildStdout, Command, ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal};
 
+use crate::host::{named, open_log};
+
 /// A child process. Dropping this value kills it.
 #[derive(Debug)]
 pub struct Process {
