@@ -30,6 +30,12 @@ pub struct EtcdConfig {
     pub version: String,
     /// Whether the list of members needs no token.
     pub members_public: bool,
+    /// The longest key that a client can write. Default: 1,024 bytes. A key never has more than 2 MiB.
+    pub key_bytes_max: usize,
+    /// The largest request that changes data. Default: 1.5 MiB. A request never has more than 32 MiB.
+    pub request_bytes_max: usize,
+    /// The number of compares or operations in one list of a transaction. Default: 128.
+    pub txn_operations_max: usize,
     /// How long the token of a login with a password is valid.
     pub token_ttl: Duration,
     /// How often a watch without events reports its progress, if its client wants that.
@@ -56,6 +62,9 @@ impl EtcdConfig {
             peer_urls: Vec::new(),
             version: "3.6.5".to_owned(),
             members_public: false,
+            key_bytes_max: concord_core::limits::KEY_BYTES_MAX,
+            request_bytes_max: 3 << 19,
+            txn_operations_max: concord_core::limits::TXN_OPERATIONS_MAX,
             token_ttl: limits::ETCD_TOKEN_TTL,
             watch_progress: limits::ETCD_WATCH_PROGRESS,
             auth_by_certificate: false,
