@@ -165,17 +165,19 @@ impl Transport for Cuttable {
                     tokio::select! {
                         biased;
                         () = &mut end => return,
-                        Some(message) = outgoing.recv() => {
+                        // If one side closes the stream, the other side must notice it.
+                        message = outgoing.recv() => {
+                            let Some(message) = message else { return };
                             if inner.sender.send(message).await.is_err() {
                                 return;
                             }
                         }
-                        Some(message) = inner.receiver.recv() => {
+                        message = inner.receiver.recv() => {
+                            let Some(message) = message else { return };
                             if incoming.send(message).await.is_err() {
                                 return;
                             }
                         }
-                        else => return,
                     }
                 }
             });
