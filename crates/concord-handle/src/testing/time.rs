@@ -115,14 +115,14 @@ mod tests {
 
     const TTL: Duration = Duration::from_secs(600);
 
-    async fn start(count: usize) -> Cluster {
+    async fn start() -> Cluster {
         let patient = |config: crate::Config| config.request_timeout(Duration::from_secs(60));
-        Cluster::start_with(count, patient).await.unwrap()
+        Cluster::start_with(1, patient).await.unwrap()
     }
 
     #[tokio::test]
     async fn a_healthy_holder_keeps_its_lock_while_other_things_expire() {
-        let cluster = start(1).await;
+        let cluster = start().await;
         let db = cluster.node(0);
         let guard = db.lock("l").ttl(TTL).acquire().await.unwrap();
         let unrenewed = db.lease_grant(TTL * 3).await.unwrap().id;
@@ -143,7 +143,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_restarted_node_follows_the_clock() {
-        let mut cluster = start(1).await;
+        let mut cluster = start().await;
         cluster.kill(0).await.unwrap();
         cluster.restart(0).await.unwrap();
         cluster.node(0).put("session", "x").ttl(TTL).await.unwrap();
@@ -153,34 +153,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_holder_that_is_cut_off_notices_its_loss_first() {
-        let cluster = start(3).await;
-        let leader = cluster.leader().await.unwrap();
-        let lock = |number: usize| cluster.node(number % 3).lock("l").ttl(TTL);
-        let old = lock(leader + 1).acquire().await.unwrap();
-        cluster.partition(&[(leader + 1) % 3]);
-        let next = lock(leader);
-        let ((), new) = tokio::join!(
-            async {
-                // A change of leader can interrupt an advance, or extend the lease.
-                while !next
-                    .line()
-                    .await
-                    .is_ok_and(|line| line.iter().all(|one| one.token != old.token()))
-                {
-                    drop(cluster.advance(TTL).await);
-                }
-            },
-            async {
-                old.lost().await;
-                loop {
-                    if let Ok(new) = next.acquire().await {
-                        break new;
-                    }
-                }
-            }
-        );
-        assert!(new.is_held() && !old.is_held());
+    async fn a_holder_that_cannot_renew_notices_its_loss_first() {
+        let cluster = start().await;
+        let db = cluster.node(0);
+        db.create_token().role("admin").await.unwrap();
+        let token = db.create_token().name("holder").role("admin").await.unwrap();
+        let held = db.as_principal(token.secret.expose()).lease(TTL).await.unwrap();
+        db.revoke_token("holder").await.unwrap();
+
+        cluster.advance(TTL * 9 / 10).await.unwrap();
+        assert!(!held.is_alive() && held.lost().now_or_never().is_some());
+        assert!(db.lease_info(held.id()).await.is_ok());
+        cluster.advance(TTL / 10).await.unwrap();
+        assert!(db.lease_info(held.id()).await.is_err());
         cluster.stop().await.unwrap();
     }
 }
