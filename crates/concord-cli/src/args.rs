@@ -34,10 +34,7 @@ mod top;
 mod transfer;
 mod watch;
 
-pub(crate) use self::access::{
-    AclCommand, CanIArgs, CreateTokenArgs, ExplainAccessArgs, RoleCommand, TakeArgs, TokenCommand,
-    TokenRoleArgs,
-};
+pub(crate) use self::access::{AclCommand, CanIArgs, ExplainAccessArgs, RoleCommand, TakeArgs, TokenCommand};
 pub(crate) use self::audit::{AuditCommand, AuditDirArgs, AuditFilterArgs, AuditQueryArgs, AuditVerifyArgs};
 pub(crate) use self::backup::{
     BackupCommand, CleanupArgs, CreateBackupArgs, DoctorArgs, LocalArgs, RecoverArgs, RestoreArgs,
@@ -53,20 +50,20 @@ pub(crate) use self::given::{check_values, has_variable, without_empty_variables
 pub(crate) use self::hold::{
     CampaignArgs, ElectionCommand, HoldArgs, LockArgs, RegisterArgs, RegistryCommand,
 };
-pub(crate) use self::index::{CreateIndexArgs, IndexCommand, LookupArgs};
+pub(crate) use self::index::{IndexCommand, LookupArgs};
 pub(crate) use self::key::{
-    ConditionArgs, DeleteArgs, GetArgs, HistoryArgs, IncrArgs, KeyArgs, PutArgs, PutManyArgs, ScanArgs,
-    TouchArgs, TxnArgs,
+    ConditionArgs, DeleteArgs, FormatArgs, GetArgs, HistoryArgs, IncrArgs, KeyArgs, PutArgs, PutManyArgs,
+    ScanArgs, TouchArgs, TxnArgs,
 };
 pub(crate) use self::lease::{LeaseCommand, PageArgs};
 pub(crate) use self::query::QueryArgs;
 pub use self::start::{ConfigArgs, ConfigCommand, StartArgs};
-pub(crate) use self::subscription::{ConsumeArgs, CreateSubscriptionArgs, SubscriptionCommand};
-pub(crate) use self::tenant::{CreateTenantArgs, ExportFormat, QuotaArgs, QuotaName, TenantCommand};
+pub(crate) use self::subscription::{ConsumeArgs, SubscriptionCommand};
+pub(crate) use self::tenant::{CreateTenantArgs, ExportFormat, QuotaName, TenantCommand};
 pub(crate) use self::tls::{TlsArgs, TlsBeforeArgs};
 pub(crate) use self::top::TopArgs;
 pub(crate) use self::transfer::{ExportArgs, ImportArgs};
-pub(crate) use self::watch::WatchArgs;
+pub(crate) use self::watch::{SelectionArgs, WatchArgs};
 
 /// A strongly consistent key-value store: the server, and a client for running clusters.
 #[derive(Debug, Parser)]

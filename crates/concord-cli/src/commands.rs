@@ -5,3 +5,5 @@ pub(crate) mod cluster;
 pub(crate) mod data;
 pub(crate) mod files;
 pub(crate) mod recipes;
+
+mod options;

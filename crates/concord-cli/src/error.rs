@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::escape::shown_in_lines;
 use concord_client::http::ClientError;
 use concord_kv::config::ConfigError;
-use concord_kv::error::OpenErrorKind;
+use concord_kv::error::{Detail, OpenErrorKind};
 use concord_kv::{Error, OpenError};
 
 /// Exit codes. They are stable and documented in `docs/reference/cli.md`.
@@ -82,7 +82,7 @@ pub enum CliError {
     Config(ConfigError),
     /// The node did not start.
     Open(OpenError),
-    /// The node failed while it was running.
+    /// An error of the handle, or of a node in this process.
     Node(Error),
     /// The command line is invalid.
     Usage(String),
@@ -129,13 +129,19 @@ impl CliError {
         }
     }
 
+    /// Creates an error that the command has found itself, with the name that a node would use.
+    pub(crate) fn request(code: &'static str, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self::Request { code, message }
+    }
+
     /// Returns the stable name of the error.
     pub fn code(&self) -> &str {
         match self {
             Self::Client(error) => error.code(),
             Self::Config(_) => "invalid_config",
             Self::Open(error) => open_code(error.kind()),
-            Self::Node(error) => error.code(),
+            Self::Node(error) => fact(error, CLIENT).unwrap_or(error.code()),
             Self::Usage(_) => "usage",
             Self::Request { code, .. } => code,
             Self::Io { .. } => "io",
@@ -150,6 +156,9 @@ impl CliError {
     fn details(&self) -> Value {
         match self {
             Self::Client(error) => error.details().clone(),
+            Self::Node(error) if fact(error, CLIENT).is_none() => {
+                concord_http::json::details_of(error.clone())
+            }
             Self::Stopped { error, .. } => error.details(),
             Self::Config(_)
             | Self::Open(_)
@@ -200,6 +209,17 @@ impl fmt::Display for CliError {
             Self::ReaderGone => f.write_str("the program that reads the output has ended"),
             Self::Exited(code) => write!(f, "the command exited with {code}"),
         }
+    }
+}
+
+/// The detail with the code of a failure that no node has reported, such as `unreachable`.
+const CLIENT: &str = "client";
+
+/// Returns a detail of an error that is text.
+pub(crate) fn fact<'a>(error: &'a Error, name: &str) -> Option<&'a str> {
+    match error.details().find(|(found, _)| *found == name)? {
+        (_, Detail::Text(text)) => Some(text),
+        _ => None,
     }
 }
 

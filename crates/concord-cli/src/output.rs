@@ -1,12 +1,16 @@
 //! The output of commands: tables for people, JSON for programs.
 
 pub(crate) mod progress;
+pub(crate) mod records;
 
 use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 use std::os::fd::AsFd as _;
 use std::sync::OnceLock;
 
 use comfy_table::{Table, presets};
+use concord_kv::Error;
+use futures::{Stream, StreamExt as _};
+use serde::Serialize;
 use serde_json::Value;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
@@ -53,6 +57,20 @@ impl Out {
     /// Prints a JSON value on one line.
     pub fn json(&mut self, value: &Value) -> Result<(), CliError> {
         self.json_lines(format!("{value}\n").as_bytes())
+    }
+
+    /// Prints an answer as JSON on one line, with its fields in alphabetical order.
+    pub(crate) fn body(&mut self, body: &impl Serialize) -> Result<(), CliError> {
+        let value = serde_json::to_value(body);
+        self.json(&value.map_err(|error| CliError::request("corrupt", error.to_string()))?)
+    }
+
+    /// Prints an answer as JSON or as one line of text, by the output format.
+    pub(crate) fn answer(&mut self, body: &impl Serialize, line: impl AsRef<str>) -> Result<(), CliError> {
+        match self.is_json() {
+            true => self.body(body),
+            false => self.line(line),
+        }
     }
 
     /// Prints whole lines of JSON. Programs get them unchanged, and a terminal gets the same values with more escapes.
@@ -127,10 +145,46 @@ pub(crate) fn plain(value: Option<&Value>) -> String {
     }
 }
 
+/// Formats a value that may be absent. An absent value is an empty text.
+pub(crate) fn or_empty(value: Option<impl ToString>) -> String {
+    value.map_or_else(String::new, |value| value.to_string())
+}
+
+/// Formats milliseconds since the Unix epoch as date and time.
+pub(crate) fn moment(millis: Option<u64>) -> String {
+    let time = millis.and_then(|millis| jiff::Timestamp::from_millisecond(millis.try_into().ok()?).ok());
+    time.map_or_else(|| or_empty(millis), |time| time.to_string())
+}
+
+/// Prints a note for people to standard error, because the answer may go to a file.
+pub(crate) fn note(text: &str) {
+    let _ = writeln!(io::stderr(), "note: {text}");
+}
+
+/// Prints a note only if standard error is a terminal, so that scripts do not get it.
+pub(crate) fn note_on_terminal(text: &str) {
+    if io::stderr().is_terminal() {
+        note(text);
+    }
+}
+
 /// Returns whether standard output is a terminal.
 pub(crate) fn is_watched() -> bool {
     static IS_WATCHED: OnceLock<bool> = OnceLock::new();
     *IS_WATCHED.get_or_init(|| io::stdout().is_terminal())
+}
+
+/// Waits for the next item of a stream that has no end. Fails if the output has no reader any more.
+pub(crate) async fn next<T>(
+    stream: &mut (impl Stream<Item = Result<T, Error>> + Unpin),
+) -> Result<T, CliError> {
+    let ended = || CliError::request("shutting_down", "the stream has ended");
+    tokio::select! {
+        biased;
+        // An item that is ready has priority over the check of the output.
+        item = stream.next() => Ok(item.ok_or_else(ended)??),
+        () = reader_gone() => Err(CliError::ReaderGone),
+    }
 }
 
 /// Waits until standard output is a pipe that no process reads any more. Otherwise, a command that rarely

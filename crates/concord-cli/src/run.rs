@@ -12,7 +12,7 @@ use crate::commands::access::{self, AclOrder, tenant};
 use crate::commands::cluster::{audit, backup, change, status, top};
 use crate::commands::data::{bench, bulk, index, key, keyspace, query, subscription, transfer, watch};
 use crate::commands::files::{cert, context, doctor, manual, recover};
-use crate::commands::recipes::{election, lease, lock, registry};
+use crate::commands::recipes::{election, hold, lease, registry};
 use crate::error::CliError;
 use crate::node::{self, NodeCommands};
 use crate::output::{self, Out};
@@ -193,7 +193,7 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
         Command::Txn(args) => bulk::txn(s, &args).await,
         Command::Delete(args) => key::delete(s, &args).await,
         Command::Touch(args) => key::touch(s, &args).await,
-        Command::Incr(args) => key::increment(s, &args).await,
+        Command::Incr(args) => key::incr(s, &args).await,
         Command::Ttl(args) => key::ttl(s, &args).await,
         Command::Scan(args) => keyspace::scan(s, &args).await,
         Command::History(args) => keyspace::history(s, &args).await,
@@ -201,7 +201,7 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
         Command::Lease(command) => lease::run(s, &command).await,
         Command::Query(args) => query::query(s, &args).await,
         Command::Index(command) => index::run(s, &command).await,
-        Command::Lock(args) => lock::lock(s, &args).await,
+        Command::Lock(args) => hold::lock(s, &args).await,
         Command::Election(command) => election::run(s, &command).await,
         Command::Registry(command) => registry::run(s, &command).await,
         Command::Subscription(command) => subscription::run(s, &command).await,

@@ -1,46 +1,50 @@
-//! What every command that asks a cluster has: its connection and its output.
+//! What every command that asks a cluster has: its connections and its output.
 
-use concord_client::http::{Client, Event, Follow};
+use concord_client::http::{Client, Request};
+use concord_kv::Concord;
+use concord_remote::Calls;
+use serde_json::Value;
 
 use crate::args::ClientArgs;
 use crate::error::CliError;
 use crate::input;
-use crate::output::{self, Out};
+use crate::output::Out;
 
-/// The state of a running client command: its connection and its output.
+/// The state of a running client command.
 #[derive(Debug)]
 pub(crate) struct Session {
+    /// For data, recipes and access control.
+    pub(crate) db: Concord,
+    /// For single nodes, for the operation of the cluster, and for input that is the body of an HTTP request.
     pub(crate) client: Client,
     pub(crate) out: Out,
 }
 
 impl Session {
     pub(crate) fn new(args: &ClientArgs) -> Result<Self, CliError> {
+        let tls = args.tls.client_tls().map_err(CliError::Usage)?;
+        let token = input::token(args.token_file.as_deref())?;
+        let token = token.as_deref().map(String::as_str);
+        let client = Client::secured(&args.endpoints, args.timeout, &tls, token)?;
         Ok(Self {
-            client: Client::secured(
-                &args.endpoints,
-                args.timeout,
-                &args.tls.client_tls().map_err(CliError::Usage)?,
-                input::token(args.token_file.as_deref())?
-                    .as_deref()
-                    .map(String::as_str),
-            )?,
+            db: Calls::new(client.clone()).into(),
+            client,
             out: Out::new(args.output),
         })
     }
 
-    /// Returns whether the output is a terminal.
-    pub(crate) fn is_watched(&self) -> bool {
-        output::is_watched()
-    }
-
-    /// Returns the next event of a stream. Fails if the output has no reader any more.
-    pub(crate) async fn next_event(&self, follow: &mut Follow) -> Result<Event, CliError> {
-        tokio::select! {
-            biased;
-            // An event that is ready has priority over the check of the output.
-            event = follow.next() => Ok(event?),
-            () = output::reader_gone() => Err(CliError::ReaderGone),
+    /// Reads all pages of a list of the HTTP interface.
+    pub(crate) async fn list(&self, path: &str, field: &str) -> Result<Vec<Value>, CliError> {
+        let (mut all, mut after) = (Vec::new(), None);
+        loop {
+            let request = Request::get(path).query("after", after.as_deref());
+            let answer: Value = self.client.send(&request).await?.data()?;
+            let page = answer.get(field).and_then(Value::as_array);
+            all.extend(page.into_iter().flatten().cloned());
+            match answer.get("next").and_then(Value::as_str) {
+                Some(next) => after = Some(next.to_owned()),
+                None => return Ok(all),
+            }
         }
     }
 }

@@ -3,77 +3,82 @@
 mod acl;
 pub(crate) mod tenant;
 
-use std::io::{IsTerminal as _, Write as _};
-
+use concord_audit::date_of;
 use concord_auth::Secret;
+use concord_auth::policy::PAGE_MAX;
 use concord_auth::token::ENTROPY_BYTES;
-use serde_json::{Value, json};
+use concord_core::Timestamp;
+use concord_http::json::{
+    AccessBody, RoleBody, TokenBody, WhoamiBody, permission, permission_names, permissions,
+};
+use concord_kv::access::{CreateToken, Insists, IssuedToken, Name, Permissions, TokenDetails};
+use concord_kv::interface::random;
+use concord_kv::{Concord, Error, Revision};
+use serde_json::json;
 
 pub(crate) use self::acl::{AclOrder, acls};
-use crate::args::{
-    CanIArgs, ClientArgs, CreateTokenArgs, ExplainAccessArgs, RoleCommand, TakeArgs, TokenCommand,
-    TokenRoleArgs,
-};
+use super::options::{self, Given as _};
+use crate::args::{CanIArgs, ClientArgs, ExplainAccessArgs, RoleCommand, TakeArgs, TokenCommand};
 use crate::error::CliError;
-use crate::output::{cell, plain};
+use crate::output::{Out, cell, moment, note, note_on_terminal, or_empty};
 use crate::session::Session;
-use concord_client::http::{Request, encode};
-use concord_kv::interface::random;
-
-const TOKENS: &str = "/api/v1/tokens";
-const ROLES: &str = "/api/v1/roles";
 
 /// `concord token ...`
-pub(crate) async fn tokens(session: &mut Session, command: &TokenCommand) -> Result<(), CliError> {
+pub(crate) async fn tokens(
+    Session { db, out, .. }: &mut Session,
+    command: &TokenCommand,
+) -> Result<(), CliError> {
     match command {
         TokenCommand::Generate(_) => {
             let entropy = random::<ENTROPY_BYTES>();
             let entropy = entropy.map_err(|error| CliError::Usage(error.to_string()))?;
-            session.out.line(Secret::from_entropy(&entropy).expose())
+            out.line(Secret::from_entropy(&entropy).expose())
         }
         TokenCommand::Create(args) => {
-            issue(session, create(args)).await?;
-            if args.roles.is_empty() && args.permissions.is_empty() && std::io::stderr().is_terminal() {
-                note("the token allows nothing until it has a role: `concord token grant TOKEN ROLE`");
+            let create = db
+                .create_token()
+                .permissions(permissions(&args.permissions)?)
+                .given(args.name.as_ref(), CreateToken::name)
+                .given(options::ttl(args.ttl.as_deref())?, CreateToken::ttl);
+            print_issued(out, &args.roles.iter().fold(create, CreateToken::role).await?)?;
+            if args.roles.is_empty() && args.permissions.is_empty() {
+                note_on_terminal(
+                    "the token allows nothing until it has a role: `concord token grant TOKEN ROLE`",
+                );
             }
             Ok(())
         }
         TokenCommand::Rotate { token, grace, .. } => {
-            let grace = grace.map(|grace| format!("{}ms", grace.as_millis()));
-            let request = Request::post(format!("{}/rotate", token_path(token)));
-            issue(session, request.json(&json!({ "grace": grace }))).await
+            print_issued(out, &db.rotate_token(token, grace.unwrap_or_default()).await?)
         }
-        TokenCommand::List(_) => list_tokens(session).await,
-        TokenCommand::Show(args) => show_token(session, Request::get(token_path(&args.token))).await,
+        TokenCommand::List(_) => list_tokens(db, out).await,
+        TokenCommand::Show(args) => show_token(out, &db.token_details(&args.token).await?),
         TokenCommand::Revoke { token, force } => {
-            let request = Request::delete(token_path(&token.token)).query("force", force.then_some(true));
-            change(session, request, "revoked").await
+            changed(out, db.revoke(&token.token, insists(*force)).await, "revoked")
         }
-        TokenCommand::Grant(args) => grant(session, args).await,
-        TokenCommand::Take(args) => take(session, args).await,
+        TokenCommand::Grant(args) => changed(out, db.grant_role(&args.token, &args.role).await, "granted"),
+        TokenCommand::Take(args) => changed(out, take(db, args).await, "taken"),
     }
 }
 
-async fn grant(session: &mut Session, args: &TokenRoleArgs) -> Result<(), CliError> {
-    change(session, Request::put(grant_path(args)), "granted").await
+async fn take(db: &Concord, args: &TakeArgs) -> Result<Revision, Error> {
+    db.take(&args.from.token, &args.from.role, insists(args.force))
+        .await
 }
 
-async fn take(session: &mut Session, args: &TakeArgs) -> Result<(), CliError> {
-    let request = Request::delete(grant_path(&args.from)).query("force", args.force.then_some(true));
-    change(session, request, "taken").await
+const fn insists(force: bool) -> Insists {
+    if force { Insists::Yes } else { Insists::No }
 }
 
 /// `concord role ...`
-pub(crate) async fn roles(session: &mut Session, command: &RoleCommand) -> Result<(), CliError> {
+pub(crate) async fn roles(
+    Session { db, out, .. }: &mut Session,
+    command: &RoleCommand,
+) -> Result<(), CliError> {
     match command {
         RoleCommand::Create { role: args, at } => {
-            let (role, permissions) = (&args.role, args.permissions.names());
-            let body = match at.as_slice() {
-                // All releases accept this form.
-                [] => json!({"role": role, "permissions": permissions}),
-                at => json!({"role": role, "permissions": permissions, "at": at}),
-            };
-            change(session, Request::post(ROLES).json(&body), "created").await?;
+            let (role, allowed) = (&args.role, permissions(args.permissions.names())?);
+            changed(out, db.create_role_at(role, allowed, at).await, "created")?;
             if at.is_empty() {
                 note(&format!(
                     "role {role} applies to every key. To narrow it, use \
@@ -84,276 +89,209 @@ pub(crate) async fn roles(session: &mut Session, command: &RoleCommand) -> Resul
             Ok(())
         }
         RoleCommand::Update(args) => {
-            let body = json!({"permissions": args.permissions.names()});
-            change(
-                session,
-                Request::put(role_path(&args.role)).json(&body),
-                "updated",
-            )
-            .await
+            let allowed = permissions(args.permissions.names())?;
+            changed(out, db.update_role(&args.role, allowed).await, "updated")
         }
-        RoleCommand::List(_) => list_roles(session).await,
-        RoleCommand::Show(args) => {
-            let answer: Value = session
-                .client
-                .send(&Request::get(role_path(&args.role)))
-                .await?
-                .data()?;
-            if session.out.is_json() {
-                return session.out.json(&answer);
+        RoleCommand::List(_) => {
+            let all = all_roles(db).await?;
+            if out.is_json() {
+                return out.json(&json!({ "roles": all }));
             }
-            session.out.facts([
-                ("role", plain(answer.get("role"))),
-                ("permissions", list(answer.get("permissions"))),
-            ])?;
-            acl::print(session, answer.get("acls"))
+            let row =
+                |role: RoleBody| vec![role.role, role.permissions.join(","), role.acls.len().to_string()];
+            out.table(&["ROLE", "PERMISSIONS", "ACLS"], all.into_iter().map(row))
         }
-        RoleCommand::Delete(args) => change(session, Request::delete(role_path(&args.role)), "deleted").await,
-        RoleCommand::Grant(args) => grant(session, args).await,
-        RoleCommand::Revoke(args) => take(session, args).await,
+        RoleCommand::Show(args) => {
+            let role = RoleBody::new(&db.role(&args.role).await?);
+            if out.is_json() {
+                return out.body(&role);
+            }
+            out.facts([("role", role.role), ("permissions", role.permissions.join(","))])?;
+            acl::print(out, &role.acls)
+        }
+        RoleCommand::Delete(args) => changed(out, db.delete_role(&args.role).await, "deleted"),
+        RoleCommand::Grant(args) => changed(out, db.grant_role(&args.token, &args.role).await, "granted"),
+        RoleCommand::Revoke(args) => changed(out, take(db, args).await, "taken"),
     }
 }
 
 /// `concord whoami`
-pub(crate) async fn whoami(session: &mut Session) -> Result<(), CliError> {
-    let answer: Value = session
-        .client
-        .send(&Request::get("/api/v1/whoami"))
-        .await?
-        .data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
+pub(crate) async fn whoami(Session { db, out, .. }: &mut Session) -> Result<(), CliError> {
+    let found = db.whoami().await?;
+    if out.is_json() {
+        return out.body(&WhoamiBody::new(found));
     }
-    let token = answer.get("token");
-    let of = |name| token.and_then(|token| token.get(name));
-    session.out.facts([
-        ("principal", plain(answer.get("principal"))),
-        ("id", plain(of("id"))),
-        ("roles", list(of("roles"))),
-        ("tenant", plain(answer.get("tenant"))),
-        ("everywhere", list(answer.get("everywhere"))),
+    let token = found.token.as_ref();
+    out.facts([
+        ("principal", found.principal),
+        ("id", or_empty(token.map(|token| token.id))),
+        ("roles", or_empty(token.map(|token| role_list(&token.roles)))),
+        ("tenant", or_empty(found.tenant)),
+        ("everywhere", permission_list(found.everywhere)),
     ])
 }
 
 /// `concord can-i`. The exit code also states the result.
-pub(crate) async fn can_i(session: &mut Session, args: &CanIArgs) -> Result<(), CliError> {
-    let request = Request::get("/api/v1/can-i")
-        .query("action", Some(&args.action))
-        .query("key", Some(&args.key));
-    let answer: Value = session.client.send(&request).await?.data()?;
-    let allowed = answer.get("allowed").and_then(Value::as_bool) == Some(true);
-    if session.out.is_json() {
-        session.out.json(&answer)?;
-    } else {
-        session.out.line(if allowed { "yes" } else { "no" })?;
-    }
+pub(crate) async fn can_i(Session { db, out, .. }: &mut Session, args: &CanIArgs) -> Result<(), CliError> {
+    let allowed = db.can_i(permission(&args.action)?, &args.key).await?;
+    out.answer(&json!({ "allowed": allowed }), if allowed { "yes" } else { "no" })?;
     if allowed {
         return Ok(());
     }
-    session.out.flush()?;
-    Err(CliError::Request {
-        code: "forbidden",
-        message: format!("no {} at this key", args.action),
-    })
+    out.flush()?;
+    Err(CliError::request(
+        "forbidden",
+        format!("no {} at this key", args.action),
+    ))
 }
 
 /// `concord explain-access`
-pub(crate) async fn explain(session: &mut Session, args: &ExplainAccessArgs) -> Result<(), CliError> {
-    let request = Request::get(format!("{}/access", token_path(&args.token))).query("key", Some(&args.key));
-    let answer: Value = session.client.send(&request).await?.data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
+pub(crate) async fn explain(
+    Session { db, out, .. }: &mut Session,
+    args: &ExplainAccessArgs,
+) -> Result<(), CliError> {
+    let access = AccessBody::new(&db.explain_access(&args.token, &args.key).await?);
+    if out.is_json() {
+        return out.body(&access);
     }
-    session
-        .out
-        .facts([("permissions", list(answer.get("permissions")))])?;
-    let because = answer.get("because").and_then(Value::as_array);
-    let rows = because.into_iter().flatten().map(|one| {
+    out.facts([("permissions", access.permissions.join(","))])?;
+    let rows = access.because.into_iter().map(|one| {
         vec![
-            plain(one.get("source")),
-            plain(one.get("role")),
-            cell(&plain(one.get("pattern"))),
-            list(one.get("permissions")),
+            one.source.to_owned(),
+            or_empty(one.role),
+            cell(&or_empty(one.pattern)),
+            one.permissions.join(","),
         ]
     });
-    session
-        .out
-        .table(&["SOURCE", "ROLE", "PATTERN", "PERMISSIONS"], rows)
-}
-
-fn create(args: &CreateTokenArgs) -> Request {
-    let body = json!({
-        "name": args.name,
-        "roles": args.roles,
-        "permissions": args.permissions,
-        "ttl": args.ttl,
-    });
-    Request::post(TOKENS).json(&body)
+    out.table(&["SOURCE", "ROLE", "PATTERN", "PERMISSIONS"], rows)
 }
 
 /// Prints only the secret, so that it can be redirected: `concord token create > file`.
-async fn issue(session: &mut Session, request: Request) -> Result<(), CliError> {
-    let answer: Value = session.client.send(&request).await?.data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
+fn print_issued(out: &mut Out, token: &IssuedToken) -> Result<(), CliError> {
+    let id = token.id.to_string();
+    if out.is_json() {
+        return out.json(&json!({
+            "token": token.secret.expose(),
+            "id": id,
+            "expires_at": token.expires_at.map(Timestamp::get),
+            "enforced": token.is_enforced,
+            "has_password": token.has_password,
+        }));
     }
-    session.out.line(plain(answer.get("token")))?;
-    if std::io::stderr().is_terminal() {
-        note(&format!(
-            "the id of the token is {}. Keep the secret safe: it cannot be shown again",
-            plain(answer.get("id"))
-        ));
-    }
-    if has_password(&answer) {
+    out.line(token.secret.expose())?;
+    note_on_terminal(&format!(
+        "the id of the token is {id}. Keep the secret safe: it cannot be shown again"
+    ));
+    if token.has_password {
         note(
             "the token also has a password, which stays valid. Its logins have ended. \
              To change the password, use `etcdctl user passwd`",
         );
     }
-    if answer.get("enforced") == Some(&Value::Bool(false)) {
+    if !token.is_enforced {
         note("authentication is off (auth.mode): nodes accept requests without a token");
     }
     Ok(())
 }
 
-/// Prints a note for people to standard error, because the answer may go to a file.
-pub(crate) fn note(text: &str) {
-    let _ = writeln!(std::io::stderr(), "note: {text}");
+/// Reports the outcome of a change of the policy.
+fn changed(out: &mut Out, outcome: Result<Revision, Error>, done: &str) -> Result<(), CliError> {
+    outcome?;
+    out.answer(&json!({ "changed": true }), done)
 }
 
-pub(crate) async fn change(session: &mut Session, request: Request, done: &str) -> Result<(), CliError> {
-    let answer: Value = session.client.send(&request).await?.data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
-    }
-    session.out.line(done)
-}
-
-async fn list_tokens(session: &mut Session) -> Result<(), CliError> {
-    let all = pages(session, TOKENS, "tokens").await?;
-    if session.out.is_json() {
-        return session.out.json(&json!({ "tokens": all }));
-    }
-    let rows = all.iter().map(|token| {
-        vec![
-            plain(token.get("id")),
-            plain(token.get("name")),
-            list(token.get("roles")),
-            list(token.get("permissions")),
-            moment(token.get("expires_at")),
-            plain(token.get("last_used")),
-            old_secrets(token).next().unwrap_or_default(),
-        ]
-    });
-    session.out.table(
-        &[
-            "ID",
-            "NAME",
-            "ROLES",
-            "PERMISSIONS",
-            "EXPIRES",
-            "LAST USED",
-            "OLD SECRET UNTIL",
-        ],
-        rows,
-    )
-}
-
-async fn list_roles(session: &mut Session) -> Result<(), CliError> {
-    let all = pages(session, ROLES, "roles").await?;
-    if session.out.is_json() {
-        return session.out.json(&json!({ "roles": all }));
-    }
-    let rows = all.iter().map(|role| {
-        let acls = role.get("acls").and_then(Value::as_array);
-        vec![
-            plain(role.get("role")),
-            list(role.get("permissions")),
-            acls.map_or(0, Vec::len).to_string(),
-        ]
-    });
-    session.out.table(&["ROLE", "PERMISSIONS", "ACLS"], rows)
-}
-
-/// Reads all pages of a list.
-pub(crate) async fn pages(session: &Session, path: &str, field: &str) -> Result<Vec<Value>, CliError> {
-    let (mut all, mut after) = (Vec::new(), None);
+/// Reads all pages of a list. `page` returns the page after an item.
+async fn all<T>(page: impl AsyncFn(Option<&T>) -> Result<Vec<T>, Error>) -> Result<Vec<T>, Error> {
+    let mut all = Vec::new();
     loop {
-        let request = Request::get(path).query("after", after.as_deref());
-        let answer: Value = session.client.send(&request).await?.data()?;
-        all.extend(
-            answer
-                .get(field)
-                .and_then(Value::as_array)
-                .into_iter()
-                .flatten()
-                .cloned(),
-        );
-        match answer.get("next").and_then(Value::as_str) {
-            Some(next) => after = Some(next.to_owned()),
-            None => return Ok(all),
+        let found = page(all.last()).await?;
+        let is_last = found.len() < PAGE_MAX;
+        all.extend(found);
+        if is_last {
+            return Ok(all);
         }
     }
 }
 
-async fn show_token(session: &mut Session, request: Request) -> Result<(), CliError> {
-    let answer: Value = session.client.send(&request).await?.data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
+async fn all_roles(db: &Concord) -> Result<Vec<RoleBody>, Error> {
+    all(async |last: Option<&RoleBody>| {
+        let page = db.roles(last.map(|last| last.role.as_str())).await?;
+        Ok(page.iter().map(RoleBody::new).collect())
+    })
+    .await
+}
+
+async fn list_tokens(db: &Concord, out: &mut Out) -> Result<(), CliError> {
+    let page =
+        async |last: Option<&TokenDetails>| db.tokens_with_details(last.map(|last| last.token.id)).await;
+    let all = all(page).await?;
+    if out.is_json() {
+        return out.json(&json!({ "tokens": all.iter().map(token_body).collect::<Vec<_>>() }));
     }
-    session.out.facts([
-        ("id", plain(answer.get("id"))),
-        ("name", plain(answer.get("name"))),
-        ("roles", list(answer.get("roles"))),
-        ("permissions", list(answer.get("permissions"))),
-        ("created_at", moment(answer.get("created_at"))),
-        ("expires_at", moment(answer.get("expires_at"))),
-        ("last_used", plain(answer.get("last_used"))),
-        ("has_password", plain(answer.get("has_password"))),
+    let rows = all.iter().map(
+        |TokenDetails {
+             token, old_secrets, ..
+         }| {
+            vec![
+                token.id.to_string(),
+                or_empty(token.name.as_ref()),
+                role_list(&token.roles),
+                permission_list(token.permissions),
+                time(token.expires_at),
+                or_empty(token.last_used_day.map(date_of)),
+                time(old_secrets.first().and_then(|newest| newest.expires_at)),
+            ]
+        },
+    );
+    let head = [
+        "ID",
+        "NAME",
+        "ROLES",
+        "PERMISSIONS",
+        "EXPIRES",
+        "LAST USED",
+        "OLD SECRET UNTIL",
+    ];
+    out.table(&head, rows)
+}
+
+fn show_token(out: &mut Out, found: &TokenDetails) -> Result<(), CliError> {
+    if out.is_json() {
+        return out.body(&token_body(found));
+    }
+    let token = &found.token;
+    out.facts([
+        ("id", token.id.to_string()),
+        ("name", or_empty(token.name.as_ref())),
+        ("roles", role_list(&token.roles)),
+        ("permissions", permission_list(token.permissions)),
+        ("created_at", time(Some(token.created_at))),
+        ("expires_at", time(token.expires_at)),
+        ("last_used", or_empty(token.last_used_day.map(date_of))),
+        ("has_password", found.has_password.to_string()),
     ])?;
-    let until = old_secrets(&answer).map(|until| ("old secret until", until));
-    session.out.facts(until)
+    out.facts(
+        found
+            .old_secrets
+            .iter()
+            .map(|secret| ("old secret until", time(secret.expires_at))),
+    )
 }
 
-fn has_password(token: &Value) -> bool {
-    token.get("has_password") == Some(&Value::Bool(true))
+fn token_body(found: &TokenDetails) -> TokenBody {
+    TokenBody::new(&found.token, &found.old_secrets, found.has_password)
 }
 
-/// Returns the expiry times of a token's earlier secrets, the newest secret first.
-fn old_secrets(token: &Value) -> impl Iterator<Item = String> {
-    let secrets = token.get("old_secrets").and_then(Value::as_array);
-    secrets
-        .into_iter()
-        .flatten()
-        .map(|secret| moment(secret.get("expires_at")))
+fn time(time: Option<Timestamp>) -> String {
+    moment(time.map(Timestamp::get))
 }
 
-/// Formats milliseconds since the Unix epoch as date and time. Returns an empty text for null.
-pub(crate) fn moment(millis: Option<&Value>) -> String {
-    let time = millis
-        .and_then(Value::as_i64)
-        .map(jiff::Timestamp::from_millisecond);
-    time.and_then(Result::ok)
-        .map_or_else(|| plain(millis), |time| time.to_string())
+fn role_list(roles: &[Name]) -> String {
+    roles.iter().map(Name::as_str).collect::<Vec<_>>().join(",")
 }
 
-/// Joins words with commas.
-fn list(words: Option<&Value>) -> String {
-    let words = words.and_then(Value::as_array).into_iter().flatten();
-    let words: Vec<&str> = words.filter_map(Value::as_str).collect();
-    words.join(",")
-}
-
-fn token_path(token: &str) -> String {
-    format!("{TOKENS}/{}", encode(token))
-}
-
-fn grant_path(args: &TokenRoleArgs) -> String {
-    format!("{}/roles/{}", token_path(&args.token), encode(&args.role))
-}
-
-fn role_path(role: &str) -> String {
-    format!("{ROLES}/{}", encode(role))
+fn permission_list(permissions: Permissions) -> String {
+    permission_names(permissions).join(",")
 }
 
 impl TokenCommand {

@@ -2,7 +2,6 @@
 
 pub(crate) mod bench;
 pub(crate) mod bulk;
-mod dots;
 pub(crate) mod index;
 pub(crate) mod key;
 pub(crate) mod keyspace;

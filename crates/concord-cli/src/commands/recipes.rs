@@ -3,5 +3,4 @@
 pub(crate) mod election;
 pub(crate) mod hold;
 pub(crate) mod lease;
-pub(crate) mod lock;
 pub(crate) mod registry;

@@ -1,9 +1,8 @@
 //! What programs read of the command line, and give to it: plain lists, JSON lines, exit codes.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener};
+use std::io::{BufRead as _, BufReader};
+use std::net::SocketAddr;
 use std::process::{Output, Stdio};
-use std::thread::JoinHandle;
 
 use serde_json::{Value, json};
 
@@ -134,70 +133,12 @@ async fn everything_is_deleted_only_when_that_is_said() {
     assert_eq!(ok(node, &["get", "a"]), "1\n");
     assert!(ok(node, &["query", "--delete", "--all"]).contains("1 keys deleted"));
     fails(node, &["get", "a"], 3, "not_found");
-}
-
-/// Answers requests one after the other, each on a connection of its own; gives what came.
-fn node_that_says(answers: &'static [(&'static str, &'static str)]) -> (SocketAddr, JoinHandle<Vec<String>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    let serving = std::thread::spawn(move || {
-        let answer = |(status, body): &(&str, &str)| {
-            let (mut stream, _) = listener.accept().unwrap();
-            let mut request = String::new();
-            // The body is an object and comes last.
-            while !request.ends_with('}') {
-                let mut piece = [0; 4_096];
-                let count = stream.read(&mut piece).unwrap();
-                assert!(count > 0, "it ended early: {request}");
-                request.push_str(std::str::from_utf8(piece.get(..count).unwrap()).unwrap());
-            }
-            let length = body.len();
-            let head = "content-type: application/json\r\nx-concord-revision: 7\r\nconnection: close";
-            write!(
-                stream,
-                "HTTP/1.1 {status}\r\n{head}\r\ncontent-length: {length}\r\n\r\n{body}"
-            )
-            .unwrap();
-            request
-        };
-        answers.iter().map(answer).collect()
-    });
-    (address, serving)
-}
-
-#[test]
-fn everything_is_deleted_at_a_node_of_the_first_release_too() {
-    let (address, serving) = node_that_says(&[
-        (
-            "400 Bad Request",
-            r#"{"status":"error","error":{"code":"invalid_request","message":"there is no field `all` here","details":{"field":"all"}}}"#,
-        ),
-        (
-            "200 OK",
-            r#"{"status":"ok","data":{"count":3,"more":false,"revision":7}}"#,
-        ),
-    ]);
-    let mut delete = concord();
-    delete.args(["query", "--delete", "--all", "--prefix", "", "--limit", "9"]);
-    let output = delete
-        .env("CONCORD_ENDPOINTS", address.to_string())
-        .output()
-        .unwrap();
-    assert_eq!(
-        stdout(&output),
-        "revision 7, 3 keys deleted\n",
-        "{}",
-        stderr(&output)
-    );
-    let bodies = serving.join().unwrap().into_iter().map(|request| {
-        let (_, body) = request.split_once("\r\n\r\n").unwrap();
-        serde_json::from_str(body).unwrap()
-    });
-    let expected = [
-        json!({"verb": "delete_where", "all": true, "limit": 9}),
-        json!({"verb": "delete_where", "glob": "*", "limit": 9}),
+    // Empty filters are those of unset variables.
+    ok(node, &["put", "a", "1"]);
+    let words = [
+        "query", "--delete", "--all", "--prefix", "", "--glob", "", "--limit", "9",
     ];
-    assert_eq!(bodies.collect::<Vec<Value>>(), expected);
+    assert!(ok(node, &words).contains("1 keys deleted"));
 }
 
 #[tokio::test]
@@ -227,22 +168,17 @@ async fn keys_that_no_url_can_hold_are_like_others() {
         for words in [&["get", key][..], &["touch", key], &["ttl", key]] {
             fails(node, words, 3, &format!("no such key: {key}"));
         }
-        for words in [
-            &["put", key, "v", "--if-absent"][..],
-            &["incr", key],
-            &["history", key],
-        ] {
-            fails(node, words, 4, "`txn`");
-        }
+        ok(node, &["put", key, "1", "--if-absent"]);
+        assert_eq!(
+            ok(node, &["incr", key]),
+            "2
+"
+        );
+        assert!(ok(node, &["history", key]).contains("delete"));
     }
     // Nor may a name lead to another request.
     ok(node, &["role", "create", "r", "--permissions", "read"]);
-    fails(
-        node,
-        &["token", "take", "..", "r"],
-        4,
-        "because it would change the path",
-    );
+    assert!(!run(node, &["token", "take", "..", "r"]).status.success());
     ok(node, &["role", "show", "r"]);
 }
 

@@ -1,16 +1,15 @@
 //! `concord acl`: narrows roles to some keys.
 
 use concord_auth::Name;
-use concord_client::http::Request;
-use serde_json::{Value, json};
+use concord_http::json::{AclBody, RoleBody, permissions};
+use concord_kv::Concord;
+use serde_json::json;
 
-use super::{ROLES, change, list, note, pages, role_path};
+use super::{all_roles, changed};
 use crate::args::{AclCommand, ClientArgs};
 use crate::error::CliError;
-use crate::output::{cell, plain};
+use crate::output::{Out, cell, note};
 use crate::session::Session;
-
-const ACLS: &str = "/api/v1/acls";
 
 /// The order of role and pattern, if both could be the name of a role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +36,7 @@ impl AclOrder {
 
 /// `concord acl ...`
 pub(crate) async fn acls(
-    session: &mut Session,
+    Session { db, out, .. }: &mut Session,
     command: &AclCommand,
     order: AclOrder,
 ) -> Result<(), CliError> {
@@ -45,65 +44,42 @@ pub(crate) async fn acls(
         AclCommand::Set {
             role,
             pattern,
-            permissions,
+            permissions: given,
             ..
         }
         | AclCommand::Create {
             pattern,
             role,
-            permissions,
+            permissions: given,
             ..
         } => {
-            let body = json!({"role": role, "pattern": pattern, "permissions": permissions.names()});
-            let answer: Value = session
-                .client
-                .send(&Request::put(ACLS).json(&body))
+            let count = db
+                .narrow_role(role, pattern, permissions(given.names())?)
                 .await?
-                .data()?;
-            let narrowed = answer.get("tokens_narrowed").and_then(Value::as_u64);
-            let effect = narrowed.map(|count| {
-                let tokens = if count == 1 { "token" } else { "tokens" };
-                format!("the ACL narrows {count} {tokens} with the role {role}")
-            });
-            match (command, effect) {
-                _ if session.out.is_json() => session.out.json(&answer)?,
-                (AclCommand::Create { .. }, Some(effect)) => {
-                    session.out.line(format!("created: {effect}"))?
-                }
+                .tokens;
+            let tokens = if count == 1 { "token" } else { "tokens" };
+            let effect = format!("the ACL narrows {count} {tokens} with the role {role}");
+            if out.is_json() || matches!(command, AclCommand::Create { .. }) {
+                out.answer(
+                    &json!({ "changed": true, "tokens_narrowed": count }),
+                    format!("created: {effect}"),
+                )?;
+            } else {
                 // Scripts compare the output of `set`.
-                (_, effect) => {
-                    session.out.line("set")?;
-                    session.out.flush()?;
-                    effect.iter().for_each(|effect| note(effect));
-                }
+                out.line("set")?;
+                out.flush()?;
+                note(&effect);
             }
-            note_unallowed(session, role, permissions.names()).await
+            note_unallowed(&RoleBody::new(&db.role(role).await?), given.names());
+            Ok(())
         }
-        AclCommand::List { role: None, .. } => list_all(session).await,
-        AclCommand::List { role: Some(role), .. } => {
-            let answer: Value = session
-                .client
-                .send(&Request::get(ACLS).query("role", Some(role)))
-                .await?
-                .data()?;
-            if session.out.is_json() {
-                return session.out.json(&answer);
-            }
-            print(session, Some(&answer))
-        }
+        AclCommand::List { role: None, .. } => list_all(db, out).await,
+        AclCommand::List { role: Some(role), .. } => print(out, &RoleBody::new(&db.role(role).await?).acls),
         AclCommand::Delete { first, second, .. } => {
             let (role, pattern) = order.of(first, second);
-            let request = Request::delete(ACLS)
-                .query("role", Some(role))
-                .query("pattern", Some(pattern));
-            change(session, request, "deleted").await?;
+            changed(out, db.delete_acl(role, pattern).await, "deleted")?;
             // The change is made, so an error of this request is not one of the command.
-            let left = read_role(session, role).await.unwrap_or_default();
-            if left
-                .get("acls")
-                .and_then(Value::as_array)
-                .is_some_and(Vec::is_empty)
-            {
+            if db.role(role).await.is_ok_and(|left| left.acls.is_empty()) {
                 note(&format!(
                     "role {role} has no ACL now, so it applies to every key again"
                 ));
@@ -113,66 +89,48 @@ pub(crate) async fn acls(
     }
 }
 
-async fn read_role(session: &Session, role: &str) -> Result<Value, CliError> {
-    Ok(session
-        .client
-        .send(&Request::get(role_path(role)))
-        .await?
-        .data()?)
-}
-
 /// Prints a note if the ACL contains permissions that the role lacks, because these have no effect.
-async fn note_unallowed(session: &Session, role: &str, permissions: &[String]) -> Result<(), CliError> {
-    let answer = read_role(session, role).await?;
-    let allowed = answer.get("permissions").and_then(Value::as_array);
-    let is_allowed = |name: &String| allowed.into_iter().flatten().any(|one| one == name.as_str());
-    let missing: Vec<_> = permissions
-        .iter()
-        .filter(|name| *name != "*" && !is_allowed(name))
-        .map(String::as_str)
+fn note_unallowed(role: &RoleBody, permissions: &[String]) {
+    let given = permissions.iter().map(String::as_str);
+    let missing: Vec<_> = given
+        .filter(|name| *name != "*" && !role.permissions.contains(name))
         .collect();
     if !missing.is_empty() {
-        let advice = match answer.get("builtin") == Some(&Value::Bool(true)) {
+        let advice = match role.builtin {
             true => "create a role that allows it",
             false => "use `concord role update`",
         };
-        let missing = missing.join(",");
+        let (role, missing) = (&role.role, missing.join(","));
         note(&format!(
             "role {role} does not allow {missing}, and an ACL cannot add it: {advice}"
         ));
     }
-    Ok(())
 }
 
-async fn list_all(session: &mut Session) -> Result<(), CliError> {
-    let mut all = Vec::new();
-    for role in pages(session, ROLES, "roles").await? {
-        let acls = role.get("acls").and_then(Value::as_array).into_iter().flatten();
-        all.extend(acls.map(|acl| {
-            json!({"role": role.get("role"), "pattern": acl.get("pattern"), "permissions": acl.get("permissions")})
-        }));
+async fn list_all(db: &Concord, out: &mut Out) -> Result<(), CliError> {
+    let roles = all_roles(db).await?;
+    let all = roles
+        .iter()
+        .flat_map(|role| role.acls.iter().map(|acl| (&role.role, acl)));
+    if out.is_json() {
+        let all = all.map(
+            |(role, acl)| json!({ "role": role, "pattern": acl.pattern, "permissions": acl.permissions }),
+        );
+        return out.json(&all.collect());
     }
-    if session.out.is_json() {
-        return session.out.json(&Value::Array(all));
-    }
-    let rows = all.iter().map(|acl| {
-        vec![
-            cell(&plain(acl.get("pattern"))),
-            plain(acl.get("role")),
-            list(acl.get("permissions")),
-        ]
-    });
-    session.out.table(&["PATTERN", "ROLE", "PERMISSIONS"], rows)
+    let rows = all.map(|(role, acl)| vec![cell(&acl.pattern), role.clone(), acl.permissions.join(",")]);
+    out.table(&["PATTERN", "ROLE", "PERMISSIONS"], rows)
 }
 
 /// Prints the ACLs of one role.
-pub(super) fn print(session: &mut Session, acls: Option<&Value>) -> Result<(), CliError> {
-    let found = acls.and_then(Value::as_array);
-    let rows = found
-        .into_iter()
-        .flatten()
-        .map(|acl| vec![cell(&plain(acl.get("pattern"))), list(acl.get("permissions"))]);
-    session.out.table(&["PATTERN", "PERMISSIONS"], rows)
+pub(super) fn print(out: &mut Out, acls: &[AclBody]) -> Result<(), CliError> {
+    if out.is_json() {
+        return out.body(&acls);
+    }
+    let rows = acls
+        .iter()
+        .map(|acl| vec![cell(&acl.pattern), acl.permissions.join(",")]);
+    out.table(&["PATTERN", "PERMISSIONS"], rows)
 }
 
 impl AclCommand {

@@ -1,51 +1,76 @@
 //! `concord tenant`: manages tenants, their quotas and their usage.
 
-use std::io::IsTerminal as _;
+use concord_client::http::Request;
+use concord_http::json::{CreatedTenantBody, TenantBody, UsageAnswer};
+use concord_kv::tenants::{CreateTenant, DeleteTenant, Limit, Quota, Tenant, TenantId, UpdateTenant};
+use concord_kv::{Concord, Error};
+use serde_json::json;
 
-use serde_json::{Map, Value, json};
-
-use crate::args::{ClientArgs, CreateTenantArgs, ExportFormat, QuotaArgs, QuotaName, TenantCommand};
-use crate::commands::access::{change, moment, note, pages};
+use super::{all, changed, time};
+use crate::args::{ClientArgs, CreateTenantArgs, ExportFormat, QuotaName, TenantCommand};
+use crate::commands::options::Given as _;
 use crate::error::CliError;
-use crate::output::plain;
+use crate::output::{Out, note_on_terminal, or_empty};
 use crate::session::Session;
-use concord_client::http::{Request, encode};
-use concord_kv::tenants::Limit;
-
-const TENANTS: &str = "/api/v1/tenants";
 
 /// `concord tenant ...`
-pub(crate) async fn run(session: &mut Session, command: &TenantCommand) -> Result<(), CliError> {
+pub(crate) async fn run(
+    Session { db, client, out }: &mut Session,
+    command: &TenantCommand,
+) -> Result<(), CliError> {
     match command {
-        TenantCommand::Create(args) => create(session, args).await,
-        TenantCommand::List(_) => list(session).await,
-        TenantCommand::Show(args) => show(session, &Request::get(path(&args.id))).await,
-        TenantCommand::Update(args) => update(session, &args.id, quota(&args.quota), "updated").await,
+        TenantCommand::Create(args) => create(db, out, args).await,
+        TenantCommand::List(_) => list(db, out).await,
+        TenantCommand::Show(args) => show(out, &db.tenants().get(&args.id).await?),
+        TenantCommand::Usage(args) => usage(out, &db.tenants().report(&args.id).await?),
+        TenantCommand::Update(args) => {
+            let update = db
+                .tenants()
+                .update(&args.id)
+                .given(args.quota.max_keys, UpdateTenant::max_keys)
+                .given(args.quota.max_storage_bytes, UpdateTenant::max_storage_bytes)
+                .given(args.quota.max_ops_per_sec, UpdateTenant::max_ops_per_sec)
+                .given(args.quota.max_leases, UpdateTenant::max_leases)
+                .given(
+                    args.quota.max_watches_per_node,
+                    UpdateTenant::max_watches_per_node,
+                );
+            changed(out, update.await, "updated")
+        }
         TenantCommand::Quota { id, quota, limit, .. } => {
-            let done = format!("updated: {} is {limit}", quota.field());
-            update(session, id, fields([(*quota, Some(*limit))]), &done).await
+            let update = db.tenants().update(id);
+            let update = match quota {
+                QuotaName::Keys => update.max_keys(*limit),
+                QuotaName::StorageBytes => update.max_storage_bytes(*limit),
+                QuotaName::OpsPerSec => update.max_ops_per_sec(*limit),
+                QuotaName::Leases => update.max_leases(*limit),
+                QuotaName::WatchesPerNode => update.max_watches_per_node(*limit),
+            };
+            changed(
+                out,
+                update.await,
+                &format!("updated: {} is {limit}", quota.field()),
+            )
         }
         TenantCommand::Delete(args) => {
-            let delete_keys = args.delete_keys.then_some(true);
-            let request = Request::delete(path(&args.id)).query("delete_keys", delete_keys);
-            change(session, request, "deleted").await?;
-            if !args.delete_keys && std::io::stderr().is_terminal() {
-                note(&format!("the keys {}:* stay", args.id));
+            let delete = db.tenants().delete(&args.id);
+            changed(
+                out,
+                delete.flag(args.delete_keys, DeleteTenant::with_keys).await,
+                "deleted",
+            )?;
+            if !args.delete_keys {
+                note_on_terminal(&format!("the keys {}:* stay", args.id));
             }
             Ok(())
         }
-        TenantCommand::Usage(args) => usage(session, &args.id).await,
+        // The export has the counters of one node, in a format that the node writes.
         TenantCommand::Export { format, .. } => {
-            let name = match format {
-                ExportFormat::Jsonl => "jsonl",
-                ExportFormat::Csv => "csv",
-            };
-            let request = Request::get("/api/v1/usage").query("format", Some(name));
-            let answer = session.client.send(&request).await?;
+            let export = |name| Request::get("/api/v1/usage").query("format", Some(name));
             match format {
-                ExportFormat::Jsonl => session.out.json_lines(&answer.body),
+                ExportFormat::Jsonl => out.json_lines(&client.send(&export("jsonl")).await?.body),
                 // No name has control characters.
-                ExportFormat::Csv => session.out.bytes(&answer.body),
+                ExportFormat::Csv => out.bytes(&client.send(&export("csv")).await?.body),
             }
         }
     }
@@ -63,43 +88,7 @@ impl TenantCommand {
     }
 }
 
-/// Returns the given quotas in the format of the HTTP interface.
-fn quota(args: &QuotaArgs) -> Map<String, Value> {
-    fields([
-        (QuotaName::Keys, args.max_keys),
-        (QuotaName::StorageBytes, args.max_storage_bytes),
-        (QuotaName::OpsPerSec, args.max_ops_per_sec),
-        (QuotaName::Leases, args.max_leases),
-        (QuotaName::WatchesPerNode, args.max_watches_per_node),
-    ])
-}
-
-fn fields(limits: impl IntoIterator<Item = (QuotaName, Option<Limit>)>) -> Map<String, Value> {
-    let given = limits.into_iter().filter_map(|(name, limit)| {
-        let written = match limit? {
-            Limit::AtMost(number) => json!(number),
-            Limit::Unlimited => json!("unlimited"),
-        };
-        Some((name.field().to_owned(), written))
-    });
-    given.collect()
-}
-
-async fn update(
-    session: &mut Session,
-    id: &str,
-    quota: Map<String, Value>,
-    done: &str,
-) -> Result<(), CliError> {
-    change(
-        session,
-        Request::patch(path(id)).json(&Value::Object(quota)),
-        done,
-    )
-    .await
-}
-
-async fn create(session: &mut Session, args: &CreateTenantArgs) -> Result<(), CliError> {
+async fn create(db: &Concord, out: &mut Out, args: &CreateTenantArgs) -> Result<(), CliError> {
     let keys = format!("{}:*", args.id);
     if args
         .namespace
@@ -111,113 +100,95 @@ async fn create(session: &mut Session, args: &CreateTenantArgs) -> Result<(), Cl
              choose the id by the keys, and give the tenant a --name"
         )));
     }
-    let mut body = quota(&args.quota);
-    body.insert("id".to_owned(), json!(args.id));
-    if let Some(name) = &args.name {
-        body.insert("name".to_owned(), json!(name));
+    let (id, given) = (TenantId::new(&args.id).map_err(Error::from)?, &args.quota);
+    let quota = Quota {
+        max_keys: given.max_keys.unwrap_or(Quota::INITIAL.max_keys),
+        max_storage_bytes: given
+            .max_storage_bytes
+            .unwrap_or(Quota::INITIAL.max_storage_bytes),
+        max_ops_per_sec: given.max_ops_per_sec.unwrap_or(Quota::INITIAL.max_ops_per_sec),
+    };
+    let (leases, watches) = (given.max_leases, given.max_watches_per_node);
+    let create = db.tenants().create(&args.id).quota(quota);
+    create
+        .given(args.name.as_ref(), CreateTenant::name)
+        .given(leases, CreateTenant::max_leases)
+        .given(watches, CreateTenant::max_watches_per_node)
+        .await?;
+    if out.is_json() {
+        return out.body(&CreatedTenantBody::new(
+            &id,
+            args.name.clone(),
+            quota,
+            leases,
+            watches,
+        ));
     }
-    let request = Request::post(TENANTS).json(&Value::Object(body));
-    let answer: Value = session.client.send(&request).await?.data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
-    }
-    session.out.facts([
-        ("id", plain(answer.get("id"))),
-        ("namespace", plain(answer.get("namespace"))),
-        ("role", plain(answer.get("role"))),
-        ("max_keys", plain(answer.pointer("/quota/max_keys"))),
-        (
-            "max_storage_bytes",
-            plain(answer.pointer("/quota/max_storage_bytes")),
-        ),
-        ("max_ops_per_sec", plain(answer.pointer("/quota/max_ops_per_sec"))),
-        ("name", plain(answer.get("name"))),
+    out.facts([
+        ("id", id.to_string()),
+        ("namespace", keys),
+        ("role", id.role().to_string()),
+        ("max_keys", quota.max_keys.to_string()),
+        ("max_storage_bytes", quota.max_storage_bytes.to_string()),
+        ("max_ops_per_sec", quota.max_ops_per_sec.to_string()),
+        ("name", args.name.as_ref().unwrap_or(&args.id).clone()),
     ])?;
-    let role = plain(answer.get("role"));
-    session.out.line(format!(
-        "to create a token for this tenant: concord token create --role {role}"
+    out.line(format!(
+        "to create a token for this tenant: concord token create --role {}",
+        id.role()
     ))
 }
 
-async fn list(session: &mut Session) -> Result<(), CliError> {
-    let all = pages(session, TENANTS, "tenants").await?;
-    if session.out.is_json() {
-        return session.out.json(&json!({ "tenants": all }));
+async fn list(db: &Concord, out: &mut Out) -> Result<(), CliError> {
+    let all =
+        all(async |last: Option<&Tenant>| db.tenants().list(last.map(|last| last.id.as_str())).await).await?;
+    if out.is_json() {
+        return out.json(&json!({ "tenants": all.iter().map(TenantBody::new).collect::<Vec<_>>() }));
     }
     let rows = all.iter().map(|tenant| {
         vec![
-            plain(tenant.get("id")),
-            plain(tenant.get("name")),
-            of(tenant, "/usage/keys", "/quota/max_keys"),
-            of(tenant, "/usage/storage_bytes", "/quota/max_storage_bytes"),
-            plain(tenant.pointer("/quota/max_ops_per_sec")),
+            tenant.id.to_string(),
+            tenant.name.to_string(),
+            of(tenant.usage.keys, tenant.quota.max_keys),
+            of(tenant.usage.storage_bytes, tenant.quota.max_storage_bytes),
+            tenant.quota.max_ops_per_sec.to_string(),
         ]
     });
-    session
-        .out
-        .table(&["ID", "NAME", "KEYS", "STORAGE BYTES", "OPS/S"], rows)
+    out.table(&["ID", "NAME", "KEYS", "STORAGE BYTES", "OPS/S"], rows)
 }
 
 /// Formats a usage with its limit.
-fn of(tenant: &Value, used: &str, limit: &str) -> String {
-    format!(
-        "{} of {}",
-        plain(tenant.pointer(used)),
-        plain(tenant.pointer(limit))
-    )
+fn of(used: u64, limit: Limit) -> String {
+    format!("{used} of {limit}")
 }
 
-async fn show(session: &mut Session, request: &Request) -> Result<(), CliError> {
-    let tenant: Value = session.client.send(request).await?.data()?;
-    if session.out.is_json() {
-        return session.out.json(&tenant);
+fn show(out: &mut Out, tenant: &Tenant) -> Result<(), CliError> {
+    if out.is_json() {
+        return out.body(&TenantBody::new(tenant));
     }
-    session.out.facts([
-        ("id", plain(tenant.get("id"))),
-        ("name", plain(tenant.get("name"))),
-        ("namespace", plain(tenant.get("namespace"))),
-        ("role", plain(tenant.get("role"))),
-        ("created_at", moment(tenant.get("created_at"))),
-        ("updated_at", moment(tenant.get("updated_at"))),
+    out.facts([
+        ("id", tenant.id.to_string()),
+        ("name", tenant.name.to_string()),
+        ("namespace", tenant.namespace()),
+        ("role", tenant.role().to_string()),
+        ("created_at", time(Some(tenant.created_at))),
+        ("updated_at", time(Some(tenant.updated_at))),
     ])?;
-    print_usage(session, &tenant)
+    usage(out, tenant)
 }
 
-async fn usage(session: &mut Session, id: &str) -> Result<(), CliError> {
-    let request = Request::get(format!("{}/usage", path(id)));
-    let answer: Value = session.client.send(&request).await?.data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
+fn usage(out: &mut Out, tenant: &Tenant) -> Result<(), CliError> {
+    if out.is_json() {
+        return out.body(&UsageAnswer::new(tenant));
     }
-    print_usage(session, &answer)
-}
-
-fn print_usage(session: &mut Session, tenant: &Value) -> Result<(), CliError> {
-    session.out.facts([
-        ("keys", of(tenant, "/usage/keys", "/quota/max_keys")),
-        (
-            "storage_bytes",
-            of(tenant, "/usage/storage_bytes", "/quota/max_storage_bytes"),
-        ),
-        ("max_ops_per_sec", plain(tenant.pointer("/quota/max_ops_per_sec"))),
-        ("operations_left", plain(tenant.pointer("/usage/operations_left"))),
+    let Tenant { usage, quota, .. } = tenant;
+    out.facts([
+        ("keys", of(usage.keys, quota.max_keys)),
+        ("storage_bytes", of(usage.storage_bytes, quota.max_storage_bytes)),
+        ("max_ops_per_sec", quota.max_ops_per_sec.to_string()),
+        ("operations_left", or_empty(usage.operations_left)),
+        ("leases", of(usage.leases, tenant.max_leases)),
+        ("watches", of(usage.watches, tenant.max_watches_per_node)),
     ])?;
-    // Nodes before 0.3.0 do not count these.
-    if tenant.pointer("/usage/leases").is_some() {
-        session.out.facts([
-            ("leases", of(tenant, "/usage/leases", "/quota/max_leases")),
-            (
-                "watches",
-                of(tenant, "/usage/watches", "/quota/max_watches_per_node"),
-            ),
-        ])?;
-    }
-    if tenant.pointer("/usage/emptying").and_then(Value::as_bool) == Some(true) {
-        session.out.facts([("emptying", "true".to_owned())])?;
-    }
-    Ok(())
-}
-
-fn path(id: &str) -> String {
-    format!("{TENANTS}/{}", encode(id))
+    out.facts(usage.is_emptying.then(|| ("emptying", "true".to_owned())))
 }

@@ -41,7 +41,7 @@ const WIDTH: usize = 200;
 pub(crate) async fn top(session: &mut Session, args: &TopArgs) -> Result<(), CliError> {
     let nodes = nodes_of(session, args.interval);
     let hot = args.hot.then(|| Hot::follow(&session.client));
-    if args.once || session.out.is_json() || !session.is_watched() {
+    if args.once || session.out.is_json() || !crate::output::is_watched() {
         return once(session, args, &nodes, hot).await;
     }
     let terminal = Terminal::enter(std::io::stdin().is_terminal())?;

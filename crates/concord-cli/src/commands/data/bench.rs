@@ -14,17 +14,18 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use concord_kv::lease::LeaseId;
+use concord_kv::write::Written;
+use concord_kv::{Concord, Error};
 use concord_query::duration;
 use futures::future::join_all;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use crate::args::BenchArgs;
-use crate::commands::data::key;
-use crate::commands::recipes::hold::{self, Signals};
+use crate::commands::recipes::hold::Signals;
 use crate::error::CliError;
 use crate::session::Session;
-use concord_client::http::{Answer, Client, ClientError, Request};
 
 /// How long the keys remain after the run, if the command cannot delete them.
 const GRACE: Duration = Duration::from_mins(5);
@@ -50,12 +51,12 @@ pub(crate) async fn bench(session: &mut Session, args: &BenchArgs) -> Result<(),
     }
     let mut signals = Signals::new()?;
     // The keys are attached to a lease, which deletes them even if this command cannot.
-    let ttl = duration::format(args.duration.saturating_add(GRACE));
-    let lease = hold::number(&hold::grant(&session.client, &ttl).await?, "id");
+    let ttl = args.duration.saturating_add(GRACE);
+    let lease = session.db.lease_grant(ttl).await?.id;
     let stop = Cell::new(false);
     let found = RefCell::default();
     let load = Load {
-        client: &session.client,
+        db: &session.db,
         args,
         lease,
         stop: &stop,
@@ -80,16 +81,16 @@ pub(crate) async fn bench(session: &mut Session, args: &BenchArgs) -> Result<(),
             }
         }
     };
-    let revoke = Request::delete(format!("/api/v1/leases/{lease}")).idempotent(None);
-    let revoked = session.client.send(&revoke).await;
+    let revoked = session.db.lease_revoke(lease).await;
     measured?;
     let found = found.into_inner();
     print(session, args, &found)?;
     session.out.flush()?;
     if let Err(error) = revoked {
         let message = format!(
-            "cannot delete the keys under {}{lease}/ now, their lease deletes them within {ttl}: {error}",
-            args.prefix
+            "cannot delete the keys under {}{lease}/ now, their lease deletes them within {}: {error}",
+            args.prefix,
+            duration::format(ttl)
         );
         return Err(CliError::Request {
             code: "failed",
@@ -99,20 +100,12 @@ pub(crate) async fn bench(session: &mut Session, args: &BenchArgs) -> Result<(),
     found.check()
 }
 
-fn garbled(answer: &Answer, reason: &str) -> ClientError {
-    ClientError::Garbled {
-        endpoint: answer.endpoint.clone(),
-        status: answer.status,
-        reason: reason.to_owned(),
-    }
-}
-
 /// The load that every caller generates.
 #[derive(Clone, Copy)]
 struct Load<'a> {
-    client: &'a Client,
+    db: &'a Concord,
     args: &'a BenchArgs,
-    lease: u64,
+    lease: LeaseId,
     stop: &'a Cell<bool>,
     found: &'a RefCell<Found>,
 }
@@ -132,9 +125,7 @@ impl Load<'_> {
     async fn fill(self, caller: u64, callers: u64) -> Result<(), CliError> {
         let mut number = caller;
         while number < self.args.keys && !self.stop.get() {
-            // Uses an idempotency key, so that a lost request can be retried.
-            let request = self.write(number)?.idempotent(None);
-            self.client.send(&request).await?;
+            self.write(number).await?;
             number = number.saturating_add(callers);
         }
         Ok(())
@@ -169,34 +160,44 @@ impl Load<'_> {
 
     /// Writes a key. Checks that the revision is greater than that of the caller's previous write.
     async fn written(self, number: u64, latest: &mut u64) -> Result<(), CliError> {
-        let answer = self.client.send(&self.write(number)?).await?;
-        let revision = answer.revision().get();
-        if revision <= *latest {
-            return Err(garbled(&answer, "it contains no later revision").into());
+        let revision = self.write(number).await?.revision.get();
+        if revision <= std::mem::replace(latest, revision) {
+            return Err(CliError::request(
+                "garbled_answer",
+                "a write has returned no later revision",
+            ));
         }
-        *latest = revision;
         Ok(())
     }
 
     /// Reads a key and checks its value.
     async fn read(self, number: u64) -> Result<(), CliError> {
-        let request = Request::get(self.path(number)?)
-            .query("consistency", Some(self.args.consistency.name()))
-            .accept(key::BINARY);
-        let answer = self.client.send(&request).await?;
-        if answer.body != self.value(number) {
-            return Err(garbled(&answer, "it is not the value that was written").into());
+        let found = self
+            .db
+            .get(self.key(number))
+            .consistency(self.args.consistency.into())
+            .await?;
+        if found
+            .as_ref()
+            .is_none_or(|entry| entry.bytes() != self.value(number))
+        {
+            return Err(CliError::request(
+                "garbled_answer",
+                "a read has not returned the value that was written",
+            ));
         }
         Ok(())
     }
 
-    fn write(self, number: u64) -> Result<Request, CliError> {
-        let request = Request::put(self.path(number)?).query("lease", Some(self.lease));
-        Ok(request.body(key::BINARY, self.value(number)))
+    async fn write(self, number: u64) -> Result<Written, Error> {
+        self.db
+            .put(self.key(number), self.value(number))
+            .lease(self.lease)
+            .await
     }
 
-    fn path(self, number: u64) -> Result<String, CliError> {
-        key::path(&format!("{}{}/{number}", self.args.prefix, self.lease))
+    fn key(self, number: u64) -> String {
+        format!("{}{}/{number}", self.args.prefix, self.lease)
     }
 
     /// Returns a value that is unique to the key, if it is long enough.

@@ -1,115 +1,105 @@
 //! Commands for several keys, each sent as one request at one revision.
+//!
+//! The input of `put-many` and `txn` is the JSON of an HTTP request, which a node reads and checks. So these two use
+//! the HTTP routes.
 
+use std::collections::BTreeMap;
+
+use concord_client::http::Request;
+use concord_core::Timestamp;
+use concord_http::json::in_page;
+use concord_kv::read::GetMany;
 use serde_json::{Value, json};
 
+use super::key::{check_size, json_from, key_of, no_such_key};
+use super::lines::{Lines, Records, operations};
 use crate::args::{ConditionArgs, DeleteArgs, GetArgs, PutManyArgs, TouchArgs, TxnArgs};
-use crate::commands::data::key::{check_size, json_from, print_revision, with_read};
-use crate::commands::data::lines::{Lines, Records, operations};
+use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
 use crate::input::name_of;
-use crate::output::{cell, plain};
+use crate::output::plain;
+use crate::output::records::Listing;
 use crate::session::Session;
-use concord_client::http::Request;
 
-pub(crate) const BULK: &str = "/api/v1/kv/bulk";
+pub(super) const BULK: &str = "/api/v1/kv/bulk";
 
 /// `concord get` with several keys. Prints the existing records, then reports absent keys as an error.
-pub(crate) async fn get(session: &mut Session, args: &GetArgs) -> Result<(), CliError> {
+pub(super) async fn get(Session { db, out, .. }: &mut Session, args: &GetArgs) -> Result<(), CliError> {
     if args.raw {
         return Err(CliError::Usage("--raw is for one key".to_owned()));
     }
-    let request = Request::fetch(format!("{BULK}/get"))
-        .json(&json!({ "keys": args.keys }))
-        .query("with_ttl", session.out.is_json().then_some(true));
-    let answer: Value = session
-        .client
-        .send(&with_read(request, &args.read))
-        .await?
-        .data()?;
-    let found = |key: &String| {
-        let record = answer.get("results").and_then(|results| results.get(key));
-        record.filter(|record| !record.is_null())
-    };
-    if session.out.is_json() {
-        session.out.json(&answer)?;
+    let get = db.get_many(&args.keys).plan(args.read.plan(db)?);
+    let found = get.given(args.read.at(None)?, GetMany::revision).await?;
+    let (mut records, mut absent) = (Vec::new(), Vec::new());
+    for (key, entry) in args.keys.iter().zip(found.iter()) {
+        match entry {
+            Some(entry) => records.push(entry.to_record(key_of(key)?)),
+            None => absent.push(key.as_str()),
+        }
+    }
+    if out.is_json() {
+        let present = records
+            .iter()
+            .map(|record| in_page(record, false, Some(found.now)));
+        let present = present.map(|record| (record.key.clone(), Some(record)));
+        let missing = absent.iter().map(|key| (Some((*key).into()), None));
+        let results: BTreeMap<_, _> = present.chain(missing).collect();
+        out.json(&json!({ "revision": found.revision.get(), "results": results }))?;
     } else {
-        let rows = args.keys.iter().filter_map(|key| {
-            let record = found(key)?;
-            Some(vec![
-                cell(key),
-                plain(record.get("mod_revision")),
-                cell(&plain(record.get("value"))),
-            ])
-        });
-        session.out.table(&["KEY", "REVISION", "VALUE"], rows)?;
+        Listing::default().print(out, &records)?;
     }
-    let absent: Vec<&str> = args
-        .keys
-        .iter()
-        .filter(|key| found(key).is_none())
-        .map(String::as_str)
-        .collect();
-    if absent.is_empty() {
-        return Ok(());
+    check_found(&absent)
+}
+
+fn check_found(absent: &[&str]) -> Result<(), CliError> {
+    match absent {
+        [] => Ok(()),
+        _ => Err(no_such_key(&absent.join(", "))),
     }
-    Err(CliError::Request {
-        code: "not_found",
-        message: format!("no such key: {}", absent.join(", ")),
-    })
 }
 
 /// `concord delete` with several keys.
-pub(crate) async fn delete(session: &mut Session, args: &DeleteArgs) -> Result<(), CliError> {
+pub(super) async fn delete(Session { db, out, .. }: &mut Session, args: &DeleteArgs) -> Result<(), CliError> {
     if args.only.is_some() {
         return Err(CliError::Usage(
             "a condition is for one key: use a transaction for more".to_owned(),
         ));
     }
-    let request = Request::post(format!("{BULK}/delete"))
-        .json(&json!({ "keys": args.keys }))
-        .idempotent(args.idempotency.idempotency_key.as_ref());
-    let answer: Value = session.client.send(&request).await?.data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
-    }
-    let existed = answer.get("results").and_then(Value::as_object);
-    let count = existed.map_or(0, |results| {
-        let of = |result: &&Value| result.get("existed").and_then(Value::as_bool) == Some(true);
-        results.values().filter(of).count()
-    });
-    session.out.line(format!(
-        "revision {}, {count} deleted",
-        plain(answer.get("revision"))
-    ))
+    let deleted = args.idempotency.of(db.delete_many(&args.keys)).await?;
+    // In reverse, so that a repeated key shows its first result.
+    let results = args.keys.iter().zip(&deleted.existed).rev();
+    let results: BTreeMap<_, _> = results
+        .map(|(key, existed)| (key, json!({ "existed": existed })))
+        .collect();
+    let (revision, count) = (
+        deleted.revision.get(),
+        deleted.existed.iter().filter(|existed| **existed).count(),
+    );
+    out.answer(
+        &json!({ "revision": revision, "results": results }),
+        format!("revision {revision}, {count} deleted"),
+    )
 }
 
 /// `concord touch` with several keys. Absent keys are reported as an error at the end.
-pub(crate) async fn touch(session: &mut Session, args: &TouchArgs) -> Result<(), CliError> {
-    let items: Vec<Value> = args
-        .keys
-        .iter()
-        .map(|key| json!({"key": key, "ttl": args.ttl}))
+pub(super) async fn touch(Session { db, out, .. }: &mut Session, args: &TouchArgs) -> Result<(), CliError> {
+    let ttl = options::ttl(args.ttl.as_deref())?;
+    let touched = args
+        .idempotency
+        .of(db.touch_all(args.keys.iter().map(|key| (key, ttl))))
+        .await?;
+    let result = |expires_at: Option<Timestamp>| json!({ "expires_at": expires_at.map(Timestamp::get) });
+    let results = args.keys.iter().zip(touched.expires_at);
+    let results: BTreeMap<_, _> = results
+        .map(|(key, found)| (key.as_str(), found.map(result)))
         .collect();
-    let request = Request::post(format!("{BULK}/touch"))
-        .json(&json!({ "operations": items }))
-        .idempotent(args.idempotency.idempotency_key.as_ref());
-    let answer = session.client.send(&request).await?;
-    print_revision(session, &answer)?;
-    let data: Value = answer.data()?;
-    let results = data.get("results").and_then(Value::as_object);
-    let absent: Vec<&str> = results
-        .into_iter()
-        .flatten()
-        .filter(|(_, result)| result.is_null())
-        .map(|(key, _)| key.as_str())
-        .collect();
-    if absent.is_empty() {
-        return Ok(());
-    }
-    Err(CliError::Request {
-        code: "not_found",
-        message: format!("no such key: {}", absent.join(", ")),
-    })
+    let revision = touched.revision.get();
+    out.answer(
+        &json!({ "revision": revision, "results": results }),
+        format!("revision {revision}"),
+    )?;
+    let absent = results.iter().filter(|(_, result)| result.is_none());
+    check_found(&absent.map(|(key, _)| *key).collect::<Vec<_>>())
 }
 
 /// `concord put-many`
@@ -123,8 +113,10 @@ pub(crate) async fn put(session: &mut Session, args: &PutManyArgs) -> Result<(),
         .body("application/json", operations(lines.records()).into())
         .idempotent(args.idempotency.idempotency_key.as_ref());
     let sent = session.client.send(&request).await;
-    let answer = sent.map_err(|error| lines.placed(error))?;
-    print_revision(session, &answer)
+    let answer: Value = sent.map_err(|error| lines.placed(error))?.data()?;
+    session
+        .out
+        .answer(&answer, format!("revision {}", plain(answer.get("revision"))))
 }
 
 /// `concord txn`. A failed compare is not an error: the field `succeeded` states the result.
@@ -151,7 +143,7 @@ pub(crate) async fn txn(session: &mut Session, args: &TxnArgs) -> Result<(), Cli
 }
 
 impl ConditionArgs {
-    pub(crate) fn is_some(&self) -> bool {
+    fn is_some(&self) -> bool {
         self.if_absent
             || self.if_present
             || self.if_value.is_some()

@@ -2,185 +2,163 @@
 
 use std::time::Duration;
 
+use concord_http::json::IndexBody;
+use concord_kv::index::{CreateIndex, IndexValue, Lookup};
+use concord_kv::limits::SCAN_PAGE_DEFAULT;
+use concord_kv::write::Write;
+use concord_kv::{Concord, Error};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::args::{ClientArgs, CreateIndexArgs, IndexCommand, LookupArgs};
-use crate::commands::data::key::with_page;
-use crate::commands::data::keyspace::{Shape, print_pages};
+use crate::args::{ClientArgs, IndexCommand, LookupArgs};
+use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
-use crate::output::{cell, plain};
+use crate::output::records::Listing;
+use crate::output::{Out, cell, or_empty};
 use crate::session::Session;
-use concord_client::http::{Request, encode};
-
-const INDEXES: &str = "/api/v1/indexes";
 
 /// The interval for checking the progress of an index build.
 const FILL_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// `concord index ...`
-pub(crate) async fn run(session: &mut Session, command: &IndexCommand) -> Result<(), CliError> {
-    match command {
-        IndexCommand::Create(args) => create(session, args).await,
+pub(crate) async fn run(
+    Session { db, out, .. }: &mut Session,
+    command: &IndexCommand,
+) -> Result<(), CliError> {
+    let (revision, what, awaited) = match command {
+        IndexCommand::Create(args) => {
+            let create = db
+                .create_index(&args.name, &args.extractor)
+                .given(args.prefix.as_ref(), Write::<CreateIndex>::prefix)
+                .flag(args.unique, Write::unique)
+                .flag(args.no_fill, Write::without_existing);
+            (
+                args.idempotency.of(create).await?,
+                "created",
+                args.wait.then_some(&args.name),
+            )
+        }
         IndexCommand::Drop {
             name, idempotency, ..
-        } => {
-            let request = Request::delete(path(name)).idempotent(idempotency.idempotency_key.as_ref());
-            let answer: Value = session.client.send(&request).await?.data()?;
-            print_change(session, &answer, "dropped")
-        }
+        } => (idempotency.of(db.drop_index(name)).await?, "dropped", None),
         IndexCommand::Reindex {
             name,
             wait,
             idempotency,
             ..
-        } => {
-            let request = Request::post(format!("{}/reindex", path(name)))
-                .idempotent(idempotency.idempotency_key.as_ref());
-            let answer: Value = session.client.send(&request).await?.data()?;
-            if *wait {
-                return wait_until_filled(session, name).await;
-            }
-            print_change(session, &answer, "is being filled")
-        }
+        } => (
+            idempotency.of(db.reindex(name)).await?,
+            "is being filled",
+            wait.then_some(name),
+        ),
         IndexCommand::List(_) => {
-            let answer: Value = session.client.send(&Request::get(INDEXES)).await?.data()?;
-            if session.out.is_json() {
-                return session.out.json(&answer);
-            }
-            let indexes = answer.get("indexes").and_then(Value::as_array);
-            print_indexes(session, indexes.into_iter().flatten())
+            let indexes: Vec<_> = db.indexes().await?.iter().map(IndexBody::new).collect();
+            return print(out, &json!({ "indexes": indexes }), &indexes);
         }
         IndexCommand::Show { name, .. } => {
-            let answer: Value = session.client.send(&Request::get(path(name))).await?.data()?;
-            print_index(session, &answer)
+            let index = IndexBody::new(&db.index(name).await?.data);
+            return print(out, &json!(index), &[index]);
         }
-        IndexCommand::Lookup(args) => lookup(session, args).await,
-    }
+        IndexCommand::Lookup(args) => return lookup(db, out, args).await,
+    };
+    let Some(name) = awaited else {
+        return out.answer(
+            &json!({ "revision": revision.get() }),
+            format!("{what}, revision {revision}"),
+        );
+    };
+    let index = filled(db, name).await?;
+    print(out, &json!(index), &[index])
 }
 
-fn path(name: &str) -> String {
-    format!("{INDEXES}/{}", encode(name))
-}
-
-async fn create(session: &mut Session, args: &CreateIndexArgs) -> Result<(), CliError> {
-    let body = json!({
-        "name": args.name,
-        "extractor": args.extractor,
-        "prefix": args.prefix.as_deref().unwrap_or_default(),
-        "unique": args.unique,
-        "fill": !args.no_fill,
-    });
-    let request = Request::post(INDEXES)
-        .json(&body)
-        .idempotent(args.idempotency.idempotency_key.as_ref());
-    let answer: Value = session.client.send(&request).await?.data()?;
-    if args.wait {
-        return wait_until_filled(session, &args.name).await;
-    }
-    print_change(session, &answer, "created")
-}
-
-/// Waits until the index is complete. Gives up if there is no progress within the timeout of the client.
-async fn wait_until_filled(session: &mut Session, name: &str) -> Result<(), CliError> {
-    let patience = session.client.timeout();
-    let mut visited = None;
-    let mut deadline = Instant::now() + patience;
+/// Waits until the index is complete. Gives up if there is no progress within the timeout of the command.
+async fn filled(db: &Concord, name: &str) -> Result<IndexBody, Error> {
+    let (mut visited, mut since) = (None, Instant::now());
     loop {
-        let index: Value = session.client.send(&Request::get(path(name))).await?.data()?;
-        let state = plain(index.get("state"));
-        if state != "filling" || (visited == index.get("keys_visited").cloned() && Instant::now() >= deadline)
-        {
-            return print_index(session, &index);
+        let index = IndexBody::new(&db.index(name).await?.data);
+        if visited != index.keys_visited {
+            (visited, since) = (index.keys_visited, Instant::now());
         }
-        if visited != index.get("keys_visited").cloned() {
-            visited = index.get("keys_visited").cloned();
-            deadline = Instant::now() + patience;
+        if visited.is_none() || since.elapsed() >= db.request_timeout() {
+            return Ok(index);
         }
         // A node reports the progress only when asked, so it is polled.
         sleep(FILL_POLL_INTERVAL).await;
     }
 }
 
-fn print_change(session: &mut Session, answer: &Value, what: &str) -> Result<(), CliError> {
-    if session.out.is_json() {
-        return session.out.json(answer);
+fn print(out: &mut Out, answer: &Value, indexes: &[IndexBody]) -> Result<(), CliError> {
+    if out.is_json() {
+        return out.json(answer);
     }
-    session
-        .out
-        .line(format!("{what}, revision {}", plain(answer.get("revision"))))
-}
-
-fn print_index(session: &mut Session, index: &Value) -> Result<(), CliError> {
-    if session.out.is_json() {
-        return session.out.json(index);
-    }
-    print_indexes(session, std::iter::once(index))
-}
-
-fn print_indexes<'a>(
-    session: &mut Session,
-    indexes: impl Iterator<Item = &'a Value>,
-) -> Result<(), CliError> {
-    let rows = indexes.map(|index| {
+    let rows = indexes.iter().map(|index| {
         vec![
-            cell(&plain(index.get("name"))),
-            cell(&plain(index.get("extractor"))),
-            cell(&plain(index.get("prefix"))),
-            if index.get("unique") == Some(&Value::Bool(true)) {
-                "yes"
-            } else {
-                ""
-            }
-            .to_owned(),
+            cell(&index.name),
+            cell(&index.extractor),
+            cell(&index.prefix),
+            or_empty(index.unique.then_some("yes")),
             state_of(index),
-            plain(index.get("entries")),
+            index.entries.to_string(),
         ]
     });
-    let head = ["INDEX", "EXTRACTOR", "PREFIX", "UNIQUE", "STATE", "ENTRIES"];
-    session.out.table(&head, rows)
+    out.table(
+        &["INDEX", "EXTRACTOR", "PREFIX", "UNIQUE", "STATE", "ENTRIES"],
+        rows,
+    )
 }
 
 /// Describes the build progress of an index.
-fn state_of(index: &Value) -> String {
-    let state = plain(index.get("state"));
-    match state.as_str() {
-        "filling" => format!("filling, {} keys", plain(index.get("keys_visited"))),
-        "partial" => format!("since revision {}", plain(index.get("since_revision"))),
-        "failed" if plain(index.get("failure")) == "store_full" => "failed: the store is full".to_owned(),
-        "failed" => cell(&format!("failed at {}", plain(index.get("duplicate")))),
-        _ => state,
+fn state_of(index: &IndexBody) -> String {
+    match (index.keys_visited, index.since_revision, &index.duplicate) {
+        (Some(keys), ..) => format!("filling, {keys} keys"),
+        (_, Some(revision), _) => format!("since revision {revision}"),
+        (.., Some(key)) => cell(&format!("failed at {key}")),
+        _ if index.failure.is_some() => "failed: the store is full".to_owned(),
+        _ => index.state.to_owned(),
     }
 }
 
-async fn lookup(session: &mut Session, args: &LookupArgs) -> Result<(), CliError> {
-    let shape = Shape::of(args.keys_only, args.null);
-    let request = |cursor: Option<&str>| page_request(args, cursor);
-    print_pages(session, shape, args.cursor.clone(), args.all, request).await
+async fn lookup(db: &Concord, out: &mut Out, args: &LookupArgs) -> Result<(), CliError> {
+    let value = |text: &Option<String>| text.as_deref().map(|text| scalar(text, args.text)).transpose();
+    let lookup = db
+        .lookup(&args.name)
+        .plan(args.read.plan(db)?)
+        .limit(options::limit(args.limit, SCAN_PAGE_DEFAULT)?)
+        .given(value(&args.value)?, Lookup::equal)
+        .given(value(&args.from)?, Lookup::from)
+        .given(value(&args.after)?, Lookup::after)
+        .given(value(&args.upto)?, Lookup::upto)
+        .given(value(&args.before)?, Lookup::before)
+        .flag(args.reverse, Lookup::descending)
+        .flag(args.keys_only, Lookup::keys_only);
+    let mut listing = Listing::new(args.keys_only, args.null);
+    options::pages(out, args.cursor.clone(), args.all, async |out, cursor| {
+        let lookup = lookup.clone().given(args.read.at(cursor)?, Lookup::revision);
+        let cursor = cursor.map(str::parse).transpose().map_err(Error::from)?;
+        let page = lookup.given(cursor, Lookup::cursor).await?;
+        let next = page.cursor.map(|cursor| cursor.to_string());
+        listing.page(out, &page.records, next, page.revision, page.now)
+    })
+    .await
 }
 
-fn page_request(args: &LookupArgs, cursor: Option<&str>) -> Request {
-    let value = |text: &Option<String>| text.as_deref().map(|text| scalar(text, args.text));
-    let request = Request::get(format!("{}/lookup", path(&args.name)))
-        .query("value", value(&args.value))
-        .query("from", value(&args.from))
-        .query("after", value(&args.after))
-        .query("upto", value(&args.upto))
-        .query("before", value(&args.before))
-        .query("limit", args.limit)
-        .query("order", args.reverse.then_some("desc"))
-        .query("keys_only", args.keys_only.then_some(true));
-    with_page(request, cursor, &args.read)
-}
-
-/// Returns a number or a boolean as JSON, unless it must be text. Everything else is text.
-fn scalar(text: &str, is_text: bool) -> String {
-    let is_scalar = matches!(serde_json::from_str(text), Ok(Value::Number(_) | Value::Bool(_)));
-    let is_quoted = matches!(serde_json::from_str(text), Ok(Value::String(_)));
-    if !is_text && (is_scalar || is_quoted) {
-        return text.to_owned();
-    }
-    Value::String(text.to_owned()).to_string()
+/// Reads a number, a boolean or a quoted string as JSON, unless it must be text. Everything else is text.
+fn scalar(text: &str, is_text: bool) -> Result<IndexValue, Error> {
+    Ok(match serde_json::from_str(text).ok().filter(|_| !is_text) {
+        Some(Value::Bool(value)) => value.into(),
+        Some(Value::String(value)) => value.into(),
+        Some(Value::Number(number)) => match (number.as_i64(), number.as_u64(), number.as_f64()) {
+            (Some(value), ..) => value.into(),
+            (_, Some(value), _) => value.into(),
+            (.., Some(value)) if text.contains(['.', 'e', 'E']) => value.into(),
+            _ => {
+                return Err(Error::invalid_request(format!(
+                    "`{text:.40}` is not a whole number of 64 bits"
+                )));
+            }
+        },
+        Some(Value::Null | Value::Array(_) | Value::Object(_)) | None => text.into(),
+    })
 }
 
 impl IndexCommand {
@@ -203,15 +181,21 @@ mod tests {
     #[test]
     fn words_are_text_and_numbers_are_numbers_unless_said_otherwise() {
         for (text, is_text, expected) in [
-            ("ada", false, "\"ada\""),
-            ("7", false, "7"),
-            ("7", true, "\"7\""),
-            ("true", false, "true"),
-            ("\"7\"", false, "\"7\""),
-            ("null", false, "\"null\""),
-            ("[1]", false, "\"[1]\""),
+            ("ada", false, IndexValue::from("ada")),
+            ("7", false, 7.into()),
+            ("7.5", false, 7.5.into()),
+            ("7", true, "7".into()),
+            ("true", false, true.into()),
+            ("\"7\"", false, "7".into()),
+            ("null", false, "null".into()),
+            ("[1]", false, "[1]".into()),
         ] {
-            assert_eq!(scalar(text, is_text), expected, "{text}");
+            assert_eq!(
+                format!("{:?}", scalar(text, is_text).unwrap()),
+                format!("{expected:?}"),
+                "{text}"
+            );
         }
+        assert!(scalar("18446744073709551616", false).is_err());
     }
 }

@@ -5,130 +5,126 @@ use std::io::Read;
 use std::path::Path;
 
 use bytes::Bytes;
-use serde::de::IgnoredAny;
-use serde_json::{Value, json};
-
-use super::{bulk, dots};
-use crate::args::{ConditionArgs, DeleteArgs, GetArgs, IncrArgs, KeyArgs, PutArgs, ReadArgs, TouchArgs};
-use crate::error::CliError;
-use crate::escape::shown_in_lines;
-use crate::input::is_standard;
-use crate::output::{is_watched, plain};
-use crate::session::Session;
-use concord_client::http::{Answer, Request, key_path};
+use concord_api::{DeleteAnswer, IncrementAnswer, TouchAnswer, TtlBody};
+use concord_core::Timestamp;
+use concord_core::value::ValueFormat;
+use concord_http::json::in_page;
 use concord_input::text;
+use concord_kv::lease::LeaseId;
+use concord_kv::read::Get;
+use concord_kv::write::{Conditional, Increment, Put, Write};
+use concord_kv::{Error, ErrorKind, Key, Revision, Value};
 use concord_query::duration;
+use concord_value::{document_from_json, document_to_json};
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use super::bulk;
+use crate::args::{ConditionArgs, DeleteArgs, FormatArgs, GetArgs, IncrArgs, KeyArgs, PutArgs, TouchArgs};
+use crate::commands::options::{self, Given as _};
+use crate::error::CliError;
+use crate::input::is_standard;
+use crate::output::{Out, is_watched, note_on_terminal};
+use crate::session::Session;
 
 /// The maximum size of a value from a file or a pipe. The limit of the cluster is lower. This one prevents a
 /// wrong pipe from filling the memory.
 const INPUT_BYTES_MAX: u64 = 1 << 30;
-
-const TEXT: &str = "text/plain; charset=utf-8";
-/// The same media type without its parameter.
-pub(crate) const PLAIN: &str = "text/plain";
-pub(crate) const BINARY: &str = "application/octet-stream";
-pub(crate) const JSON: &str = "application/json";
 
 /// `concord get`
 pub(crate) async fn get(session: &mut Session, args: &GetArgs) -> Result<(), CliError> {
     let [key] = args.keys.as_slice() else {
         return bulk::get(session, args).await;
     };
-    if args.raw && session.out.is_json() {
+    let Session { db, out, .. } = session;
+    if args.raw && out.is_json() {
         return Err(CliError::Usage(
             "--raw cannot be combined with --output json".to_owned(),
         ));
     }
-    if dots::is_step(key) {
-        let record = dots::record(session, key, Some(&args.read)).await?;
-        if session.out.is_json() {
-            return session.out.json(&record);
-        }
-        let (media_type, value) = dots::value_of(&record)?;
-        return print_value(session, media_type, &value, args.raw);
-    }
-    let request = with_read(Request::get(path(key)?), &args.read);
-    if session.out.is_json() {
-        let request = request.accept(JSON).query("with_ttl", Some(true));
-        let answer = ask_about(session, key, &request).await?;
-        return session.out.json(&answer.data()?);
-    }
-    // Requests the value itself. The media type of the answer states the type of the value.
-    let answer = ask_about(session, key, &request.accept(BINARY)).await?;
-    print_value(session, answer.media_type(), &answer.body, args.raw)
-}
-
-/// Sends a request about a key. If the key does not exist, the error names it.
-pub(crate) async fn ask_about(session: &Session, key: &str, request: &Request) -> Result<Answer, CliError> {
-    match session.client.send(request).await {
-        Err(error) if error.code() == "not_found" => Err(no_such_key(key)),
-        answer => Ok(answer?),
+    let get = db.get(key).plan(args.read.plan(db)?);
+    let found = get.given(args.read.at(None)?, Get::revision).await?;
+    let record = found
+        .as_ref()
+        .ok_or_else(|| no_such_key(key))?
+        .to_record(key_of(key)?);
+    match out.is_json() {
+        true => out.body(&in_page(&record, false, Some(found.now))),
+        false => print_value(out, &record.value, args.raw),
     }
 }
 
-pub(crate) fn no_such_key(key: &str) -> CliError {
-    CliError::Request {
-        code: "not_found",
-        message: format!("no such key: {key}"),
-    }
+pub(super) fn key_of(key: &str) -> Result<Key, Error> {
+    Ok(Key::copy_of(key.as_bytes())?)
 }
 
-fn print_value(session: &mut Session, media_type: &str, value: &[u8], raw: bool) -> Result<(), CliError> {
-    if raw {
-        return session.out.bytes(value);
-    }
-    match (media_type, std::str::from_utf8(value)) {
-        (JSON, Ok(text)) => session.out.line(readable(&pretty(text))),
-        (PLAIN, Ok(text)) => session.out.line(readable(text)),
-        _ if session.is_watched() => Err(CliError::Usage(format!(
+pub(super) fn no_such_key(key: &str) -> CliError {
+    CliError::request("not_found", format!("no such key: {key}"))
+}
+
+fn print_value(out: &mut Out, value: &Value, raw: bool) -> Result<(), CliError> {
+    let json = value.to_document().as_ref().map(document_to_json);
+    match (json, value.as_text()) {
+        (Some(json), _) if raw => out.bytes(json.as_bytes()),
+        (Some(json), _) => out.line(pretty(&json)),
+        (None, Some(text)) if !raw => out.line(text),
+        (None, _) if !raw && is_watched() => Err(CliError::Usage(format!(
             "the value has {} bytes and is not text: use --raw or --output json",
-            value.len()
+            value.bytes().len()
         ))),
-        _ => session.out.bytes(value),
-    }
-}
-
-/// Escapes control characters for a terminal, so that stored text cannot control it. Programs get the text
-/// unchanged.
-fn readable(text: &str) -> Cow<'_, str> {
-    match is_watched() {
-        true => Cow::Owned(shown_in_lines(text)),
-        false => Cow::Borrowed(text),
+        (None, _) => out.bytes(value.bytes()),
     }
 }
 
 fn pretty(json: &str) -> String {
-    let value: Option<Value> = serde_json::from_str(json).ok();
+    let value: Option<serde_json::Value> = serde_json::from_str(json).ok();
     value
         .and_then(|value| serde_json::to_string_pretty(&value).ok())
         .unwrap_or_else(|| json.to_owned())
 }
 
 /// `concord put`
-pub(crate) async fn put(session: &mut Session, args: &PutArgs) -> Result<(), CliError> {
-    let bytes = match args.format.json {
-        true => unmarked(input(args)?)?,
-        false => input(args)?,
-    };
-    if dots::is_step(&args.key) {
-        let request = dots::put(args, &bytes)?.idempotent(args.idempotency.idempotency_key.as_ref());
-        let answer = dots::written(session.client.send(&request).await?.data()?, &args.key)?;
-        return print_written(session, &answer);
+pub(crate) async fn put(Session { db, out, .. }: &mut Session, args: &PutArgs) -> Result<(), CliError> {
+    let value = value_of(input(args)?, args.format)?;
+    let put = db
+        .put(&args.key, value.clone())
+        .compress(args.compress)
+        .given(options::ttl(args.ttl.as_deref())?, Write::<Put>::ttl)
+        .given(args.lease.map(LeaseId::new), Write::<Put>::lease);
+    let revision = args.idempotency.of(only_if(put, &args.only)?).await?.revision;
+    print_revision(out, revision)?;
+    if !args.format.text && !out.is_json() && value.as_text().is_some_and(is_json_object) {
+        out.flush()?;
+        note_on_terminal(
+            "the value is stored as text: use --json for a document, whose fields queries and indexes read",
+        );
     }
-    let request = only_if(Request::put(path(&args.key)?), &args.only)?
-        .query("lease", args.lease)
-        .query("compress", args.compress)
-        .idempotent(args.idempotency.idempotency_key.as_ref());
-    let request = if args.format.json {
-        request.body(JSON, document(&bytes, args.ttl.as_deref())?)
+    Ok(())
+}
+
+fn is_json_object(text: &str) -> bool {
+    text.trim_start().starts_with('{') && serde_json::from_str::<IgnoredAny>(text).is_ok()
+}
+
+fn value_of(bytes: Bytes, format: FormatArgs) -> Result<Value, CliError> {
+    if format.json {
+        return document(&String::from_utf8_lossy(&unmarked(bytes)?));
+    }
+    let is_text = format.text || (!format.binary && str::from_utf8(&bytes).is_ok());
+    let format = if is_text {
+        ValueFormat::Text
     } else {
-        let is_text = args.format.text || (!args.format.binary && std::str::from_utf8(&bytes).is_ok());
-        request
-            .query("ttl", args.ttl.as_deref())
-            .body(if is_text { TEXT } else { BINARY }, bytes)
+        ValueFormat::Binary
     };
-    let answer = session.client.send(&request).await?;
-    print_revision(session, &answer)
+    Ok(Value::new(format, bytes).map_err(Error::from)?)
+}
+
+fn document(text: &str) -> Result<Value, CliError> {
+    let invalid = |message| CliError::request("invalid_value", message);
+    serde_json::from_str::<IgnoredAny>(text)
+        .map_err(|error| invalid(format!("the value is not JSON: {error}")))?;
+    let document = document_from_json(text).map_err(|error| invalid(error.to_string()))?;
+    Ok(Value::document(&document).map_err(Error::from)?)
 }
 
 fn input(args: &PutArgs) -> Result<Bytes, CliError> {
@@ -196,52 +192,19 @@ pub(crate) fn check_size(what: &str, bytes: usize) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Adds the condition of a write to the request.
-fn only_if(request: Request, only: &ConditionArgs) -> Result<Request, CliError> {
-    let expected = match (&only.if_value, &only.if_json) {
-        (Some(text), _) => Some(json!(text).to_string()),
-        (None, Some(document)) => {
-            check_json(document)?;
-            Some(document.clone())
-        }
-        (None, None) => None,
-    };
-    Ok(request
-        .query("absent", only.if_absent.then_some(true))
-        .query("present", only.if_present.then_some(true))
-        .query("where", only.if_true.as_deref())
-        .query("mod_revision", only.if_mod_revision)
-        .query("version", only.if_version)
-        .query("expected_format", only.if_json.as_ref().map(|_| "document"))
-        .query("expected", expected))
-}
-
-fn check_json(text: &str) -> Result<(), CliError> {
-    match serde_json::from_str::<IgnoredAny>(text) {
-        Ok(IgnoredAny) => Ok(()),
-        Err(error) => Err(CliError::Request {
-            code: "invalid_value",
-            message: format!("the value is not JSON: {error}"),
-        }),
-    }
-}
-
-/// Returns the text of a JSON document unchanged.
-pub(crate) fn json_text(bytes: &[u8]) -> Result<&str, CliError> {
-    let text = std::str::from_utf8(bytes).map_err(|error| CliError::Request {
-        code: "invalid_value",
-        message: format!("the value is not JSON: {error}"),
-    })?;
-    check_json(text)?;
-    Ok(text)
-}
-
-/// Returns the request body for a document. The text is inserted unchanged, because parsing its numbers here
-/// could round values that the node stores exactly.
-fn document(bytes: &[u8], ttl: Option<&str>) -> Result<Bytes, CliError> {
-    let text = json_text(bytes)?;
-    let ttl = ttl.map_or_else(String::new, |ttl| format!(",\"ttl\":{}", json!(ttl)));
-    Ok(format!("{{\"value\":{text},\"format\":\"document\"{ttl}}}").into())
+/// Adds the condition of a write.
+fn only_if<'a, K: Conditional>(write: Write<'a, K>, only: &ConditionArgs) -> Result<Write<'a, K>, CliError> {
+    Ok(write
+        .flag(only.if_absent, Write::if_absent)
+        .flag(only.if_present, Write::if_present)
+        .given(only.if_value.as_deref(), Write::if_value)
+        .given(
+            only.if_json.as_deref().map(document).transpose()?,
+            Write::if_value,
+        )
+        .given(only.if_true.as_deref(), Write::if_true)
+        .given(only.if_mod_revision.map(Revision::new), Write::if_mod_revision)
+        .given(only.if_version, Write::if_version))
 }
 
 /// `concord delete`
@@ -249,26 +212,23 @@ pub(crate) async fn delete(session: &mut Session, args: &DeleteArgs) -> Result<(
     let [key] = args.keys.as_slice() else {
         return bulk::delete(session, args).await;
     };
-    let name = args.idempotency.idempotency_key.as_ref();
-    let answer: Value = if dots::is_step(key) {
-        if args.only.is_some() {
-            return Err(dots::refused(key));
-        }
-        let answer = session.client.send(&dots::delete(key).idempotent(name)).await?;
-        dots::written(answer.data()?, key)?
-    } else {
-        let request = only_if(Request::delete(path(key)?), &args.only)?.idempotent(name);
-        session.client.send(&request).await?.data()?
+    let deleted = args
+        .idempotency
+        .of(only_if(session.db.delete(key), &args.only)?)
+        .await?;
+    let (revision, existed) = (deleted.revision.get(), deleted.existed);
+    let line = match existed {
+        true => format!("revision {revision}"),
+        false => "nothing to delete".to_owned(),
     };
-    if session.out.is_json() {
-        return session.out.json(&answer);
-    }
-    if answer.get("existed").and_then(Value::as_bool) == Some(false) {
-        return session.out.line("nothing to delete");
-    }
-    session
-        .out
-        .line(format!("revision {}", plain(answer.get("revision"))))
+    session.out.answer(
+        &DeleteAnswer {
+            revision,
+            existed,
+            previous: None,
+        },
+        line,
+    )
 }
 
 /// `concord touch`
@@ -276,124 +236,52 @@ pub(crate) async fn touch(session: &mut Session, args: &TouchArgs) -> Result<(),
     let [key] = args.keys.as_slice() else {
         return bulk::touch(session, args).await;
     };
-    let name = args.idempotency.idempotency_key.as_ref();
-    if dots::is_step(key) {
-        let request = dots::touch(key, args.ttl.as_deref()).idempotent(name);
-        let answer = dots::written(session.client.send(&request).await?.data()?, key)?;
-        return print_written(session, &answer);
-    }
-    let body = json!({ "ttl": args.ttl });
-    let request = Request::post(format!("{}/touch", path(key)?))
-        .json(&body)
-        .idempotent(name);
-    let answer = ask_about(session, key, &request).await?;
-    print_revision(session, &answer)
+    let touch = match options::ttl(args.ttl.as_deref())? {
+        Some(ttl) => session.db.touch(key, ttl),
+        None => session.db.persist(key),
+    };
+    let touched = match args.idempotency.of(touch).await {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Err(no_such_key(key)),
+        touched => touched?,
+    };
+    let (revision, expires_at) = (touched.revision.get(), touched.expires_at.map(Timestamp::get));
+    session.out.answer(
+        &TouchAnswer { revision, expires_at },
+        format!("revision {revision}"),
+    )
 }
 
 /// `concord incr`
-pub(crate) async fn increment(session: &mut Session, args: &IncrArgs) -> Result<(), CliError> {
-    let mut body = json!({ "delta": args.by });
-    if let (Some(ttl), Some(body)) = (&args.ttl, body.as_object_mut()) {
-        body.insert("ttl".to_owned(), json!(ttl));
-    }
-    let name = args.idempotency.idempotency_key.as_ref();
-    let request = Request::post(format!("{}/increment", path(&args.key)?))
-        .json(&body)
-        .idempotent(name);
-    let answer: Value = session.client.send(&request).await?.data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
-    }
-    session.out.line(plain(answer.get("value")))
+pub(crate) async fn incr(Session { db, out, .. }: &mut Session, args: &IncrArgs) -> Result<(), CliError> {
+    let ttl = options::ttl(args.ttl.as_deref())?;
+    let increment = db
+        .increment(&args.key, args.by)
+        .given(ttl, Write::<Increment>::ttl);
+    let done = args.idempotency.of(increment).await?;
+    let (value, revision) = (done.value, done.revision.get());
+    out.answer(&IncrementAnswer { value, revision }, value.to_string())
 }
 
 /// `concord ttl`
-pub(crate) async fn ttl(session: &mut Session, args: &KeyArgs) -> Result<(), CliError> {
-    let answer: Value = if dots::is_step(&args.key) {
-        let record = dots::record(session, &args.key, None).await?;
-        let of = |name: &str| record.get(name).cloned().unwrap_or_default();
-        json!({ "ttl": of("ttl"), "ttl_ms": of("ttl_ms"), "expires_at": of("expires_at") })
-    } else {
-        let request = Request::get(format!("{}/ttl", path(&args.key)?));
-        ask_about(session, &args.key, &request).await?.data()?
-    };
-    if session.out.is_json() {
-        return session.out.json(&answer);
-    }
-    let left = answer
-        .get("ttl_ms")
-        .and_then(Value::as_u64)
-        .map(std::time::Duration::from_millis);
-    session
-        .out
-        .line(left.map_or_else(|| "never expires".to_owned(), duration::format))
+pub(crate) async fn ttl(Session { db, out, .. }: &mut Session, args: &KeyArgs) -> Result<(), CliError> {
+    let found = db.ttl(&args.key).await?;
+    let left = found.data.ok_or_else(|| no_such_key(&args.key))?.duration();
+    let millis = left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX));
+    let expires_at = millis.map(|millis| Timestamp::new(found.now.get().saturating_add(millis)));
+    let line = left.map_or_else(|| "never expires".to_owned(), duration::format);
+    out.answer(&TtlBody::new(expires_at, found.now), line)
 }
 
-pub(crate) fn print_revision(session: &mut Session, answer: &Answer) -> Result<(), CliError> {
-    print_written(session, &answer.data()?)
-}
-
-fn print_written(session: &mut Session, answer: &Value) -> Result<(), CliError> {
-    if session.out.is_json() {
-        return session.out.json(answer);
-    }
-    session
-        .out
-        .line(format!("revision {}", plain(answer.get("revision"))))
-}
-
-/// Adds the consistency and the revision of a read.
-pub(crate) fn with_read(request: Request, read: &ReadArgs) -> Request {
-    request
-        .query(
-            "consistency",
-            read.consistency.map(crate::args::Consistency::name),
-        )
-        .query("revision", read.revision)
-        .query("min_revision", read.min_revision)
-        .timed()
-}
-
-/// Requests one page: the first, or the page that `cursor` leads to.
-pub(crate) fn with_page(request: Request, cursor: Option<&str>, read: &ReadArgs) -> Request {
-    let request = request.query("cursor", cursor);
-    match cursor {
-        // The cursor contains the revision of its first page, so the request must not name another.
-        Some(_) => with_read(
-            request,
-            &ReadArgs {
-                revision: None,
-                ..read.clone()
-            },
-        ),
-        None => with_read(request, read),
-    }
-}
-
-/// Returns the path for requests about a key.
-pub(crate) fn path(key: &str) -> Result<String, CliError> {
-    match key {
-        "" => Err(CliError::Request {
-            code: "invalid_key",
-            message: "key is empty".to_owned(),
-        }),
-        key if dots::is_step(key) => Err(dots::refused(key)),
-        _ => Ok(key_path(key)),
-    }
+fn print_revision(out: &mut Out, revision: Revision) -> Result<(), CliError> {
+    out.answer(
+        &json!({ "revision": revision.get() }),
+        format!("revision {revision}"),
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn keys_are_one_segment_of_a_path_whatever_they_hold() {
-        assert_eq!(path("a/b c?é").unwrap(), "/api/v1/kv/a%2Fb%20c%3F%C3%A9");
-        assert_eq!(path("..x").unwrap(), "/api/v1/kv/..x");
-        for key in ["", ".", ".."] {
-            assert_eq!(path(key).unwrap_err().code(), "invalid_key", "{key:?}");
-        }
-    }
 
     #[test]
     fn a_mark_before_the_text_is_no_part_of_it() {
@@ -406,16 +294,13 @@ mod tests {
 
     #[test]
     fn documents_keep_their_digits() {
-        let body = document(b"{\"n\": 12345678901234567890123}", Some("5s")).unwrap();
+        let text = r#"{"n":18446744073709551615}"#;
         assert_eq!(
-            body,
-            r#"{"value":{"n": 12345678901234567890123},"format":"document","ttl":"5s"}"#
+            document_to_json(&document(text).unwrap().to_document().unwrap()),
+            text
         );
-        assert_eq!(document(b"{\"n\": }", None).unwrap_err().code(), "invalid_value");
-        assert_eq!(
-            document(b"1} , \"ttl\": {", None).unwrap_err().code(),
-            "invalid_value"
-        );
-        assert_eq!(document(b"\xff", None).unwrap_err().code(), "invalid_value");
+        for text in ["{\"n\": }", "1} , \"ttl\": {"] {
+            assert_eq!(document(text).unwrap_err().code(), "invalid_value");
+        }
     }
 }

@@ -3,96 +3,133 @@
 use std::collections::BTreeMap;
 
 use concord_core::limits::DELETE_WHERE_KEYS_MAX;
-use serde_json::{Map, Value, json};
+use concord_http::json::{PlanBody, QueryAnswer};
+use concord_kv::query::Query;
+use concord_kv::{Concord, Error};
+use serde_json::json;
 
 use crate::args::QueryArgs;
-use crate::commands::data::key::with_read;
-use crate::commands::data::keyspace::{Shape, go_on, print_page};
-use crate::error::CliError;
-use crate::output::{cell, plain};
+use crate::commands::options::{self, Given as _};
+use crate::error::{CliError, fact};
+use crate::output::records::Listing;
+use crate::output::{Out, cell};
 use crate::session::Session;
-use concord_client::http::{Answer, ClientError, Request};
-
-const QUERY: &str = "/api/v1/query";
 
 /// `concord query`
-pub(crate) async fn query(session: &mut Session, args: &QueryArgs) -> Result<(), CliError> {
+pub(crate) async fn query(Session { db, out, .. }: &mut Session, args: &QueryArgs) -> Result<(), CliError> {
     if args.delete && !args.all && !is_narrowed(args) {
         let message = "this would delete every key: to confirm, add --all";
         return Err(CliError::Usage(message.to_owned()));
     }
-    let is_json = session.out.is_json();
-    if args.delete || args.count || args.explain {
-        let answer: Value = match args.delete {
-            true => delete(session, args).await?,
-            false => session
-                .client
-                .send(&request(args, None, is_json)?)
-                .await?
-                .data()?,
-        };
-        if session.out.is_json() {
-            return session.out.json(&answer);
-        }
-        return print(session, args, &answer);
+    if args.delete {
+        return delete(db, out, args).await;
     }
-    let mut cursor = args.cursor.clone();
-    let mut is_first = true;
-    loop {
-        let request = request(args, cursor.as_deref(), is_json)?;
-        let page: Value = match session.client.send(&request).await {
-            Ok(answer) => answer.data()?,
-            // The request scanned its maximum without finding a record. The error contains a cursor to
-            // continue from.
-            Err(error) => match next_of(&error) {
-                Some(next) if args.all && cursor.as_ref() != Some(&next) => {
-                    cursor = Some(next);
-                    continue;
-                }
-                next => {
-                    // The JSON form of the error contains the cursor.
-                    if let Some(next) = next.filter(|_| !is_json) {
-                        session.out.hint(&format!("more: --cursor {next}"))?;
-                    }
-                    return Err(error.into());
-                }
-            },
+    if args.count {
+        let found = query_of(db, args, None)?.count().await?;
+        let answer = json!({ "count": found.data, "revision": found.revision.get() });
+        return out.answer(&answer, found.data.to_string());
+    }
+    if args.explain {
+        let found = query_of(db, args, None)?.explain().await?;
+        let plan = PlanBody::new(&found);
+        return match out.is_json() {
+            true => out.json(&json!({ "plan": plan, "revision": found.revision.get() })),
+            false => print_plan(out, &plan),
         };
-        if session.out.is_json() {
-            session.out.json(&page)?;
+    }
+    let mut listing = Listing::new(args.keys_only, args.null);
+    options::pages(out, args.cursor.clone(), args.all, async |out, cursor| {
+        let query = query_of(db, args, cursor)?;
+        let page = match if args.keys_only {
+            query.keys()
         } else {
-            let shape = Shape::of(args.keys_only, args.null);
-            print_page(session, shape, &page, is_first)?;
+            query.pairs()
         }
-        is_first = false;
-        cursor = go_on(session, &page, cursor.as_deref(), args.all)?;
-        if cursor.is_none() {
-            return Ok(());
+        .await
+        {
+            Ok(page) => page,
+            Err(error) => return go_on(out, error, args.all, cursor),
+        };
+        match out.is_json() {
+            true => out.body(&QueryAnswer::page(&page, args.keys_only, true))?,
+            false => listing.print(out, &page.records)?,
+        }
+        Ok(page.cursor.map(|cursor| cursor.to_string()))
+    })
+    .await
+}
+
+/// A request that has scanned its maximum without finding a record fails with a cursor. Returns it for `--all`.
+fn go_on(out: &mut Out, error: Error, all: bool, cursor: Option<&str>) -> Result<Option<String>, CliError> {
+    match fact(&error, "stopped").and(fact(&error, "cursor")) {
+        Some(next) if all && cursor != Some(next) => return Ok(Some(next.to_owned())),
+        // The JSON form of the error contains the cursor.
+        Some(next) if !out.is_json() => out.hint(&format!("more: --cursor {next}"))?,
+        Some(_) | None => {}
+    }
+    Err(error.into())
+}
+
+/// Deletes the matching records. With `--repeat`, prints the count of all requests and the revision of the last.
+async fn delete(db: &Concord, out: &mut Out, args: &QueryArgs) -> Result<(), CliError> {
+    let mut count = 0_u64;
+    loop {
+        let done = query_of(db, args, None)?.delete_where().await;
+        let done = done.map_err(|error| with_advice(error.into(), args, count))?;
+        count = count.saturating_add(done.count);
+        if !args.repeat || done.count == 0 || !done.more {
+            let (revision, more) = (done.revision.get(), if done.more { ", more match" } else { "" });
+            let answer = json!({ "count": count, "more": done.more, "revision": revision });
+            return out.answer(
+                &answer,
+                format!("revision {revision}, {count} keys deleted{more}"),
+            );
         }
     }
 }
 
-/// Deletes the matching records. With `--repeat`, the answer has the count of all requests and the revision of the last.
-async fn delete(session: &Session, args: &QueryArgs) -> Result<Value, CliError> {
-    let mut deleted = 0_u64;
-    loop {
-        let answer = async {
-            let answer = match is_everything(args) {
-                true => delete_everything(session, args).await?,
-                false => session.client.send(&request(args, None, false)?).await?,
-            };
-            Ok(answer.data::<Value>()?)
-        };
-        let mut answer = answer.await.map_err(|error| with_advice(error, args, deleted))?;
-        let count = answer.get("count").and_then(Value::as_u64).unwrap_or_default();
-        deleted = deleted.saturating_add(count);
-        if !args.repeat || count == 0 || answer.get("more") != Some(&Value::Bool(true)) {
-            if let Some(count) = answer.get_mut("count") {
-                *count = json!(deleted);
-            }
-            return Ok(answer);
-        }
-    }
+fn query_of<'a>(db: &'a Concord, args: &QueryArgs, cursor: Option<&str>) -> Result<Query<'a>, CliError> {
+    let limit = args
+        .limit
+        .map(|limit| usize::try_from(limit).unwrap_or(usize::MAX));
+    let query = db
+        .query()
+        .plan(args.read.plan(db)?)
+        // For a delete of every key, the filters are empty and are left out, because an empty glob matches no key.
+        .flag(!is_everything(args), |query| narrowed(query, args))
+        .given(args.order_by.as_deref(), Query::order_by)
+        .flag(args.reverse, Query::descending)
+        .given(args.offset, Query::offset)
+        .given(
+            limit.or(args.repeat.then_some(DELETE_WHERE_KEYS_MAX)),
+            Query::limit,
+        )
+        .given(args.max_scanned, Query::max_scanned)
+        .given(args.read.at(cursor)?, Query::revision)
+        .given(
+            cursor.map(str::parse).transpose().map_err(Error::from)?,
+            Query::cursor,
+        );
+    let fields = fields(&args.select)?.into_iter();
+    Ok(fields.fold(query, |query, (name, text)| query.select(name, text)))
+}
+
+fn narrowed<'a>(query: Query<'a>, args: &QueryArgs) -> Query<'a> {
+    let start = args.start.as_deref();
+    query
+        .given(args.prefix.as_ref(), Query::prefix)
+        .given(args.suffix.as_ref(), Query::suffix)
+        .given(args.contains.as_ref(), Query::contains)
+        .given(args.glob.as_deref(), Query::glob)
+        .given(args.pattern.as_deref(), Query::pattern)
+        .given(args.range.first_chunk(), |query, [first, last]| {
+            query.range(first, last)
+        })
+        .given(start.filter(|_| args.end.is_none()), Query::from)
+        .given(args.end.as_ref(), |query, end| {
+            query.between(start.unwrap_or_default(), end)
+        })
+        .given(args.filter.as_deref(), Query::filter)
 }
 
 /// Adds to the error of a delete how to go on.
@@ -114,23 +151,6 @@ fn is_everything(args: &QueryArgs) -> bool {
     args.delete && args.all && !is_narrowed(args)
 }
 
-async fn delete_everything(session: &Session, args: &QueryArgs) -> Result<Answer, CliError> {
-    let body = body(args, None, false)?;
-    let request = |name: &str, value: Value| {
-        let mut body = body.clone();
-        body.insert(name.to_owned(), value);
-        request_of(args, body)
-    };
-    match session.client.send(&request("all", Value::Bool(true))).await {
-        // Nodes of the first release do not know this field. All releases accept a glob that matches every
-        // key.
-        Err(error) if error.details().get("field") == Some(&json!("all")) => {
-            Ok(session.client.send(&request("glob", json!("*"))).await?)
-        }
-        answer => Ok(answer?),
-    }
-}
-
 /// Returns whether any filter restricts a delete. Empty text does not count, because an unset shell variable
 /// leaves empty text.
 fn is_narrowed(args: &QueryArgs) -> bool {
@@ -148,82 +168,6 @@ fn is_narrowed(args: &QueryArgs) -> bool {
     texts.iter().any(is_given) || args.range.iter().any(|end| !end.is_empty())
 }
 
-/// Returns the cursor of a query that stopped without a result.
-fn next_of(error: &ClientError) -> Option<String> {
-    let stopped = error.details().get("stopped").and_then(Value::as_str);
-    let cursor = error.details().get("cursor").and_then(Value::as_str);
-    cursor.filter(|_| stopped.is_some()).map(str::to_owned)
-}
-
-/// Returns the request for one page. With `with_ttl`, records contain their remaining TTL.
-fn request(args: &QueryArgs, cursor: Option<&str>, with_ttl: bool) -> Result<Request, CliError> {
-    Ok(request_of(args, body(args, cursor, with_ttl)?))
-}
-
-fn body(args: &QueryArgs, cursor: Option<&str>, with_ttl: bool) -> Result<Map<String, Value>, CliError> {
-    let verb = match (args.delete, args.count, args.explain, args.keys_only) {
-        (true, ..) => "delete_where",
-        (_, true, ..) => "count",
-        (_, _, true, _) => "explain",
-        (.., true) => "keys",
-        _ => "where",
-    };
-    let mut body = Map::new();
-    body.insert("verb".to_owned(), json!(verb));
-    let mut add = |name: &str, value: Option<Value>| {
-        if let Some(value) = value {
-            body.insert(name.to_owned(), value);
-        }
-    };
-    // For a delete of every key, the filters are empty and are not sent, because a node would apply an empty
-    // glob.
-    let is_everything = is_everything(args);
-    let text = |value: &Option<String>| value.as_ref().filter(|_| !is_everything).map(|text| json!(text));
-    add("where", text(&args.filter));
-    add("prefix", text(&args.prefix));
-    add("suffix", text(&args.suffix));
-    add("contains", text(&args.contains));
-    add("glob", text(&args.glob));
-    add("pattern", text(&args.pattern));
-    add("start", text(&args.start));
-    add("end", text(&args.end));
-    if let [start, end] = args.range.as_slice()
-        && !is_everything
-    {
-        add("range", Some(json!({"start": start, "end": end})));
-    }
-    add("order_by", args.order_by.as_ref().map(|path| json!(path)));
-    add("order", args.reverse.then(|| json!("desc")));
-    add("offset", args.offset.map(|offset| json!(offset)));
-    let most = args.repeat.then(|| json!(DELETE_WHERE_KEYS_MAX));
-    add("limit", args.limit.map(|limit| json!(limit)).or(most));
-    add("max_scanned", args.max_scanned.map(|most| json!(most)));
-    add("cursor", cursor.map(|cursor| json!(cursor)));
-    add(
-        "with_ttl",
-        (with_ttl && matches!(verb, "where" | "keys")).then_some(Value::Bool(true)),
-    );
-    let fields = fields(&args.select)?;
-    add("select", (!fields.is_empty()).then(|| json!(fields)));
-    // The cursor contains the revision of its first page, so the request must not name another.
-    let revision = args.read.revision.filter(|_| cursor.is_none());
-    add("revision", revision.map(|revision| json!(revision)));
-    Ok(body)
-}
-
-fn request_of(args: &QueryArgs, body: Map<String, Value>) -> Request {
-    let request = if args.delete {
-        Request::post(QUERY).idempotent(None)
-    } else {
-        Request::fetch(QUERY)
-    };
-    let read = crate::args::ReadArgs {
-        revision: None,
-        ..args.read.clone()
-    };
-    with_read(request.json(&Value::Object(body)), &read)
-}
-
 /// Parses fields as `NAME=EXPRESSION`, or as an expression that is also the name.
 fn fields(written: &[String]) -> Result<BTreeMap<&str, &str>, CliError> {
     let mut fields = BTreeMap::new();
@@ -239,50 +183,22 @@ fn fields(written: &[String]) -> Result<BTreeMap<&str, &str>, CliError> {
     Ok(fields)
 }
 
-fn print(session: &mut Session, args: &QueryArgs, answer: &Value) -> Result<(), CliError> {
-    if args.count {
-        return session.out.line(plain(answer.get("count")));
-    }
-    if args.delete {
-        let more = match answer.get("more") {
-            Some(Value::Bool(true)) => ", more match",
-            _nothing => "",
-        };
-        return session.out.line(format!(
-            "revision {}, {} keys deleted{more}",
-            plain(answer.get("revision")),
-            plain(answer.get("count"))
-        ));
-    }
-    let plan = answer.get("plan").unwrap_or(&Value::Null);
-    let reads = match plain(plan.get("reads")).as_str() {
-        "index" => format!("index {}", plain(plan.get("index"))),
-        "key_range" => match plan.get("end") {
-            Some(end) => format!(
-                "keys from {} to before {}",
-                plain(plan.get("start")),
-                plain(Some(end))
-            ),
-            None => format!("keys from {}", plain(plan.get("start"))),
-        },
-        "full_scan" => "all keys".to_owned(),
-        other => other.to_owned(),
+fn print_plan(out: &mut Out, plan: &PlanBody) -> Result<(), CliError> {
+    let reads = match (&plan.index, &plan.start, &plan.end) {
+        (Some(index), ..) => format!("index {index}"),
+        (_, Some(start), Some(end)) => format!("keys from {start} to before {end}"),
+        (_, Some(start), None) => format!("keys from {start}"),
+        _ => plan.reads.replace("full_scan", "all keys"),
     };
-    let is = |name: &str| plan.get(name) == Some(&Value::Bool(true));
-    let least = if is("more_records") { "more than " } else { "" };
-    session.out.facts([
+    let least = if plan.more_records { "more than " } else { "" };
+    out.facts([
         ("reads", cell(&reads)),
-        ("records", format!("{least}{}", plain(plan.get("records")))),
+        ("records", format!("{least}{}", plan.records)),
         (
             "order",
-            if is("in_order") { "as read" } else { "sorted" }.to_owned(),
+            if plan.in_order { "as read" } else { "sorted" }.to_owned(),
         ),
     ])?;
-    for (name, field) in [("by index", "by_index"), ("filter", "filters")] {
-        let parts = plan.get(field).and_then(Value::as_array);
-        for part in parts.into_iter().flatten() {
-            session.out.facts([(name, cell(&plain(Some(part))))])?;
-        }
-    }
-    Ok(())
+    out.facts(plan.by_index.iter().map(|part| ("by index", cell(part))))?;
+    out.facts(plan.filters.iter().map(|part| ("filter", cell(part))))
 }

@@ -1,123 +1,91 @@
 //! Commands for durable subscriptions.
 
-use serde_json::{Value, json};
+use concord_http::json::SubscriptionBody;
+use concord_kv::subscription::{Consume, ResetSubscription, SubscriptionInfo};
+use concord_kv::write::Write;
+use concord_kv::{Concord, Revision};
+use serde_json::json;
 
-use crate::args::{ClientArgs, ConsumeArgs, CreateSubscriptionArgs, SubscriptionCommand};
-use crate::commands::data::watch::print;
+use super::watch::{print, selected};
+use crate::args::{ClientArgs, ConsumeArgs, SubscriptionCommand};
+use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
-use crate::output::{cell, plain};
+use crate::output::{self, Out, cell};
 use crate::session::Session;
-use concord_client::http::{Request, encode};
-
-const SUBSCRIPTIONS: &str = "/api/v1/subscriptions";
 
 /// `concord subscription ...`
-pub(crate) async fn run(session: &mut Session, command: &SubscriptionCommand) -> Result<(), CliError> {
-    let request = match command {
-        SubscriptionCommand::Consume(args) => return consume(session, args).await,
-        SubscriptionCommand::Create(args) => create(args),
-        SubscriptionCommand::List(_) => Request::get(SUBSCRIPTIONS),
-        SubscriptionCommand::Show(args) => Request::get(path(&args.name)),
-        SubscriptionCommand::Delete(args) => Request::delete(path(&args.name)).idempotent(None),
-        SubscriptionCommand::Ack { name, revision, .. } => ack(name, *revision),
+pub(crate) async fn run(
+    Session { db, out, .. }: &mut Session,
+    command: &SubscriptionCommand,
+) -> Result<(), CliError> {
+    let done = match command {
+        SubscriptionCommand::Consume(args) => return consume(db, out, args).await,
+        SubscriptionCommand::List(_) => return list(out, &db.subscriptions().await?),
+        SubscriptionCommand::Show(args) => return show(out, &db.subscription(&args.name).await?.data),
+        SubscriptionCommand::Create(args) => {
+            let what = selected(
+                db,
+                &args.selection,
+                args.only_where.as_deref(),
+                args.from_revision,
+            )?;
+            db.create_subscription(&args.name, what).await?
+        }
+        SubscriptionCommand::Delete(args) => db.delete_subscription(&args.name).await?,
+        SubscriptionCommand::Ack { name, revision, .. } => db.ack(name, Revision::new(*revision)).await?,
         SubscriptionCommand::Reset {
             name, from_revision, ..
         } => {
-            let body = json!({ "from_revision": from_revision }).to_string();
-            let reset = Request::post(format!("{}/reset", path(name)));
-            reset.body("application/json", body.into()).idempotent(None)
+            let from = options::revision("--from-revision", *from_revision)?;
+            db.reset_subscription(name)
+                .given(from, Write::<ResetSubscription>::from_revision)
+                .await?
         }
     };
-    let answer: Value = session.client.send(&request).await?.data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
-    }
-    match command {
-        SubscriptionCommand::List(_) => {
-            let found = answer.get("subscriptions").and_then(Value::as_array);
-            let rows = found.into_iter().flatten().map(|subscription| {
-                ["name", "selector", "acked", "lag"]
-                    .map(|field| cell(&plain(subscription.get(field))))
-                    .to_vec()
-            });
-            session
-                .out
-                .table(&["NAME", "ABOUT", "ACKNOWLEDGED", "BEHIND"], rows)
-        }
-        SubscriptionCommand::Show(_) => {
-            let fields = ["name", "selector", "where", "acked", "lag"];
-            let shown = fields.map(|field| (field, cell(&plain(answer.get(field)))));
-            session
-                .out
-                .facts(shown.into_iter().filter(|(_, value)| !value.is_empty()))
-        }
-        SubscriptionCommand::Create(_)
-        | SubscriptionCommand::Delete(_)
-        | SubscriptionCommand::Consume(_)
-        | SubscriptionCommand::Ack { .. }
-        | SubscriptionCommand::Reset { .. } => session.out.line(format!(
-            "acknowledged up to revision {}",
-            plain(answer.get("acked"))
-        )),
-    }
+    let answer = json!({ "revision": done.revision.get(), "acked": done.acked.get() });
+    out.answer(&answer, format!("acknowledged up to revision {}", done.acked))
 }
 
-fn path(name: &str) -> String {
-    format!("{SUBSCRIPTIONS}/{}", encode(name))
-}
-
-fn create(args: &CreateSubscriptionArgs) -> Request {
-    let selection = &args.selection;
-    let body = json!({
-        "name": args.name,
-        "key": selection.key,
-        "prefix": selection.prefix,
-        "start": selection.start,
-        "end": selection.end,
-        "glob": selection.glob,
-        "pattern": selection.pattern,
-        "events": selection.events,
-        "where": args.only_where,
-        "from_revision": args.from_revision,
+fn list(out: &mut Out, all: &[SubscriptionInfo]) -> Result<(), CliError> {
+    if out.is_json() {
+        let all: Vec<_> = all.iter().map(SubscriptionBody::from).collect();
+        return out.json(&json!({ "subscriptions": all }));
+    }
+    let rows = all.iter().map(|one| {
+        vec![
+            cell(&one.name),
+            cell(&one.selector),
+            one.acked.to_string(),
+            one.lag.to_string(),
+        ]
     });
-    Request::post(SUBSCRIPTIONS)
-        .body("application/json", body.to_string().into())
-        .idempotent(None)
+    out.table(&["NAME", "ABOUT", "ACKNOWLEDGED", "BEHIND"], rows)
 }
 
-/// Returns the request that acknowledges a revision. It can be repeated without effect.
-fn ack(name: &str, revision: u64) -> Request {
-    let body = json!({ "revision": revision }).to_string();
-    let ack = Request::post(format!("{}/ack", path(name))).body("application/json", body.into());
-    ack.harmless().timed()
+fn show(out: &mut Out, found: &SubscriptionInfo) -> Result<(), CliError> {
+    if out.is_json() {
+        return out.body(&SubscriptionBody::from(found));
+    }
+    out.facts([("name", cell(&found.name)), ("selector", cell(&found.selector))])?;
+    out.facts(found.predicate.iter().map(|text| ("where", cell(text))))?;
+    out.facts([("acked", found.acked.to_string()), ("lag", found.lag.to_string())])
 }
 
 /// Prints changes as they arrive. Each change is printed before it is acknowledged. After an interruption,
 /// unacknowledged changes are printed again.
-async fn consume(session: &mut Session, args: &ConsumeArgs) -> Result<(), CliError> {
-    let request = Request::get(format!("{}/events", path(&args.name)))
-        .query("with_previous", args.previous.then_some(true))
-        .accept("text/event-stream");
-    let mut follow = session.client.follow_closely(request);
-    let mut left = args.limit;
-    while left != Some(0) {
-        let event = session.next_event(&mut follow).await?;
-        if event.name != "changes" {
-            continue;
-        }
-        let data: Value = event.data()?;
-        let changes = data.get("events").and_then(Value::as_array);
-        for change in changes.map(Vec::as_slice).unwrap_or_default() {
-            left = left.map(|left| left.saturating_sub(1));
-            print(session, change)?;
-        }
-        session.out.flush()?;
-        let is_complete = data.get("complete").and_then(Value::as_bool) == Some(true);
-        if let Some(revision) = data.get("revision").and_then(Value::as_u64)
-            && args.ack
-            && is_complete
-        {
-            session.client.send(&ack(&args.name, revision)).await?;
+async fn consume(db: &Concord, out: &mut Out, args: &ConsumeArgs) -> Result<(), CliError> {
+    let mut watcher = db
+        .consume(&args.name)
+        .flag(args.previous, Consume::with_previous)
+        .await?;
+    let mut printed = 0;
+    while args.limit.is_none_or(|limit| printed < limit) {
+        let batch = output::next(&mut watcher).await?;
+        batch.events.iter().try_for_each(|event| print(out, event))?;
+        out.flush()?;
+        printed += batch.events.len() as u64;
+        if args.ack && batch.is_complete() && !batch.is_progress() {
+            db.ack(&args.name, batch.revision).await?;
         }
     }
     Ok(())

@@ -1,18 +1,25 @@
 //! `concord export` and `concord import`: any number of records as lines of JSON.
 //!
 //! An export reads one revision, page by page. An import writes batches. Each batch is written completely or
-//! not at all. If a batch fails, the earlier ones remain.
+//! not at all. If a batch fails, the earlier ones remain. The records of an import are items of the HTTP route for
+//! bulk writes, which reads and checks them.
 
 mod etcd;
 
 use std::path::Path;
+use std::pin::pin;
 
+use concord_api::{Format, KeyBody, TtlBody, ValueBody};
 use concord_core::limits::BATCH_ITEMS_MAX;
-use serde_json::Value;
+use concord_kv::lease::LeaseId;
+use concord_kv::read::Scan;
+use futures::TryStreamExt as _;
+use serde::Serialize;
 
 use crate::args::{ExportArgs, ImportArgs};
 use crate::commands::data::bulk::BULK;
 use crate::commands::data::lines::{Lines, Records, operations};
+use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
 use crate::output::progress::Progress;
 use crate::session::Session;
@@ -21,49 +28,45 @@ use concord_client::http::{ClientError, Request};
 /// The size in bytes at which a batch is sent.
 const BATCH_BYTES: usize = 4 << 20;
 
+/// The fields of a record that an import needs.
+#[derive(Serialize)]
+struct Exported<'a> {
+    #[serde(flatten)]
+    key: KeyBody<'a>,
+    value: ValueBody<'a>,
+    format: Format,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl_ms: Option<u64>,
+}
+
 /// `concord export`
-pub(crate) async fn export(session: &mut Session, args: &ExportArgs) -> Result<(), CliError> {
-    let mut cursor: Option<String> = None;
-    let mut left_out = 0_u64;
-    loop {
-        let request = Request::get("/api/v1/kv")
-            .query("prefix", args.prefix.as_deref())
-            .query("with_ttl", Some(true))
-            // The cursor contains the revision of the first page.
-            .query("revision", args.revision.filter(|_| cursor.is_none()))
-            .query("cursor", cursor.as_deref());
-        let page: Value = session.client.send(&request).await?.data()?;
-        for record in page.get("items").and_then(Value::as_array).into_iter().flatten() {
-            if record.get("lease").is_some() && !args.with_leases {
+pub(crate) async fn export(Session { db, out, .. }: &mut Session, args: &ExportArgs) -> Result<(), CliError> {
+    let scan = db.scan().given(args.prefix.as_ref(), Scan::prefix);
+    let scan = scan.given(options::revision("--revision", args.revision)?, Scan::revision);
+    let (mut pages, mut left_out) = (pin!(scan.pages()), 0_u64);
+    while let Some(page) = pages.try_next().await? {
+        for record in &page.records {
+            if record.lease.is_some() && !args.with_leases {
                 left_out += 1;
                 continue;
             }
-            session.out.json(&exported(record))?;
+            out.body(&Exported {
+                key: KeyBody::new(record.key.as_bytes()),
+                value: ValueBody::new(&record.value),
+                format: record.value.format().into(),
+                lease: record.lease.map(LeaseId::get),
+                ttl_ms: TtlBody::new(record.expires_at, page.now).ttl_ms,
+            })?;
         }
-        let next = page.get("next_cursor").and_then(Value::as_str).map(str::to_owned);
-        // If the cursor did not change, the loop would never end.
-        if next.is_none() || next == cursor {
-            break;
-        }
-        cursor = next;
     }
     if left_out > 0 {
-        let hint = format!("left out {left_out} keys that are attached to leases: see --with-leases");
-        session.out.hint(&hint)?;
+        out.hint(&format!(
+            "left out {left_out} keys that are attached to leases: see --with-leases"
+        ))?;
     }
     Ok(())
-}
-
-/// Returns the fields of a record that an import needs.
-fn exported(record: &Value) -> Value {
-    let fields = ["key", "key_base64", "value", "format", "lease", "ttl_ms"];
-    let found = fields.iter().filter_map(|name| {
-        let value = record
-            .get(*name)
-            .filter(|value| *name == "value" || !value.is_null())?;
-        Some(((*name).to_owned(), value.clone()))
-    });
-    Value::Object(found.collect())
 }
 
 /// `concord import`

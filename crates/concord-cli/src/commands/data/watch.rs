@@ -1,72 +1,85 @@
 //! `concord watch`: prints changes of keys until it is stopped.
 
-use serde_json::Value;
+use concord_http::json::{event_body, kinds_of};
+use concord_kv::watch::{Watch, WatchEvent};
+use concord_kv::{Concord, Error};
 
-use crate::args::WatchArgs;
-use crate::commands::data::keyspace::key_of;
+use crate::args::{SelectionArgs, WatchArgs};
+use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
-use crate::output::{cell, plain};
+use crate::output::records::{key_text, value_cell};
+use crate::output::{self, Out, cell};
 use crate::session::Session;
-use concord_client::http::Request;
 
 /// `concord watch`
-pub(crate) async fn watch(session: &mut Session, args: &WatchArgs) -> Result<(), CliError> {
-    let mut follow = session.client.follow_closely(request(args));
-    let mut left = args.limit;
-    while left != Some(0) {
-        let event = session.next_event(&mut follow).await?;
-        if event.name != "changes" {
-            continue;
-        }
-        let data: Value = event.data()?;
-        let changes = data.get("events").and_then(Value::as_array);
-        for change in changes.map(Vec::as_slice).unwrap_or_default() {
-            if left == Some(0) {
-                break;
-            }
-            left = left.map(|left| left.saturating_sub(1));
-            print(session, change)?;
+pub(crate) async fn watch(Session { db, out, .. }: &mut Session, args: &WatchArgs) -> Result<(), CliError> {
+    let mut left = args
+        .limit
+        .map_or(usize::MAX, |limit| limit.try_into().unwrap_or(usize::MAX));
+    if left == 0 {
+        return Ok(());
+    }
+    let mut watcher = selected(
+        db,
+        &args.selection,
+        args.only_where.as_deref(),
+        args.from_revision,
+    )?
+    .given(args.positional.as_ref(), Watch::prefix)
+    .flag(args.previous, Watch::with_previous)
+    .await?;
+    while left > 0 {
+        for event in output::next(&mut watcher).await?.events.iter().take(left) {
+            left -= 1;
+            print(out, event)?;
         }
         // Each revision is written to the output as soon as it arrives.
-        session.out.flush()?;
+        out.flush()?;
     }
     Ok(())
 }
 
-fn request(args: &WatchArgs) -> Request {
-    let selection = &args.selection;
-    let prefix = selection.prefix.as_deref().or(args.positional.as_deref());
-    Request::get("/api/v1/watch")
-        .query("key", selection.key.as_deref())
-        .query("prefix", prefix)
-        .query("start", selection.start.as_deref())
-        .query("end", selection.end.as_deref())
-        .query("glob", selection.glob.as_deref())
-        .query("pattern", selection.pattern.as_deref())
-        .query("events", selection.events.as_deref())
-        .query("where", args.only_where.as_deref())
-        .query("with_previous", args.previous.then_some(true))
-        .query("from_revision", args.from_revision)
-        .accept("text/event-stream")
+/// Returns the changes that a watch or a subscription is about.
+pub(super) fn selected<'a>(
+    db: &'a Concord,
+    args: &SelectionArgs,
+    only_where: Option<&str>,
+    from_revision: Option<u64>,
+) -> Result<Watch<'a>, Error> {
+    let start = args.start.as_deref();
+    Ok(db
+        .watch()
+        .given(args.key.as_ref(), Watch::key)
+        .given(args.prefix.as_ref(), Watch::prefix)
+        .given(start, Watch::from)
+        .given(args.end.as_ref(), |watch, end| {
+            watch.between(start.unwrap_or_default(), end)
+        })
+        .given(args.glob.as_ref(), Watch::glob)
+        .given(args.pattern.as_deref(), Watch::pattern)
+        .given(
+            args.events.as_deref().map(kinds_of).transpose()?.as_deref(),
+            Watch::kinds,
+        )
+        .given(only_where, Watch::only_if)
+        .given(
+            options::revision("--from-revision", from_revision)?,
+            Watch::from_revision,
+        ))
 }
 
-pub(crate) fn print(session: &mut Session, change: &Value) -> Result<(), CliError> {
-    if session.out.is_json() {
-        return session.out.json(change);
+pub(super) fn print(out: &mut Out, event: &WatchEvent) -> Result<(), CliError> {
+    if out.is_json() {
+        return out.body(&event_body(event));
     }
-    let mut line = format!(
-        "{:>8}  {:<6}  {}",
-        plain(change.get("mod_revision")),
-        plain(change.get("event")),
-        cell(&key_of(change)),
-    );
-    if change.get("value").is_some() {
-        line.push_str("  ");
-        line.push_str(&cell(&plain(change.get("value"))));
+    let key = cell(&key_text(&event.key));
+    let mut line = format!("{:>8}  {:<6}  {key}", event.revision.get(), event.kind.name());
+    for (label, record) in [("  ", &event.record), ("  was ", &event.previous)] {
+        line.extend(
+            record
+                .iter()
+                .map(|record| format!("{label}{}", value_cell(&record.value))),
+        );
     }
-    if let Some(previous) = change.get("previous") {
-        line.push_str("  was ");
-        line.push_str(&cell(&plain(previous.get("value"))));
-    }
-    session.out.line(line)
+    out.line(line)
 }

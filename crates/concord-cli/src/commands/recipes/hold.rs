@@ -1,198 +1,144 @@
-//! Runs something while the command holds a lock or a leadership: renews the lease, and reacts if the lease
-//! or the name is lost.
+//! Runs a command while this process holds a lock or a leadership, and stops it if the name is lost.
+//!
+//! The queue and the renewal are those of the handle. The lease belongs to this module, which revokes it before the
+//! process exits. So an interrupted wait leaves no place in the queue.
 
+use std::ffi::OsString;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use concord_http::json::ttl_text;
+use concord_kv::interface::recipes::{Application, Kind, Place};
+use concord_kv::lease::HeldLease;
+use concord_kv::recipes::Guard;
+use concord_kv::{Concord, Value};
 use tokio::process::Child;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
-use crate::args::HoldArgs;
+use crate::args::{HoldArgs, LockArgs};
 use crate::error::CliError;
 use crate::session::Session;
-use concord_client::HeldLease;
-use concord_client::http::{Client, ClientError, Follow, Request, encode};
 
-/// How long one request waits for a name. The next request can then reach another node, if this one no longer
-/// answers.
-const WAIT: Duration = Duration::from_secs(5);
-/// The pause before a request is retried that no node could accept.
-const PAUSE: Duration = Duration::from_millis(200);
-
-/// The held name of a lock or an election.
-#[derive(Debug)]
-pub(crate) struct Held {
-    pub(crate) name: String,
-    pub(crate) key: String,
-    pub(crate) token: u64,
-    client: Client,
-    /// Reports when the key is deleted or expires.
-    ended: Follow,
+/// `concord lock`
+pub(crate) async fn lock(session: &Session, args: &LockArgs) -> Result<(), CliError> {
+    let owner = args.owner.as_deref().unwrap_or_default();
+    let run = async |held: Held<'_>| held.run(&args.command, "LOCK", args.hold.grace).await;
+    hold(&session.db, (Kind::Lock, &args.name), owner, &args.hold, run).await
 }
 
-/// The reason why a wait ended.
-#[derive(Debug)]
-pub(crate) enum Ended<T> {
-    Done(T),
-    Lost,
-    Interrupted(SignalKind),
-}
-
-/// Grants the lease that keeps the name.
-pub(crate) async fn take(session: &Session, args: &HoldArgs) -> Result<HeldLease, CliError> {
-    let lease = HeldLease::grant_text(&session.client, &args.ttl).await;
-    Ok(lease.map_err(ClientError::from)?)
-}
-
-/// Grants a new lease.
-pub(crate) async fn grant(client: &Client, ttl: &str) -> Result<Value, ClientError> {
-    let request = Request::post("/api/v1/leases").json(&json!({ "ttl": ttl, "id": HeldLease::new_id() }));
-    client.send(&request.idempotent(None)).await?.data()
-}
-
-/// Revokes a lease. If this fails, the lease expires after its TTL.
-pub(crate) async fn revoke(client: &Client, id: u64) {
-    let request = Request::delete(format!("/api/v1/leases/{id}")).idempotent(None);
-    client.send(&request).await.ok();
-}
-
-/// Waits for a name. `path` and `body` are those of the request.
-pub(crate) async fn acquire(
-    session: &Session,
-    lease: &HeldLease,
-    path: &str,
-    mut body: Value,
+/// Waits for a name, and does the work while it is held.
+pub(super) async fn hold(
+    db: &Concord,
+    (kind, name): (Kind, &str),
+    value: &str,
     args: &HoldArgs,
-) -> Result<Ended<Held>, CliError> {
-    let deadline = args.wait.map(|wait| Instant::now() + wait);
-    let mut signals = Signals::new()?;
-    loop {
-        let left = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-        let wait = left.unwrap_or(WAIT).min(WAIT);
-        if let Some(body) = body.as_object_mut() {
-            body.insert("lease".to_owned(), json!(lease.id().get()));
-            body.insert("wait".to_owned(), json!(format!("{}ms", wait.as_millis())));
+    work: impl AsyncFnOnce(Held<'_>) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    let mut application = Application::new(db, Place::new(kind, name));
+    application.ttl = ttl_text(&args.ttl)?;
+    let lease = db.lease(application.ttl).await?;
+    (application.value, application.lease) = (Ok(Value::text(value)), Some(lease.id()));
+    let claim = async {
+        match args.wait {
+            Some(wait) => application.take_alone(wait).await,
+            None => application.wait_alone().await,
         }
-        // With the same lease, a repeated request continues at the place of the previous one. It therefore
-        // needs no idempotency key.
-        let request = Request::post(path).json(&body).harmless().waiting(wait);
-        let client = session.client.with_timeout(session.client.timeout() + wait);
-        let answer = tokio::select! {
-            biased;
-            // Without its lease, the request can no longer succeed.
-            () = lease.lost() => return Ok(Ended::Lost),
-            kind = signals.next() => return Ok(Ended::Interrupted(kind)),
-            answer = client.send(&request) => answer,
-        };
-        match answer {
-            Ok(answer) => return Ok(Ended::Done(held(session, &answer.data()?))),
-            Err(error) if error.code() == "condition_failed" => {
-                if left.is_some_and(|left| left <= wait) {
-                    return Err(error.into());
-                }
-            }
-            Err(error) if is_passing(&error) && left.is_none_or(|left| !left.is_zero()) => sleep(PAUSE).await,
-            Err(error) => return Err(error.into()),
-        }
-    }
-}
-
-/// Returns whether a retry may succeed.
-pub(crate) fn is_passing(error: &ClientError) -> bool {
-    matches!(
-        error.code(),
-        "unreachable"
-            | "no_quorum"
-            | "not_ready"
-            | "overloaded"
-            | "shutting_down"
-            | "timeout"
-            | "outcome_unknown"
-    )
-}
-
-fn held(session: &Session, answer: &Value) -> Held {
-    let text = |name: &str| {
-        answer
-            .get(name)
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned()
     };
-    let (name, key, token) = (text("name"), text("key"), number(answer, "token"));
-    Held {
-        ended: watch_end(&session.client, &key, token.saturating_add(1)),
-        client: session.client.clone(),
-        name,
-        key,
-        token,
-    }
-}
-
-/// Watches for the removal of a key, from this revision on.
-fn watch_end(client: &Client, key: &str, from: u64) -> Follow {
-    let watch = Request::get("/api/v1/watch")
-        .query("key", Some(key))
-        .query("events", Some("delete,expire"))
-        .query("from_revision", Some(from))
-        .accept("text/event-stream");
-    client.follow_closely(watch)
-}
-
-impl Held {
-    /// Waits until the key is gone. If the watch fails for good, only the lease can report the loss.
-    async fn ended(&mut self) {
-        loop {
-            let error = match self.ended.next().await {
-                Ok(event) if event.name == "changes" => return,
-                Ok(_) => continue,
-                Err(error) => error,
-            };
-            // A restore compacts the history. The key has usually stayed, but it may also have got another token.
-            let from = match error.code() {
-                "compacted" => number(error.details(), "restart_revision"),
-                _ if is_passing(&error) => self.token.saturating_add(1),
-                _ => return std::future::pending().await,
-            };
-            match self.is_in_store().await {
-                Ok(false) => return,
-                Ok(true) => self.ended = watch_end(&self.client, &self.key, from),
-                Err(error) if is_passing(&error) => {
-                    self.ended = watch_end(&self.client, &self.key, self.token.saturating_add(1));
-                }
-                Err(_) => return std::future::pending().await,
+    let outcome = async {
+        let mut signals = Signals::new()?;
+        let guard = tokio::select! {
+            biased;
+            // Without its lease, the wait can no longer succeed.
+            () = lease.lost() => {
+                let reason = "the cluster was unreachable for too long";
+                return Err(CliError::request("lease_not_found", format!("lost the place in the queue for {name}: {reason}")));
             }
-            sleep(PAUSE).await;
-        }
-    }
-
-    /// Returns whether the key exists with this token.
-    async fn is_in_store(&self) -> Result<bool, ClientError> {
-        let request = Request::get(format!("/api/v1/kv/{}", encode(&self.key)));
-        match self.client.send(&request).await {
-            Ok(answer) => Ok(number(&answer.data()?, "create_revision") == self.token),
-            Err(error) if error.code() == "not_found" => Ok(false),
-            Err(error) => Err(error),
-        }
-    }
+            kind = signals.next() => {
+                return Err(CliError::Exited(u8::try_from(128 + kind.as_raw_value()).unwrap_or(u8::MAX)));
+            }
+            claim = claim => claim?.into(),
+        };
+        work(Held {
+            guard,
+            lease: &lease,
+            signals,
+        })
+        .await
+    };
+    let outcome = outcome.await;
+    // If this fails, the lease expires after its TTL.
+    lease.revoke().await.ok();
+    outcome
 }
 
-/// Holds the name until `done` completes.
-pub(crate) async fn hold_while<T>(
-    lease: &HeldLease,
-    held: &mut Held,
-    signals: &mut Signals,
-    done: impl Future<Output = T>,
-) -> Ended<T> {
-    tokio::select! {
-        biased;
-        // A result that is ready is used, even if the name is lost at the same time.
-        done = done => Ended::Done(done),
-        () = lease.lost() => Ended::Lost,
-        () = held.ended() => Ended::Lost,
-        kind = signals.next() => Ended::Interrupted(kind),
+/// A name that this process holds.
+#[derive(Debug)]
+pub(super) struct Held<'a> {
+    pub(super) guard: Guard,
+    lease: &'a HeldLease,
+    signals: Signals,
+}
+
+impl Held<'_> {
+    /// Waits for the next signal. Fails if the name is lost first.
+    pub(super) async fn signal(&mut self) -> Result<SignalKind, CliError> {
+        tokio::select! {
+            biased;
+            // A loss is reported, even if a signal arrives at the same time.
+            () = self.lease.lost() => {}
+            () = self.guard.lost() => {}
+            kind = self.signals.next() => return Ok(kind),
+        }
+        let message = format!("{} is no longer held: its lease ended", self.guard.name());
+        Err(CliError::request("lease_not_found", message))
+    }
+
+    /// Runs a command. An exit code other than 0 becomes that of this process.
+    pub(super) async fn run(
+        mut self,
+        command: &[OsString],
+        variables: &str,
+        grace: Duration,
+    ) -> Result<(), CliError> {
+        let Some((program, arguments)) = command.split_first() else {
+            return Err(CliError::Usage("the command to run is missing".to_owned()));
+        };
+        let mut child = tokio::process::Command::new(program)
+            .args(arguments)
+            .env(format!("CONCORD_{variables}_NAME"), self.guard.name())
+            .env(format!("CONCORD_{variables}_KEY"), self.guard.key().to_string())
+            .env(
+                format!("CONCORD_{variables}_TOKEN"),
+                self.guard.token().to_string(),
+            )
+            .env(
+                format!("CONCORD_{variables}_LEASE"),
+                self.guard.lease().to_string(),
+            )
+            .spawn()
+            .map_err(|source| CliError::NotRun {
+                program: program.display().to_string(),
+                source,
+            })?;
+        let status = loop {
+            tokio::select! {
+                biased;
+                // A result that is ready is used, even if the name is lost at the same time.
+                status = child.wait() => break status,
+                signal = self.signal() => match signal {
+                    Ok(kind) => hand_on(&child, kind),
+                    Err(lost) => {
+                        stop(&mut child, grace).await;
+                        return Err(lost);
+                    }
+                },
+            }
+        };
+        match exit_code(status.map_err(|error| CliError::io("cannot wait for the command", error))?) {
+            0 => Ok(()),
+            code => Err(CliError::Exited(code)),
+        }
     }
 }
 
@@ -226,51 +172,6 @@ impl Signals {
             _ = self.hangup.recv() => SignalKind::hangup(),
             _ = self.quit.recv() => SignalKind::quit(),
         }
-    }
-}
-
-/// Runs a command while a name is held. Returns its exit code.
-pub(crate) async fn run(
-    lease: &HeldLease,
-    mut held: Held,
-    command: &[std::ffi::OsString],
-    variables: &str,
-    grace: Duration,
-) -> Result<u8, CliError> {
-    let mut signals = Signals::new()?;
-    let Some((program, arguments)) = command.split_first() else {
-        return Err(CliError::Usage("the command to run is missing".to_owned()));
-    };
-    let mut child = tokio::process::Command::new(program)
-        .args(arguments)
-        .env(format!("CONCORD_{variables}_NAME"), &held.name)
-        .env(format!("CONCORD_{variables}_KEY"), &held.key)
-        .env(format!("CONCORD_{variables}_TOKEN"), held.token.to_string())
-        .env(format!("CONCORD_{variables}_LEASE"), lease.id().to_string())
-        .spawn()
-        .map_err(|source| CliError::NotRun {
-            program: program.display().to_string(),
-            source,
-        })?;
-    loop {
-        match hold_while(lease, &mut held, &mut signals, child.wait()).await {
-            Ended::Done(status) => {
-                let status = status.map_err(|error| CliError::io("cannot wait for the command", error))?;
-                return Ok(exit_code(status));
-            }
-            Ended::Interrupted(kind) => hand_on(&child, kind),
-            Ended::Lost => {
-                stop(&mut child, grace).await;
-                return Err(lost(&held));
-            }
-        }
-    }
-}
-
-pub(crate) fn lost(held: &Held) -> CliError {
-    CliError::Request {
-        code: "lease_not_found",
-        message: format!("{} is no longer held: its lease ended", held.name),
     }
 }
 
@@ -308,17 +209,4 @@ fn exit_code(status: ExitStatus) -> u8 {
     use std::os::unix::process::ExitStatusExt as _;
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
-}
-
-pub(crate) fn interrupted(kind: SignalKind) -> CliError {
-    CliError::Exited(u8::try_from(128 + kind.as_raw_value()).unwrap_or(u8::MAX))
-}
-
-pub(crate) fn number(answer: &Value, name: &str) -> u64 {
-    answer.get(name).and_then(Value::as_u64).unwrap_or_default()
-}
-
-/// Returns the path for requests about a name.
-pub(crate) fn path(kind: &str, name: &str) -> String {
-    format!("/api/v1/{kind}/{}", encode(name))
 }

@@ -2,195 +2,139 @@
 
 use std::time::Duration;
 
+use concord_core::Timestamp;
+use concord_http::json::{LeaseInfoBody, ListAnswer, last_key, lease_body, ttl_text};
+use concord_kv::Concord;
+use concord_kv::lease::{GetLease, LeaseGrant, LeaseId, Leased, ListLeases};
+use concord_kv::limits::SCAN_PAGE_DEFAULT;
+use concord_kv::write::Write;
 use concord_query::duration;
-use serde_json::{Value, json};
-use tokio::time::{Instant, sleep, sleep_until};
+use serde_json::json;
 
-use crate::args::{ClientArgs, IdempotencyArgs, LeaseCommand, PageArgs};
-use crate::commands::data::keyspace::go_on;
-use crate::commands::recipes::hold;
+use crate::args::{ClientArgs, LeaseCommand, PageArgs};
+use crate::commands::options::{self, Given as _, lease_id};
 use crate::error::CliError;
-use crate::output::{cell, plain};
+use crate::output::{Out, cell};
 use crate::session::Session;
-use concord_client::HeldLease;
-use concord_client::http::Request;
-
-pub(crate) const LEASES: &str = "/api/v1/leases";
-/// The pause before a renewal is retried that no node could accept.
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// `concord lease ...`
-pub(crate) async fn run(session: &mut Session, command: &LeaseCommand) -> Result<(), CliError> {
+pub(crate) async fn run(
+    Session { db, out, .. }: &mut Session,
+    command: &LeaseCommand,
+) -> Result<(), CliError> {
     match command {
         LeaseCommand::Grant {
             ttl, id, idempotency, ..
         } => {
-            let answer = session.client.send(&grant(ttl, *id, idempotency)).await?.data()?;
-            print(session, &answer, |answer| plain(answer.get("id")))
+            let grant = db.lease_grant(ttl_text(ttl)?);
+            let grant = grant.given(id.map(lease_id).transpose()?, Write::<LeaseGrant>::id);
+            let lease = idempotency.of(grant).await?;
+            out.answer(&lease_body(lease), lease.id.to_string())
         }
         LeaseCommand::KeepAlive {
-            id,
-            forever,
-            idempotency,
-            ..
-        } => keep_alive(session, *id, *forever, idempotency).await,
-        LeaseCommand::Revoke { id, idempotency, .. } => {
-            let request =
-                Request::delete(format!("{LEASES}/{id}")).idempotent(idempotency.idempotency_key.as_ref());
-            let answer = session.client.send(&request).await?.data()?;
-            print(session, &answer, |answer| {
-                let of = |name| plain(answer.get(name));
-                format!("revision {}, {} keys deleted", of("revision"), of("keys"))
-            })
+            id, forever: true, ..
+        } => {
+            let held = db.hold_lease(lease_id(*id)?).await?;
+            print_renewed(out, held.last_renewal()?)?;
+            loop {
+                print_renewed(out, held.renewed().await?)?;
+            }
         }
-        LeaseCommand::Info { id, page, cursor, .. } => info(session, *id, page, cursor.clone()).await,
-        LeaseCommand::List { page, after, .. } => list(session, page, *after).await,
+        LeaseCommand::KeepAlive { id, idempotency, .. } => {
+            print_renewed(out, idempotency.of(db.lease_keep_alive(lease_id(*id)?)).await?)
+        }
+        LeaseCommand::Revoke { id, idempotency, .. } => {
+            let revoked = idempotency.of(db.lease_revoke(lease_id(*id)?)).await?;
+            let (revision, keys) = (revoked.revision.get(), revoked.keys);
+            out.answer(
+                &json!({ "revision": revision, "keys": keys }),
+                format!("revision {revision}, {keys} keys deleted"),
+            )
+        }
+        LeaseCommand::Info { id, page, cursor, .. } => {
+            info(db, out, lease_id(*id)?, page, cursor.clone()).await
+        }
+        LeaseCommand::List { page, after, .. } => list(db, out, page, *after).await,
     }
 }
 
-fn grant(ttl: &str, id: Option<u64>, idempotency: &IdempotencyArgs) -> Request {
-    // A request that the user may repeat under the same idempotency key must stay the same.
-    let random = || idempotency.idempotency_key.is_none().then(HeldLease::new_id)?;
-    let id = id.or_else(random);
-    let mut body = json!({ "ttl": ttl });
-    if let (Some(id), Some(body)) = (id, body.as_object_mut()) {
-        body.insert("id".to_owned(), json!(id));
-    }
-    Request::post(LEASES)
-        .json(&body)
-        .idempotent(idempotency.idempotency_key.as_ref())
-}
-
-/// Prints an answer as JSON or as one line.
-fn print(session: &mut Session, answer: &Value, line: impl FnOnce(&Value) -> String) -> Result<(), CliError> {
-    if session.out.is_json() {
-        return session.out.json(answer);
-    }
-    session.out.line(line(answer))
+fn print_renewed(out: &mut Out, lease: Leased) -> Result<(), CliError> {
+    let line = format!("renewed lease {} for {}", lease.id, duration::format(lease.ttl));
+    out.answer(&lease_body(lease), line)?;
+    out.flush()
 }
 
 /// Prints a lease with its keys, page by page.
 async fn info(
-    session: &mut Session,
-    id: u64,
+    db: &Concord,
+    out: &mut Out,
+    id: LeaseId,
     page: &PageArgs,
-    mut cursor: Option<String>,
+    cursor: Option<String>,
 ) -> Result<(), CliError> {
+    let limit = options::limit(page.limit, SCAN_PAGE_DEFAULT)?;
     let mut is_first = true;
-    loop {
-        let request = Request::get(format!("{LEASES}/{id}"))
-            .query("limit", page.limit)
-            .query("cursor", cursor.as_deref());
-        let answer: Value = session.client.send(&request).await?.data()?;
-        if session.out.is_json() {
-            session.out.json(&answer)?;
-        } else {
-            if is_first {
-                session.out.facts([
-                    ("lease", plain(answer.get("id"))),
-                    ("time to live", length(&answer, "ttl_ms")),
-                    ("left", length(&answer, "remaining_ms")),
-                ])?;
-            }
-            let keys = answer.get("keys").and_then(Value::as_array);
-            let mut keys = keys.into_iter().flatten();
-            keys.try_for_each(|key| session.out.line(cell(&plain(Some(key)))))?;
+    options::pages(out, cursor, page.all, async |out, cursor| {
+        let after = cursor.map(last_key).transpose()?;
+        let found = db
+            .lease_info(id)
+            .limit(limit)
+            .given(after, GetLease::after)
+            .await?;
+        let body = LeaseInfoBody::new(&found);
+        if out.is_json() {
+            return out.body(&body).map(|()| body.next_cursor);
         }
-        is_first = false;
-        cursor = go_on(session, &answer, cursor.as_deref(), page.all)?;
-        if cursor.is_none() {
-            return Ok(());
+        if std::mem::take(&mut is_first) {
+            out.facts([
+                ("lease", id.to_string()),
+                ("time to live", duration::format(found.lease.ttl)),
+                ("left", left(found.lease, found.now)),
+            ])?;
         }
-    }
+        found
+            .keys
+            .iter()
+            .try_for_each(|key| out.line(cell(&key.to_string())))?;
+        Ok(body.next_cursor)
+    })
+    .await
 }
 
 /// Prints all leases, page by page.
-async fn list(session: &mut Session, page: &PageArgs, mut after: Option<u64>) -> Result<(), CliError> {
+async fn list(db: &Concord, out: &mut Out, page: &PageArgs, mut after: Option<u64>) -> Result<(), CliError> {
+    let limit = options::limit(page.limit, SCAN_PAGE_DEFAULT)?;
     let mut head: &[&str] = &["LEASE", "TTL", "LEFT", "KEYS"];
     loop {
-        let request = Request::get(LEASES)
-            .query("limit", page.limit)
-            .query("after", after);
-        let answer: Value = session.client.send(&request).await?.data()?;
-        if session.out.is_json() {
-            session.out.json(&answer)?;
-        } else {
-            let leases = answer.get("leases").and_then(Value::as_array);
-            let rows = leases.into_iter().flatten().map(|lease| {
-                vec![
-                    plain(lease.get("id")),
-                    length(lease, "ttl_ms"),
-                    length(lease, "remaining_ms"),
-                    plain(lease.get("keys")),
-                ]
-            });
-            session.out.table(head, rows)?;
+        let found = db
+            .leases()
+            .limit(limit)
+            .given(after.map(LeaseId::new), ListLeases::after)
+            .await?;
+        let body = ListAnswer::new(&found, limit);
+        let rows = found.iter().map(|(lease, keys)| {
+            vec![
+                lease.id.to_string(),
+                duration::format(lease.ttl),
+                left(*lease, found.now),
+                keys.to_string(),
+            ]
+        });
+        match out.is_json() {
+            true => out.body(&body)?,
+            false => out.table(std::mem::take(&mut head), rows)?,
         }
-        head = &[];
         // The ids of a list must increase. Otherwise the loop would never end.
-        let next = answer.get("next").and_then(Value::as_u64);
-        match next.filter(|next| Some(*next) > after) {
+        match body.next.filter(|next| Some(*next) > after) {
             Some(next) if page.all => after = Some(next),
-            Some(next) if !session.out.is_json() => {
-                return session.out.hint(&format!("more: --after {next}"));
-            }
+            Some(next) if !out.is_json() => return out.hint(&format!("more: --after {next}")),
             Some(_) | None => return Ok(()),
         }
     }
 }
 
-fn length(answer: &Value, name: &str) -> String {
-    let millis = answer.get(name).and_then(Value::as_u64).unwrap_or_default();
-    duration::format(Duration::from_millis(millis))
-}
-
-/// Renews a lease. With `forever`, renews it three times per TTL until it ends or the command is interrupted.
-async fn keep_alive(
-    session: &mut Session,
-    id: u64,
-    forever: bool,
-    idempotency: &IdempotencyArgs,
-) -> Result<(), CliError> {
-    let request = Request::post(format!("{LEASES}/{id}/keep_alive"))
-        .harmless()
-        .timed();
-    let request = match &idempotency.idempotency_key {
-        Some(name) => request.idempotent(Some(name)),
-        // Every repetition must take effect. With an idempotency key, it could get the answer to an earlier
-        // one.
-        None => request,
-    };
-    let mut client = session.client.clone();
-    let mut held = Instant::now();
-    loop {
-        let asked = Instant::now();
-        let answer: Value = match client.send(&request).await {
-            Ok(answer) => answer.data()?,
-            // The lease may still exist for the rest of its TTL, so retry until then.
-            Err(error) if hold::is_passing(&error) && asked < held => {
-                sleep(PAUSE).await;
-                continue;
-            }
-            Err(error) => return Err(error.into()),
-        };
-        print(session, &answer, |answer| {
-            format!(
-                "renewed lease {} for {}",
-                plain(answer.get("id")),
-                length(answer, "ttl_ms")
-            )
-        })?;
-        if !forever {
-            return Ok(());
-        }
-        session.out.flush()?;
-        let ttl = Duration::from_millis(hold::number(&answer, "ttl_ms"));
-        held = asked + ttl;
-        client = session
-            .client
-            .with_timeout(concord_client::keep_alive_timeout(ttl));
-        sleep_until(asked + ttl / 3).await;
-    }
+fn left(lease: Leased, now: Timestamp) -> String {
+    duration::format(Duration::from_millis(lease.expires_at.since(now).get()))
 }
 
 impl LeaseCommand {

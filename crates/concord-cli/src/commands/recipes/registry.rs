@@ -1,29 +1,58 @@
 //! `concord registry`: registers an instance of a service while the command runs, and finds instances.
 
+use std::pin::pin;
 use std::time::Duration;
 
-use serde_json::{Value, json};
-use tokio::time::{Instant, sleep_until};
+use concord_http::json::{InstancesBody, lease_body, ttl_text};
+use concord_kv::Concord;
+use concord_kv::recipes::{Instance, Registration, Registry};
+use serde_json::json;
 
+use super::hold::Signals;
 use crate::args::{ClientArgs, RegisterArgs, RegistryCommand};
-use crate::commands::recipes::hold::{self, Signals};
 use crate::error::CliError;
-use crate::output::{cell, plain};
+use crate::output::records::value_cell;
+use crate::output::{self, Out, cell};
 use crate::session::Session;
-use concord_client::http::{Client, ClientError, Request, encode};
-
-/// The pause before a registration is retried that no node could accept.
-const PAUSE: Duration = Duration::from_millis(500);
 
 /// `concord registry ...`
-pub(crate) async fn run(session: &mut Session, command: &RegistryCommand) -> Result<(), CliError> {
+pub(crate) async fn run(
+    Session { db, out, .. }: &mut Session,
+    command: &RegistryCommand,
+) -> Result<(), CliError> {
     match command {
-        RegistryCommand::Register(args) => register(session, args).await,
-        RegistryCommand::List { service, prefix, .. } => match service {
-            Some(service) => instances(session, service).await,
-            None => services(session, prefix.as_deref()).await,
-        },
-        RegistryCommand::Watch { service, .. } => watch(session, service).await,
+        RegistryCommand::Register(args) => register(db, out, args).await,
+        RegistryCommand::List {
+            service: Some(service),
+            ..
+        } => print(out, &db.registry().instances(service).await?),
+        RegistryCommand::List { prefix, .. } => {
+            let all = db
+                .registry()
+                .services_named(prefix.as_deref().unwrap_or_default())
+                .await?;
+            if out.is_json() {
+                let all = all
+                    .iter()
+                    .map(|(name, count)| json!({ "service": name, "instances": count }));
+                return out.json(&json!({ "services": all.collect::<Vec<_>>() }));
+            }
+            let rows = all
+                .iter()
+                .map(|(name, count)| vec![cell(name), count.to_string()]);
+            out.table(&["SERVICE", "INSTANCES"], rows)
+        }
+        RegistryCommand::Watch { service, .. } => {
+            let mut states = pin!(db.registry().observe(service)?);
+            loop {
+                print(out, &output::next(&mut states).await?)?;
+                if !out.is_json() {
+                    // Separates two tables.
+                    out.line("")?;
+                }
+                out.flush()?;
+            }
+        }
     }
 }
 
@@ -36,137 +65,86 @@ impl RegistryCommand {
     }
 }
 
-/// Keeps an instance registered until interrupted. If the registration is lost because the cluster was
-/// unreachable, it is repeated. If another process has taken over the instance, the command ends.
-async fn register(session: &mut Session, args: &RegisterArgs) -> Result<(), CliError> {
-    let path = format!(
-        "/api/v1/services/{}/instances/{}",
-        encode(&args.service),
-        encode(&args.instance)
-    );
-    let mut signals = Signals::new()?;
-    let mut registered = enter(&session.client, args, &path).await?;
-    if session.out.is_json() {
-        session.out.json(&registered)?;
-    } else {
-        let token = plain(registered.get("token"));
-        session
-            .out
-            .line(format!("{} is registered with token {token}", args.instance))?;
-    }
-    session.out.flush()?;
-    let ttl = Duration::from_millis(hold::number(&registered, "ttl_ms"));
-    let client = session
-        .client
-        .with_timeout(concord_client::keep_alive_timeout(ttl));
-    let mut next = Instant::now() + ttl / 3;
-    loop {
+/// Keeps an instance registered until interrupted. If another process has taken over the instance, the command ends.
+async fn register(db: &Concord, out: &mut Out, args: &RegisterArgs) -> Result<(), CliError> {
+    let ttl = ttl_text(&args.ttl)?;
+    let (registry, mut signals) = (db.registry().ttl(ttl), Signals::new()?);
+    let mut registration = registry
+        .register(&args.service, &args.instance, &*args.value)
+        .await?;
+    let outcome = async {
+        print_registered(db, out, &registration).await?;
         tokio::select! {
             biased;
-            // An interrupt has priority over the renewal.
-            _ = signals.next() => break,
-            () = sleep_until(next) => {}
+            // An interrupt has priority over a new registration.
+            _ = signals.next() => Ok(()),
+            error = keep(&registry, &mut registration, args, ttl) => Err(error),
         }
-        let asked = Instant::now();
-        let lease = hold::number(&registered, "lease");
-        let keep = Request::post(format!("{path}/keep_alive")).json(&json!({ "lease": lease }));
-        next = match client.send(&keep.harmless()).await {
-            Ok(_) => asked + ttl / 3,
-            Err(error) if error.code() == "lease_not_found" => {
-                let found = others(session, args).await?;
-                if found.is_some_and(|other| other != lease) {
-                    return Err(error.into());
-                }
-                if let Ok(answer) = enter(&session.client, args, &path).await {
-                    registered = answer;
-                }
-                Instant::now() + PAUSE
-            }
-            Err(_) => Instant::now() + PAUSE,
-        };
-    }
-    let lease = hold::number(&registered, "lease");
-    // If this request fails, the instance disappears when its lease expires.
-    let leave = Request::delete(&path).query("lease", Some(lease)).harmless();
-    match session.client.send(&leave).await {
-        Err(error) if error.code() != "lease_not_found" => Err(error.into()),
-        Ok(_) | Err(_) => Ok(()),
-    }
+    };
+    let outcome = outcome.await;
+    // If this fails, the instance disappears when its lease expires.
+    outcome.and(registration.deregister().await.map_err(CliError::from))
 }
 
-/// Registers the instance with its own lease. With the same lease, the request can be repeated.
-async fn enter(client: &Client, args: &RegisterArgs, path: &str) -> Result<Value, ClientError> {
-    let granted = hold::grant(client, &args.ttl).await?;
-    let lease = hold::number(&granted, "id");
-    let put = Request::put(path).json(&json!({"value": args.value, "lease": lease}));
-    match client.send(&put.harmless()).await {
-        Ok(answer) => answer.data(),
-        Err(error) => {
-            hold::revoke(client, lease).await;
-            Err(error)
-        }
-    }
-}
-
-/// Returns the lease that currently holds the instance.
-async fn others(session: &Session, args: &RegisterArgs) -> Result<Option<u64>, CliError> {
-    let request = Request::get(hold::path("services", &args.service));
-    let answer: Value = session.client.send(&request).await?.data()?;
-    let all = answer.get("instances").and_then(Value::as_array);
-    let mut all = all.into_iter().flatten();
-    let found = all.find(|one| one.get("instance").and_then(Value::as_str) == Some(&args.instance));
-    Ok(found.map(|one| hold::number(one, "lease")))
-}
-
-async fn instances(session: &mut Session, service: &str) -> Result<(), CliError> {
-    let request = Request::get(hold::path("services", service));
-    let answer: Value = session.client.send(&request).await?.data()?;
-    print(session, &answer)
-}
-
-fn print(session: &mut Session, answer: &Value) -> Result<(), CliError> {
-    if session.out.is_json() {
-        return session.out.json(answer);
-    }
-    let instances = answer.get("instances").and_then(Value::as_array);
-    let rows = instances.into_iter().flatten().map(|one| {
-        let column = |name| cell(&plain(one.get(name)));
-        vec![column("instance"), column("token"), column("value")]
-    });
-    session.out.table(&["INSTANCE", "TOKEN", "VALUE"], rows)
-}
-
-async fn services(session: &mut Session, prefix: Option<&str>) -> Result<(), CliError> {
-    let answer: Value = session
-        .client
-        .send(&Request::get("/api/v1/services").query("prefix", prefix))
-        .await?
-        .data()?;
-    if session.out.is_json() {
-        return session.out.json(&answer);
-    }
-    let services = answer.get("services").and_then(Value::as_array);
-    let rows = services.into_iter().flatten().map(|one| {
-        let column = |name| cell(&plain(one.get(name)));
-        vec![column("service"), column("instances")]
-    });
-    session.out.table(&["SERVICE", "INSTANCES"], rows)
-}
-
-async fn watch(session: &mut Session, service: &str) -> Result<(), CliError> {
-    let path = format!("{}/observe", hold::path("services", service));
-    let mut follow = session
-        .client
-        .follow(Request::get(path).accept("text/event-stream"));
+/// A registration outlasts an outage by itself, but ends with the deletion of its key. Registers again in that case,
+/// until another process has the instance.
+async fn keep(
+    registry: &Registry,
+    registration: &mut Registration,
+    args: &RegisterArgs,
+    ttl: Duration,
+) -> CliError {
     loop {
-        let event = session.next_event(&mut follow).await?;
-        if event.name == "instances" {
-            print(session, &event.data()?)?;
-            if !session.out.is_json() {
-                // Separates two tables.
-                session.out.line("")?;
+        registration.ended().await;
+        // A process that takes over deletes the key before it writes its own.
+        tokio::time::sleep(ttl / 3).await;
+        match registry.instances(&args.service).await {
+            Ok(all) if all.iter().any(|one| one.instance == args.instance) => {
+                let message = format!("another process has registered `{}`", args.instance);
+                return CliError::request("lease_not_found", message);
             }
-            session.out.flush()?;
+            Ok(_) => {}
+            Err(error) => return error.into(),
+        }
+        if let Ok(again) = registry
+            .register(&args.service, &args.instance, &*args.value)
+            .await
+        {
+            *registration = again;
         }
     }
+}
+
+async fn print_registered(db: &Concord, out: &mut Out, registration: &Registration) -> Result<(), CliError> {
+    let (service, instance) = (registration.service(), registration.instance());
+    let Some((fence, lease)) = registration.fence().zip(registration.lease()) else {
+        return Err(CliError::request(
+            "lease_not_found",
+            format!("`{instance}` is no longer registered"),
+        ));
+    };
+    let (token, lease) = (fence.token.get(), lease_body(db.lease_info(lease).await?.lease));
+    let registered = json!({
+        "service": service,
+        "instance": instance,
+        "token": token,
+        "lease": lease.id,
+        "ttl_ms": lease.ttl_ms,
+        "expires_at": lease.expires_at,
+    });
+    out.answer(
+        &registered,
+        format!("{instance} is registered with token {token}"),
+    )?;
+    out.flush()
+}
+
+fn print(out: &mut Out, instances: &[Instance]) -> Result<(), CliError> {
+    if out.is_json() {
+        return out.body(&InstancesBody::new(instances));
+    }
+    let rows = instances
+        .iter()
+        .map(|one| vec![cell(&one.instance), one.token.to_string(), value_cell(&one.value)]);
+    out.table(&["INSTANCE", "TOKEN", "VALUE"], rows)
 }

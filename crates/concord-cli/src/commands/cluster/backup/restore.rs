@@ -15,12 +15,11 @@ use serde_json::{Value, json};
 
 use super::{BACKUPS, described, patient, place, storage};
 use crate::args::RestoreArgs;
-use crate::commands::access::{moment, pages};
 use crate::error::CliError;
 use crate::escape::shown;
 use crate::input::is_standard;
-use crate::output::plain;
 use crate::output::progress::Progress;
+use crate::output::{moment, plain};
 use crate::session::Session;
 use concord_client::http::{Answer, Client, ClientError, Request, encode};
 
@@ -158,7 +157,7 @@ fn question(endpoint: &str, status: &Value, name: &str, backup: &Value) -> Strin
     let then = |pointer| plain(backup.pointer(pointer));
     let mut described = shown(name);
     if !backup.is_null() {
-        let made_at = moment(backup.get("created_at"));
+        let made_at = moment(backup.get("created_at").and_then(Value::as_u64));
         let (revision, keys) = (then("/revision"), then("/counts/keys"));
         described.push_str(&format!(
             ": revision {revision}, {keys} keys, created at {made_at}"
@@ -179,7 +178,7 @@ fn question(endpoint: &str, status: &Value, name: &str, backup: &Value) -> Strin
 async fn tokens(session: &Session, args: &RestoreArgs) -> Option<Vec<Value>> {
     match args.keep_policy {
         true => None,
-        false => pages(session, "/api/v1/tokens", "tokens").await.ok(),
+        false => session.list("/api/v1/tokens", "tokens").await.ok(),
     }
 }
 

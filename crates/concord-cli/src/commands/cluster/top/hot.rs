@@ -9,8 +9,7 @@ use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::commands::data::keyspace::key_of;
-use crate::output::cell;
+use crate::output::{cell, plain};
 use concord_client::http::{Client, ClientError, Request};
 
 /// The maximum number of counted prefixes. Keys with other prefixes are counted together until the next
@@ -130,6 +129,14 @@ fn prefix_of(key: &str) -> String {
     match key.find([':', '/', '.']) {
         Some(end) => format!("{}*", cell(key.get(..=end).unwrap_or(key))),
         None => cell(key),
+    }
+}
+
+/// Returns a key as text. A key that is not UTF-8 is written in Base64 and marked as such.
+fn key_of(item: &Value) -> String {
+    match item.get("key_base64").and_then(Value::as_str) {
+        Some(encoded) => format!("base64:{encoded}"),
+        None => plain(item.get("key")),
     }
 }
 

@@ -9,17 +9,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
-use concord_client::http::{ClientError, Request};
 use concord_core::limits::{KEY_BYTES_MAX, TTL_MS_MAX};
 use concord_etcd::snapshot::{SnapshotError, SnapshotFile, SnapshotKey};
-use serde_json::json;
+use concord_kv::{Error, ErrorKind};
 
 use super::Sender;
 use crate::args::ImportArgs;
 use crate::commands::data::lines::record_of;
-use crate::commands::recipes::lease::LEASES;
+use crate::commands::options::lease_id;
 use crate::error::CliError;
 use crate::input::{self, Binary, name_of};
 use crate::output::progress::Progress;
@@ -243,20 +243,17 @@ impl Import<'_> {
         Ok(())
     }
 
-    async fn grant_one(&self, lease: i64, seconds: i64) -> Result<(), ClientError> {
-        let longest = i64::try_from(TTL_MS_MAX / 1_000).unwrap_or(i64::MAX);
-        let ttl = format!("{}s", seconds.clamp(1, longest));
-        let client = &self.session.client;
-        let grant = Request::post(LEASES).json(&json!({ "ttl": ttl, "id": lease }));
-        let renew = Request::post(format!("{LEASES}/{lease}/keep_alive")).harmless();
+    async fn grant_one(&self, lease: i64, seconds: i64) -> Result<(), Error> {
+        let ttl = Duration::from_secs(u64::try_from(seconds).unwrap_or(0).clamp(1, TTL_MS_MAX / 1_000));
+        let (db, id) = (&self.session.db, lease_id(lease.try_into().unwrap_or(0))?);
         for attempt in 1.. {
-            match client.send(&grant.clone().idempotent(None)).await {
+            match db.lease_grant(ttl).id(id).await {
                 // An earlier import has granted it. It must last until its keys are written.
-                Err(error) if error.code() == "already_exists" => {}
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
                 granted => return granted.map(|_| ()),
             }
-            match client.send(&renew).await {
-                Err(error) if error.code() == "lease_not_found" && attempt < ATTEMPTS => {}
+            match db.lease_keep_alive(id).await {
+                Err(error) if error.kind() == ErrorKind::LeaseNotFound && attempt < ATTEMPTS => {}
                 renewed => return renewed.map(|_| ()),
             }
         }

@@ -1,0 +1,115 @@
+//! Turns the flags that many commands share into options of the handle's builders.
+
+use std::time::Duration;
+
+use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
+use concord_kv::interface::ReadPlan;
+use concord_kv::lease::LeaseId;
+use concord_kv::read::ReadConsistency;
+use concord_kv::write::Write;
+use concord_kv::{Concord, Error, Revision};
+
+use crate::args::{Consistency, IdempotencyArgs, ReadArgs};
+use crate::error::CliError;
+use crate::output::Out;
+
+/// Sets an option of a builder only if its flag is given.
+pub(super) trait Given: Sized {
+    fn given<T>(self, value: Option<T>, set: impl FnOnce(Self, T) -> Self) -> Self {
+        match value {
+            Some(value) => set(self, value),
+            None => self,
+        }
+    }
+
+    fn flag(self, is_given: bool, set: impl FnOnce(Self) -> Self) -> Self {
+        if is_given { set(self) } else { self }
+    }
+}
+
+impl<B> Given for B {}
+
+impl IdempotencyArgs {
+    pub(super) fn of<'a, K>(&self, write: Write<'a, K>) -> Write<'a, K> {
+        write.given(self.idempotency_key.as_ref(), Write::idempotency_key)
+    }
+}
+
+impl From<Consistency> for ReadConsistency {
+    fn from(consistency: Consistency) -> Self {
+        match consistency {
+            Consistency::Strong => Self::Strong,
+            Consistency::Leader => Self::Leader,
+            Consistency::Eventual => Self::Eventual,
+        }
+    }
+}
+
+impl ReadArgs {
+    pub(super) fn plan(&self, db: &Concord) -> Result<ReadPlan, Error> {
+        Ok(ReadPlan {
+            consistency: self.consistency.unwrap_or(Consistency::Leader).into(),
+            min_revision: revision("--min-revision", self.min_revision)?,
+            timeout: db.request_timeout(),
+        })
+    }
+
+    /// Returns the revision to read at. A cursor contains that of its first page, so a later page names none.
+    pub(super) fn at(&self, cursor: Option<&str>) -> Result<Option<Revision>, Error> {
+        revision("--revision", self.revision.filter(|_| cursor.is_none()))
+    }
+}
+
+fn positive(name: &str, number: u64) -> Result<u64, Error> {
+    match number {
+        0 => Err(Error::invalid_request(format!("{name} must be 1 or more"))),
+        _ => Ok(number),
+    }
+}
+
+pub(super) fn revision(flag: &str, number: Option<u64>) -> Result<Option<Revision>, Error> {
+    number
+        .map(|number| positive(flag, number).map(Revision::new))
+        .transpose()
+}
+
+pub(super) fn lease_id(id: u64) -> Result<LeaseId, Error> {
+    positive("the id of a lease", id).map(LeaseId::new)
+}
+
+pub(super) fn ttl(text: Option<&str>) -> Result<Option<Duration>, Error> {
+    text.map(concord_http::json::ttl_text).transpose()
+}
+
+/// Returns the size of a page.
+pub(super) fn limit(asked: Option<u32>, default: usize) -> Result<usize, Error> {
+    match asked.map_or(Ok(default), usize::try_from) {
+        Ok(limit @ 1..=SCAN_PAGE_RECORDS_MAX) => Ok(limit),
+        _ => Err(Error::invalid_request(format!(
+            "--limit must be 1 to {SCAN_PAGE_RECORDS_MAX}"
+        ))),
+    }
+}
+
+/// Prints the page at `cursor`, and with `all` also the pages after it. `page` prints one, and returns the cursor of
+/// the next.
+pub(super) async fn pages(
+    out: &mut Out,
+    mut cursor: Option<String>,
+    all: bool,
+    mut page: impl AsyncFnMut(&mut Out, Option<&str>) -> Result<Option<String>, CliError>,
+) -> Result<(), CliError> {
+    loop {
+        match page(out, cursor.as_deref()).await? {
+            next @ Some(_) if next == cursor => {
+                return Err(CliError::request(
+                    "garbled_answer",
+                    "the node returned the same cursor again",
+                ));
+            }
+            next @ Some(_) if all => cursor = next,
+            Some(next) if !out.is_json() => return out.hint(&format!("more: --cursor {next}")),
+            Some(_) | None => return Ok(()),
+        }
+    }
+}
