@@ -54,11 +54,9 @@ use std::time::Duration;
 use concord_core::ids::Revision;
 
 pub use self::bulk::{DeleteMany, GetMany, Item, PutMany, TouchMany};
-#[cfg(feature = "embedded")]
 pub use self::condition::predicate;
 pub use self::condition::{Conditional, Only};
 pub use self::convert::IntoValue;
-#[cfg(feature = "embedded")]
 pub use self::convert::ttl_millis;
 pub use self::index::{
     CreateIndex, DropIndex, GetIndex, IndexValue, ListIndexes, Lookup, LookupPage, Reindex,
@@ -176,9 +174,14 @@ impl Concord {
         by_backend!(self, local => local.running().is_stopped(), remote => remote.calls.is_closed())
     }
 
+    /// Returns whether the handle uses remote servers.
+    pub(crate) fn is_remote(&self) -> bool {
+        by_backend!(self, _ => false, _ => true)
+    }
+
     /// Returns random bytes for an id.
     pub(crate) fn random<const SIZE: usize>(&self) -> Result<[u8; SIZE], Error> {
-        by_backend!(self, _ => concord_node::service::random().map(|bytes| *bytes), remote => remote.calls.random())
+        by_backend!(self, local => Ok(*local.service().random()), remote => remote.calls.random())
     }
 
     /// Returns the create revision of a key, and the revision that shows it, as far as this process knows it without

@@ -24,12 +24,20 @@ pub const RECIPE_TTL_DEFAULT: Duration = Duration::from_secs(10);
 /// The pause before a recipe retries a request.
 pub const RECIPE_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
+/// The pause between two reads of a key that a recipe cannot watch, for example because the node has too many watches.
+pub const RECIPE_LOOK_PAUSE: Duration = Duration::from_secs(1);
+
 /// The number of possible states of a rate limiter's bucket for which one attempt is prepared.
 pub const RATE_STEPS_MAX: u64 = 100;
 
 /// The largest assumed lag of the replicated clock that a rate limiter uses, in milliseconds. This is several times its
 /// real lag while any key or lease can expire.
 pub const RATE_CLOCK_LAG_MAX: u64 = 300;
+
+/// How long a remote handle uses a position of the log for the ids of its writes. After half of this time, one write
+/// fetches a new position.
+#[cfg(feature = "remote")]
+pub(crate) const WRITE_POSITION_AGE_MAX: Duration = Duration::from_secs(4);
 
 /// The maximum number of items in all lists of one call from a remote handle.
 pub const CALL_ITEMS_MAX: usize = 16_384;

@@ -11,9 +11,10 @@ mod report;
 mod restore;
 mod size;
 mod tenants;
-pub(crate) mod uses;
+mod uses;
 mod write;
 
+pub use crate::authorizer::AuthorizedView;
 pub use concord_core::options::ReadPlan;
 use std::fmt;
 use std::pin::pin;
@@ -25,27 +26,28 @@ use concord_core::command::Command;
 use concord_core::ids::{NodeId, Revision, Timestamp};
 use concord_core::record::PinnedRecord;
 use concord_core::reply::{Rejection, Reply};
-use concord_core::view::{KeyFilter, ReadView};
+use concord_core::request::Request;
+use concord_core::view::ReadView;
 use concord_core::{Machine as _, PolicyChange, Store};
-use concord_query::Seal;
 use concord_raft::node::Node;
+use concord_raft::ports::Entropy;
 use concord_raft::{NodeStatus, Published, ReadConsistency, ReadRequest, Views};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use self::login::Passwords;
 use self::observe::{Kind, ObservedRead, READ_SPAN};
-use self::write::guarded_by;
 use crate::authorizer::{Authorizer, Caller, Identified, KeyVisibility};
-use crate::backup::BackupPlace;
+use crate::backup_place::BackupPlace;
 use crate::compression::CompressionMode;
-use crate::config::{CompressionConfig, Config};
-use crate::dead_members::Removals;
 use crate::error::{Error, ErrorKind};
 use crate::full_disk::Reserve;
+use crate::metrics::Removals;
 use crate::metrics::{Requests, TenantRequests};
 use crate::rates::ReadRates;
+use crate::settings::{AuthMode, CompressionConfig};
 use crate::slow::SlowLog;
+use crate::surroundings::Surroundings;
 use crate::telemetry::Telemetry;
 use crate::trace::{self, Traces};
 use crate::watch::{self, Hub, WatchAccess, Watcher, WatcherStatus};
@@ -54,71 +56,15 @@ use concord_audit::{AdminRequest, PolicyRequest, Recorder, revision_of};
 /// A published view that answers a read.
 pub(crate) type Snapshot = Arc<Published<ReadView>>;
 
-/// A view that a caller may read for one request, with the keys that the caller may see. Only this module creates it,
-/// after it has authorized the request by the policy of the same view.
-#[derive(Clone, Debug)]
-pub struct AuthorizedView {
-    snapshot: Snapshot,
-    sight: KeyVisibility,
-}
-
-impl AuthorizedView {
-    /// Returns the view.
-    pub fn view(&self) -> &ReadView {
-        &self.snapshot.view
-    }
-
-    /// Returns the keys that the caller may see.
-    pub fn sight(&self) -> &KeyVisibility {
-        &self.sight
-    }
-
-    /// Returns the filter for keys that reads must omit. `None`: the caller sees all keys.
-    pub fn filter(&self) -> Option<&dyn KeyFilter> {
-        self.sight.filter()
-    }
-
-    fn revision(&self) -> Revision {
-        self.view().revision()
-    }
-
-    /// Returns the principal of the request.
-    pub const fn principal(&self) -> &Arc<Principal> {
-        self.sight.principal()
-    }
-
-    /// Authorizes a command of the same caller by the policy of this view: for interfaces that decide from a view which
-    /// part of a request they perform.
-    ///
-    /// # Errors
-    ///
-    /// `forbidden` if the caller lacks a permission that the command needs.
-    pub fn permits(&self, command: &Command) -> Result<(), Error> {
-        authorize(self.principal(), command)?;
-        Ok(())
-    }
-
-    /// Returns the seal for cursors that go to a caller who sees only some keys.
-    pub fn seal(&self) -> Option<CursorSeal> {
-        let key = Policy::of(self.view())
-            .seal_key()
-            .filter(|_| self.sight.is_confined());
-        key.map(CursorSeal)
-    }
-}
-
-/// Seals cursors in such a way that every node can open them.
+/// The settings of a service: see the fields of the same names in the configuration.
 #[derive(Debug)]
-pub struct CursorSeal(SealKey);
-
-impl Seal for CursorSeal {
-    fn seal(&self, text: &[u8]) -> Vec<u8> {
-        self.0.seal(text)
-    }
-
-    fn open(&self, sealed: &[u8]) -> Option<Vec<u8>> {
-        self.0.open(sealed)
-    }
+pub(crate) struct ServiceConfig {
+    pub(crate) auth: AuthMode,
+    pub(crate) value_bytes_max: usize,
+    pub(crate) watches_max: usize,
+    pub(crate) compression: CompressionConfig,
+    pub(crate) slow_request: Option<Duration>,
+    pub(crate) surroundings: Arc<dyn Surroundings>,
 }
 
 /// One node behind authentication and authorization.
@@ -139,6 +85,7 @@ pub struct Service {
     reserve: Reserve,
     slow: SlowLog,
     authorizer: Arc<Authorizer>,
+    entropy: Arc<dyn Entropy>,
     passwords: Passwords,
     rates: ReadRates,
     tenants: TenantRequests,
@@ -157,12 +104,12 @@ impl fmt::Debug for Service {
 impl Service {
     pub(crate) fn new(
         node: Node<Store>,
-        config: &Config,
+        config: &ServiceConfig,
         audit: Recorder,
         (traces, telemetry): (Traces, Telemetry),
         backups: BackupPlace,
     ) -> Self {
-        tokio::spawn(size::report(node.clone()));
+        tokio::spawn(size::report(node.clone(), Arc::clone(&config.surroundings)));
         let views = node.views();
         let watches = Hub::new(
             views.clone(),
@@ -172,7 +119,12 @@ impl Service {
         );
         Self {
             node,
-            authorizer: Arc::new(Authorizer::new(views.clone(), config.auth)),
+            authorizer: Arc::new(Authorizer::new(
+                views.clone(),
+                config.auth,
+                config.surroundings.clock(),
+            )),
+            entropy: config.surroundings.entropy(),
             passwords: Passwords::new(),
             views,
             value_bytes_max: config.value_bytes_max,
@@ -196,6 +148,13 @@ impl Service {
     /// Returns the members that this node has removed automatically.
     pub const fn removals(&self) -> &Removals {
         &self.removals
+    }
+
+    /// Returns random bytes for an id or a secret.
+    pub fn random<const SIZE: usize>(&self) -> Zeroizing<[u8; SIZE]> {
+        let mut bytes = Zeroizing::new([0; SIZE]);
+        self.entropy.fill(bytes.as_mut_slice());
+        bytes
     }
 
     /// Returns the log of slow requests.
@@ -373,18 +332,24 @@ impl Service {
         reason
     }
 
-    /// Authorizes a command, applies it once and reports the outcome. All writes of callers use this function.
-    pub(crate) async fn perform(
+    /// Authorizes a request, applies it once and reports the outcome. All writes of callers use this function.
+    ///
+    /// # Errors
+    ///
+    /// The rejection of the request, or the reason why it was not applied. Only `outcome_unknown` may have written.
+    pub async fn perform(
         &self,
         caller: &Caller,
-        command: Command,
+        request: impl Into<Request>,
         packing: CompressionMode,
         timeout: Duration,
     ) -> Result<Reply, Error> {
-        let observed = self.observe_write(caller, &command)?;
+        let observed;
         // In a block, so that the future of this function reuses the memory of the write for the report.
         let outcome = {
-            let writing = pin!(self.write(caller, command, packing, observed.began + timeout));
+            let request = request.into();
+            observed = self.observe_write(caller, &request)?;
+            let writing = pin!(self.write(caller, request, packing, observed.began + timeout));
             trace::within(observed.span.as_ref(), writing).await
         };
         observed.finish(outcome, revision_of).await
@@ -480,10 +445,9 @@ impl Service {
                 changes,
             };
             let observed = self.observe(caller, Kind::PolicyChange, &request)?;
-            let command = authorize(
-                &principal,
-                guarded_by(&principal, authorized_by, Box::new(command)),
-            )?;
+            let mut request = Request::from(command);
+            request.guard = principal.guard(authorized_by);
+            let command = authorize(&principal, request)?;
             let applied = match self.propose(command, CompressionMode::Skipped, deadline).await {
                 Ok(Err(Rejection::PolicyChanged { policy_revision })) => {
                     let checked = self.check_again(authorized_by, policy_revision, deadline);
@@ -512,7 +476,9 @@ impl Service {
         let policy = Policy::of(view);
         let (mut change, outcome) = change(&policy, self.authorizer.present(view))?;
         if !change.edits.is_empty() {
-            change.edits.extend(policy.add_seal_key(&SealKey::new(random()?)));
+            change
+                .edits
+                .extend(policy.add_seal_key(&SealKey::new(self.random())));
         }
         Ok((principal, change, outcome))
     }

@@ -13,6 +13,7 @@
 //! If the queue is full, spans are dropped and counted; no request waits for an exporter. Settings and the names of
 //! spans: `docs/operations/tracing.md`.
 
+pub(crate) mod config;
 mod context;
 mod export;
 mod json;
@@ -36,11 +37,11 @@ use concord_core::trace::TraceContext;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use self::config::TracesConfig;
 pub use self::context::TraceParent;
 use self::queue::SpanQueue;
 use self::sampler::Sampler;
 pub use self::span::{Span, SpanKind, SpanValue};
-use crate::config::TracesConfig;
 use crate::error::Error;
 
 /// The sampling decision that applies to the current task.
@@ -274,6 +275,11 @@ pub async fn within<T>(span: Option<&Active>, work: impl Future<Output = T>) -> 
 // Not `async`: that would make the future twice as large as `work`.
 pub fn unsampled<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
     SCOPE.scope(Scope::Unsampled, work)
+}
+
+/// Keeps the sampling decision of the current request for work that continues in another task.
+pub fn carried<T>(work: impl Future<Output = T>) -> impl Future<Output = T> {
+    SCOPE.scope(SCOPE.try_with(|scope| *scope).unwrap_or(Scope::Unsampled), work)
 }
 
 /// Runs `work` with a span of the program as the parent of all spans that the node creates for it, if that span is

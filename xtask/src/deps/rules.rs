@@ -47,6 +47,7 @@ const OURS: [(&str, &[&str]); 26] = [
         &[
             "concord-api",
             "concord-core",
+            "concord-query",
             "concord-value",
             "concord-handle",
             "concord-remote",
@@ -89,6 +90,7 @@ const OURS: [(&str, &[&str]); 26] = [
             "concord-api",
             "concord-value",
             "concord-remote",
+            "concord-http",
             "concord-input",
             "concord-core",
             "concord-auth",
@@ -187,22 +189,25 @@ pub(super) const PURE: [&str; 3] = ["concord-core", "concord-auth", "concord-que
 /// The only external crates that pure crates may use.
 const OUTSIDE_OF_PURE: [&str; 4] = ["bytes", "spin", "thiserror", "zstd-safe"];
 
-/// Further external crates for one of them: `concord-auth` hashes secrets, compares hashes, seals cursors and writes
-/// records.
-const OUTSIDE_OF_ONE: [(&str, &[&str]); 1] = [(
-    "concord-auth",
-    &[
-        "argon2",
-        "base64",
-        "hmac",
-        "rmp-serde",
-        "serde",
-        "serde_bytes",
-        "sha2",
-        "subtle",
-        "zeroize",
-    ],
-)];
+/// Further external crates for one of them. Programs store and send the ids of `concord-core`. `concord-auth` hashes
+/// secrets, compares hashes, seals cursors and writes records.
+const OUTSIDE_OF_ONE: [(&str, &[&str]); 2] = [
+    ("concord-core", &["serde"]),
+    (
+        "concord-auth",
+        &[
+            "argon2",
+            "base64",
+            "hmac",
+            "rmp-serde",
+            "serde",
+            "serde_bytes",
+            "sha2",
+            "subtle",
+            "zeroize",
+        ],
+    ),
+];
 
 /// Crates for clocks, randomness, threads and I/O. Pure crates must not depend on them, not even indirectly.
 pub(super) const NOT_IN_PURE: [&str; 8] = [

@@ -8,8 +8,8 @@ use std::fmt;
 use concord_net::{ClusterSecret, Listener, NetConfig};
 
 use super::OpenError;
+use crate::config::interface::Bound;
 use crate::config::{self, Config, ConfigError, PeerConfig};
-use crate::interface::Bound;
 use crate::local::LocalNode;
 
 /// The bound addresses of a node that does not serve yet.
@@ -27,12 +27,12 @@ pub(super) struct PeerSocket {
 }
 
 impl Addresses {
-    pub(super) async fn take(config: &Config) -> Result<Self, OpenError> {
+    pub(super) async fn take(config: &Config, has_sockets: bool) -> Result<Self, OpenError> {
         let mut interfaces = Vec::new();
         for interface in &config.interfaces {
             interfaces.push(interface.bind().await?);
         }
-        let peers = match &config.peers {
+        let peers = match config.peers.as_ref().filter(|_| has_sockets) {
             Some(peers) => Some(PeerSocket::take(peers).await?),
             None => None,
         };

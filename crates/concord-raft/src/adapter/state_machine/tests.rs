@@ -249,6 +249,42 @@ async fn a_machine_that_was_read_before_is_installed_at_once() {
     assert_eq!(two.views.load().applied, LogIndex::new(1));
 }
 
+/// The builder keeps the state in memory, so the snapshot from the leader would not fit beside it.
+#[tokio::test]
+async fn the_state_is_released_after_its_snapshot_is_written() {
+    let Bench {
+        mut machine, views, ..
+    } = bench();
+    apply(&mut machine, vec![membership(0, &[1]), opening(1)])
+        .await
+        .unwrap();
+    let mut builder = machine.builder();
+    let mut releasing = std::pin::pin!(machine.release_state());
+    assert!(futures::FutureExt::now_or_never(&mut releasing).is_none());
+    assert!(Store::has_data(&views.load().view));
+    let built = builder.build_snapshot().await.unwrap();
+    assert_eq!(built.meta.last_log_id.map(|last| last.index), Some(1));
+    releasing.await;
+    assert!(!Store::has_data(&views.load().view));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_release_of_the_state_waits_for_a_reader_for_a_limited_time() {
+    for (reads_for, waited) in [
+        (READERS_LOOK * 3 / 2, READERS_LOOK * 2),
+        (READERS_END_WITHIN * 2, READERS_END_WITHIN),
+    ] {
+        let (mut bench, began) = (bench(), Instant::now());
+        let view = bench.views.load();
+        tokio::spawn(async move {
+            drop(tokio::time::timeout(reads_for, std::future::pending::<()>()).await);
+            drop(view);
+        });
+        bench.machine.release_state().await;
+        assert_eq!(began.elapsed(), waited);
+    }
+}
+
 #[tokio::test]
 async fn removed_members_are_recorded() {
     let mut bench = bench();
