@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::process::{Output, Stdio};
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::process::{Cluster, Node, concord, eventually, run, run_with_input};
 use crate::recipes::Running;
