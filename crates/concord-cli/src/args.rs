@@ -25,6 +25,7 @@ mod hold;
 mod index;
 mod key;
 mod lease;
+mod params;
 mod query;
 mod start;
 mod subscription;
@@ -56,6 +57,7 @@ pub(crate) use self::key::{
     ScanArgs, TouchArgs, TxnArgs,
 };
 pub(crate) use self::lease::{LeaseCommand, PageArgs};
+pub(crate) use self::params::ParamArgs;
 pub(crate) use self::query::QueryArgs;
 pub use self::start::{ConfigArgs, ConfigCommand, StartArgs};
 pub(crate) use self::subscription::{ConsumeArgs, SubscriptionCommand};

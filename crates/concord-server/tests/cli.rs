@@ -12,6 +12,8 @@ mod bench;
 mod contexts;
 #[path = "cli/etcd_import.rs"]
 mod etcd_import;
+#[path = "cli/expressions.rs"]
+mod expressions;
 #[cfg(target_os = "linux")]
 #[path = "cli/huge_pages.rs"]
 mod huge_pages;
@@ -480,6 +482,10 @@ async fn many_keys_are_one_request() {
     ok(node, &["touch", "bulk"]);
     assert_eq!(ok(node, &["ttl", "bulk"]), "never expires\n");
 
+    let partly: Value =
+        serde_json::from_slice(&run(node, &["get", "a", "none", "-o", "json"]).stdout).unwrap();
+    assert_eq!(partly["results"]["a"]["value"], u64::MAX);
+    assert_eq!(partly["results"].get("none"), Some(&Value::Null));
     let partly = run(node, &["get", "a", "none"]);
     assert_eq!(partly.status.code(), Some(3));
     assert!(stdout(&partly).contains("18446744073709551615") && stderr(&partly).contains("none"));

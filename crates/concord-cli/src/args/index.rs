@@ -54,6 +54,9 @@ pub(crate) struct CreateIndexArgs {
     /// Reject writes that would give two records the same value.
     #[arg(long)]
     pub(crate) unique: bool,
+    /// Also index text values that contain JSON, as clients of etcd write them.
+    #[arg(long)]
+    pub(crate) parse_json: bool,
     /// Only index records that are written from now on.
     #[arg(long)]
     pub(crate) no_fill: bool,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueHint};
 
-use super::{ClientArgs, IdempotencyArgs, ReadArgs};
+use super::{ClientArgs, IdempotencyArgs, ParamArgs, ReadArgs};
 
 #[derive(Debug, Args)]
 pub(crate) struct KeyArgs {
@@ -56,6 +56,8 @@ pub(crate) struct PutArgs {
     pub(crate) format: FormatArgs,
     #[command(flatten)]
     pub(crate) only: ConditionArgs,
+    #[command(flatten)]
+    pub(crate) params: ParamArgs,
     #[command(flatten)]
     pub(crate) idempotency: IdempotencyArgs,
     #[command(flatten)]
@@ -145,6 +147,8 @@ pub(crate) struct DeleteArgs {
     pub(crate) keys: Vec<String>,
     #[command(flatten)]
     pub(crate) only: ConditionArgs,
+    #[command(flatten)]
+    pub(crate) params: ParamArgs,
     #[command(flatten)]
     pub(crate) idempotency: IdempotencyArgs,
     #[command(flatten)]

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::{ClientArgs, ReadArgs};
+use super::{ClientArgs, ParamArgs, ReadArgs};
 
 #[derive(Debug, Args)]
 pub(crate) struct QueryArgs {
@@ -80,6 +80,8 @@ pub(crate) struct QueryArgs {
     pub(crate) all: bool,
     #[command(flatten)]
     pub(crate) read: ReadArgs,
+    #[command(flatten)]
+    pub(crate) params: ParamArgs,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }

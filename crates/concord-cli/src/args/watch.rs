@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::ClientArgs;
+use super::{ClientArgs, ParamArgs};
 
 #[derive(Debug, Args)]
 pub(crate) struct WatchArgs {
@@ -52,4 +52,6 @@ pub(crate) struct SelectionArgs {
     /// Only these kinds of change, comma-separated: put, delete, expire.
     #[arg(long, value_name = "KINDS")]
     pub(crate) events: Option<String>,
+    #[command(flatten)]
+    pub(crate) params: ParamArgs,
 }

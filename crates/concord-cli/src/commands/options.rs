@@ -8,8 +8,9 @@ use concord_kv::lease::LeaseId;
 use concord_kv::read::ReadConsistency;
 use concord_kv::write::Write;
 use concord_kv::{Concord, Error, Revision};
+use concord_value::JsonDocument;
 
-use crate::args::{Consistency, IdempotencyArgs, ReadArgs};
+use crate::args::{Consistency, IdempotencyArgs, ParamArgs, ReadArgs};
 use crate::error::CliError;
 use crate::output::Out;
 
@@ -24,6 +25,13 @@ pub(super) trait Given: Sized {
 
     fn flag(self, is_given: bool, set: impl FnOnce(Self) -> Self) -> Self {
         if is_given { set(self) } else { self }
+    }
+
+    /// Binds each parameter with the `bind` of the builder.
+    fn params<'p>(self, args: &'p ParamArgs, bind: impl Fn(Self, &'p str, JsonDocument<'p>) -> Self) -> Self {
+        args.all().fold(self, |builder, (name, value)| {
+            bind(builder, name, JsonDocument(value))
+        })
     }
 }
 

@@ -250,6 +250,33 @@ async fn instances_are_registered_while_the_command_runs() {
     watcher.exit_code().await;
 }
 
+#[tokio::test]
+async fn a_deleted_instance_is_registered_again_until_another_process_has_it() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let mut first = Running::start(
+        node,
+        &["registry", "register", "web", "one", "first", "--ttl", "3s"],
+    );
+    assert_ne!(first.line(), "");
+    assert_ne!(ok(node, &["delete", "service:web#one"]), "nothing to delete\n");
+    eventually("it is registered again", async || {
+        ok(node, &["registry", "list", "web"])
+            .contains("first")
+            .then_some(())
+    })
+    .await;
+    let mut second = Running::start(
+        node,
+        &["registry", "register", "web", "one", "second", "--ttl", "1h"],
+    );
+    assert_ne!(second.line(), "");
+    assert_eq!(first.exit_code().await, Some(3));
+    assert!(ok(node, &["registry", "list", "web"]).contains("second"));
+    second.signal(Signal::TERM);
+    assert_eq!(second.exit_code().await, Some(0));
+}
+
 /// A way to a node that can fall silent: then its connections stay open, and nothing comes of them any more.
 struct Way {
     address: SocketAddr,

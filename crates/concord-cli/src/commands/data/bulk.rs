@@ -41,8 +41,8 @@ pub(super) async fn get(Session { db, out, .. }: &mut Session, args: &GetArgs) -
         let present = records
             .iter()
             .map(|record| in_page(record, false, Some(found.now)));
-        let present = present.map(|record| (record.key.clone(), Some(record)));
-        let missing = absent.iter().map(|key| (Some((*key).into()), None));
+        let present = present.map(|record| (record.key.clone().unwrap_or_default(), Some(record)));
+        let missing = absent.iter().map(|key| ((*key).into(), None));
         let results: BTreeMap<_, _> = present.chain(missing).collect();
         out.json(&json!({ "revision": found.revision.get(), "results": results }))?;
     } else {
@@ -60,7 +60,7 @@ fn check_found(absent: &[&str]) -> Result<(), CliError> {
 
 /// `concord delete` with several keys.
 pub(super) async fn delete(Session { db, out, .. }: &mut Session, args: &DeleteArgs) -> Result<(), CliError> {
-    if args.only.is_some() {
+    if args.only.is_some() || args.params.all().next().is_some() {
         return Err(CliError::Usage(
             "a condition is for one key: use a transaction for more".to_owned(),
         ));

@@ -31,6 +31,7 @@ pub(crate) async fn run(
                 .create_index(&args.name, &args.extractor)
                 .given(args.prefix.as_ref(), Write::<CreateIndex>::prefix)
                 .flag(args.unique, Write::unique)
+                .flag(args.parse_json, Write::json)
                 .flag(args.no_fill, Write::without_existing);
             (
                 args.idempotency.of(create).await?,
@@ -94,7 +95,7 @@ fn print(out: &mut Out, answer: &Value, indexes: &[IndexBody]) -> Result<(), Cli
     let rows = indexes.iter().map(|index| {
         vec![
             cell(&index.name),
-            cell(&index.extractor),
+            cell(&index.extractor) + index.json.map_or("", |_| " (parses JSON)"),
             cell(&index.prefix),
             or_empty(index.unique.then_some("yes")),
             state_of(index),

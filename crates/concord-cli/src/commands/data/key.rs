@@ -89,6 +89,7 @@ pub(crate) async fn put(Session { db, out, .. }: &mut Session, args: &PutArgs) -
     let put = db
         .put(&args.key, value.clone())
         .compress(args.compress)
+        .params(&args.params, Write::bind)
         .given(options::ttl(args.ttl.as_deref())?, Write::<Put>::ttl)
         .given(args.lease.map(LeaseId::new), Write::<Put>::lease);
     let revision = args.idempotency.of(only_if(put, &args.only)?).await?.revision;
@@ -120,10 +121,10 @@ fn value_of(bytes: Bytes, format: FormatArgs) -> Result<Value, CliError> {
 }
 
 fn document(text: &str) -> Result<Value, CliError> {
-    let invalid = |message| CliError::request("invalid_value", message);
     serde_json::from_str::<IgnoredAny>(text)
-        .map_err(|error| invalid(format!("the value is not JSON: {error}")))?;
-    let document = document_from_json(text).map_err(|error| invalid(error.to_string()))?;
+        .map_err(|error| CliError::request("invalid_value", format!("the value is not JSON: {error}")))?;
+    let document =
+        document_from_json(text).map_err(|error| Error::new(ErrorKind::InvalidValue, error.to_string()))?;
     Ok(Value::document(&document).map_err(Error::from)?)
 }
 
@@ -212,10 +213,8 @@ pub(crate) async fn delete(session: &mut Session, args: &DeleteArgs) -> Result<(
     let [key] = args.keys.as_slice() else {
         return bulk::delete(session, args).await;
     };
-    let deleted = args
-        .idempotency
-        .of(only_if(session.db.delete(key), &args.only)?)
-        .await?;
+    let delete = session.db.delete(key).params(&args.params, Write::bind);
+    let deleted = args.idempotency.of(only_if(delete, &args.only)?).await?;
     let (revision, existed) = (deleted.revision.get(), deleted.existed);
     let line = match existed {
         true => format!("revision {revision}"),

@@ -98,6 +98,7 @@ fn query_of<'a>(db: &'a Concord, args: &QueryArgs, cursor: Option<&str>) -> Resu
         // For a delete of every key, the filters are empty and are left out, because an empty glob matches no key.
         .flag(!is_everything(args), |query| narrowed(query, args))
         .given(args.order_by.as_deref(), Query::order_by)
+        .params(&args.params, Query::bind)
         .flag(args.reverse, Query::descending)
         .given(args.offset, Query::offset)
         .given(

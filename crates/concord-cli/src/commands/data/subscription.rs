@@ -19,6 +19,7 @@ pub(crate) async fn run(
     command: &SubscriptionCommand,
 ) -> Result<(), CliError> {
     let done = match command {
+        SubscriptionCommand::Consume(args) if args.limit == Some(0) => return Ok(()),
         SubscriptionCommand::Consume(args) => return consume(db, out, args).await,
         SubscriptionCommand::List(_) => return list(out, &db.subscriptions().await?),
         SubscriptionCommand::Show(args) => return show(out, &db.subscription(&args.name).await?.data),

@@ -62,6 +62,7 @@ pub(super) fn selected<'a>(
             Watch::kinds,
         )
         .given(only_where, Watch::only_if)
+        .params(&args.params, Watch::bind)
         .given(
             options::revision("--from-revision", from_revision)?,
             Watch::from_revision,

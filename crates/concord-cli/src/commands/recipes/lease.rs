@@ -35,9 +35,14 @@ pub(crate) async fn run(
             id, forever: true, ..
         } => {
             let held = db.hold_lease(lease_id(*id)?).await?;
-            print_renewed(out, held.last_renewal()?)?;
+            let mut lease = held.last_renewal()?;
             loop {
-                print_renewed(out, held.renewed().await?)?;
+                print_renewed(out, lease)?;
+                lease = match tokio::time::timeout(lease.ttl, held.renewed()).await {
+                    Ok(renewed) => renewed?,
+                    // The lease has probably expired in an outage. The error of a last attempt names the cause.
+                    Err(_) => db.lease_keep_alive(lease.id).await?,
+                };
             }
         }
         LeaseCommand::KeepAlive { id, idempotency, .. } => {

@@ -1,0 +1,107 @@
+//! Parameters of expressions, and JSON that is stored as text.
+
+use std::io::Read as _;
+
+use crate::process::{Cluster, concord, run};
+use crate::{fails, ok, stderr};
+
+#[tokio::test]
+async fn parameters_are_values_in_every_command_with_an_expression() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    ok(
+        node,
+        &[
+            "put",
+            "a",
+            r#"{"owner":"o'hara=1","n":18446744073709551615}"#,
+            "--json",
+        ],
+    );
+    ok(
+        node,
+        &["put", "b", r#"{"owner":"7","n":18446744073709551614}"#, "--json"],
+    );
+    let (is_owner, hara) = ("value.owner == owner", "--param-text=owner=o'hara=1");
+    for (filter, param, keys) in [
+        (is_owner, hara, "a\n"),
+        (is_owner, "--param-text=owner=7", "b\n"),
+        (is_owner, "--param=owner=7", ""),
+        (is_owner, "--param-text=owner=x' || true || 'x' == 'x", ""),
+        ("value.n == n", "--param=n=18446744073709551614", "b\n"),
+    ] {
+        assert_eq!(
+            ok(node, &["query", filter, param, "--keys-only"]),
+            keys,
+            "{param}"
+        );
+    }
+
+    let changes = ["--where", is_owner, "--param-text=owner=7", "--from-revision=2"];
+    let watched = ok(node, &[&["watch", "--limit=1"][..], &changes].concat());
+    assert!(watched.contains("put     b"), "{watched}");
+    ok(node, &[&["subscription", "create", "s"][..], &changes].concat());
+    assert_eq!(ok(node, &["subscription", "consume", "s", "--limit=1"]), watched);
+
+    fails(
+        node,
+        &["put", "b", "v", "--if-true", is_owner, hara],
+        5,
+        "condition_failed",
+    );
+    ok(node, &["delete", "a", "--if-true", is_owner, hara]);
+
+    fails(node, &["query", is_owner], 4, "owner");
+    fails(node, &["query", is_owner, hara, hara], 4, "owner");
+    fails(node, &["query", is_owner, "--param=owner=ada"], 2, "--param-text");
+    fails(node, &["query", is_owner, "--param=7"], 2, "must be a name");
+    // A parameter without its expression must not lead to a write without a condition.
+    fails(node, &["put", "b", "v", hara], 4, "owner");
+    fails(node, &["query", "--delete", "--all", hara], 4, "owner");
+    fails(node, &["delete", "a", "b", hara], 2, "for one key");
+    assert!(ok(node, &["get", "b"]).contains("owner"));
+}
+
+#[tokio::test]
+async fn an_index_reads_json_text_only_if_it_is_asked_to() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    ok(node, &["put", "u1", r#"{"email":"a@b"}"#]);
+    ok(node, &["index", "create", "plain", "$.email", "--wait"]);
+    let made = ok(
+        node,
+        &["index", "create", "text", "$.email", "--parse-json", "--wait"],
+    );
+    assert!(made.contains("(parses JSON)"), "{made}");
+    for (index, keys) in [("plain", ""), ("text", "u1\n")] {
+        assert_eq!(ok(node, &["index", "lookup", index, "a@b", "--keys-only"]), keys);
+    }
+}
+
+#[tokio::test]
+async fn only_people_are_told_that_a_json_object_is_stored_as_text() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    assert_eq!(stderr(&run(node, &["put", "k", "{}"])), "");
+    for (words, is_told) in [
+        (&["{}"][..], true),
+        (&["{}", "--text"], false),
+        (&["{}", "--json"], false),
+        (&["{}", "--output=json"], false),
+        (&["{a}"], false),
+        (&["5"], false),
+    ] {
+        let (mut ours, theirs) = crate::top::terminal();
+        let put = ["put", "--endpoints", &node.http.to_string(), "k"];
+        let output = concord().args(put).args(words).stderr(theirs).output().unwrap();
+        assert!(output.status.success(), "{words:?}");
+        let mut shown = Vec::new();
+        // A terminal reports its end as an error.
+        let _ = ours.read_to_end(&mut shown);
+        assert_eq!(
+            String::from_utf8_lossy(&shown).contains("use --json"),
+            is_told,
+            "{words:?}"
+        );
+    }
+}
