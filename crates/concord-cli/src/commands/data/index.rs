@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use concord_http::json::IndexBody;
-use concord_kv::index::{CreateIndex, IndexValue, Lookup};
+use concord_kv::index::{CreateIndex, IndexProgress, IndexStatus, IndexValue, Lookup};
 use concord_kv::limits::SCAN_PAGE_DEFAULT;
 use concord_kv::write::Write;
 use concord_kv::{Concord, Error};
@@ -53,13 +53,11 @@ pub(crate) async fn run(
             wait.then_some(name),
         ),
         IndexCommand::List(_) => {
-            let indexes: Vec<_> = db.indexes().await?.iter().map(IndexBody::new).collect();
-            return print(out, &json!({ "indexes": indexes }), &indexes);
+            let all = db.indexes().await?;
+            let bodies: Vec<_> = all.iter().map(IndexBody::new).collect();
+            return print(out, &json!({ "indexes": bodies }), &all);
         }
-        IndexCommand::Show { name, .. } => {
-            let index = IndexBody::new(&db.index(name).await?.data);
-            return print(out, &json!(index), &[index]);
-        }
+        IndexCommand::Show { name, .. } => return show(out, db.index(name).await?.data),
         IndexCommand::Lookup(args) => return lookup(db, out, args).await,
     };
     let Some(name) = awaited else {
@@ -68,19 +66,25 @@ pub(crate) async fn run(
             format!("{what}, revision {revision}"),
         );
     };
-    let index = filled(db, name).await?;
-    print(out, &json!(index), &[index])
+    show(out, filled(db, name).await?)
+}
+
+fn show(out: &mut Out, index: IndexStatus) -> Result<(), CliError> {
+    print(out, &json!(IndexBody::new(&index)), &[index])
 }
 
 /// Waits until the index is complete. Gives up if there is no progress within the timeout of the command.
-async fn filled(db: &Concord, name: &str) -> Result<IndexBody, Error> {
+async fn filled(db: &Concord, name: &str) -> Result<IndexStatus, Error> {
     let (mut visited, mut since) = (None, Instant::now());
     loop {
-        let index = IndexBody::new(&db.index(name).await?.data);
-        if visited != index.keys_visited {
-            (visited, since) = (index.keys_visited, Instant::now());
+        let index = db.index(name).await?.data;
+        let IndexProgress::Filling { keys } = index.progress else {
+            return Ok(index);
+        };
+        if visited.replace(keys) != Some(keys) {
+            since = Instant::now();
         }
-        if visited.is_none() || since.elapsed() >= db.request_timeout() {
+        if since.elapsed() >= db.request_timeout() {
             return Ok(index);
         }
         // A node reports the progress only when asked, so it is polled.
@@ -88,17 +92,19 @@ async fn filled(db: &Concord, name: &str) -> Result<IndexBody, Error> {
     }
 }
 
-fn print(out: &mut Out, answer: &Value, indexes: &[IndexBody]) -> Result<(), CliError> {
+fn print(out: &mut Out, answer: &Value, indexes: &[IndexStatus]) -> Result<(), CliError> {
     if out.is_json() {
         return out.json(answer);
     }
-    let rows = indexes.iter().map(|index| {
+    let rows = indexes.iter().map(|status| {
+        let index = IndexBody::new(status);
+        let mark = status.definition.reads_json().then_some(" (parses JSON)");
         vec![
             cell(&index.name),
-            cell(&index.extractor) + index.json.map_or("", |_| " (parses JSON)"),
+            cell(&index.extractor) + mark.unwrap_or_default(),
             cell(&index.prefix),
             or_empty(index.unique.then_some("yes")),
-            state_of(index),
+            state_of(&index),
             index.entries.to_string(),
         ]
     });
