@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
-use concord_kv::interface::ReadPlan;
+use concord_kv::interface::{ReadPlan, random};
 use concord_kv::lease::LeaseId;
 use concord_kv::read::ReadConsistency;
 use concord_kv::write::Write;
@@ -39,8 +39,18 @@ impl<B> Given for B {}
 
 impl IdempotencyArgs {
     pub(super) fn of<'a, K>(&self, write: Write<'a, K>) -> Write<'a, K> {
-        write.given(self.idempotency_key.as_ref(), Write::idempotency_key)
+        match &self.idempotency_key {
+            Some(key) => write.idempotency_key(key),
+            None => once(write),
+        }
     }
+}
+
+/// Gives a write a random idempotency key. Without one, the handle first asks for a position of the log, which a
+/// process with a single write cannot use again.
+pub(super) fn once<K>(write: Write<'_, K>) -> Write<'_, K> {
+    let key = random::<16>().map(|bytes| format!("{:032x}", u128::from_le_bytes(*bytes)));
+    write.given(key.ok(), Write::idempotency_key)
 }
 
 impl From<Consistency> for ReadConsistency {

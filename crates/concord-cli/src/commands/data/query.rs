@@ -9,7 +9,7 @@ use concord_kv::{Concord, Error};
 use serde_json::json;
 
 use crate::args::QueryArgs;
-use crate::commands::options::{self, Given as _};
+use crate::commands::options::{self, Given as _, once};
 use crate::error::{CliError, fact};
 use crate::output::records::Listing;
 use crate::output::{Out, cell};
@@ -74,7 +74,7 @@ fn go_on(out: &mut Out, error: Error, all: bool, cursor: Option<&str>) -> Result
 async fn delete(db: &Concord, out: &mut Out, args: &QueryArgs) -> Result<(), CliError> {
     let mut count = 0_u64;
     loop {
-        let done = query_of(db, args, None)?.delete_where().await;
+        let done = once(query_of(db, args, None)?.delete_where()).await;
         let done = done.map_err(|error| with_advice(error.into(), args, count))?;
         count = count.saturating_add(done.count);
         if !args.repeat || done.count == 0 || !done.more {

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::watch::{print, selected};
 use crate::args::{ClientArgs, ConsumeArgs, SubscriptionCommand};
-use crate::commands::options::{self, Given as _};
+use crate::commands::options::{self, Given as _, once};
 use crate::error::CliError;
 use crate::output::{self, Out, cell};
 use crate::session::Session;
@@ -30,17 +30,19 @@ pub(crate) async fn run(
                 args.only_where.as_deref(),
                 args.from_revision,
             )?;
-            db.create_subscription(&args.name, what).await?
+            once(db.create_subscription(&args.name, what)).await?
         }
-        SubscriptionCommand::Delete(args) => db.delete_subscription(&args.name).await?,
+        SubscriptionCommand::Delete(args) => once(db.delete_subscription(&args.name)).await?,
         SubscriptionCommand::Ack { name, revision, .. } => db.ack(name, Revision::new(*revision)).await?,
         SubscriptionCommand::Reset {
             name, from_revision, ..
         } => {
             let from = options::revision("--from-revision", *from_revision)?;
-            db.reset_subscription(name)
-                .given(from, Write::<ResetSubscription>::from_revision)
-                .await?
+            once(
+                db.reset_subscription(name)
+                    .given(from, Write::<ResetSubscription>::from_revision),
+            )
+            .await?
         }
     };
     let answer = json!({ "revision": done.revision.get(), "acked": done.acked.get() });

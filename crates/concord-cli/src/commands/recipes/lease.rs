@@ -28,7 +28,10 @@ pub(crate) async fn run(
         } => {
             let grant = db.lease_grant(ttl_text(ttl)?);
             let grant = grant.given(id.map(lease_id).transpose()?, Write::<LeaseGrant>::id);
-            let lease = idempotency.of(grant).await?;
+            // The handle chooses a random id only for a request without an idempotency key.
+            let lease = grant
+                .given(idempotency.idempotency_key.as_ref(), Write::idempotency_key)
+                .await?;
             out.answer(&lease_body(lease), lease.id.to_string())
         }
         LeaseCommand::KeepAlive {
