@@ -14,6 +14,28 @@ pub struct EtcdConfig {
     /// The `host:port` at which clients reach this node, for clients that take their endpoints from the list of
     /// members. `None`: derived from `listen`, the address of the node for its peers, and the requests of clients.
     pub advertise: Option<String>,
+    /// The URLs to listen at instead of `listen`: `http://host:port` or `https://host:port`.
+    pub listen_urls: Vec<String>,
+    /// The URLs at which clients reach this node, instead of `advertise`.
+    pub client_urls: Vec<String>,
+    /// The URLs of further listeners, which serve only the probes and the metrics of etcd.
+    pub metrics_urls: Vec<String>,
+    /// Whether `/metrics` needs no token.
+    pub metrics_public: bool,
+    /// The name of this member for the tools of etcd, at most 255 bytes.
+    pub name: Option<String>,
+    /// The peer URLs of this member for the tools of etcd. Empty: derived from its address for peers.
+    pub peer_urls: Vec<String>,
+    /// The version of etcd that the node reports: three numbers.
+    pub version: String,
+    /// Whether the list of members needs no token.
+    pub members_public: bool,
+    /// The longest key that a client can write. Default: 1,024 bytes. A key never has more than 2 MiB.
+    pub key_bytes_max: usize,
+    /// The largest request that changes data. Default: 1.5 MiB. A request never has more than 32 MiB.
+    pub request_bytes_max: usize,
+    /// The number of compares or operations in one list of a transaction. Default: 128.
+    pub txn_operations_max: usize,
     /// How long the token of a login with a password is valid.
     pub token_ttl: Duration,
     /// How often a watch without events reports its progress, if its client wants that.
@@ -32,6 +54,17 @@ impl EtcdConfig {
         Self {
             listen: listen.into(),
             advertise: None,
+            listen_urls: Vec::new(),
+            client_urls: Vec::new(),
+            metrics_urls: Vec::new(),
+            metrics_public: false,
+            name: None,
+            peer_urls: Vec::new(),
+            version: "3.6.5".to_owned(),
+            members_public: false,
+            key_bytes_max: concord_core::limits::KEY_BYTES_MAX,
+            request_bytes_max: 3 << 19,
+            txn_operations_max: concord_core::limits::TXN_OPERATIONS_MAX,
             token_ttl: limits::ETCD_TOKEN_TTL,
             watch_progress: limits::ETCD_WATCH_PROGRESS,
             auth_by_certificate: false,

@@ -1,0 +1,45 @@
+//! Wall clocks jump by hours while leaders change and whole clusters stop. Leases must still last for their
+//! whole time (I25).
+
+use crate::plan::{Fault, Plan};
+use crate::scenario;
+use crate::tests::is_simulation;
+use crate::workload::data::{Data, Kind};
+
+fn plan(seed: u64) -> Plan {
+    let mut plan = Plan::from_seed(seed);
+    (plan.nodes, plan.spares) = (3, 0);
+    plan.faults = vec![
+        Fault::ClockJump,
+        Fault::ClockJump,
+        Fault::Transfer,
+        Fault::Kill,
+        Fault::PowerCutOfAll,
+    ];
+    plan.fault_every_ms = 400;
+    (plan.rolling, plan.workload.featured) = (false, false);
+    plan.workload.restorers = 0;
+    plan.workload.data = Data {
+        percent: 60,
+        kinds: vec![(Kind::Put, 3), (Kind::Grant, 2), (Kind::KeepAlive, 1)],
+        ttl_ms_max: 2_000,
+        lockers: 1,
+        ..Data::none()
+    };
+    plan
+}
+
+#[test]
+fn leases_last_their_time_whatever_the_clocks_show() {
+    let mut checked = 0;
+    let seeds = if is_simulation() { 3 } else { 1 };
+    for seed in 0..seeds {
+        let report = scenario::run(plan(seed)).unwrap_or_else(|violation| panic!("{violation}"));
+        for (mark, times) in report.trace.marks() {
+            if mark == "checked: lease lasted its time" {
+                checked += times;
+            }
+        }
+    }
+    assert!(checked > 0, "no lease expired");
+}
