@@ -52,7 +52,8 @@ pub(super) async fn hold(
             // Without its lease, the wait can no longer succeed.
             () = lease.lost() => {
                 let reason = "the cluster was unreachable for too long";
-                return Err(CliError::request("lease_not_found", format!("lost the place in the queue for {name}: {reason}")));
+                let message = format!("lost the place in the queue for {name}: {reason}");
+                return Err(CliError::request("lease_not_found", message));
             }
             kind = signals.next() => {
                 return Err(CliError::Exited(u8::try_from(128 + kind.as_raw_value()).unwrap_or(u8::MAX)));
