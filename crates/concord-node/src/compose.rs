@@ -258,6 +258,9 @@ async fn finish(
         tokio::spawn(watch_state(concord.downgrade(), node.views(), telemetry.clone()));
     }
     let running = concord.running();
+    if config.peers.as_ref().is_some_and(|peers| peers.learner) {
+        node.stay_learner();
+    }
     match config.peers.as_ref().map_or(&Start::Alone, |peers| &peers.start) {
         // It knows the addresses of its cluster from its lost data.
         Start::Alone | Start::Wait if node.has_returned() => {
