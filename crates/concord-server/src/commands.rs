@@ -1,9 +1,14 @@
-//! The commands that need the settings of a node: `concord start` and `concord config`.
+//! The commands that need the settings of a node: `concord start`, `concord etcd` and `concord config`.
 
 mod config;
+#[cfg(feature = "etcd")]
+mod etcd;
 mod start;
 
+use std::ffi::OsString;
+use std::io::Write as _;
 use std::path::Path;
+use std::process::ExitCode;
 
 use concord_cli::{CliError, NodeCommands};
 use concord_kv::config::S3Config;
@@ -11,8 +16,39 @@ use concord_kv::config::S3Config;
 use crate::{Loader, Overrides};
 
 /// Runs the command line of this process.
-pub(crate) fn main() -> std::process::ExitCode {
-    concord_cli::main(COMMANDS)
+pub(crate) fn main() -> ExitCode {
+    // The flags of etcd have the forms of Go, which the parser of the other commands does not read.
+    let Some(arguments) = of_etcd(std::env::args_os()) else {
+        return concord_cli::main(COMMANDS);
+    };
+    let Err(error) = etcd::run(arguments) else {
+        return ExitCode::SUCCESS;
+    };
+    let (text, code) = error.report(false);
+    if !text.is_empty() {
+        // If standard error is closed, the exit code still reports the failure.
+        let _ = writeln!(std::io::stderr(), "{text}");
+    }
+    code
+}
+
+/// Returns the arguments for etcd, if the program has this name or this command.
+fn of_etcd(mut arguments: impl Iterator<Item = OsString>) -> Option<Vec<OsString>> {
+    let has_name = Path::new(&arguments.next()?)
+        .file_name()
+        .is_some_and(|name| name == "etcd");
+    (has_name || arguments.next()? == "etcd").then(|| arguments.collect())
+}
+
+#[cfg(not(feature = "etcd"))]
+mod etcd {
+    use super::{CliError, OsString};
+
+    pub(super) fn run(_: Vec<OsString>) -> Result<(), CliError> {
+        Err(CliError::Usage(
+            "this program was built without the feature `etcd`".to_owned(),
+        ))
+    }
 }
 
 /// The commands that the command line delegates to this program.

@@ -23,7 +23,7 @@ use tracing_subscriber::EnvFilter;
 use self::systemd::Systemd;
 use super::config;
 use crate::config::LoggingConfig;
-use crate::{Concord, Config, Error, LogFormat};
+use crate::{Concord, Config, Error, Loaded, LogFormat};
 
 /// The exit code after a second Ctrl-C: 128 + SIGINT, as in shells.
 const INTERRUPTED: i32 = 130;
@@ -33,12 +33,21 @@ const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a node until the process receives a signal to stop, or the node fails.
 pub(super) fn run(args: &StartArgs) -> Result<(), CliError> {
-    let loaded = config::load(args)?;
+    run_with(config::load(args)?, |_| Ok(()))
+}
+
+/// Runs a node with these settings. `prepare` runs after the log has started, and before the node opens its data.
+pub(super) fn run_with(
+    loaded: Loaded,
+    prepare: impl FnOnce(&mut Config) -> Result<(), CliError>,
+) -> Result<(), CliError> {
     start_logging(&loaded.config.logging)?;
     for warning in loaded.warnings() {
         tracing::warn!("{warning}");
     }
-    let config = loaded.config;
+    let mut config = loaded.config;
+    let format = config.logging.format;
+    prepare(&mut config).map_err(|error| announce::failure(error, format))?;
     if cfg!(debug_assertions) {
         tracing::info!(
             "this program was built without optimization, so it is slow; `--release` optimizes it"
@@ -54,7 +63,6 @@ pub(super) fn run(args: &StartArgs) -> Result<(), CliError> {
         .map_err(|e| CliError::io("cannot start", e))?;
     #[cfg(target_os = "linux")]
     huge_pages::wait_for_much_data(&runtime, &config.data_dir);
-    let format = config.logging.format;
     let served = runtime.block_on(again::serve(config));
     // All acknowledged writes are on disk. A thread may still wait for a server or a disk that does not respond.
     runtime.shutdown_timeout(END_TIMEOUT);

@@ -63,6 +63,7 @@ impl Overrides {
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Loader {
+    defaults: Overrides,
     file: Option<PathBuf>,
     environment: Vec<(String, String)>,
     overrides: Overrides,
@@ -82,6 +83,13 @@ impl Loader {
     /// Returns a loader with defaults only: the dev profile, with HTTP on 127.0.0.1:4000.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Sets other defaults, which every source overrides.
+    #[must_use]
+    pub fn defaults(mut self, defaults: Overrides) -> Self {
+        self.defaults = defaults;
+        self
     }
 
     /// Adds a file. It must exist.
@@ -138,6 +146,9 @@ impl Loader {
     /// Reads all sources. Returns the valid settings, and the errors of the others.
     fn layers(self) -> (Layers, Vec<ConfigError>) {
         let (mut layers, mut errors) = (Layers::default(), Vec::new());
+        for (name, key, raw) in self.defaults.0 {
+            errors.extend(layers.take(&key, raw, Place::Flag(name)).err());
+        }
         let lines = self.file.as_deref().map(super::file::read).transpose();
         match lines {
             Ok(lines) => {

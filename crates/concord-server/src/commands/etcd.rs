@@ -1,0 +1,148 @@
+//! `concord etcd`, and the program under the name `etcd`: a node with the command line of etcd.
+//!
+//! ```text
+//!   arguments, ETCD_*, YAML ── given ── translate ──▶ settings ──▶ adopt the data of etcd ──▶ the ordinary start
+//! ```
+//!
+//! This module only translates. Every check of a flag comes before the first change of the data directory.
+
+mod file;
+mod flags;
+mod given;
+#[cfg(test)]
+mod tests;
+mod translate;
+mod values;
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::sync::Arc;
+
+use concord_cli::{CliError, Out, Output};
+use concord_core::Store;
+use concord_core::ids::NodeId;
+use concord_raft::StorageError;
+use concord_raft::offline::{OfflineError, Survivor, resume_recovery};
+use concord_raft::os::{OsClock, OsDisk, OsEntropy};
+use concord_raft::ports::Clock as _;
+
+use self::given::{Given, Request};
+use super::{config, start};
+use crate::{Config, EtcdConfig, Loaded, Loader};
+
+/// Runs the command line of etcd with these arguments.
+pub(super) fn run(arguments: Vec<OsString>) -> Result<(), CliError> {
+    let arguments: Result<Vec<String>, _> = arguments.into_iter().map(OsString::into_string).collect();
+    let arguments = arguments.map_err(|_| CliError::Usage("an argument is not UTF-8".to_owned()))?;
+    let variables: Vec<(String, String)> = config::environment().collect();
+    let text = match given::read(&arguments, &variables).map_err(CliError::Usage)? {
+        Request::Start(given) => return serve(&given, variables),
+        Request::Help => flags::help(),
+        Request::Version => format!(
+            "etcd Version: {}\nConcord Version: {}\n",
+            EtcdConfig::new("").version,
+            env!("CARGO_PKG_VERSION")
+        ),
+    };
+    let mut out = Out::new(Output::Table);
+    out.bytes(text.as_bytes())?;
+    out.flush()
+}
+
+/// The settings of a start.
+#[derive(Debug)]
+struct Plan {
+    loaded: Loaded,
+    /// The id of the node if it has no data yet, or why it cannot start then.
+    first_id: Result<Option<u64>, String>,
+    notes: Vec<String>,
+}
+
+impl Plan {
+    fn new(given: &Given, variables: Vec<(String, String)>) -> Result<Self, CliError> {
+        let mut translation = translate::translate(given).map_err(CliError::Usage)?;
+        let variable = |name: &str| {
+            variables
+                .iter()
+                .find(|(key, value)| key == name && !value.is_empty())
+        };
+        if variable("CONCORD_HTTP_LISTEN").is_none() {
+            translation.imply("http.enabled", "false");
+        }
+        let mut loader = Loader::new().defaults(translation.defaults);
+        if let Some((_, path)) = variable("CONCORD_CONFIG") {
+            loader = loader.file(path);
+        }
+        Ok(Self {
+            loaded: loader
+                .environment(variables)
+                .overrides(translation.flags)
+                .load()?,
+            first_id: translation.first_id,
+            notes: translation.notes,
+        })
+    }
+}
+
+fn serve(given: &Given, variables: Vec<(String, String)>) -> Result<(), CliError> {
+    let plan = Plan::new(given, variables)?;
+    let data_dir = &plan.loaded.config.data_dir;
+    if !has_identity(data_dir) && !data_dir.join("member").exists() {
+        plan.first_id.clone().map_err(CliError::Usage)?;
+    }
+    start::run_with(plan.loaded, |config| {
+        for note in &plan.notes {
+            tracing::warn!("{note}");
+        }
+        prepare(given, config)?;
+        if !has_identity(&config.data_dir) && config.node_id.is_none() {
+            config.node_id = plan.first_id.map_err(CliError::Usage)?.map(NodeId::new);
+        }
+        Ok(())
+    })
+}
+
+/// Whether a node of Concord has started in this directory. Its id is then fixed.
+fn has_identity(data_dir: &Path) -> bool {
+    data_dir.join("identity").exists()
+}
+
+/// Does what the flags ask of the data directory.
+fn prepare(given: &Given, config: &Config) -> Result<(), CliError> {
+    let is_forced = given.is_on("force-new-cluster");
+    if is_forced && has_identity(&config.data_dir) {
+        force_new_cluster(&config.data_dir)
+            .map_err(|error| refused(format!("--force-new-cluster: {error}")))?;
+    }
+    Ok(())
+}
+
+fn refused(message: String) -> CliError {
+    CliError::Request {
+        code: "refused",
+        message,
+    }
+}
+
+/// Makes the node the only member of a new cluster. A flag that stays in a unit changes nothing at the next start.
+fn force_new_cluster(data_dir: &Path) -> Result<(), OfflineError> {
+    let forced = match Survivor::<Store>::open(data_dir, Arc::new(OsDisk)) {
+        Err(OfflineError::Storage(StorageError::HalfRecovered { .. })) => {
+            resume_recovery(data_dir, &OsDisk, OsClock.now())?
+        }
+        Err(error) => return Err(error),
+        Ok(survivor) => {
+            let facts = survivor.facts();
+            if facts.members.iter().all(|(id, _)| *id == facts.identity.node_id) {
+                tracing::warn!(
+                    "--force-new-cluster changes nothing, because this node is the only member: remove it"
+                );
+                return Ok(());
+            }
+            survivor.force_new_cluster(OsClock.now(), &OsEntropy)?
+        }
+    };
+    let saved = forced.saved.display();
+    tracing::warn!(%saved, "this node is now the only member of a new cluster: remove --force-new-cluster");
+    Ok(())
+}

@@ -1,0 +1,253 @@
+//! Tests the way from the command line of etcd to the settings.
+
+use std::time::Duration;
+
+use super::flags::Effect;
+use super::*;
+use crate::Start;
+
+/// The flags of `etcd --help` of 3.5.1, and those of later releases of 3.5 and of 3.6.
+const OF_ETCD: &str = include_str!("../../../tests/testdata/etcd-flags.txt");
+
+/// What kubeadm 1.34 writes.
+const KUBEADM: &str = "--advertise-client-urls=https://10.0.0.1:2379 --cert-file=PKI/cert.pem --client-cert-auth=true \
+    --data-dir=/var/lib/etcd --feature-gates=InitialCorruptCheck=true \
+    --initial-advertise-peer-urls=https://10.0.0.1:2380 --initial-cluster=cp1=https://10.0.0.1:2380 \
+    --key-file=PKI/key.pem --listen-client-urls=https://127.0.0.1:2379,https://10.0.0.1:2379 \
+    --listen-metrics-urls=http://127.0.0.1:2381 --listen-peer-urls=https://10.0.0.1:2380 --name=cp1 \
+    --peer-cert-file=PKI/cert.pem --peer-client-cert-auth=true --peer-key-file=PKI/key.pem \
+    --peer-trusted-ca-file=PKI/cert.pem --snapshot-count=10000 --trusted-ca-file=PKI/cert.pem \
+    --watch-progress-notify-interval=5s";
+
+/// Words with capitals at their start are variables, and the others are arguments.
+fn plan(line: &str) -> Result<Plan, String> {
+    let words = line.split_whitespace();
+    let (variables, arguments): (Vec<_>, Vec<_>) =
+        words.partition(|word| word.starts_with(char::is_uppercase));
+    let pair = |word: &str| {
+        word.split_once('=')
+            .map(|(name, text)| (name.to_owned(), text.to_owned()))
+    };
+    let variables: Vec<_> = variables.into_iter().filter_map(pair).collect();
+    let arguments: Vec<_> = arguments.into_iter().map(str::to_owned).collect();
+    let Request::Start(given) = given::read(&arguments, &variables)? else {
+        return Err("no start".to_owned());
+    };
+    Plan::new(&given, variables).map_err(|error| error.to_string())
+}
+
+fn assert_shows(plan: &Plan, lines: &[&str]) {
+    let shown = plan.loaded.show();
+    for line in lines {
+        assert!(shown.contains(&format!("\n{line} #")), "{line}\n{shown}");
+    }
+}
+
+#[test]
+fn the_table_has_every_flag_of_etcd_once() {
+    let names: Vec<&str> = OF_ETCD.split_whitespace().collect();
+    assert!(names.len() > 130);
+    for name in names {
+        assert!(flags::find(name).is_some(), "{name}");
+    }
+    for flag in flags::all() {
+        assert_eq!(
+            flags::all().filter(|other| other.name == flag.name).count(),
+            1,
+            "{flag:?}"
+        );
+        assert!(flags::help().contains(flag.name));
+    }
+}
+
+#[test]
+fn no_flag_that_protects_a_node_is_ignored() {
+    let words = [
+        "crl",
+        "allowed",
+        "cipher",
+        "tls",
+        "auth",
+        "cors",
+        "whitelist",
+        "fsync",
+        "-ca-",
+        "bcrypt",
+        "san-",
+    ];
+    for flag in flags::all().filter(|flag| words.iter().any(|word| flag.name.contains(word))) {
+        let is_ignored = matches!(flag.effect, Effect::Ignored(_));
+        assert!(!is_ignored || flag.name.starts_with("discovery-"), "{flag:?}");
+    }
+}
+
+#[test]
+fn without_flags_a_node_has_the_defaults_of_etcd() {
+    let plan = plan("").unwrap();
+    let config = &plan.loaded.config;
+    assert_eq!(config.data_dir, Path::new("default.etcd"));
+    assert!(config.http.is_none());
+    assert_eq!(config.peers.as_ref().unwrap().start, Start::Alone);
+    let id = concord_etcd::members::member_id(&["http://localhost:2380".to_owned()], "etcd-cluster");
+    assert_eq!(plan.first_id, Ok(Some(id)));
+    let lines = [
+        r#"listen_urls = ["http://127.0.0.1:2379"]"#,
+        r#"keep_history = "all""#,
+        "public = true",
+    ];
+    assert_shows(&plan, &lines);
+    assert!(config.warnings().concat().contains("neither TLS nor a secret"));
+    let plan = self::plan("CONCORD_HTTP_LISTEN=127.0.0.1:1 CONCORD_METRICS_PUBLIC=false").unwrap();
+    assert!(plan.loaded.config.http.is_some() && !plan.loaded.config.metrics_public);
+}
+
+#[test]
+fn the_flags_of_kubeadm_need_no_secret_and_no_certificate_of_a_node() {
+    let pki = tempfile::tempdir().unwrap();
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    std::fs::write(pki.path().join("cert.pem"), made.cert.pem()).unwrap();
+    std::fs::write(pki.path().join("key.pem"), made.signing_key.serialize_pem()).unwrap();
+    let line = KUBEADM.replace("PKI", pki.path().to_str().unwrap());
+    let plan = plan(&format!(
+        "{line} --tls-min-version=TLS1.3 --peer-cert-allowed-cn=a,b"
+    ))
+    .unwrap();
+    assert_shows(
+        &plan,
+        &[
+            r#"listen_urls = ["https://127.0.0.1:2379", "https://10.0.0.1:2379"]"#,
+            r#"metrics_urls = ["http://127.0.0.1:2381"]"#,
+            r#"name = "cp1""#,
+            r#"watch_progress = "5s""#,
+            r#"tls.cipher_suites = "none""#,
+            r#"tls.allowed_names = ["a", "b"]"#,
+            "tls.node_ids = false",
+            "certificates = true",
+            "after_entries = 10000",
+        ],
+    );
+    assert_eq!(
+        plan.notes,
+        ["--feature-gates is ignored: it selects internals of etcd"]
+    );
+    assert_eq!(plan.loaded.config.warnings(), [""; 0]);
+}
+
+/// The variables of the unit of Debian, and those of a guide for Patroni.
+#[test]
+fn variables_form_or_join_a_cluster() {
+    let line = "ETCD_NAME=b ETCD_DATA_DIR=/var/lib/etcd/default ETCD_ENABLE_V2=true ETCD_UNSUPPORTED_ARCH=arm \
+        ETCD_LISTEN_PEER_URLS=http://127.0.0.1:7001,http://10.0.0.2:2380 ETCD_WAL_DIR= \
+        ETCD_LISTEN_CLIENT_URLS=http://localhost:2379,http://10.0.0.2:2379 ETCD_INITIAL_CLUSTER_TOKEN=t \
+        ETCD_INITIAL_ADVERTISE_PEER_URLS=http://10.0.0.2:2380 ETCD_ADVERTISE_CLIENT_URLS=http://10.0.0.2:2379 \
+        ETCD_INITIAL_CLUSTER=a=http://10.0.0.1:2380,b=http://10.0.0.2:2380 ETCD_HEARTBEAT_INTERVAL=1000 \
+        ETCD_ELECTION_TIMEOUT=5000";
+    let new = plan(&format!("{line} ETCD_INITIAL_CLUSTER_STATE=new")).unwrap();
+    assert_shows(
+        &new,
+        &[
+            r#"seeds = ["10.0.0.1:2380", "10.0.0.2:2380"]"#,
+            r#"listen = "10.0.0.2:2380""#,
+        ],
+    );
+    assert_eq!(new.loaded.config.timing.election_max, Duration::from_secs(10));
+    assert!(matches!(new.first_id, Ok(Some(_))));
+    assert_eq!(new.notes.len(), 3, "{:?}", new.notes);
+    let joining = plan(&format!("{line} -initial-cluster-state existing")).unwrap();
+    assert_shows(&joining, &[r#"seeds = ["10.0.0.1:2380"]"#]);
+    assert_eq!(joining.first_id, Ok(None));
+    // Only a node without data needs a list that fits.
+    let other = plan("--name c --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380").unwrap();
+    assert!(other.first_id.unwrap_err().contains("no member `c`"));
+}
+
+#[test]
+fn retention_has_the_units_of_etcd() {
+    for (flags, kept) in [
+        ("=2", "2h"),
+        ("=1.5m", "1m30s"),
+        ("=0", "all"),
+        (" 9 -auto-compaction-mode revision", "9 revisions"),
+    ] {
+        let plan = plan(&format!("--auto-compaction-retention{flags}")).unwrap();
+        assert_shows(&plan, &[&format!("keep_history = \"{kept}\"")]);
+    }
+}
+
+#[test]
+fn a_wrong_flag_gets_one_line() {
+    for (line, words) in [
+        (
+            "--data-dirr=x",
+            "there is no flag --data-dirr; did you mean --data-dir?",
+        ),
+        ("--name", "--name needs a value"),
+        ("--client-cert-auth true", "--flag=true"),
+        ("--pre-vote=yes", "--pre-vote must be true or false"),
+        ("--name=a ETCD_NAME=a", "--name and ETCD_NAME are both set"),
+        ("ETCD_CLIENT_CRL_FILE=x", "ETCD_CLIENT_CRL_FILE is refused: "),
+        ("--auto-tls", "--auto-tls is refused: "),
+        ("--auth-token=jwt,priv-key=x", "--auth-token is refused: "),
+        ("--listen-client-urls=127.0.0.1:1", "must have URLs"),
+        ("--listen-client-urls=https://127.0.0.1:1", "needs --cert-file"),
+        (
+            "--listen-peer-urls=https://127.0.0.1:1 --peer-cert-file=a --peer-key-file=b",
+            "needs --peer-trusted-ca-file",
+        ),
+        (
+            "--initial-cluster=default=http://a:1,b=https://b:1",
+            "the same scheme",
+        ),
+        ("--election-timeout=400", "5 times"),
+        (
+            "--quota-backend-bytes=5",
+            "--quota-backend-bytes: `cluster.store_bytes_max` must be at least",
+        ),
+        ("--config-file=/none/etcd.yml", "cannot read /none/etcd.yml"),
+    ] {
+        let error = plan(line).unwrap_err();
+        assert!(error.contains(words) && !error.contains('\n'), "{line}: {error}");
+    }
+    plan("--auto-tls=false --proxy off --cors=* --discovery= --").unwrap();
+}
+
+#[test]
+fn a_file_replaces_flags_and_variables() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("etcd.yml");
+    let of = |text: &str| {
+        std::fs::write(&path, text).unwrap();
+        plan(&format!(
+            "--name=flag ETCD_NAME=variable ETCD_CONFIG_FILE={}",
+            path.display()
+        ))
+    };
+    let yaml = "---\n# A member.\nname: 'it''s #1' # why\r\nwal-dir:\nproxy: 'off'\nlog-outputs: [\n  stderr,\n]\n\
+        peer-transport-security:\n  cert-file:\n  auto-tls: no\nlisten-client-urls:\n- \"http://[::1]:1\"\n- http://a:2\n\
+        watch-progress-notify-interval: 5000000000\n";
+    let plan = of(yaml).unwrap();
+    let lines = [
+        r#"listen_urls = ["http://[::1]:1", "http://a:2"]"#,
+        r#"watch_progress = "5s""#,
+    ];
+    assert_shows(&plan, &lines);
+    assert_eq!(plan.loaded.config.data_dir, Path::new("it's #1.etcd"));
+    assert_eq!(plan.notes.len(), 3, "{:?}", plan.notes);
+    for (text, words) in [
+        (
+            "peer-transport-security:\n  auto-tls: true",
+            "etcd.yml:2: peer-auto-tls is refused",
+        ),
+        (
+            r#"{"client-transport-security": {"allowed-cn": ["a"]}}"#,
+            "client-cert-allowed-cn is refused",
+        ),
+        ("name: a\n  data-dir: b", "etcd.yml:2: the indentation"),
+        ("name: *other", "etcd.yml:1: this form of YAML"),
+        ("name=a", "etcd.yml:1: a line must"),
+        ("cipher-suites: [a,", "no `]`"),
+    ] {
+        let error = of(text).unwrap_err();
+        assert!(error.contains(words), "{text}: {error}");
+    }
+}
