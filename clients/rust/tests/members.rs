@@ -49,7 +49,7 @@ async fn wait_for_endpoints(client: &mut Client, mut expected: Vec<String>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_find_the_members_that_answer() {
+async fn clients_find_all_members() {
     let shape = |config: Config| config.interface(Etcd::at("127.0.0.1:0"));
     let mut cluster = Cluster::start_with(3, shape).await.unwrap();
     let urls: Vec<String> = (0..3).map(|number| url(cluster.node(number))).collect();
@@ -70,7 +70,7 @@ async fn clients_find_the_members_that_answer() {
     assert_eq!(hashes, [hashes[0]; 3]);
 
     cluster.kill(2).await.unwrap();
-    wait_for_endpoints(&mut client, urls[..2].to_vec()).await;
+    wait_for_endpoints(&mut client, urls).await;
     cluster.stop().await.unwrap();
 }
 

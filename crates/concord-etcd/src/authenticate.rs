@@ -37,7 +37,7 @@ const OPEN_SERVICES: [&str; 3] = [
 
 /// The methods that answer without a valid token. Clients call them again with a token that may have expired.
 ///
-/// - The list of members shows only the node that the client has reached.
+/// - The list of members shows only the node that the client has reached, unless `etcd.members_public` is set.
 /// - Each watch is canceled with a reason. After it, clients log in again. They would not do so if the stream failed.
 const WITHOUT_VALID_TOKEN: [&str; 2] = ["/etcdserverpb.Cluster/MemberList", "/etcdserverpb.Watch/Watch"];
 

@@ -27,7 +27,7 @@ use crate::limits::FRAME_BYTES_MAX;
 use headers::{Head, corrected};
 
 /// The first bytes of every connection with HTTP/2.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(crate) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The stream below the HTTP library. It corrects what the library reads.
 pub(crate) struct Corrected<S> {

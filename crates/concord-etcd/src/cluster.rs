@@ -1,35 +1,87 @@
 //! The cluster service: lists and changes the members.
 //!
-//! A member of etcd is added before its node starts. A node of Concord must run before it is added, and it announces
-//! its own addresses. Where this matters, the error says what to do.
+//! ```text
+//!   member add ──> a record without a node ──> the node joins at that peer address, as a learner of Raft
+//!              ──> it writes its name into the record ──> it takes its vote, or waits for member promote
+//! ```
+//!
+//! A member does not count towards the quorum before its node runs and has caught up.
 
+mod own;
+mod roll;
 #[cfg(test)]
 mod tests;
 mod urls;
 
 use std::time::Duration;
 
+use concord_audit::{AdminRequest, Facts};
+use concord_auth::AdminAction;
+use concord_kv::interface::Caller;
 use concord_kv::{Concord, Error, ErrorKind};
-use concord_raft::{MemberStatus, NodeStatus, ReadConsistency};
 use tokio::time::Instant;
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
+pub(crate) use self::roll::Roll;
+use self::roll::{Entry, default_name, shown};
 use self::urls::{Host, peer_address};
 pub(crate) use self::urls::{announce, note_host};
 use crate::error::{EtcdError, status, status_here};
-use crate::node::Node;
+use crate::members::Record;
+use crate::node::{Node, catch_up};
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::cluster_server::{Cluster, ClusterServer};
 
 /// The first pause before a learner that has not caught up is promoted again. Each further pause is twice as long.
 const PROMOTE_PAUSE: Duration = Duration::from_millis(100);
+/// The most members that were added and have not started.
+const UNSTARTED_MAX: usize = 64;
+/// The most peer URLs of a member.
+const URLS_MAX: usize = 16;
 
 /// Adds the service.
 pub(crate) fn add(routes: Routes, node: &Node) -> Routes {
     let service = ClusterServer::new(Members { node: node.clone() });
     routes.add_service(service.accept_compressed(CompressionEncoding::Gzip))
+}
+
+/// A change of the cluster that a caller asks for, as the audit log shows it.
+pub(crate) struct Change {
+    pub(crate) concord: Concord,
+    pub(crate) action: AdminAction,
+    pub(crate) facts: Facts,
+}
+
+impl Change {
+    /// Authorizes the change, makes it, and records the outcome.
+    pub(crate) async fn make(&self, change: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
+        let Self {
+            concord,
+            action,
+            facts,
+        } = self;
+        let request = AdminRequest {
+            action: *action,
+            facts: facts.clone(),
+        };
+        let timeout = concord.request_timeout();
+        concord
+            .service()
+            .administer(concord.caller(), request, timeout, async |_| change.await)
+            .await
+    }
+
+    /// Records that the change is rejected. Only a caller with the right to make it learns the reason.
+    pub(crate) async fn reject(&self, reason: impl Into<Status>) -> Status {
+        let reason: Status = reason.into();
+        let rejected = Error::invalid_request(reason.message().to_owned());
+        match self.make(std::future::ready(Err(rejected))).await {
+            Err(refused) if refused.kind() != ErrorKind::InvalidRequest => status(&refused),
+            Ok(()) | Err(_) => reason,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -42,12 +94,37 @@ impl Members {
         Some(self.node.header(concord.revision()))
     }
 
+    fn change<T>(&self, request: &Request<T>, kind: &str, mut facts: Facts) -> Change {
+        facts.insert(0, ("change", kind.to_owned().into()));
+        Change {
+            concord: self.node.of(request.extensions()),
+            action: AdminAction::ChangeMembers,
+            facts,
+        }
+    }
+
+    /// Returns the current members, for a change.
+    async fn current(&self, change: &Change) -> Result<Roll, Status> {
+        match catch_up(&change.concord).await {
+            Ok(()) => Ok(Roll::of(&self.node)),
+            Err(error) => Err(change.reject(status(&error)).await),
+        }
+    }
+
+    /// Returns the current members, and the one that a change concerns.
+    async fn member(&self, change: &Change, id: u64) -> Result<(Roll, Entry), Status> {
+        let roll = self.current(change).await?;
+        match roll.find(id).cloned() {
+            Some(entry) => Ok((roll, entry)),
+            None => Err(change.reject(EtcdError::MemberNotFound).await),
+        }
+    }
+
     /// Returns the members after a change. This node may apply the change later than the leader.
-    async fn after_change(&self, concord: &Concord, host: Option<&Host>) -> Vec<pb::Member> {
+    async fn after_change<T>(&self, concord: &Concord, request: &Request<T>) -> Vec<pb::Member> {
         // Without an answer of the leader, the list is that of this node, which may have been removed.
         let _ = catch_up(concord).await;
-        let known = concord.status();
-        known.map_or_else(|_| Vec::new(), |known| list(concord, &known, host))
+        Roll::of(&self.node).list(concord, request.extensions().get())
     }
 }
 
@@ -58,61 +135,65 @@ impl Cluster for Members {
     ) -> Result<Response<pb::MemberListResponse>, Status> {
         let concord = self.node.of(request.extensions());
         let host = request.extensions().get::<Host>();
-        let known = match concord.status() {
-            Ok(_) if request.get_ref().linearizable => {
+        // Every client of etcd may list the members, and some do before they log in.
+        let is_known = !matches!(concord.caller(), Caller::Nobody);
+        let members = if is_known || self.node.config().members_public {
+            if request.get_ref().linearizable {
                 catch_up(&concord).await.map_err(|error| status(&error))?;
-                concord.status()
             }
-            known => known,
-        };
-        let (header, members) = match known {
-            // The node belongs to no cluster yet. Clients should ask another one.
-            Ok(known) if known.members.is_empty() => return Err(EtcdError::NoLeader.into()),
-            Ok(known) => (self.header(&concord), list(&concord, &known, host)),
-            // Every client of etcd may list the members, and some do before they log in. A caller without the right
-            // learns only of the node that it is connected to.
-            Err(refused) if matches!(refused.kind(), ErrorKind::Forbidden | ErrorKind::Unauthorized) => {
-                let header = pb::ResponseHeader {
-                    revision: 0,
-                    ..self.node.header(concord.revision())
-                };
-                (Some(header), vec![this_node(&concord, host)])
+            let roll = Roll::of(&self.node);
+            if roll.status.members.is_empty() {
+                // The node belongs to no cluster yet. Clients should ask another one.
+                return Err(EtcdError::NoLeader.into());
             }
-            Err(error) => return Err(status(&error)),
+            roll.list(&concord, host)
+        } else {
+            vec![this_node(&self.node, host)]
         };
-        Ok(Response::new(pb::MemberListResponse { header, members }))
+        let mut header = self.node.header(concord.revision());
+        if !is_known {
+            header.revision = 0;
+        }
+        Ok(Response::new(pb::MemberListResponse {
+            header: Some(header),
+            members,
+        }))
     }
 
     async fn member_add(
         &self,
         request: Request<pb::MemberAddRequest>,
     ) -> Result<Response<pb::MemberAddResponse>, Status> {
-        let concord = self.node.of(request.extensions());
-        let address = one_address(&request.get_ref().peer_ur_ls)?;
-        let known = concord.status().map_err(|error| status(&error))?;
-        if known.members.iter().any(|member| member.address == address) {
-            return Err(EtcdError::PeerUrlExists.into());
+        let pb::MemberAddRequest {
+            peer_ur_ls: urls,
+            is_learner,
+        } = request.get_ref();
+        let addresses = addresses(urls)?;
+        let kind = if *is_learner { "add_learner" } else { "add" };
+        let change = self.change(&request, kind, vec![("address", addresses.join(",").into())]);
+        let (concord, roll) = (&change.concord, self.current(&change).await?);
+        if let Err(reason) = check_new(concord, &roll, &addresses) {
+            return Err(change.reject(reason).await);
         }
-        let is_reachable = known
-            .members
-            .iter()
-            .any(|member| member.node_id == known.node_id && !member.address.is_empty());
-        if !is_reachable {
-            return Err(Status::failed_precondition(
-                "etcdserver: this node has no address for other nodes: start it with peers.listen, then repeat this \
-                 request",
-            ));
-        }
-        let added = concord.add_learner(&address).await;
-        let id = added.map_err(|error| not_added(&address, &error))?.get();
-        if !request.get_ref().is_learner {
-            promote_soon(&concord, id).await?;
-        }
-        let members = self
-            .after_change(&concord, request.extensions().get::<Host>())
-            .await;
+        let id = if let Some(id) = add_waiting(concord, &roll, &addresses).await? {
+            if !is_learner {
+                promote_soon(concord, id).await?;
+            }
+            id
+        } else {
+            let record = Record {
+                id: u64::from_be_bytes(*concord.service().random()).max(1),
+                peer_urls: urls.clone(),
+                is_learner: *is_learner,
+                ..Record::default()
+            };
+            let stored = change.make(roll.store(concord, &record)).await;
+            stored.map_err(|error| status(&error))?;
+            record.id
+        };
+        let members = self.after_change(concord, &request).await;
         Ok(Response::new(pb::MemberAddResponse {
-            header: self.header(&concord),
+            header: self.header(concord),
             member: members.iter().find(|member| member.id == id).cloned(),
             members,
         }))
@@ -122,19 +203,24 @@ impl Cluster for Members {
         &self,
         request: Request<pb::MemberRemoveRequest>,
     ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
-        let concord = self.node.of(request.extensions());
         let id = request.get_ref().id;
-        member(&concord, id)?;
-        let removed = concord.remove_member(id).await;
-        // An invalid removal would leave no majority that answers.
-        let here = [(ErrorKind::InvalidRequest, EtcdError::MemberNotEnoughStarted)];
-        removed.map_err(|error| status_here(&error, &here))?;
-        let mut members = self
-            .after_change(&concord, request.extensions().get::<Host>())
-            .await;
+        let change = self.change(&request, "remove", vec![("member", id.into())]);
+        let (concord, (roll, entry)) = (&change.concord, self.member(&change, id).await?);
+        if let Some(seat) = &entry.seat {
+            let removed = concord.remove_member(seat.node_id.get()).await;
+            // An invalid removal would leave no majority that answers.
+            let here = [(ErrorKind::InvalidRequest, EtcdError::MemberNotEnoughStarted)];
+            removed.map_err(|error| status_here(&error, &here))?;
+        }
+        // A record that names a removed node does not count, and a later change deletes it.
+        if entry.record.node.is_none() {
+            let deleted = change.make(roll.delete(concord, &entry.record)).await;
+            deleted.map_err(|error| status(&error))?;
+        }
+        let mut members = self.after_change(concord, &request).await;
         members.retain(|member| member.id != id);
         Ok(Response::new(pb::MemberRemoveResponse {
-            header: self.header(&concord),
+            header: self.header(concord),
             members,
         }))
     }
@@ -143,19 +229,30 @@ impl Cluster for Members {
         &self,
         request: Request<pb::MemberUpdateRequest>,
     ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
-        let concord = self.node.of(request.extensions());
-        let (known, member) = member(&concord, request.get_ref().id)?;
-        let address = one_address(&request.get_ref().peer_ur_ls)?;
-        if member.address != address {
-            let id = member.node_id;
-            return Err(Status::failed_precondition(format!(
-                "etcdserver: nodes announce their own peer address: start node {id} with peers.advertise = \
-                 \"{address}\""
-            )));
+        let pb::MemberUpdateRequest { id, peer_ur_ls: urls } = request.get_ref();
+        let addresses = addresses(urls)?;
+        let facts = vec![("member", (*id).into()), ("address", addresses.join(",").into())];
+        let change = self.change(&request, "update", facts);
+        let (concord, (roll, entry)) = (&change.concord, self.member(&change, *id).await?);
+        if roll
+            .entries
+            .iter()
+            .any(|other| other.record.id != *id && other.is_at(&addresses))
+        {
+            return Err(change.reject(EtcdError::PeerUrlExists).await);
         }
+        // The other nodes use the new address as soon as the node announces it.
+        let record = Record {
+            node: entry.seat.map(|seat| seat.node_id.get()),
+            peer_urls: urls.clone(),
+            ..entry.record
+        };
+        let stored = change.make(roll.store(concord, &record)).await;
+        stored.map_err(|error| status(&error))?;
+        let members = self.after_change(concord, &request).await;
         Ok(Response::new(pb::MemberUpdateResponse {
-            header: self.header(&concord),
-            members: list(&concord, &known, request.extensions().get::<Host>()),
+            header: self.header(concord),
+            members,
         }))
     }
 
@@ -163,46 +260,69 @@ impl Cluster for Members {
         &self,
         request: Request<pb::MemberPromoteRequest>,
     ) -> Result<Response<pb::MemberPromoteResponse>, Status> {
-        let concord = self.node.of(request.extensions());
         let id = request.get_ref().id;
-        if member(&concord, id)?.1.voter {
-            return Err(EtcdError::MemberNotLearner.into());
-        }
-        let promoted = concord.promote(id).await;
+        let change = self.change(&request, "promote", vec![("member", id.into())]);
+        let (concord, (_, entry)) = (&change.concord, self.member(&change, id).await?);
+        let seat = match entry.seat {
+            Some(seat) if !seat.voter => seat,
+            None if entry.record.is_learner => return Err(change.reject(EtcdError::LearnerNotReady).await),
+            Some(_) | None => return Err(change.reject(EtcdError::MemberNotLearner).await),
+        };
+        let promoted = concord.promote(seat.node_id.get()).await;
         promoted.map_err(|error| match is_behind(&error) {
             true => EtcdError::LearnerNotReady.into(),
             false => status(&error),
         })?;
-        let host = request.extensions().get::<Host>();
+        let members = self.after_change(concord, &request).await;
         Ok(Response::new(pb::MemberPromoteResponse {
-            header: self.header(&concord),
-            members: self.after_change(&concord, host).await,
+            header: self.header(concord),
+            members,
         }))
     }
 }
 
-/// Waits until this node has applied what the leader has committed.
-async fn catch_up(concord: &Concord) -> Result<(), Error> {
-    let deadline = Instant::now() + concord.request_timeout();
-    let read = concord.service().node().read(ReadConsistency::Leader, deadline);
-    read.await.map(drop).map_err(Error::from)
+/// Returns the addresses in the peer URLs of a member.
+fn addresses(urls: &[String]) -> Result<Vec<String>, Status> {
+    let urls = Some(urls).filter(|urls| (1..=URLS_MAX).contains(&urls.len()));
+    let addresses = urls.and_then(|urls| urls.iter().map(|url| peer_address(url)).collect());
+    addresses.ok_or_else(|| EtcdError::MemberBadUrls.into())
 }
 
-/// Returns a member, with the status that lists it.
-fn member(concord: &Concord, id: u64) -> Result<(NodeStatus, MemberStatus), Status> {
-    let known = concord.status().map_err(|error| status(&error))?;
-    let found = known.members.iter().find(|member| member.node_id.get() == id);
-    match found.cloned() {
-        Some(member) => Ok((known, member)),
-        None => Err(EtcdError::MemberNotFound.into()),
+/// Checks that a member can be added at these addresses.
+fn check_new(concord: &Concord, roll: &Roll, addresses: &[String]) -> Result<(), Status> {
+    // A node that has started too early waits as a learner until its member is added.
+    if roll
+        .entries
+        .iter()
+        .any(|entry| entry.is_at(addresses) && !entry.is_unexpected())
+    {
+        return Err(EtcdError::PeerUrlExists.into());
     }
+    if roll.entries.iter().filter(|entry| entry.seat.is_none()).count() >= UNSTARTED_MAX {
+        return Err(EtcdError::MemberNotEnoughStarted.into());
+    }
+    if concord.peer_address().is_none() {
+        return Err(Status::failed_precondition(
+            "etcdserver: this node has no address for other nodes: start it with peers.listen, then repeat this request",
+        ));
+    }
+    Ok(())
 }
 
-fn one_address(urls: &[String]) -> Result<String, Status> {
-    match urls {
-        [url] => peer_address(url).ok_or_else(|| EtcdError::MemberBadUrls.into()),
-        [] => Err(EtcdError::MemberBadUrls.into()),
-        _ => Err(Status::invalid_argument("etcdserver: a node has one peer URL")),
+/// Adds a node that already runs with `peers.wait`, and returns its id. `None`: there is no such node.
+async fn add_waiting(concord: &Concord, roll: &Roll, addresses: &[String]) -> Result<Option<u64>, Status> {
+    // With `peers.learner`, nodes join by themselves. No request must then wait for a machine that is still off.
+    let is_unused = !roll.entries.iter().any(|entry| entry.is_at(addresses));
+    let address = addresses
+        .first()
+        .filter(|_| is_unused && !concord.service().node().stays_learner());
+    let Some(address) = address else {
+        return Ok(None);
+    };
+    match concord.add_learner(address).await {
+        Ok(id) => Ok(Some(id.get())),
+        Err(error) if error.kind() == ErrorKind::InvalidRequest => Ok(None),
+        Err(error) => Err(status(&error)),
     }
 }
 
@@ -233,55 +353,16 @@ async fn promote_soon(concord: &Concord, id: u64) -> Result<(), Status> {
     }
 }
 
-/// Returns the answer if a node cannot be added. Clients of etcd add a member before they start its node.
-fn not_added(address: &str, error: &Error) -> Status {
-    if error.kind() != ErrorKind::InvalidRequest {
-        return status(error);
-    }
-    Status::failed_precondition(format!(
-        "etcdserver: {error}. A node must run before it is added: start it at {address} with peers.wait = true, then \
-         repeat this request"
-    ))
-}
-
-/// Returns all members as clients of etcd see them. A member has a client URL only if clients can use it. If this node
-/// has not announced one, it has the address at which the client has reached it.
-///
-/// In etcd every member has a peer URL, and clients rely on that. A node without a peer listener therefore has its client
-/// URL there too.
-fn list(concord: &Concord, known: &NodeStatus, host: Option<&Host>) -> Vec<pb::Member> {
-    let certificates = concord.running().certificates().status();
-    let is_secure = certificates.iter().any(|found| found.listener == "peers");
-    let scheme = if is_secure { "https" } else { "http" };
-    let shown = |member: &MemberStatus| {
-        let reached = host.filter(|_| member.node_id == concord.node_id());
-        let client_url = member.client_url.clone().or_else(|| reached.map(Host::url));
-        let peer_url = (!member.address.is_empty()).then(|| format!("{scheme}://{}", member.address));
-        pb::Member {
-            id: member.node_id.get(),
-            name: name(member.node_id.get()),
-            peer_ur_ls: peer_url.or_else(|| client_url.clone()).into_iter().collect(),
-            client_ur_ls: client_url.into_iter().collect(),
-            is_learner: !member.voter,
-        }
-    };
-    known.members.iter().map(shown).collect()
-}
-
 /// Returns this node, with the address at which the client has reached it, and not the one for peers.
-fn this_node(concord: &Concord, host: Option<&Host>) -> pb::Member {
-    let id = concord.node_id().get();
+fn this_node(node: &Node, host: Option<&Host>) -> pb::Member {
+    let (id, name) = (node.member_id(), node.config().name.clone());
     let urls: Vec<_> = host.iter().map(|host| host.url()).collect();
-    pb::Member {
+    let record = Record {
         id,
-        name: name(id),
-        peer_ur_ls: urls.clone(),
-        client_ur_ls: urls,
-        is_learner: false,
-    }
-}
-
-/// Returns the name of a member. Clients treat a member without a name as one that has not started.
-fn name(id: u64) -> String {
-    format!("node-{id}")
+        name: name.unwrap_or_else(|| default_name(id)),
+        peer_urls: urls.clone(),
+        client_urls: urls,
+        ..Record::default()
+    };
+    shown(record, true)
 }

@@ -110,7 +110,8 @@ impl Bound for Reserved {
         let mut limits = Limits::new(&own.http).within_open_files(config, "etcd");
         limits.streams_max = limits::ETCD_STREAMS_MAX;
         limits.cancelled_max = Some(limits::ETCD_CANCELLED_MAX);
-        let services = Node::new(node.clone())
+        let member = Node::new(node.clone())
+            .with_config(&own)
             .with_token_ttl(own.token_ttl)
             .election_timeout(config.timing.election_max)
             .progress_every(own.watch_progress);
@@ -119,7 +120,7 @@ impl Bound for Reserved {
         let mut few = limits;
         few.connections_max = limits::METRICS_CONNECTIONS_MAX;
         let is_secure = addresses.first().is_some_and(|(_, place)| place.is_secure);
-        let served = router::build(&services, &own, is_secure);
+        let served = router::build(&member, &own, is_secure);
         let mut servers: Vec<Box<dyn Server>> = Vec::new();
         for (address, place) in addresses {
             let tls = tls.clone().filter(|_| place.is_secure);
@@ -130,7 +131,7 @@ impl Bound for Reserved {
             let services = served.services.clone();
             let listener = address.serve(|socket| Listener::start(socket, served, limits, tls))?;
             if servers.is_empty() {
-                cluster::announce(node, &own, listener.local_addr().port(), is_secure);
+                cluster::announce(&member, listener.local_addr().port(), is_secure);
             } else {
                 tracing::info!("{name} listening on {}", listener.local_addr());
             }

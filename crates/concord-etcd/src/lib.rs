@@ -18,6 +18,7 @@ mod election;
 mod error;
 mod gateway;
 mod health;
+mod held;
 mod intake;
 mod interface;
 mod kv;

@@ -23,6 +23,7 @@ use tower::Service as _;
 use crate::authenticate::ClientName;
 use crate::authority::Corrected;
 use crate::gateway;
+use crate::held::{Admission, Held};
 use crate::services::Services;
 
 /// Everything that the listener serves.
@@ -35,6 +36,8 @@ pub(crate) struct Served {
     pub(crate) probes: Router,
     /// Whether the listener serves gRPC.
     pub(crate) has_services: bool,
+    /// Whether gRPC clients can connect.
+    pub(crate) admission: Admission,
     /// A handle without a caller.
     pub(crate) concord: Concord,
     /// Whether a client certificate can replace a token. Only then do the services see it.
@@ -112,7 +115,7 @@ impl Application for Served {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        Corrected::new(stream)
+        Corrected::new(Held::new(stream, &self.admission))
     }
 
     fn service(

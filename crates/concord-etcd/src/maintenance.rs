@@ -1,5 +1,6 @@
 //! The maintenance service: status, alarms, hashes, snapshots and leadership.
 
+pub(crate) mod alarms;
 mod downgrade;
 mod hash;
 mod snapshots;
@@ -8,23 +9,22 @@ mod tests;
 
 use concord_auth::AdminAction;
 use concord_core::ids::Revision;
-use concord_core::view::Statistics;
-use concord_kv::{Concord, ErrorKind};
+use concord_core::view::{ReadView, Statistics};
+use concord_kv::{Concord, Error, ErrorKind};
 use concord_raft::NodeStatus;
 use futures::stream::BoxStream;
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
+use crate::cluster::{Change, Roll};
 use crate::error::{EtcdError, status, status_here};
-use crate::node::{Node, signed};
+use crate::node::{Node, catch_up, signed};
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::pb::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
 
-/// The release of etcd whose API this crate serves.
-pub(crate) const VERSION: &str = "3.5.13";
-/// The version that all members of a cluster of that release support.
+/// The version of etcd whose format a snapshot has.
 pub(crate) const CLUSTER_VERSION: &str = "3.5.0";
 
 /// Adds the service.
@@ -50,34 +50,67 @@ impl Upkeep {
     fn header(&self, concord: &Concord) -> Option<pb::ResponseHeader> {
         Some(self.node.header(concord.revision()))
     }
-}
 
-/// Returns the alarms of this node. They end by themselves.
-fn alarms(known: &NodeStatus, is_store_full: bool) -> Vec<pb::AlarmMember> {
-    let full = pb::AlarmMember {
-        member_id: known.node_id.get(),
-        alarm: pb::AlarmType::Nospace.into(),
-    };
-    (known.disk_full || is_store_full)
-        .then_some(full)
-        .into_iter()
-        .collect()
+    /// Raises or clears an alarm. Returns the alarm, unless there is none to clear.
+    async fn set_alarm(
+        &self,
+        concord: &Concord,
+        alarm: pb::AlarmMember,
+        raises: bool,
+    ) -> Result<Vec<pb::AlarmMember>, Status> {
+        let kind = if raises { "raise_alarm" } else { "clear_alarm" };
+        let change = Change {
+            concord: concord.clone(),
+            action: AdminAction::ChangeMembers,
+            facts: vec![
+                ("change", kind.to_owned().into()),
+                ("alarm", alarm.alarm().as_str_name().to_owned().into()),
+                ("member", alarm.member_id.into()),
+            ],
+        };
+        let mut changed = Vec::new();
+        let set = async {
+            catch_up(concord).await?;
+            let raised = alarms::raised(&self.node);
+            if alarm.alarm() == pb::AlarmType::None || !(raises || raised.contains(&alarm)) {
+                return Ok(());
+            }
+            if raises && raised.len() >= alarms::RAISED_MAX {
+                return Err(Error::invalid_request(
+                    "too many alarms are raised: clear some first",
+                ));
+            }
+            let edits = vec![alarms::edit(&self.node, alarm, raises)];
+            concord
+                .service()
+                .note_beside_the_policy(edits, concord.request_timeout())
+                .await?;
+            changed.push(alarm);
+            // The alarm is set, even if this node does not catch up in time.
+            let _ = catch_up(concord).await;
+            Ok(())
+        };
+        change.make(set).await.map_err(|error| status(&error))?;
+        Ok(changed)
+    }
 }
 
 /// Returns the problems of this node in the words of etcd.
-fn problems(known: &NodeStatus, is_store_full: bool) -> Vec<String> {
+fn problems(node: &Node, known: &NodeStatus, is_store_full: bool) -> Vec<String> {
     let leaderless = known
         .leader
         .is_none()
         .then(|| EtcdError::NoLeader.message().to_owned());
-    let alarms = alarms(known, is_store_full).into_iter().map(|alarm| {
-        // etcd prints the message, with a space at the end.
-        format!(
-            "memberID:{} alarm:{} ",
-            alarm.member_id,
-            alarm.alarm().as_str_name()
-        )
-    });
+    let alarms = alarms::all(node, known.disk_full || is_store_full)
+        .into_iter()
+        .map(|alarm| {
+            // etcd prints the message, with a space at the end.
+            format!(
+                "memberID:{} alarm:{} ",
+                alarm.member_id,
+                alarm.alarm().as_str_name()
+            )
+        });
     leaderless.into_iter().chain(alarms).collect()
 }
 
@@ -87,29 +120,29 @@ impl Maintenance for Upkeep {
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
         let concord = self.node.of(request.extensions());
         let request = request.get_ref();
+        let alarm = pb::AlarmMember {
+            member_id: request.member_id,
+            alarm: request.alarm,
+        };
         let alarms = match AlarmAction::try_from(request.action) {
             Ok(AlarmAction::Get) => {
                 // Health checks read the alarms with any user, and `/health` shows them to everyone.
+                check_known(&concord).await?;
                 let service = concord.service();
-                let known = service
-                    .authenticate(concord.caller(), concord.request_timeout())
-                    .await;
-                known.map_err(|error| status(&error))?;
-                let mut alarms = alarms(&service.node().status(), service.is_store_full());
-                let is_asked = |alarm: &pb::AlarmMember| {
-                    request.alarm() == pb::AlarmType::None || alarm.alarm == request.alarm
-                };
-                alarms.retain(is_asked);
+                let mut alarms = alarms::all(
+                    &self.node,
+                    service.node().is_disk_full() || service.is_store_full(),
+                );
+                alarms.retain(|found| request.alarm() == pb::AlarmType::None || found.alarm == request.alarm);
                 alarms
             }
-            Ok(AlarmAction::Deactivate) => {
-                check_admin(&concord).await?;
-                // An alarm lasts as long as its cause, so no client can end it.
-                Vec::new()
+            Ok(action) => {
+                self.set_alarm(&concord, alarm, action == AlarmAction::Activate)
+                    .await?
             }
-            Ok(AlarmAction::Activate) | Err(_) => {
-                return Err(Status::unimplemented(
-                    "etcdserver: alarms cannot be set: a node raises and ends them itself",
+            Err(_) => {
+                return Err(Status::invalid_argument(
+                    "etcdserver: unknown action for an alarm",
                 ));
             }
         };
@@ -122,21 +155,24 @@ impl Maintenance for Upkeep {
         request: Request<pb::StatusRequest>,
     ) -> Result<Response<pb::StatusResponse>, Status> {
         let concord = self.node.of(request.extensions());
-        let known = concord.status().map_err(|error| status(&error))?;
-        let statistics = concord.statistics().map_err(|error| status(&error))?;
+        // Clients read the status when they connect, with any user.
+        check_known(&concord).await?;
+        let roll = Roll::of(&self.node);
+        let (known, statistics) = (&roll.status, self.node.peek(ReadView::statistics));
         let bytes = signed(stored_bytes(&statistics));
         let is_learner = known.learners().any(|member| member.node_id == known.node_id);
         Ok(Response::new(pb::StatusResponse {
             header: self.header(&concord),
-            version: VERSION.to_owned(),
+            version: self.node.version().to_owned(),
+            storage_version: self.node.cluster_version(),
             db_size: bytes,
             db_size_in_use: bytes,
             db_size_quota: statistics.size.limit_bytes.map_or(0, signed),
-            leader: known.leader.map_or(0, |leader| leader.get()),
+            leader: known.leader.map_or(0, |leader| roll.id_of(leader.get())),
             raft_index: known.commit_index.get(),
             raft_term: known.term.get(),
             raft_applied_index: known.applied_index.get(),
-            errors: problems(&known, statistics.size.is_full()),
+            errors: problems(&self.node, known, statistics.size.is_full()),
             is_learner,
             ..pb::StatusResponse::default()
         }))
@@ -196,11 +232,21 @@ impl Maintenance for Upkeep {
     ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
         let concord = self.node.of(request.extensions());
         let target = request.get_ref().target_id;
-        let known = concord.status().map_err(|error| status(&error))?;
-        if !known.voters().any(|member| member.node_id.get() == target) {
-            return Err(EtcdError::BadLeaderTransferee.into());
-        }
-        let moved = concord.transfer_leadership(Some(target)).await;
+        let roll = Roll::of(&self.node);
+        let Some(seat) = roll
+            .find(target)
+            .and_then(|entry| entry.seat.as_ref())
+            .filter(|seat| seat.voter)
+        else {
+            let (action, facts) = (AdminAction::TransferLeadership, vec![("to", target.into())]);
+            let change = Change {
+                concord,
+                action,
+                facts,
+            };
+            return Err(change.reject(EtcdError::BadLeaderTransferee).await);
+        };
+        let moved = concord.transfer_leadership(Some(seat.node_id.get())).await;
         let here = [ErrorKind::InvalidRequest, ErrorKind::NotFound]
             .map(|kind| (kind, EtcdError::BadLeaderTransferee));
         moved.map_err(|error| status_here(&error, &here))?;
@@ -213,10 +259,11 @@ impl Maintenance for Upkeep {
     ) -> Result<Response<pb::DowngradeResponse>, Status> {
         let concord = self.node.of(request.extensions());
         concord.status().map_err(|error| status(&error))?;
-        downgrade::check(request.get_ref())?;
+        let version = self.node.cluster_version();
+        downgrade::check(request.get_ref(), &version)?;
         Ok(Response::new(pb::DowngradeResponse {
             header: self.header(&concord),
-            version: CLUSTER_VERSION.to_owned(),
+            version,
         }))
     }
 }
@@ -225,4 +272,12 @@ impl Maintenance for Upkeep {
 async fn check_admin(concord: &Concord) -> Result<(), Status> {
     let checked = concord.check_admin(AdminAction::Snapshot).await;
     checked.map_err(|error| status(&error))
+}
+
+/// Checks that the caller is authenticated, whatever its rights are.
+async fn check_known(concord: &Concord) -> Result<(), Status> {
+    let known = concord
+        .service()
+        .authenticate(concord.caller(), concord.request_timeout());
+    known.await.map_err(|error| status(&error))
 }

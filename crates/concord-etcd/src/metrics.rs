@@ -1,7 +1,6 @@
 //! The metrics of the node under the names of etcd, in the text format of Prometheus.
 //!
-//! Dashboards and alerts for etcd can read them. Metrics of parts that this node does not have are missing, such as the
-//! commits of a database file.
+//! Dashboards and alerts for etcd can read them. Metrics of parts that this node does not have are missing.
 
 use std::fmt::{Display, Write as _};
 use std::sync::Arc;
@@ -14,10 +13,13 @@ use concord_raft::stats::HistogramCounts;
 use concord_raft::{NodeStatus, Role};
 
 use crate::calls::Calls;
-use crate::maintenance::{CLUSTER_VERSION, VERSION, stored_bytes};
+use crate::cluster::Roll;
+use crate::maintenance::stored_bytes;
+use crate::node::Node;
 
 /// The state of a node at the time of a scrape.
 pub(crate) struct Reading {
+    node: Node,
     concord: Concord,
     status: NodeStatus,
     view: ReadView,
@@ -30,9 +32,10 @@ impl Reading {
     /// # Errors
     ///
     /// `forbidden` if the caller has no right to read the status.
-    pub(crate) fn take(concord: &Concord, traffic: Arc<Traffic>) -> Result<Self, Error> {
+    pub(crate) fn take(node: &Node, concord: &Concord, traffic: Arc<Traffic>) -> Result<Self, Error> {
         let (status, seen) = concord.service().status(concord.caller())?;
         Ok(Self {
+            node: node.clone(),
             concord: concord.clone(),
             status,
             view: seen.view().clone(),
@@ -54,7 +57,7 @@ impl Reading {
 
     fn server(&self, text: &mut Text) {
         let status = &self.status;
-        let id = format!("{:x}", status.node_id.get());
+        let id = format!("{:x}", self.node.member_id());
         text.family(
             "etcd_server_id",
             GAUGE,
@@ -62,8 +65,9 @@ impl Reading {
         );
         text.labelled(&[("server_id", &id)], 1);
         text.family("etcd_server_version", GAUGE, "The version of the API; always 1");
-        text.labelled(&[("server_version", VERSION)], 1);
-        let version = CLUSTER_VERSION.trim_end_matches(".0");
+        text.labelled(&[("server_version", self.node.version())], 1);
+        let version = self.node.cluster_version();
+        let version = version.strip_suffix(".0").unwrap_or_default();
         text.family(
             "etcd_cluster_version",
             GAUGE,
@@ -122,6 +126,9 @@ impl Reading {
         let syncs = service.node().log_stats().sync_micros.counts();
         let about = "Time that the disk takes to make log records durable";
         text.seconds("etcd_disk_wal_fsync_duration_seconds", about, &syncs);
+        let applies = service.node().stats().apply_micros.counts();
+        let about = "Time to apply entries to the state, which is in memory";
+        text.seconds("etcd_disk_backend_commit_duration_seconds", about, &applies);
     }
 
     fn store(&self, text: &mut Text) {
@@ -168,6 +175,15 @@ impl Reading {
         let peers = self.concord.running().peer_stats();
         if peers.is_empty() {
             return;
+        }
+        let (name, about) = (
+            "etcd_network_peer_round_trip_time_seconds",
+            "Time until another member answers",
+        );
+        text.family(name, "histogram", about);
+        let roll = Roll::of(&self.node);
+        for (peer, times) in self.concord.service().node().round_trips() {
+            text.buckets(Some(&format!("To=\"{:x}\"", roll.id_of(peer.get()))), &times);
         }
         let received: u64 = peers.iter().map(|(_, stats)| stats.bytes_received).sum();
         let about = "Bytes received from the other members";
@@ -282,18 +298,22 @@ impl Text {
     /// Adds a histogram of times that are counted in microseconds.
     fn seconds(&mut self, name: &'static str, about: &str, counts: &HistogramCounts) {
         self.family(name, "histogram", about);
-        let mut below = 0;
+        self.buckets(None, counts);
+    }
+
+    /// Adds such times to the last family, with at most one label.
+    fn buckets(&mut self, label: Option<&str>, counts: &HistogramCounts) {
+        let (first, all) = label
+            .map(|label| (format!("{label},"), format!("{{{label}}}")))
+            .unwrap_or_default();
+        let (name, mut below) = (self.1, 0);
         for (bound, count) in counts.buckets() {
             below += count;
             let bound = bound.map_or_else(|| "+Inf".to_owned(), |bound| seconds(bound).to_string());
-            let _ = writeln!(self.0, "{name}_bucket{{le=\"{bound}\"}} {below}");
+            let _ = writeln!(self.0, "{name}_bucket{{{first}le=\"{bound}\"}} {below}");
         }
-        let _ = writeln!(
-            self.0,
-            "{name}_sum {}\n{name}_count {}",
-            seconds(counts.sum()),
-            counts.count()
-        );
+        let (sum, count) = (seconds(counts.sum()), counts.count());
+        let _ = writeln!(self.0, "{name}_sum{all} {sum}\n{name}_count{all} {count}");
     }
 }
 

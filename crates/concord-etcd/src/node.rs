@@ -1,12 +1,17 @@
 //! The node that the services use, on behalf of the caller of each request.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use concord_core::ids::Revision;
-use concord_kv::Concord;
+use concord_core::view::ReadView;
+use concord_kv::config::EtcdConfig;
 use concord_kv::interface::Caller;
 use concord_kv::limits::{ETCD_TOKEN_TTL, ETCD_WATCH_PROGRESS};
+use concord_kv::{Concord, Error};
+use concord_raft::ReadConsistency;
+use tokio::time::Instant;
 use tonic::Extensions;
 
 use crate::pb::etcdserverpb::ResponseHeader;
@@ -20,6 +25,9 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
     concord: Concord,
+    config: Arc<EtcdConfig>,
+    /// The id of this member for the tools of etcd.
+    member_id: Arc<AtomicU64>,
     /// Empty until this node belongs to a cluster.
     cluster_id: Arc<OnceLock<u64>>,
     token_ttl: Duration,
@@ -32,12 +40,49 @@ impl Node {
     pub(crate) fn new(concord: Concord) -> Self {
         Self {
             leadership: Leadership::new(concord.clone(), ELECTION_TIMEOUT),
+            config: Arc::new(EtcdConfig::new("")),
+            member_id: Arc::new(concord.node_id().get().into()),
             concord,
             cluster_id: Arc::default(),
             history: History::default(),
             token_ttl: ETCD_TOKEN_TTL,
             progress_interval: ETCD_WATCH_PROGRESS,
         }
+    }
+
+    /// Sets what the node says about itself.
+    pub(crate) fn with_config(mut self, config: &EtcdConfig) -> Self {
+        self.config = Arc::new(config.clone());
+        self
+    }
+
+    pub(crate) fn config(&self) -> &EtcdConfig {
+        &self.config
+    }
+
+    /// Returns the release of etcd that the node announces.
+    pub(crate) fn version(&self) -> &str {
+        &self.config.version
+    }
+
+    /// Returns the version that all members of a cluster of that release support.
+    pub(crate) fn cluster_version(&self) -> String {
+        let minor = self.version().rsplit_once('.').map_or("", |(minor, _)| minor);
+        format!("{minor}.0")
+    }
+
+    /// Returns the id of this member for the tools of etcd.
+    pub(crate) fn member_id(&self) -> u64 {
+        self.member_id.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_member_id(&self, id: u64) {
+        self.member_id.store(id, Ordering::Relaxed);
+    }
+
+    /// Reads the state that this node has applied, without authorization. Only for facts about the cluster itself.
+    pub(crate) fn peek<T>(&self, look: impl FnOnce(&ReadView) -> T) -> T {
+        look(&self.concord.service().node().published().view)
     }
 
     /// Sets how long the token of a login is valid.
@@ -99,20 +144,27 @@ impl Node {
     pub(crate) fn header(&self, revision: Revision) -> ResponseHeader {
         ResponseHeader {
             cluster_id: self.cluster_id(),
-            member_id: self.concord.node_id().get(),
+            member_id: self.member_id(),
             revision: signed(revision.get()),
             raft_term: self.concord.service().node().term().get(),
         }
     }
 
     /// Returns the ID of the cluster, which never changes. 0: this node belongs to none yet.
-    fn cluster_id(&self) -> u64 {
+    pub(crate) fn cluster_id(&self) -> u64 {
         if let Some(known) = self.cluster_id.get() {
             return *known;
         }
         let found = self.concord.service().node().status().cluster_id;
         found.map_or(0, |id| *self.cluster_id.get_or_init(|| short(id)))
     }
+}
+
+/// Waits until this node has applied what the leader has committed.
+pub(crate) async fn catch_up(concord: &Concord) -> Result<(), Error> {
+    let deadline = Instant::now() + concord.request_timeout();
+    let read = concord.service().node().read(ReadConsistency::Leader, deadline);
+    read.await.map(drop).map_err(Error::from)
 }
 
 /// Returns the id of the cluster as etcd has it: 64 bits, not 0.

@@ -4,19 +4,20 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{RawQuery, Request, State};
-use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
+use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, on};
 use concord_kv::interface::{Caller, blocking};
 use concord_listener::Traffic;
-use concord_raft::NodeStatus;
+use concord_raft::{NodeStatus, Role};
 use tower::Service as _;
 
 use crate::error::status;
-use crate::maintenance::{CLUSTER_VERSION, VERSION};
+use crate::maintenance::alarms;
 use crate::metrics::Reading;
 use crate::node::Node;
+use crate::pb::etcdserverpb::AlarmType;
 use crate::services::Services;
 use crate::{authenticate, gateway};
 
@@ -62,14 +63,17 @@ pub(crate) fn probes(node: &Node, services: &Services, traffic: Arc<Traffic>, is
     Router::new()
         .route("/version", on(PROBE, version))
         .route("/health", on(PROBE, health))
-        .route("/livez", on(PROBE, async || "ok\n"))
-        .route("/readyz", on(PROBE, ready))
+        .route("/livez", on(PROBE, checks))
+        .route("/livez/{check}", on(PROBE, checks))
+        .route("/readyz", on(PROBE, checks))
+        .route("/readyz/{check}", on(PROBE, checks))
         .with_state(pages)
         .route("/metrics", on(MethodFilter::GET, metrics))
 }
 
-async fn version() -> Response {
-    let text = format!(r#"{{"etcdserver":"{VERSION}","etcdcluster":"{CLUSTER_VERSION}"}}"#);
+async fn version(State(pages): State<Pages>) -> Response {
+    let (server, cluster) = (pages.node.version(), pages.node.cluster_version());
+    let text = format!(r#"{{"etcdserver":"{server}","etcdcluster":"{cluster}"}}"#);
     ([(CONTENT_TYPE, "application/json")], text).into_response()
 }
 
@@ -81,8 +85,11 @@ async fn health(State(pages): State<Pages>, RawQuery(query): RawQuery) -> Respon
     let reason = concord.readiness_of(&status).reason();
     let reason =
         reason.and_then(|reason| problem(&status, has("exclude=NOSPACE"), has("serializable=true"), reason));
-    let is_full = concord.service().is_store_full() && !has("exclude=NOSPACE");
-    let reason = is_full.then(|| "ALARM NOSPACE".to_owned()).or(reason);
+    let mut alarms = alarms::all(&pages.node, concord.service().is_store_full())
+        .into_iter()
+        .map(|found| found.alarm().as_str_name());
+    let alarm = alarms.find(|name| !has(&format!("exclude={name}")));
+    let reason = alarm.map(|name| format!("ALARM {name}")).or(reason);
     let (code, is_healthy) = match reason {
         None => (StatusCode::OK, true),
         Some(_) => (StatusCode::SERVICE_UNAVAILABLE, false),
@@ -111,20 +118,76 @@ fn problem(status: &NodeStatus, ignores_space: bool, is_local: bool, reason: Str
     }
 }
 
-async fn ready(State(pages): State<Pages>) -> Response {
-    match pages.node.unauthenticated().readiness().reason() {
-        None => "ok\n".into_response(),
-        Some(reason) => {
-            let text = format!("[-]linearizable_read failed: {reason}\nreadyz check failed\n");
-            (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
+/// Answers `/livez` and `/readyz`, and one of their checks below them.
+async fn checks(State(pages): State<Pages>, uri: Uri) -> Response {
+    let path = uri.path().trim_start_matches('/');
+    let (page, only) = path
+        .split_once('/')
+        .map_or((path, None), |(page, only)| (page, Some(only)));
+    let names: &[&str] = match page {
+        "livez" => &["serializable_read"],
+        _ => &[
+            "data_corruption",
+            "linearizable_read",
+            "non_learner",
+            "serializable_read",
+        ],
+    };
+    if only.is_some_and(|only| !names.contains(&only)) {
+        return (StatusCode::NOT_FOUND, "404 page not found\n").into_response();
+    }
+    let parameters = || uri.query().unwrap_or_default().split('&');
+    let is_asked = |name: &&&str| match only {
+        Some(only) => only == **name,
+        // A learner serves all requests, so it is ready.
+        None => {
+            **name != "non_learner" && !parameters().any(|given| given.strip_prefix("exclude=") == Some(name))
         }
+    };
+    let results: Vec<_> = names
+        .iter()
+        .filter(is_asked)
+        .map(|name| (name, failure(&pages.node, name)))
+        .collect();
+    let line = |(name, failure): &(_, Option<String>)| match failure {
+        Some(reason) => format!("[-]{name} failed: {reason}\n"),
+        None => format!("[+]{name} ok\n"),
+    };
+    let lines: String = results.iter().map(line).collect();
+    if results.iter().any(|(_, failure)| failure.is_some()) {
+        return (
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("{lines}{page} check failed\n"),
+        )
+            .into_response();
+    }
+    match parameters().any(|given| given.split('=').next() == Some("verbose")) {
+        true => format!("{lines}ok\n").into_response(),
+        false => "ok\n".into_response(),
+    }
+}
+
+/// Returns why a check of etcd fails.
+fn failure(node: &Node, check: &str) -> Option<String> {
+    let concord = node.unauthenticated();
+    match check {
+        "data_corruption" => {
+            alarms::is_raised(node, AlarmType::Corrupt).then(|| "alarm activated: CORRUPT".to_owned())
+        }
+        "linearizable_read" => concord.readiness().reason(),
+        "non_learner" => {
+            let is_learner = concord.service().node().status().role == Role::Learner;
+            is_learner.then(|| "not supported for learner".to_owned())
+        }
+        // A read of local data needs only the process.
+        _ => None,
     }
 }
 
 async fn metrics(State(pages): State<Pages>, request: Request) -> Response {
     let concord = pages.node.of(request.extensions());
     let rendered = async {
-        let reading = Reading::take(&concord, pages.traffic)?;
+        let reading = Reading::take(&pages.node, &concord, pages.traffic)?;
         blocking(move || reading.render(pages.services.calls())).await
     };
     match rendered.await {

@@ -6,6 +6,7 @@ use concord_kv::config::EtcdConfig;
 use concord_listener::Traffic;
 use tonic::service::Routes;
 
+use crate::held::Admission;
 use crate::listener::Served;
 use crate::node::Node;
 use crate::services::Services;
@@ -41,6 +42,7 @@ pub(crate) fn build(node: &Node, config: &EtcdConfig, is_secure: bool) -> Served
         probes,
         has_services: true,
         services,
+        admission: Admission::of(node.clone()),
         concord: node.unauthenticated(),
         by_certificate: config.auth_by_certificate,
         traffic,

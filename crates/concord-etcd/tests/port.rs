@@ -132,10 +132,53 @@ async fn a_full_store_has_the_error_the_alarm_and_the_metric_of_etcd() {
     node.0.shutdown().await.unwrap();
 }
 
+/// The effects are those of etcd 3.5.
+#[tokio::test]
+async fn a_raised_alarm_stops_requests_until_it_is_cleared() {
+    let node = Node::start().await;
+    let post = async |path: &str, body: &str| {
+        let request = http_client().post(node.url(path)).body(body.to_owned());
+        request.send().await.unwrap().text().await.unwrap()
+    };
+    let alarm = async |action: &str, kind: &str| {
+        let body = format!(r#"{{"action":"{action}","memberID":"7","alarm":"{kind}"}}"#);
+        post("/v3/maintenance/alarm", &body).await.contains(kind)
+    };
+    let key = r#"{"key":"aw=="}"#;
+    let (put, delete) = (
+        r#"{"failure":[{"requestPut":{"key":"aw=="}}]}"#,
+        r#"{"success":[{"requestDeleteRange":{"key":"aw=="}}]}"#,
+    );
+    assert!(alarm("ACTIVATE", "NOSPACE").await && alarm("GET", "NOSPACE").await);
+    for (path, body, answer) in [
+        ("/v3/kv/put", key, "database space exceeded"),
+        ("/v3/kv/txn", put, "database space exceeded"),
+        ("/v3/lease/grant", r#"{"TTL":60}"#, "database space exceeded"),
+        ("/v3/kv/txn", delete, "revision"),
+        ("/v3/kv/range", key, "revision"),
+        ("/v3/maintenance/status", "{}", "memberID:7 alarm:NOSPACE"),
+    ] {
+        assert!(post(path, body).await.contains(answer), "{path} {body}");
+    }
+    assert!(node.get("/health").await.1.contains("ALARM NOSPACE"));
+    assert_eq!(node.get("/health?exclude=NOSPACE").await.0, StatusCode::OK);
+    assert!(alarm("DEACTIVATE", "NOSPACE").await && !alarm("DEACTIVATE", "NOSPACE").await);
+    assert!(post("/v3/kv/put", key).await.contains("revision"));
+
+    assert!(alarm("ACTIVATE", "CORRUPT").await);
+    assert!(post("/v3/kv/range", key).await.contains("corrupt cluster"));
+    assert_eq!(node.get("/readyz").await.0, StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(
+        node.get("/readyz?exclude=data_corruption").await.0,
+        StatusCode::OK
+    );
+    node.0.shutdown().await.unwrap();
+}
+
 #[tokio::test]
 async fn pages_answer_as_those_of_etcd() {
     let node = Node::start().await;
-    let version = r#"{"etcdserver":"3.5.13","etcdcluster":"3.5.0"}"#;
+    let version = r#"{"etcdserver":"3.6.5","etcdcluster":"3.6.0"}"#;
     let health = r#"{"health":"true","reason":""}"#;
     for (path, status, text) in [
         ("/version", StatusCode::OK, version),
@@ -147,6 +190,17 @@ async fn pages_answer_as_those_of_etcd() {
         ),
         ("/livez", StatusCode::OK, "ok\n"),
         ("/readyz", StatusCode::OK, "ok\n"),
+        ("/readyz/linearizable_read", StatusCode::OK, "ok\n"),
+        (
+            "/livez/serializable_read?verbose",
+            StatusCode::OK,
+            "[+]serializable_read ok\nok\n",
+        ),
+        (
+            "/livez/linearizable_read",
+            StatusCode::NOT_FOUND,
+            "404 page not found\n",
+        ),
         ("/v2/keys", StatusCode::NOT_FOUND, "404 page not found\n"),
         (
             "/v3/kv/range",
@@ -160,7 +214,7 @@ async fn pages_answer_as_those_of_etcd() {
     for line in [
         "etcd_server_has_leader 1\n",
         "etcd_server_is_leader 1\n",
-        "etcd_server_version{server_version=\"3.5.13\"} 1\n",
+        "etcd_server_version{server_version=\"3.6.5\"} 1\n",
         "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"+Inf\"} ",
         "grpc_server_started_total{grpc_method=\"Range\",grpc_service=\"etcdserverpb.KV\",grpc_type=\"unary\"} ",
     ] {

@@ -1,11 +1,13 @@
-//! The answers of a single node. Those of a cluster are tested in `clients/rust/tests/members.rs`.
+//! The answers of the cluster service. The client of another project tests it in `clients/rust/tests/members.rs`.
 
 use std::time::Duration;
 
 use axum::body::Body;
 use concord_kv::interface::Caller;
-use concord_kv::{Concord, Config};
+use concord_kv::{Concord, Config, PeerConfig, Secret};
+use concord_raft::StartMode;
 use prost::Message as _;
+use tokio::net::{TcpListener, TcpStream};
 use tonic::service::Routes;
 use tonic::{Code, Status};
 use tower::ServiceExt as _;
@@ -15,6 +17,7 @@ use super::{Cluster as _, Members};
 use crate::node::Node;
 use crate::pb::etcdserverpb as pb;
 use crate::testing::{by, by_anyone};
+use crate::{Etcd, EtcdConfig};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -131,5 +134,123 @@ async fn a_node_without_a_known_address_has_the_one_that_the_client_uses() {
     let answer = axum::body::to_bytes(answer.into_body(), 4096).await.unwrap();
     let listed = pb::MemberListResponse::decode(answer.slice(5..)).unwrap();
     assert_eq!(listed.members[0].client_ur_ls, ["http://etcd.example:5"]);
+    db.shutdown().await.unwrap();
+}
+
+/// Waits until the list of members has a property.
+async fn until(service: &Members, holds: impl Fn(&[pb::Member]) -> bool) -> Vec<pb::Member> {
+    let began = tokio::time::Instant::now();
+    loop {
+        let listed = service
+            .member_list(by_anyone(pb::MemberListRequest::default()))
+            .await;
+        let listed = listed.unwrap().into_inner().members;
+        if holds(&listed) {
+            return listed;
+        }
+        assert!(began.elapsed() < PATIENCE, "{listed:?}");
+        // tidy-allow(sleep): polls, because a node that has joined writes its record by itself.
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+fn peers() -> PeerConfig {
+    PeerConfig::new("127.0.0.1:0", Secret::new("a secret of tests in one process"))
+}
+
+/// Starts a node that other nodes reach through `front`. Its peer address is therefore known before it starts.
+async fn join(first: &Concord, front: TcpListener, name: &str) -> Concord {
+    let mut peers = peers().wait();
+    let reserved = front.local_addr().unwrap();
+    peers.advertise = Some(reserved.to_string());
+    let mut config = EtcdConfig::new("127.0.0.1:0");
+    config.name = Some(name.to_owned());
+    config.client_urls = vec![format!("http://{name}:2379")];
+    let node = Concord::open(Config::temporary().peers(peers).interface(Etcd::new(config)))
+        .await
+        .unwrap();
+    let bound = node.running().peers_listen_on().unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut from, _)) = front.accept().await {
+            tokio::spawn(async move {
+                let mut to = TcpStream::connect(bound).await?;
+                tokio::io::copy_bidirectional(&mut from, &mut to).await
+            });
+        }
+    });
+    node.service().node().stay_learner();
+    let mode = StartMode::Join(first.peer_address().unwrap());
+    node.service().node().form(mode).await.unwrap();
+    node
+}
+
+/// The steps of `kubeadm join`, and those of an operator.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_added_before_its_node_starts() {
+    let db = Concord::open(Config::temporary().peers(peers())).await.unwrap();
+    db.wait_until_ready(PATIENCE).await.unwrap();
+    db.service().node().stay_learner();
+    let service = members(&db);
+    let add = async |url: &str, is_learner| {
+        let peer_ur_ls = vec![url.to_owned()];
+        let added = service
+            .member_add(by_anyone(pb::MemberAddRequest {
+                peer_ur_ls,
+                is_learner,
+            }))
+            .await;
+        added.map(|added| added.into_inner().member.unwrap())
+    };
+    let promote = |id| service.member_promote(by_anyone(pb::MemberPromoteRequest { id }));
+    let remove = |id| service.member_remove(by_anyone(pb::MemberRemoveRequest { id }));
+    let voters = || db.status().unwrap().voters().count();
+    let (front, other) = (TcpListener::bind("127.0.0.1:0"), TcpListener::bind("127.0.0.1:0"));
+    let (front, other) = (front.await.unwrap(), other.await.unwrap());
+    let [url, other_url] = [&front, &other].map(|front| format!("http://{}", front.local_addr().unwrap()));
+
+    let never = add(&url, false).await.unwrap();
+    assert_eq!(
+        (never.name.as_str(), never.client_ur_ls.len(), voters()),
+        ("", 0, 1)
+    );
+    assert!(
+        answer(add(&url, true).await)
+            .1
+            .contains("Peer URLs already exists")
+    );
+    assert_eq!(remove(never.id).await.unwrap().get_ref().members.len(), 1);
+
+    let id = add(&other_url, true).await.unwrap().id;
+    let update = pb::MemberUpdateRequest {
+        id,
+        peer_ur_ls: vec![url.clone()],
+    };
+    service.member_update(by_anyone(update)).await.unwrap();
+    assert!(answer(promote(id).await).1.contains("in sync with leader"));
+    let second = join(&db, front, "second").await;
+    let listed = until(&service, |all| all.iter().any(|member| member.name == "second")).await;
+    let expected = pb::Member {
+        id,
+        name: "second".to_owned(),
+        peer_ur_ls: vec![url],
+        client_ur_ls: vec!["http://second:2379".to_owned()],
+        is_learner: true,
+    };
+    assert!(
+        listed.len() == 2 && listed.contains(&expected) && voters() == 1,
+        "{listed:?}"
+    );
+    while let Err(error) = promote(id).await {
+        assert!(error.message().contains("in sync with leader"), "{error:?}");
+    }
+
+    let id = add(&other_url, false).await.unwrap().id;
+    let third = join(&db, other, "third").await;
+    until(&service, |_| voters() == 3).await;
+    third.shutdown().await.unwrap();
+    let is_kept = |member: &pb::Member| member.id == id && member.client_ur_ls == ["http://third:2379"];
+    until(&service, |all| all.iter().any(is_kept)).await;
+    assert_eq!(remove(id).await.unwrap().get_ref().members.len(), 2);
+    second.shutdown().await.unwrap();
     db.shutdown().await.unwrap();
 }

@@ -5,6 +5,7 @@
 //!
 //! | the listener has | announced |
 //! | --- | --- |
+//! | `client_urls` | these URLs |
 //! | `advertise` | that address |
 //! | the address of one host | that address |
 //! | all addresses of the machine (`0.0.0.0`) | the host of the peer address |
@@ -19,25 +20,32 @@ use axum::extract::Request;
 use axum::http::header::HOST;
 use axum::http::uri::Authority;
 use axum::middleware;
-use concord_kv::Concord;
-use concord_kv::config::{EtcdConfig, check_address, is_loopback};
+use concord_kv::config::{check_address, is_loopback};
 
+use super::own::Own;
+use crate::node::Node;
 use crate::pb::etcdserverpb::cluster_server::SERVICE_NAME;
 
 /// Lets the members and their clients know where this node serves the etcd API. `port` is the port of the listener.
-pub(crate) fn announce(concord: &Concord, config: &EtcdConfig, port: u16, is_secure: bool) {
+pub(crate) fn announce(node: &Node, port: u16, is_secure: bool) {
+    let (concord, config) = (node.unauthenticated(), node.config());
     let peer_address = concord.peer_address();
-    let address = config
-        .advertise
-        .clone()
-        .or_else(|| client_address(&config.listen, port, peer_address.as_deref()));
-    if let Some(address) = address {
-        let url = format!("{}://{address}", scheme(is_secure));
-        concord.service().node().announce(url);
+    let mut urls = config.client_urls.clone();
+    if urls.is_empty() {
+        let derived = || client_address(&config.listen, port, peer_address.as_deref());
+        let address = config.advertise.clone().or_else(derived);
+        urls.extend(address.map(|address| format!("{}://{address}", scheme(is_secure))));
+    }
+    if let Some(first) = urls.first() {
+        concord.service().node().announce(first.clone());
+    }
+    // A single node without these settings needs no record.
+    if peer_address.is_some() || config.name.is_some() || config.client_urls.len() > 1 {
+        Own::spawn(node.clone(), urls);
     }
 }
 
-const fn scheme(is_secure: bool) -> &'static str {
+pub(super) const fn scheme(is_secure: bool) -> &'static str {
     if is_secure { "https" } else { "http" }
 }
 

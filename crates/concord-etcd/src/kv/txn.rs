@@ -49,6 +49,9 @@ pub(super) async fn txn(
         Box::pin(read(node, concord, tree)).await?
     } else {
         size?;
+        if has_put(&tree) {
+            crate::maintenance::alarms::check_space(node)?;
+        }
         if is_plain(&tree) {
             perform(node, concord, &tree).await?
         } else {
@@ -56,6 +59,14 @@ pub(super) async fn txn(
         }
     };
     large::response(answer).await
+}
+
+fn has_put(tree: &Tree) -> bool {
+    tree.steps().any(|step| match step {
+        Step::Put { .. } => true,
+        Step::Range(_) | Step::Delete { .. } => false,
+        Step::Txn(tree) => has_put(tree),
+    })
 }
 
 /// Returns whether a transaction of the store has the same steps and the same effect.

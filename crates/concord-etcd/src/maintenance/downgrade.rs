@@ -3,17 +3,16 @@
 
 use tonic::Status;
 
-use super::CLUSTER_VERSION;
 use crate::error::EtcdError;
 use crate::pb::etcdserverpb::DowngradeRequest;
 use crate::pb::etcdserverpb::downgrade_request::DowngradeAction;
 
 /// Succeeds if the request only asks whether the cluster could be downgraded to a version.
-pub(super) fn check(request: &DowngradeRequest) -> Result<(), Status> {
+pub(super) fn check(request: &DowngradeRequest, cluster: &str) -> Result<(), Status> {
     match DowngradeAction::try_from(request.action) {
-        Ok(DowngradeAction::Validate) => check_target(&request.version),
+        Ok(DowngradeAction::Validate) => check_target(&request.version, cluster),
         Ok(DowngradeAction::Enable) => {
-            check_target(&request.version)?;
+            check_target(&request.version, cluster)?;
             Err(EtcdError::NotCapable.into())
         }
         Ok(DowngradeAction::Cancel) => Err(EtcdError::NoDowngradeInProgress.into()),
@@ -22,9 +21,9 @@ pub(super) fn check(request: &DowngradeRequest) -> Result<(), Status> {
 }
 
 /// Checks that the target is the minor version before that of the cluster.
-fn check_target(target: &str) -> Result<(), Status> {
+fn check_target(target: &str, cluster: &str) -> Result<(), Status> {
     let (major, minor) = minor_version(target).ok_or(EtcdError::WrongDowngradeVersion)?;
-    if minor_version(CLUSTER_VERSION) != Some((major, minor.saturating_add(1))) {
+    if minor_version(cluster) != Some((major, minor.saturating_add(1))) {
         return Err(EtcdError::InvalidDowngradeTarget.into());
     }
     Ok(())

@@ -5,13 +5,13 @@ use concord_kv::{Concord, Config, ErrorKind, Revision};
 use futures::TryStreamExt as _;
 use tonic::{Code, Request};
 
-use super::{CLUSTER_VERSION, Maintenance as _, Upkeep, VERSION, problems};
+use super::{Maintenance as _, Upkeep, problems};
 use crate::node::Node;
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::pb::etcdserverpb::downgrade_request::DowngradeAction;
 use crate::snapshot::SnapshotFile;
-use crate::testing::by_anyone;
+use crate::testing::{by, by_anyone};
 
 async fn open() -> (Concord, Upkeep) {
     let db = Concord::open(Config::temporary()).await.unwrap();
@@ -29,7 +29,7 @@ async fn the_status_has_the_facts_of_the_node() {
         .unwrap()
         .into_inner();
     let known = db.status().unwrap();
-    assert_eq!(status.version, VERSION);
+    assert_eq!(status.version, "3.6.5");
     assert_eq!(status.leader, db.node_id().get());
     assert_eq!(status.raft_term, known.term.get());
     assert_eq!(status.raft_applied_index, known.applied_index.get());
@@ -42,7 +42,7 @@ async fn the_status_has_the_facts_of_the_node() {
 
 #[tokio::test]
 async fn problems_have_the_words_of_etcd() {
-    let (db, _) = open().await;
+    let (db, service) = open().await;
     let mut known = db.status().unwrap();
     known.disk_full = true;
     known.leader = None;
@@ -51,36 +51,15 @@ async fn problems_have_the_words_of_etcd() {
         "etcdserver: no leader".to_owned(),
         format!("memberID:{id} alarm:NOSPACE "),
     ];
-    assert_eq!(problems(&known, false), expected);
+    assert_eq!(problems(&service.node, &known, false), expected);
     known.disk_full = false;
-    assert_eq!(problems(&known, true), expected);
-    db.shutdown().await.unwrap();
-}
-
-#[tokio::test]
-async fn alarms_are_read_but_not_set() {
-    let (db, service) = open().await;
-    for (action, code) in [
-        (AlarmAction::Get, Code::Ok),
-        (AlarmAction::Deactivate, Code::Ok),
-        (AlarmAction::Activate, Code::Unimplemented),
-    ] {
-        let request = pb::AlarmRequest {
-            action: action.into(),
-            member_id: 0,
-            alarm: pb::AlarmType::Nospace.into(),
-        };
-        match service.alarm(by_anyone(request)).await {
-            Ok(answer) => assert_eq!((code, answer.get_ref().alarms.len()), (Code::Ok, 0)),
-            Err(status) => assert_eq!(status.code(), code),
-        }
-    }
+    assert_eq!(problems(&service.node, &known, true), expected);
     db.shutdown().await.unwrap();
 }
 
 /// `etcdctl endpoint health` reads the alarms after its login, with any user.
 #[tokio::test]
-async fn alarms_need_no_permission() {
+async fn alarms_and_the_status_need_no_permission() {
     let db = Concord::open(Config::temporary().with_auth()).await.unwrap();
     let service = Upkeep {
         node: Node::new(db.clone()),
@@ -91,6 +70,10 @@ async fn alarms_need_no_permission() {
     request.extensions_mut().insert(user.caller().clone());
     let answer = service.alarm(request).await.unwrap().into_inner();
     assert!(answer.alarms.is_empty());
+    let status = service
+        .status(by(user.caller().clone(), pb::StatusRequest {}))
+        .await;
+    assert_eq!(status.unwrap().get_ref().leader, db.node_id().get());
     assert_eq!(user.status().unwrap_err().kind(), ErrorKind::Forbidden);
     db.shutdown().await.unwrap();
 }
@@ -148,7 +131,7 @@ async fn a_snapshot_is_a_file_that_reads_back() {
     db.shutdown().await.unwrap();
 }
 
-/// The answers of etcd 3.5, except that it accepts `ENABLE`.
+/// The answers of etcd, except that it accepts `ENABLE`.
 #[tokio::test]
 async fn a_downgrade_is_validated_but_not_made() {
     let (db, service) = open().await;
@@ -157,13 +140,13 @@ async fn a_downgrade_is_validated_but_not_made() {
     for (action, version, answer) in [
         (DowngradeAction::Validate, "", wrong),
         (DowngradeAction::Validate, "x", wrong),
-        (DowngradeAction::Validate, "3.4", ""),
-        (DowngradeAction::Validate, "3.4.0", ""),
-        (DowngradeAction::Validate, "3.5.0", invalid),
+        (DowngradeAction::Validate, "3.5", ""),
+        (DowngradeAction::Validate, "3.5.0", ""),
+        (DowngradeAction::Validate, "3.6.0", invalid),
         (DowngradeAction::Validate, "3.3.0", invalid),
         (DowngradeAction::Enable, "x", wrong),
         (DowngradeAction::Enable, "3.3.0", invalid),
-        (DowngradeAction::Enable, "3.4.0", "etcdserver: not capable"),
+        (DowngradeAction::Enable, "3.5.0", "etcdserver: not capable"),
         (
             DowngradeAction::Cancel,
             "",
@@ -175,7 +158,7 @@ async fn a_downgrade_is_validated_but_not_made() {
             version: version.to_owned(),
         };
         match service.downgrade(by_anyone(request)).await {
-            Ok(found) => assert_eq!((answer, found.get_ref().version.as_str()), ("", CLUSTER_VERSION)),
+            Ok(found) => assert_eq!((answer, found.get_ref().version.as_str()), ("", "3.6.0")),
             Err(status) => assert_eq!(status.message(), answer, "{action:?} {version}"),
         }
     }

@@ -1,0 +1,117 @@
+//! What a node does for its own member: it stores its name and URLs, and takes the vote that `member add` has promised.
+
+use std::time::Duration;
+
+use concord_kv::{Concord, Error};
+
+use super::roll::{Roll, default_name};
+use crate::members::Record;
+use crate::node::{Node, catch_up};
+
+/// The first pause after a step that has failed. Each further one is twice as long, up to [`LOOK_EVERY`].
+const RETRY: Duration = Duration::from_millis(50);
+/// How often a node checks that its record still exists. A restore can remove it.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// The member of this node.
+pub(super) struct Own {
+    node: Node,
+    concord: Concord,
+    client_urls: Vec<String>,
+    /// The record that this node has stored since its start.
+    stored: Option<Record>,
+    has_warned: bool,
+}
+
+impl Own {
+    /// Keeps the record of a node until the node stops.
+    pub(super) fn spawn(node: Node, client_urls: Vec<String>) {
+        let concord = node.unauthenticated();
+        let mut stopped = concord.service().node().stopped();
+        let own = Self {
+            node,
+            concord,
+            client_urls,
+            stored: None,
+            has_warned: false,
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = stopped.wait_for(Option::is_some) => {}
+                () = own.run() => {}
+            }
+        });
+    }
+
+    async fn run(mut self) {
+        let mut pause = RETRY;
+        loop {
+            match self.step().await {
+                Ok(true) => pause = LOOK_EVERY,
+                Ok(false) => {}
+                Err(error) => tracing::debug!(%error, "cannot update the member of this node yet"),
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(LOOK_EVERY);
+        }
+    }
+
+    /// Returns whether nothing is left to do.
+    async fn step(&mut self) -> Result<bool, Error> {
+        let id = self.concord.node_id();
+        let known = Roll::of(&self.node);
+        let Some(entry) = known.of_node(id.get()) else {
+            return Ok(false);
+        };
+        if self.stored.is_none() || !entry.is_stored || entry.record.node.is_none() {
+            self.publish().await?;
+        }
+        let raft = self.concord.service().node();
+        let is_promised = self.stored.as_ref().is_some_and(|record| !record.is_learner);
+        if is_promised && !entry.is_voter() && raft.stays_learner() {
+            raft.promote(id).await?;
+        }
+        Ok(self.stored.is_some())
+    }
+
+    async fn publish(&mut self) -> Result<(), Error> {
+        catch_up(&self.concord).await?;
+        let (id, roll) = (self.concord.node_id().get(), Roll::of(&self.node));
+        let Some(entry) = roll.of_node(id) else {
+            return Ok(());
+        };
+        if self.stored.is_none() && entry.is_unexpected() && self.concord.service().node().stays_learner() {
+            if !std::mem::replace(&mut self.has_warned, true) {
+                tracing::warn!(
+                    "no member was added with the peer URL of this node, so it stays a learner: run `etcdctl member add`"
+                );
+            }
+            return Ok(());
+        }
+        let config = self.node.config();
+        let known = self.stored.as_ref().unwrap_or(&entry.record);
+        let name = config
+            .name
+            .iter()
+            .chain([&known.name])
+            .find(|name| !name.is_empty());
+        let record = Record {
+            id: known.id,
+            node: Some(id),
+            name: name.cloned().unwrap_or_else(|| default_name(id)),
+            peer_urls: config.peer_urls.clone(),
+            client_urls: self.client_urls.clone(),
+            is_learner: known.is_learner,
+        };
+        if !entry.is_stored || record != entry.record {
+            roll.store(&self.concord, &record).await?;
+        }
+        if entry.is_stored && entry.record.id != record.id {
+            roll.delete(&self.concord, &entry.record).await?;
+        }
+        self.node.set_member_id(record.id);
+        self.stored = Some(record);
+        Ok(())
+    }
+}
