@@ -508,6 +508,17 @@ fn etcd(draft: &Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<
     etcd.name.clone_from(&draft.etcd_name);
     put(&mut etcd.version, draft.etcd_version.clone());
     put(&mut etcd.members_public, draft.etcd_members_public);
+    etcd.key_bytes_max = size("etcd.key_bytes_max", draft.etcd_key_bytes_max, etcd.key_bytes_max)?;
+    etcd.request_bytes_max = size(
+        "etcd.request_bytes_max",
+        draft.etcd_request_bytes_max,
+        etcd.request_bytes_max,
+    )?;
+    etcd.txn_operations_max = size(
+        "etcd.txn_operations_max",
+        draft.etcd_txn_operations_max,
+        etcd.txn_operations_max,
+    )?;
     put(&mut etcd.token_ttl, draft.etcd_token_ttl);
     etcd.http = listener(draft, places)?;
     Ok(Some(etcd))

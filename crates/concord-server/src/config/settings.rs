@@ -291,6 +291,24 @@ static SETTINGS: &[Setting] = &[
         show: |config| config.etcd.as_ref().map(|etcd| length(etcd.watch_progress)),
     },
     Setting {
+        key: "etcd.key_bytes_max",
+        about: "longest key that a client of etcd can write, at most 2 MiB",
+        read: |draft, raw| set(&mut draft.etcd_key_bytes_max, raw.bytes()),
+        show: |config| Some(config.etcd.as_ref()?.key_bytes_max.to_string()),
+    },
+    Setting {
+        key: "etcd.request_bytes_max",
+        about: "largest request of a client of etcd that changes data, at most 32 MiB",
+        read: |draft, raw| set(&mut draft.etcd_request_bytes_max, raw.bytes()),
+        show: |config| Some(config.etcd.as_ref()?.request_bytes_max.to_string()),
+    },
+    Setting {
+        key: "etcd.txn_operations_max",
+        about: "limit of the comparisons or operations in one list of a transaction of etcd",
+        read: |draft, raw| set(&mut draft.etcd_txn_operations_max, raw.integer()),
+        show: |config| Some(config.etcd.as_ref()?.txn_operations_max.to_string()),
+    },
+    Setting {
         key: "etcd.token_ttl",
         about: "how long a client of etcd stays logged in after it has sent its password",
         read: |draft, raw| set(&mut draft.etcd_token_ttl, raw.duration()),

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use super::*;
 
 mod foreign;
+mod rules;
 
 struct Files {
     directory: TempDir,

@@ -63,14 +63,8 @@ const TABLE: &[(&str, Effect)] = &[
         Honoured("cluster.keep_history; all if not set"),
     ),
     ("quota-backend-bytes=", Honoured("cluster.store_bytes_max")),
-    (
-        "max-request-bytes=",
-        Refused(&["1572864"], "the size of a request is fixed"),
-    ),
-    (
-        "max-txn-ops=",
-        Refused(&["128"], "the number of operations is fixed"),
-    ),
+    ("max-request-bytes=", Honoured("etcd.request_bytes_max")),
+    ("max-txn-ops=", Honoured("etcd.txn_operations_max")),
     (
         "+watch-progress-notify-interval=",
         Honoured("etcd.watch_progress"),

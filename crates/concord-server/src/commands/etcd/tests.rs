@@ -36,6 +36,14 @@ fn plan(line: &str) -> Result<Plan, String> {
     Plan::new(&given, variables).map_err(|error| error.to_string())
 }
 
+/// Writes a certificate and a key that everyone can read, and puts their directory in the place of `PKI`.
+fn with_certificates(line: &str, directory: &Path) -> String {
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+    std::fs::write(directory.join("cert.pem"), made.cert.pem()).unwrap();
+    std::fs::write(directory.join("key.pem"), made.signing_key.serialize_pem()).unwrap();
+    line.replace("PKI", directory.to_str().unwrap())
+}
+
 fn assert_shows(plan: &Plan, lines: &[&str]) {
     let shown = plan.loaded.show();
     for line in lines {
@@ -104,10 +112,7 @@ fn without_flags_a_node_has_the_defaults_of_etcd() {
 #[test]
 fn the_flags_of_kubeadm_need_no_secret_and_no_certificate_of_a_node() {
     let pki = tempfile::tempdir().unwrap();
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-    std::fs::write(pki.path().join("cert.pem"), made.cert.pem()).unwrap();
-    std::fs::write(pki.path().join("key.pem"), made.signing_key.serialize_pem()).unwrap();
-    let line = KUBEADM.replace("PKI", pki.path().to_str().unwrap());
+    let line = with_certificates(KUBEADM, pki.path());
     let plan = plan(&format!(
         "{line} --tls-min-version=TLS1.3 --peer-cert-allowed-cn=a,b"
     ))
@@ -159,6 +164,20 @@ fn variables_form_or_join_a_cluster() {
     // Only a node without data needs a list that fits.
     let other = plan("--name c --initial-cluster a=http://10.0.0.1:2380,b=http://10.0.0.2:2380").unwrap();
     assert!(other.first_id.unwrap_err().contains("no member `c`"));
+}
+
+#[test]
+fn the_limits_of_requests_are_those_of_the_flags() {
+    let plan = plan("--max-request-bytes=99999999 --max-txn-ops 500").unwrap();
+    assert_shows(
+        &plan,
+        &[
+            "request_bytes_max = 33554432",
+            "txn_operations_max = 500",
+            "key_bytes_max = 2097152",
+        ],
+    );
+    assert_eq!(plan.notes.len(), 1);
 }
 
 #[test]
@@ -250,4 +269,40 @@ fn a_file_replaces_flags_and_variables() {
         let error = of(text).unwrap_err();
         assert!(error.contains(words), "{text}: {error}");
     }
+}
+
+async fn status_of(address: std::net::SocketAddr, path: &str) -> String {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer.split(' ').nth(1).unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn probes_need_neither_a_certificate_nor_a_token() {
+    let directory = tempfile::tempdir().unwrap();
+    let line = format!(
+        "--data-dir=PKI/data --listen-client-urls=https://127.0.0.1:0 --listen-metrics-urls=http://127.0.0.1:0 \
+         --listen-peer-urls=http://127.0.0.1:0 --initial-advertise-peer-urls=http://127.0.0.1:1 \
+         --cert-file=PKI/cert.pem --key-file=PKI/key.pem --trusted-ca-file=PKI/cert.pem CONCORD_AUTH_MODE=on \
+         CONCORD_HTTP_LISTEN={ANY} CONCORD_METRICS_LISTEN={ANY} CONCORD_METRICS_PLAINTEXT=true",
+        ANY = "127.0.0.1:0"
+    );
+    let plan = plan(&with_certificates(&line, directory.path())).unwrap();
+    let db = crate::Concord::open(plan.loaded.config).await.unwrap();
+    db.wait_until_ready(Duration::from_secs(60)).await.unwrap();
+    let of_etcd = db.running().interface_address("etcd metrics").unwrap();
+    for address in [of_etcd, db.metrics_address().unwrap()] {
+        for path in ["/health", "/livez", "/readyz", "/metrics"] {
+            assert_eq!(status_of(address, path).await, "200", "{path}");
+        }
+        assert_eq!(status_of(address, "/v3/kv/range").await, "404");
+    }
+    for address in [db.etcd_address(), db.http_address()] {
+        assert_eq!(status_of(address.unwrap(), "/health").await, "400");
+    }
+    db.shutdown().await.unwrap();
 }

@@ -13,7 +13,8 @@ use crate::Overrides;
 const IMPLIED: &str = "the defaults of etcd";
 
 /// The settings under the name `etcd`, unless a `CONCORD_*` variable changes them.
-const DEFAULTS: [(&str, &str); 6] = [
+const DEFAULTS: [(&str, &str); 7] = [
+    ("etcd.key_bytes_max", "2MiB"),
     ("logging.format", "json"),
     ("cluster.keep_history", "all"),
     ("metrics.public", "true"),
@@ -21,6 +22,9 @@ const DEFAULTS: [(&str, &str); 6] = [
     ("peers.secret_required", "false"),
     ("peers.learner", "true"),
 ];
+
+/// The largest value of `etcd.request_bytes_max`.
+const REQUEST_BYTES_MAX: u64 = 32 << 20;
 
 /// The settings that the flags stand for.
 #[derive(Debug)]
@@ -282,12 +286,19 @@ impl Translation {
             ("snapshot-count", "snapshot.after_entries"),
             ("snapshot-catchup-entries", "snapshot.log_entries_kept"),
             ("quota-backend-bytes", "cluster.store_bytes_max"),
+            ("max-request-bytes", "etcd.request_bytes_max"),
+            ("max-txn-ops", "etcd.txn_operations_max"),
             ("auth-token-ttl", "etcd.token_ttl"),
         ] {
             match given.get(name) {
                 Some(value) if name == "quota-backend-bytes" && value.text.starts_with('-') => {
                     self.notes
                         .push(value.wrong("is ignored: the memory of the members always limits the store"));
+                }
+                Some(value) if name == "max-request-bytes" && number(value)? > REQUEST_BYTES_MAX => {
+                    self.notes
+                        .push(value.wrong("is lowered to 32 MiB, the largest request of Concord"));
+                    self.set(value, key, REQUEST_BYTES_MAX);
                 }
                 Some(value) if number(value)? > 0 => self.copy(Some(value), key),
                 Some(_) | None => {}

@@ -62,3 +62,28 @@ impl Declared {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_declared_history_replaces_that_of_the_cluster() {
+        let all = Compaction {
+            keep_ms: None,
+            keep_revisions: None,
+            keep_bytes: None,
+        };
+        let mut config = Config::temporary();
+        config.keep_history = Some(all);
+        let declared = Declared::of(&config);
+        let db = Concord::open(config).await.unwrap();
+        declared.set(&db).await.unwrap();
+        assert_eq!(db.settings().await.unwrap().compaction, all);
+        // Equal settings are not written again.
+        let revision = db.revision();
+        declared.set(&db).await.unwrap();
+        assert_eq!(db.revision(), revision);
+        db.shutdown().await.unwrap();
+    }
+}
