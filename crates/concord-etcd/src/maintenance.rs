@@ -1,6 +1,5 @@
 //! The maintenance service: status, alarms, hashes, snapshots and leadership.
 
-pub(crate) mod alarms;
 mod downgrade;
 mod hash;
 mod snapshots;
@@ -19,7 +18,7 @@ use tonic::{Request, Response, Status};
 
 use crate::cluster::{Change, Roll};
 use crate::error::{EtcdError, status, status_here};
-use crate::node::{Node, catch_up, signed};
+use crate::node::{Node, alarms, catch_up, signed};
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::alarm_request::AlarmAction;
 use crate::pb::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};

@@ -1,5 +1,7 @@
 //! The node that the services use, on behalf of the caller of each request.
 
+pub(crate) mod alarms;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -14,9 +14,8 @@ use concord_raft::{NodeStatus, Role};
 use tower::Service as _;
 
 use crate::error::status;
-use crate::maintenance::alarms;
 use crate::metrics::Reading;
-use crate::node::Node;
+use crate::node::{Node, alarms};
 use crate::pb::etcdserverpb::AlarmType;
 use crate::services::Services;
 use crate::{authenticate, gateway};

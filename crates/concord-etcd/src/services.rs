@@ -28,8 +28,7 @@ use tower::Service as _;
 use crate::authenticate;
 use crate::calls::{Calls, Method, Underway};
 use crate::intake::Intake;
-use crate::maintenance::alarms;
-use crate::node::Node;
+use crate::node::{Node, alarms};
 
 /// The gRPC services of a node.
 #[derive(Clone, Debug)]

@@ -50,7 +50,7 @@ pub(super) async fn txn(
     } else {
         size?;
         if has_put(&tree) {
-            crate::maintenance::alarms::check_space(node)?;
+            crate::node::alarms::check_space(node)?;
         }
         if is_plain(&tree) {
             perform(node, concord, &tree).await?

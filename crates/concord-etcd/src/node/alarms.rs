@@ -12,14 +12,14 @@ use crate::node::Node;
 use crate::pb::etcdserverpb::{AlarmMember, AlarmType};
 
 /// The most alarms that clients can raise.
-pub(super) const RAISED_MAX: usize = 256;
+pub(crate) const RAISED_MAX: usize = 256;
 
 fn prefix(node: &Node) -> Vec<u8> {
     [b"Ea".as_slice(), &node.cluster_id().to_be_bytes()].concat()
 }
 
 /// Returns the edit that raises or clears an alarm.
-pub(super) fn edit(node: &Node, alarm: AlarmMember, is_raised: bool) -> PolicyEdit {
+pub(crate) fn edit(node: &Node, alarm: AlarmMember, is_raised: bool) -> PolicyEdit {
     let key = [
         &prefix(node),
         alarm.alarm.to_be_bytes().as_slice(),
