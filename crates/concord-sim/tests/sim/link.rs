@@ -29,22 +29,32 @@ const CUTS: u8 = 5;
 /// The number of answers that can be on their way before the node has to wait.
 const WINDOW: usize = 64;
 
-/// The running nodes with their runtimes, by seat.
+/// The running nodes, by seat.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Servers(Arc<Mutex<BTreeMap<usize, (Concord, Handle)>>>);
+pub(crate) struct Servers(Arc<Mutex<BTreeMap<usize, Server>>>);
+
+#[derive(Debug)]
+struct Server {
+    node: Concord,
+    runtime: Handle,
+    calls: Vec<mpsc::Sender<Travelling>>,
+}
 
 impl Servers {
     /// Adds a node. Must be called inside its runtime.
     pub(crate) fn attach(&self, seat: usize, node: Concord) {
-        self.0.lock().insert(seat, (node, Handle::current()));
+        let (runtime, calls) = (Handle::current(), Vec::new());
+        self.0.lock().insert(seat, Server { node, runtime, calls });
     }
 
-    pub(crate) fn detach(&self, seat: usize) {
-        self.0.lock().remove(&seat);
+    /// Removes a node. Its calls end when the result is dropped. Do that after its runtime has ended, because a runtime
+    /// drops its tasks in an order that does not come from the seed.
+    pub(crate) fn detach(&self, seat: usize) -> impl Sized + use<> {
+        self.0.lock().remove(&seat).map(|server| server.calls)
     }
 
     pub(crate) fn node(&self, seat: usize) -> Option<Concord> {
-        self.0.lock().get(&seat).map(|(node, _)| node.clone())
+        self.0.lock().get(&seat).map(|server| server.node.clone())
     }
 }
 
@@ -139,13 +149,18 @@ impl SimLink {
 impl Link for SimLink {
     fn send(&self, attempt: Attempt) -> BoxStream<'static, Result<Delivery, ClientError>> {
         let to = self.seat_of(attempt.endpoint);
-        let Some((db, runtime)) = self.servers.0.lock().get(&to).cloned() else {
+        let mut servers = self.servers.0.lock();
+        let Some(server) = servers.get_mut(&to) else {
             let tried = vec![address_of(to)];
             return stream::iter([Err(ClientError::Unreachable { tried })]).boxed();
         };
         let (out, answers) = mpsc::channel(WINDOW);
         let delay = self.network.travel(self.from, to, &attempt.call);
-        runtime.spawn(self.clone().serve(db, attempt, delay, out));
+        server.calls.retain(|call| !call.is_closed());
+        server.calls.push(out.clone());
+        server
+            .runtime
+            .spawn(self.clone().serve(server.node.clone(), attempt, delay, out));
         let next = |(link, mut answers): (Self, _)| async move {
             let delivery = link.receive(&mut answers).await?;
             Some((Ok(delivery), (link, answers)))

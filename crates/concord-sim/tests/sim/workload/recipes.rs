@@ -2,6 +2,8 @@
 //! token, also when it is no longer certain.
 
 use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use concord_checks::elections::{ELECTION, LEADS};
 use concord_checks::history::{Acquired, Sighting};
@@ -10,12 +12,13 @@ use concord_checks::random::Random;
 use concord_kv::recipes::Guard;
 use concord_kv::{Error, ErrorKind, Key, Revision};
 use futures::StreamExt as _;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::Client;
 
 /// The chance in percent that an operator deletes the key of a holder before one of its writes.
 const DEPOSED_PERCENT: u64 = 15;
+const REPORT_EVERY: Duration = Duration::from_millis(10);
 
 fn holder(prefix: &str, key: &Key, token: Revision) -> Acquired {
     Acquired {
@@ -77,29 +80,37 @@ impl Client {
         write: impl Fn() -> W,
         random: &mut Random,
     ) {
-        for _ in 0..random.within(1..4) {
-            let until = Instant::now() + random.millis(1..600);
-            while Instant::now() < until {
-                if guard.is_held() {
+        // The holder need not know of a deletion, so it reports nothing after one.
+        let is_deposed = AtomicBool::new(false);
+        let report = async {
+            loop {
+                if !is_deposed.load(Ordering::Relaxed) && guard.is_held() {
                     self.history.acquire(holder(prefix, guard.key(), guard.token()));
                 }
-                sleep(random.millis(5..40)).await;
+                sleep(REPORT_EVERY).await;
             }
-            // The holder need not know of a deletion, so it reports nothing after one.
-            let is_deposed = random.chance(DEPOSED_PERCENT);
-            if is_deposed {
-                drop(self.db.delete(guard.key()).await);
-                sleep(random.millis(0..800)).await;
+        };
+        let writes = async {
+            for _ in 0..random.within(1..4) {
+                sleep(random.millis(1..600)).await;
+                if random.chance(DEPOSED_PERCENT) {
+                    is_deposed.store(true, Ordering::Relaxed);
+                    drop(self.db.delete(guard.key()).await);
+                    sleep(random.millis(0..800)).await;
+                }
+                if write()
+                    .await
+                    .is_err_and(|error| error.kind() == ErrorKind::ConditionFailed)
+                {
+                    return self.trace.mark("write of a former holder rejected");
+                }
             }
-            let is_lost = write()
-                .await
-                .is_err_and(|error| error.kind() == ErrorKind::ConditionFailed);
-            if is_lost {
-                self.trace.mark("write of a former holder rejected");
-            }
-            if is_lost || is_deposed {
-                return;
-            }
+        };
+        tokio::select! {
+            // The reports never end.
+            biased;
+            () = writes => {}
+            () = report => {}
         }
     }
 

@@ -159,10 +159,11 @@ impl World {
         } else {
             seat.disk.kill();
         }
-        self.servers.detach(number);
+        let calls = self.servers.detach(number);
         seat.reported = Arc::default();
         seat.paused_until = None;
         drop(runtime);
+        drop(calls);
     }
 }
 
