@@ -11,7 +11,6 @@
 //! hour.
 
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::args::Args;
