@@ -122,6 +122,7 @@ async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<Lo
         peer_address,
         data_dir: config.data_dir.clone(),
         started_at: std::time::SystemTime::now(),
+        host: around.host(),
         leave: Leave::default(),
         transport,
         serving: Mutex::new(serving),

@@ -10,6 +10,7 @@ use concord_core::Store;
 use concord_core::ids::NodeId;
 use concord_net::gossip::Gossip;
 use concord_net::{Serving, TcpTransport};
+use concord_raft::log::Host;
 use concord_raft::{Node, StopReason};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
@@ -36,6 +37,7 @@ pub struct Running {
     pub(crate) peer_address: Option<String>,
     pub(crate) data_dir: std::path::PathBuf,
     pub(crate) started_at: std::time::SystemTime,
+    pub(crate) host: Host,
     pub(crate) leave: Leave,
     pub(crate) transport: Option<Arc<TcpTransport>>,
     pub(crate) serving: Mutex<Option<Serving>>,
@@ -72,6 +74,21 @@ impl Running {
     /// Returns the id of the node.
     pub fn node_id(&self) -> NodeId {
         self.node_id
+    }
+
+    /// Runs a read that may take long enough to delay other tasks of the runtime.
+    ///
+    /// # Errors
+    ///
+    /// `shutting_down` if the runtime ends first.
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        match self.host {
+            Host::Task => Ok(work()),
+            Host::Thread => crate::compression::blocking(work).await,
+        }
     }
 
     /// Returns the address at which other nodes reach this one.

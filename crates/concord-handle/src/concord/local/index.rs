@@ -5,7 +5,6 @@ use concord_auth::Read;
 use concord_core::index::{IndexName, IndexStatus};
 use concord_core::options::ReadPlan;
 use concord_core::view::{IndexRequest, ViewError};
-use concord_node::compression::blocking;
 use concord_node::not_found::Named;
 use concord_node::room;
 use concord_node::service::AuthorizedView;
@@ -68,7 +67,9 @@ impl Local {
                 return page(&seen, &request, keys_only);
             }
             let request = continued(request, cursor, &seen)?;
-            blocking(move || page(&seen, &request, keys_only)).await?
+            self.running()
+                .blocking(move || page(&seen, &request, keys_only))
+                .await?
         })
     }
 }

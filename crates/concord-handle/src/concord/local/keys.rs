@@ -169,7 +169,9 @@ impl Local {
                 }
             };
             room::enter(PAGE_ROOM_BYTES).await?;
-            blocking(move || finish(subject, &seen, answer)).await?
+            self.running()
+                .blocking(move || finish(subject, &seen, answer))
+                .await?
         })
     }
 }

@@ -3,7 +3,6 @@
 use concord_auth::Read;
 use concord_core::ids::Revision;
 use concord_core::options::ReadPlan;
-use concord_node::compression::blocking;
 use concord_node::room;
 use concord_node::service::AuthorizedView;
 use concord_query::query::{Explanation, Found, Output, QueryCursor, QueryError, Start, Stop};
@@ -52,7 +51,7 @@ impl Local {
             room::enter(limits::PAGE_ROOM_BYTES).await?;
         }
         // The query may take long enough to delay other tasks of the runtime.
-        let found = blocking(move || {
+        let found = self.running().blocking(move || {
             let is_over = || Instant::now() >= deadline;
             let found = asked.run_shown(seen.view(), seen.filter(), output, &start, is_over);
             sealed(found, &seen)
@@ -73,7 +72,10 @@ impl Local {
             .await?;
         let (revision, now) = (seen.view().revision(), seen.view().now());
         // The query may have to read records to find its plan.
-        let found = blocking(move || asked.explain_until(seen.view(), || Instant::now() >= deadline)).await?;
+        let found = self
+            .running()
+            .blocking(move || asked.explain_until(seen.view(), || Instant::now() >= deadline))
+            .await?;
         Ok(Answer::new(found.map_err(refusal)?, revision, now))
     }
 }

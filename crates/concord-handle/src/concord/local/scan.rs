@@ -3,7 +3,6 @@
 use concord_auth::Read;
 use concord_core::options::ReadPlan;
 use concord_core::view::{ScanOutput, ScanRequest};
-use concord_node::compression::blocking;
 use concord_node::room;
 use concord_node::service::AuthorizedView;
 use concord_query::Cursor;
@@ -55,7 +54,7 @@ impl Local {
         if !is_long && !unpacks && seen.filter().is_none() {
             return page(&seen, &request);
         }
-        blocking(move || page(&seen, &request)).await?
+        self.running().blocking(move || page(&seen, &request)).await?
     }
 }
 
