@@ -1,7 +1,7 @@
 //! Reads the configuration file of etcd: the part of YAML that such files use, or JSON.
 //!
-//! A file has keys with scalars or lists, and sections of such keys. Anchors, tags, block scalars and deeper sections are
-//! errors, so that no file is read with another meaning than etcd gives it.
+//! A file has keys with scalars or lists, and sections of such keys. Anchors, tags, block scalars and deeper sections
+//! are errors, so that no file is read with another meaning than etcd gives it.
 
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Reads the flags of etcd from arguments, `ETCD_*` variables or a file, by the rules of etcd.
 //!
-//! A flag and its variable exclude each other. With a configuration file, neither has an effect. An empty value counts as
-//! not set.
+//! A flag and its variable exclude each other. With a configuration file, neither has an effect. An empty value counts
+//! as not set.
 
 use std::collections::BTreeMap;
 use std::path::Path;

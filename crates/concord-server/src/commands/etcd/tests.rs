@@ -242,7 +242,8 @@ fn a_file_replaces_flags_and_variables() {
         ))
     };
     let yaml = "---\n# A member.\nname: 'it''s #1' # why\r\nwal-dir:\nproxy: 'off'\nlog-outputs: [\n  stderr,\n]\n\
-        peer-transport-security:\n  cert-file:\n  auto-tls: no\nlisten-client-urls:\n- \"http://[::1]:1\"\n- http://a:2\n\
+        peer-transport-security:\n  cert-file:\n  auto-tls: no\n\
+        listen-client-urls:\n- \"http://[::1]:1\"\n- http://a:2\n\
         watch-progress-notify-interval: 5000000000\n";
     let plan = of(yaml).unwrap();
     let lines = [

@@ -197,7 +197,7 @@ impl Translation {
         Ok(())
     }
 
-    /// Decides how a node without data gets its cluster. As in etcd, a list that does not fit matters only to such a node.
+    /// Decides how a node without data gets its cluster. As in etcd, only such a node needs a list that fits.
     fn cluster(
         &mut self,
         given: &Given,
@@ -254,7 +254,10 @@ impl Translation {
             let beat = heartbeat.map_or(Ok(100), number)?;
             let timeout = election.map_or(Ok(1_000), number)?;
             if beat == 0 || timeout / 5 < beat || timeout > 50_000 {
-                return Err("--election-timeout must be from 5 times --heartbeat-interval to 50000, and neither may be 0".to_owned());
+                return Err(
+                    "--election-timeout must be from 5 times --heartbeat-interval to 50000, and not 0"
+                        .to_owned(),
+                );
             }
             // Concord has narrower limits.
             let (beat, timeout) = (beat.max(10), timeout.max(50));
