@@ -120,6 +120,7 @@ async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<Lo
         peer_address,
         data_dir: config.data_dir.clone(),
         started_at: std::time::SystemTime::now(),
+        host: around.host(),
         leave: Leave::default(),
         transport,
         serving: Mutex::new(serving),
@@ -256,6 +257,9 @@ async fn finish(
         tokio::spawn(watch_state(concord.downgrade(), node.views(), telemetry.clone()));
     }
     let running = concord.running();
+    if config.peers.as_ref().is_some_and(|peers| peers.learner) {
+        node.stay_learner();
+    }
     match config.peers.as_ref().map_or(&Start::Alone, |peers| &peers.start) {
         // It knows the addresses of its cluster from its lost data.
         Start::Alone | Start::Wait if node.has_returned() => {

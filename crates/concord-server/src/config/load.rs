@@ -63,6 +63,7 @@ impl Overrides {
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Loader {
+    defaults: Overrides,
     file: Option<PathBuf>,
     environment: Vec<(String, String)>,
     overrides: Overrides,
@@ -82,6 +83,13 @@ impl Loader {
     /// Returns a loader with defaults only: the dev profile, with HTTP on 127.0.0.1:4000.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Sets other defaults, which every source overrides.
+    #[must_use]
+    pub fn defaults(mut self, defaults: Overrides) -> Self {
+        self.defaults = defaults;
+        self
     }
 
     /// Adds a file. It must exist.
@@ -138,6 +146,9 @@ impl Loader {
     /// Reads all sources. Returns the valid settings, and the errors of the others.
     fn layers(self) -> (Layers, Vec<ConfigError>) {
         let (mut layers, mut errors) = (Layers::default(), Vec::new());
+        for (name, key, raw) in self.defaults.0 {
+            errors.extend(layers.take(&key, raw, Place::Flag(name)).err());
+        }
         let lines = self.file.as_deref().map(super::file::read).transpose();
         match lines {
             Ok(lines) => {
@@ -497,6 +508,17 @@ fn etcd(draft: &Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<
     etcd.name.clone_from(&draft.etcd_name);
     put(&mut etcd.version, draft.etcd_version.clone());
     put(&mut etcd.members_public, draft.etcd_members_public);
+    etcd.key_bytes_max = size("etcd.key_bytes_max", draft.etcd_key_bytes_max, etcd.key_bytes_max)?;
+    etcd.request_bytes_max = size(
+        "etcd.request_bytes_max",
+        draft.etcd_request_bytes_max,
+        etcd.request_bytes_max,
+    )?;
+    etcd.txn_operations_max = size(
+        "etcd.txn_operations_max",
+        draft.etcd_txn_operations_max,
+        etcd.txn_operations_max,
+    )?;
     put(&mut etcd.token_ttl, draft.etcd_token_ttl);
     etcd.http = listener(draft, places)?;
     Ok(Some(etcd))
