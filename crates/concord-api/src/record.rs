@@ -123,8 +123,10 @@ impl<'a> KeyBody<'a> {
     /// If it is missing or invalid.
     pub fn read(&self) -> Result<Key, InvalidRecord> {
         let key = match (&self.key, &self.key_base64) {
-            (Some(text), _) => Key::copy_of(text.as_bytes()),
-            (None, Some(text)) => Key::copy_of(&BASE64_STANDARD.decode(text).map_err(InvalidRecord::new)?),
+            (Some(text), _) => Key::long_copy_of(text.as_bytes()),
+            (None, Some(text)) => {
+                Key::long_copy_of(&BASE64_STANDARD.decode(text).map_err(InvalidRecord::new)?)
+            }
             (None, None) => return Err(InvalidRecord::new("a record has no key")),
         };
         key.map_err(InvalidRecord::new)

@@ -5,8 +5,8 @@ use std::time::Duration;
 /// The maximum number of keys that the line of a request shows.
 pub const AUDIT_KEYS_SHOWN: usize = 16;
 
-/// The maximum number of bytes that a line shows of the start or the end of a range. It fits the first key
-/// after the longest key.
+/// The maximum number of bytes that a line shows of a key, or of the start or the end of a range. It fits the first
+/// key after the longest ordinary key.
 pub const AUDIT_BOUND_BYTES_MAX: usize = concord_core::limits::KEY_BYTES_MAX + 1;
 
 /// The maximum size of a line: the maximum number of the longest keys with every byte escaped, and room for

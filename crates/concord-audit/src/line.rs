@@ -223,7 +223,7 @@ impl Fields<'_> {
     /// Writes a key or a range of keys. Writes nothing for other places.
     pub(crate) fn place(&mut self, place: Place<'_>, hide: Option<&Keys>) {
         match place {
-            Place::Key(key) => self.key(["key", "key_base64", "key_hash"], key, hide),
+            Place::Key(key) => self.bound(["key", "key_base64", "key_hash", "key_bytes"], key, hide),
             Place::Range(range) => self.object("range", |line| {
                 line.bound(
                     ["start", "start_base64", "start_hash", "start_bytes"],
@@ -250,7 +250,7 @@ impl Fields<'_> {
         });
     }
 
-    /// Writes one end of a range like a key. Callers choose the bytes, so a long bound is truncated, and its
+    /// Writes a key or one end of a range. Callers choose the bytes, so a long one is truncated, and its
     /// full length is written under the last name.
     fn bound(&mut self, [plain, base64, hash, len]: [&str; 4], bound: &[u8], hide: Option<&Keys>) {
         let shown = match hide {

@@ -4,16 +4,17 @@
 use bytes::Bytes;
 
 use crate::command::{Command, Lifetime, PutItem};
+use crate::key::{InvalidKey, Key, check_length, longest_key};
 use crate::limits::{
     BATCH_ITEMS_MAX, DELETE_WHERE_KEYS_MAX, POLICY_EDIT_BYTES_MAX, POLICY_EDITS_MAX, POLICY_KEY_BYTES_MAX,
     POLICY_RECORD_BYTES_MAX, RESTORE_PIECE_BYTES_MAX, TTL_MS_MAX, TXN_COMPARES_MAX, TXN_DEPTH_MAX,
-    TXN_OPERATIONS_MAX, TXN_PARTS_MAX,
+    TXN_OPERATIONS_MAX, TXN_PARTS_MAX, WIDE_TXN_PARTS_MAX,
 };
 use crate::policy::PolicyChange;
 use crate::reply::{BatchUnit, InvalidRequestReason, Rejection, RequestPart};
 use crate::request::Request;
 use crate::restore::RestoreStep;
-use crate::txn::{Operation, Txn};
+use crate::txn::{Keys, Operation, Txn};
 use crate::value::StoredRef;
 
 impl Command {
@@ -23,6 +24,30 @@ impl Command {
     ///
     /// The rejection that apply would return under this limit on values.
     pub fn check(&self, value_bytes_max: u64) -> Result<(), Rejection> {
+        self.check_within(value_bytes_max, false)
+    }
+
+    /// Returns whether only a wide request can have this command.
+    #[inline]
+    pub(crate) fn needs_wide_limits(&self) -> bool {
+        self.check_extent(false).is_err() && self.check_extent(true).is_ok()
+    }
+
+    /// Checks the limits that are higher in a wide request.
+    #[inline]
+    fn check_extent(&self, is_wide: bool) -> Result<(), Rejection> {
+        if let Self::Put { key, .. } | Self::Delete { key, .. } = self {
+            check_key(key, is_wide)
+        } else if let Self::Txn(txn) = self {
+            check_shape(txn, 1, &mut 0, is_wide)?;
+            check_keys(txn, is_wide)
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn check_within(&self, value_bytes_max: u64, is_wide: bool) -> Result<(), Rejection> {
+        self.check_extent(is_wide)?;
         match self {
             Self::Put { value, lifetime, .. } => {
                 check_value_size(value.as_ref(), value_bytes_max)?;
@@ -39,10 +64,7 @@ impl Command {
                 check_count(BatchUnit::Items, items.len(), BATCH_ITEMS_MAX)?;
                 check_each(RequestPart::Item, items, |item| check_lifetime(item.lifetime))
             }
-            Self::Txn(txn) => {
-                check_shape(txn, 1, &mut 0)?;
-                check_operations(txn, value_bytes_max)
-            }
+            Self::Txn(txn) => check_operations(txn, value_bytes_max),
             Self::Idempotent { .. } | Self::Guarded { .. } => {
                 Request::from(self.clone()).check(value_bytes_max)
             }
@@ -145,21 +167,60 @@ fn check_each<T>(
     Ok(())
 }
 
-fn check_shape(txn: &Txn, level: usize, parts: &mut usize) -> Result<(), Rejection> {
+fn check_shape(txn: &Txn, level: usize, parts: &mut usize, is_wide: bool) -> Result<(), Rejection> {
     check_count(BatchUnit::Levels, level, TXN_DEPTH_MAX)?;
-    check_count(BatchUnit::Compares, txn.compares.len(), TXN_COMPARES_MAX)?;
-    *parts = parts.saturating_add(txn.compares.len());
-    for branch in [&txn.success, &txn.failure] {
-        check_count(BatchUnit::Operations, branch.len(), TXN_OPERATIONS_MAX)?;
-        *parts = parts.saturating_add(branch.len());
+    for (unit, count, limit) in [
+        (BatchUnit::Compares, txn.compares.len(), TXN_COMPARES_MAX),
+        (BatchUnit::Operations, txn.success.len(), TXN_OPERATIONS_MAX),
+        (BatchUnit::Operations, txn.failure.len(), TXN_OPERATIONS_MAX),
+    ] {
+        if !is_wide {
+            check_count(unit, count, limit)?;
+        }
+        *parts = parts.saturating_add(count);
     }
-    check_count(BatchUnit::Parts, *parts, TXN_PARTS_MAX)?;
+    let parts_max = if is_wide {
+        WIDE_TXN_PARTS_MAX
+    } else {
+        TXN_PARTS_MAX
+    };
+    check_count(BatchUnit::Parts, *parts, parts_max)?;
     for operation in txn.success.iter().chain(&txn.failure) {
         if let Operation::Txn(nested) = operation {
-            check_shape(nested, level.saturating_add(1), parts)?;
+            check_shape(nested, level.saturating_add(1), parts, is_wide)?;
         }
     }
     Ok(())
+}
+
+#[inline]
+fn check_key(key: &Key, is_wide: bool) -> Result<(), Rejection> {
+    check_length(key.as_bytes(), longest_key(is_wide)).map_err(Rejection::InvalidKey)
+}
+
+/// Checks the lengths of keys and bounds. The longest bound is the first key after the longest key.
+fn check_keys(txn: &Txn, is_wide: bool) -> Result<(), Rejection> {
+    let selected = |keys: &Keys| match keys {
+        Keys::One(key) => check_key(key, is_wide),
+        Keys::Range(range) => {
+            let mut lengths = [range.start().len(), range.end().map_or(0, <[u8]>::len)].into_iter();
+            let long = lengths.find(|length| *length > longest_key(is_wide).saturating_add(1));
+            long.map_or(Ok(()), |size_bytes| {
+                Err(Rejection::InvalidKey(InvalidKey::TooLong { size_bytes }))
+            })
+        }
+    };
+    let check = |operation: &Operation| match operation {
+        Operation::Put { item, .. } => check_key(&item.key, is_wide),
+        Operation::Touch(item) => check_key(&item.key, is_wide),
+        Operation::Txn(nested) => check_keys(nested, is_wide),
+        Operation::Get { keys, .. } | Operation::Delete { keys, .. } => selected(keys),
+    };
+    check_each(RequestPart::Compare, &txn.compares, |compare| {
+        selected(&compare.keys)
+    })?;
+    check_each(RequestPart::Success, &txn.success, check)?;
+    check_each(RequestPart::Failure, &txn.failure, check)
 }
 
 /// Checks the operations of both branches, including the one that will not run.
@@ -172,4 +233,54 @@ pub(crate) fn check_operations(txn: &Txn, value_bytes_max: u64) -> Result<(), Re
     };
     check_each(RequestPart::Success, &txn.success, check)?;
     check_each(RequestPart::Failure, &txn.failure, check)
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+    use crate::codec::command::CommandError;
+    use crate::version::MachineVersion;
+
+    #[test]
+    fn a_command_beyond_the_ordinary_limits_needs_a_wide_request_and_the_fourth_version() {
+        let key = |bytes: usize| Key::long(vec![b'k'; bytes]).unwrap();
+        let deletes = |count, bytes| {
+            let delete = Operation::Delete {
+                keys: Keys::One(key(bytes)),
+                return_previous: false,
+            };
+            Command::Txn(Txn {
+                success: vec![delete; count],
+                ..Txn::default()
+            })
+        };
+        let delete = |bytes| Command::Delete {
+            key: key(bytes),
+            condition: None,
+            return_previous: false,
+        };
+        for ordinary in [delete(1_024), deletes(128, 1_024)] {
+            assert_eq!(
+                Command::decode_at(&ordinary.to_bytes(), MachineVersion::BASE),
+                Ok(ordinary)
+            );
+        }
+        for wide in [delete(1_025), deletes(129, 1), deletes(1, 1_025)] {
+            let bytes = wide.to_bytes();
+            assert_eq!(Command::decode(&bytes).as_ref(), Ok(&wide));
+            let older = Command::decode_at(&bytes, MachineVersion::THIRD);
+            assert!(matches!(older, Err(CommandError::Unsupported { version: 4, .. })));
+            // Without its version, it is rejected as older programs reject it.
+            let mut unmarked = bytes.to_vec();
+            unmarked[0] = 1;
+            let rejection = Rejection::from(Command::decode(&unmarked.into()).unwrap_err());
+            let mut request = Request::from(wide);
+            assert_eq!(request.check(1), Err(rejection));
+            request.is_wide = true;
+            assert_eq!(request.check(1), Ok(()));
+        }
+        assert!(deletes(WIDE_TXN_PARTS_MAX + 1, 1).check_within(1, true).is_err());
+    }
 }

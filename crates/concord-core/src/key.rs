@@ -6,10 +6,10 @@ use core::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::limits::KEY_BYTES_MAX;
+use crate::limits::{KEY_BYTES_MAX, LONG_KEY_BYTES_MAX};
 use crate::tree::prefix_end;
 
-/// A key: 1 to [`KEY_BYTES_MAX`] arbitrary bytes.
+/// A key: 1 to [`KEY_BYTES_MAX`] arbitrary bytes. Clients of etcd can store [longer ones](Key::long).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(Bytes);
 
@@ -49,9 +49,33 @@ impl Key {
         Ok(Self(Bytes::copy_from_slice(bytes)))
     }
 
+    /// Creates a key that may be longer than [`KEY_BYTES_MAX`]: one that is stored, or one for a
+    /// [wide request](crate::request::Request::is_wide).
+    ///
+    /// # Errors
+    ///
+    /// If there are no bytes or more than [`LONG_KEY_BYTES_MAX`].
+    pub fn long(bytes: impl Into<Bytes>) -> Result<Self, InvalidKey> {
+        let bytes = bytes.into();
+        check_length(&bytes, LONG_KEY_BYTES_MAX)?;
+        Ok(Self(bytes))
+    }
+
+    /// Like [`Key::long`], from a copy of `bytes`.
+    ///
+    /// # Errors
+    ///
+    /// If there are no bytes or more than [`LONG_KEY_BYTES_MAX`].
+    pub fn long_copy_of(bytes: &[u8]) -> Result<Self, InvalidKey> {
+        Self::long(Bytes::copy_from_slice(bytes))
+    }
+
     /// Wraps bytes from the keyspace, which holds only valid keys.
     pub(crate) fn trusted(bytes: Bytes) -> Self {
-        debug_assert!(check_key(&bytes).is_ok(), "only valid keys are stored");
+        debug_assert!(
+            check_length(&bytes, LONG_KEY_BYTES_MAX).is_ok(),
+            "only valid keys are stored"
+        );
         Self(bytes)
     }
 
@@ -86,9 +110,23 @@ impl Key {
 ///
 /// If there are no bytes or more than [`KEY_BYTES_MAX`].
 pub fn check_key(bytes: &[u8]) -> Result<(), InvalidKey> {
+    check_length(bytes, KEY_BYTES_MAX)
+}
+
+/// Returns the length of the longest key, with the wide limits or without them.
+pub(crate) const fn longest_key(is_wide: bool) -> usize {
+    if is_wide {
+        LONG_KEY_BYTES_MAX
+    } else {
+        KEY_BYTES_MAX
+    }
+}
+
+#[inline]
+pub(crate) const fn check_length(bytes: &[u8], bytes_max: usize) -> Result<(), InvalidKey> {
     match bytes.len() {
         0 => Err(InvalidKey::Empty),
-        1..=KEY_BYTES_MAX => Ok(()),
+        size_bytes if size_bytes <= bytes_max => Ok(()),
         size_bytes => Err(InvalidKey::TooLong { size_bytes }),
     }
 }

@@ -3,8 +3,14 @@
 //! A few are only defaults. A limit that an operator can change *and* that affects apply is part of the
 //! replicated [`crate::Settings`], so that all replicas decide alike.
 
-/// The maximum length of a key.
+/// The maximum length of a key, except in a [wide request](crate::request::Request::is_wide).
 pub const KEY_BYTES_MAX: usize = 1024;
+
+/// The maximum length of a key in a wide request, and so of a stored key, from machine version 4 on.
+pub const LONG_KEY_BYTES_MAX: usize = 2 << 20;
+
+/// The maximum number of compares and operations of a transaction in a wide request, including nested ones.
+pub const WIDE_TXN_PARTS_MAX: usize = 65_536;
 
 /// Default of [`crate::Settings::value_bytes_max`].
 pub const VALUE_BYTES_MAX_DEFAULT: u64 = 16 << 20;

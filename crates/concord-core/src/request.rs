@@ -26,6 +26,11 @@ pub struct Request {
     pub idempotency: Option<Idempotency>,
     /// Whether the key keeps its deadline or lease. Only for a put with [`Lifetime::Forever`], from machine version 4.
     pub keeps_lifetime: bool,
+    /// Whether a put, a delete or a transaction has the wide limits: keys up to
+    /// [`LONG_KEY_BYTES_MAX`](crate::limits::LONG_KEY_BYTES_MAX), and lists of any length within
+    /// [`WIDE_TXN_PARTS_MAX`](crate::limits::WIDE_TXN_PARTS_MAX). It is for interfaces that have limits of their own.
+    /// The log does not keep it: a command that needs these limits states machine version 4.
+    pub is_wide: bool,
     /// What to do.
     pub command: Command,
 }
@@ -70,6 +75,7 @@ impl From<Command> for Request {
             guard: outer,
             idempotency,
             keeps_lifetime: false,
+            is_wide: false,
             command,
         }
     }
@@ -90,7 +96,7 @@ impl Request {
             let reason = InvalidRequestReason::Malformed;
             return Err(Rejection::InvalidRequest { reason });
         }
-        command.check(value_bytes_max)
+        command.check_within(value_bytes_max, self.is_wide)
     }
 }
 

@@ -131,7 +131,8 @@ pub const VERSIONS: [Features; 4] = [
         version: MachineVersion::FOURTH,
         release: Release::new(0, 3, 0),
         what: "the size of the store has a limit, a restore keeps the current leases, tenants have a quota of leases, \
-               remote handles repeat writes safely, a put can keep a lifetime, and expressions read JSON text",
+               remote handles repeat writes safely, a put can keep a lifetime, expressions read JSON text, \
+               and clients of etcd can have longer keys and transactions",
     },
 ];
 

@@ -24,14 +24,15 @@ use crate::expr::Variable;
 use crate::filter::Filter;
 use crate::idempotency::InvalidIdempotencyKey;
 use crate::ids::{LeaseId, Millis, Revision};
-use crate::key::{InvalidKey, Key, check_key};
+use crate::key::{InvalidKey, Key, check_length, longest_key};
 use crate::reply::{BatchUnit, InvalidRequestReason, Rejection, RequestPart};
 use crate::settings::{Compaction, Settings};
 use crate::value::{InvalidValue, StoredRef, StoredValue, ValueFormat, check_packed, check_value};
 use crate::version::MachineVersion;
 
 const VERSION: u8 = 1;
-/// The first byte of the parts of a request that machine version 4 added, and of commands that read `json`.
+/// The first byte of the parts of a request that machine version 4 added, and of commands that read `json` or
+/// need the wide limits.
 const FOURTH: u8 = MachineVersion::FOURTH.get();
 
 const PUT: u8 = 1;
@@ -192,11 +193,16 @@ impl Command {
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         self.encode_as_first_version(out);
-        if self.reads_json()
+        if self.needs_fourth()
             && let Some(version) = out.get_mut(start)
         {
             *version = FOURTH;
         }
+    }
+
+    #[inline]
+    fn needs_fourth(&self) -> bool {
+        self.reads_json() || self.needs_wide_limits()
     }
 
     /// Returns whether the command itself has an expression or an extractor that reads the variable `json`.
@@ -305,9 +311,10 @@ impl Command {
         let mut reader = Reader::new(bytes);
         let (version, code) = kind(&mut reader, machine)?;
         reader.admit_json(version == FOURTH);
+        reader.admit_wide(version == FOURTH);
         let command = Self::read(&mut reader, bytes, machine, (version, code))?;
         reader.end()?;
-        if version == FOURTH && !command.reads_json() {
+        if version == FOURTH && !command.needs_fourth() {
             return Err(reader
                 .error("request states a version that it does not need")
                 .into());
@@ -480,7 +487,7 @@ impl<'a> Head<'a> {
     fn decode(reader: &mut Reader<'a>, whole: &Bytes, known_flags: u8) -> Result<Self, CommandError> {
         let flags = decode_flags(reader, known_flags)?;
         let key = reader.bytes()?;
-        check_key(key)?;
+        check_length(key, longest_key(reader.is_wide()))?;
         let lifetime = decode_lifetime(flags, reader)?;
         let condition = if flags & HAS_CONDITION != 0 {
             Some(Condition::decode(reader, whole)?)
@@ -494,6 +501,12 @@ impl<'a> Head<'a> {
             condition,
         })
     }
+}
+
+fn decode_key(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Key, CommandError> {
+    let key = reader.shared(whole)?;
+    check_length(&key, longest_key(reader.is_wide()))?;
+    Ok(Key::trusted(key))
 }
 
 fn decode_flags(reader: &mut Reader<'_>, known_flags: u8) -> Result<u8, DecodeError> {

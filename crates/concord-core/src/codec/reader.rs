@@ -11,6 +11,8 @@ pub(crate) struct Reader<'a> {
     at: usize,
     /// Whether expressions and extractors may read the variable `json`.
     admits_json: bool,
+    /// Whether keys and transactions have the limits of a wide request.
+    is_wide: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -19,12 +21,22 @@ impl<'a> Reader<'a> {
             bytes,
             at: 0,
             admits_json: true,
+            is_wide: false,
         }
     }
 
     /// I24: a request of an older machine version must be rejected at the same part as by an older program.
     pub(crate) const fn admit_json(&mut self, admits_json: bool) {
         self.admits_json = admits_json;
+    }
+
+    /// I24: only a request that states machine version 4 has the wide limits.
+    pub(crate) const fn admit_wide(&mut self, is_wide: bool) {
+        self.is_wide = is_wide;
+    }
+
+    pub(crate) const fn is_wide(&self) -> bool {
+        self.is_wide
     }
 
     /// Rejects the part just read if it reads `json` and may not.

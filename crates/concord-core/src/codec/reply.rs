@@ -337,7 +337,7 @@ fn decode_optional_record(
 }
 
 fn decode_record(reader: &mut Reader<'_>, whole: &Bytes) -> Result<StoredRecord, DecodeError> {
-    let key = Key::new(reader.shared(whole)?).map_err(|_| reader.error("invalid key in a reply"))?;
+    let key = Key::long(reader.shared(whole)?).map_err(|_| reader.error("invalid key in a reply"))?;
     let flags = reader.u8()?;
     let format =
         ValueFormat::from_code(flags & !PACKED).ok_or_else(|| reader.error("unknown value format"))?;

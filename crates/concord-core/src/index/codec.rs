@@ -184,5 +184,5 @@ fn text(reader: &mut Reader<'_>) -> Result<String, DecodeError> {
 
 fn key(reader: &mut Reader<'_>) -> Result<Key, DecodeError> {
     let bytes = reader.bytes()?;
-    Key::copy_of(bytes).map_err(|_| reader.error("invalid key"))
+    Key::long_copy_of(bytes).map_err(|_| reader.error("invalid key"))
 }

@@ -206,7 +206,7 @@ fn fill(index: &mut Index, live: &Tree, keys: &mut usize, bytes: &mut usize, mut
     for (key, cell) in live.range((start, end)) {
         if *keys == 0 || *bytes == 0 {
             if let Some(last) = last {
-                upto = Key::copy_of(last).ok();
+                upto = Key::long_copy_of(last).ok();
             }
             index.fill = Fill::Upto { key: upto, visited };
             return;

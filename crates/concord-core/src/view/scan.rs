@@ -120,7 +120,7 @@ impl ScanPosition {
         let mut reader = Reader::new(body);
         match (reader.u8(), reader.number()) {
             (Ok(POSITION_VERSION), Ok(revision)) => {
-                let key = Key::copy_of(reader.rest()).map_err(|_| ViewError::InvalidPosition)?;
+                let key = Key::long_copy_of(reader.rest()).map_err(|_| ViewError::InvalidPosition)?;
                 Ok(Self {
                     key,
                     revision: Revision::new(revision),
@@ -336,7 +336,7 @@ impl<'f> PageBuilder<'f> {
         if self.visits >= SCAN_PAGE_VISITS_MAX {
             self.last = match step {
                 Step::Record(_) => None,
-                Step::Absent(key) => Key::copy_of(key).ok(),
+                Step::Absent(key) => Key::long_copy_of(key).ok(),
             };
             self.more = true;
             return ControlFlow::Break(());
@@ -350,7 +350,7 @@ impl<'f> PageBuilder<'f> {
         if self.hidden < HIDDEN_KEYS_MAX || self.output == ScanOutput::Count {
             return ControlFlow::Continue(());
         }
-        self.last = Key::copy_of(key).ok();
+        self.last = Key::long_copy_of(key).ok();
         self.more = true;
         ControlFlow::Break(())
     }

@@ -30,7 +30,7 @@ wire_as! {
     LeaseId as u64: |id| id.get(), |raw| Some(LeaseId::new(raw));
     Timestamp as u64: |time| time.get(), |raw| Some(Timestamp::new(raw));
     Millis as u64: |length| length.get(), |raw| Some(Millis::new(raw));
-    Key as Bytes: |key| key.clone().into_bytes(), |bytes| Key::new(bytes).ok();
+    Key as Bytes: |key| key.clone().into_bytes(), |bytes| Key::long(bytes).ok();
     KeyRange as (Bytes, Option<Bytes>):
         |range| (Bytes::copy_from_slice(range.start()), range.end().map(Bytes::copy_from_slice)),
         |(start, end)| Some(match end {

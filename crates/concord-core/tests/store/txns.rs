@@ -280,7 +280,13 @@ fn transactions_keep_their_limits() {
     let mut log = Log::new();
     let branch = |count| (0..count).map(|n| put(&n.to_string(), "1")).collect::<Vec<_>>();
     outcome(log.run(Command::Txn(success(branch(TXN_OPERATIONS_MAX)))));
-    let over = log.run(Command::Txn(success(branch(TXN_OPERATIONS_MAX + 1))));
+    // A request that does not state machine version 4 has the ordinary limits.
+    let ordinary = |log: &mut Log, txn| {
+        let mut bytes = Command::Txn(txn).to_bytes().to_vec();
+        bytes[0] = 1;
+        log.bytes(vec![bytes.into()]).remove(0)
+    };
+    let over = ordinary(&mut log, success(branch(TXN_OPERATIONS_MAX + 1)));
     assert_eq!(too_large(&over), BatchUnit::Operations);
 
     let compares = |count| Txn {
@@ -292,7 +298,7 @@ fn transactions_keep_their_limits() {
             .1
             .succeeded
     );
-    let over = log.run(Command::Txn(compares(TXN_COMPARES_MAX + 1)));
+    let over = ordinary(&mut log, compares(TXN_COMPARES_MAX + 1));
     assert_eq!(too_large(&over), BatchUnit::Compares);
 
     let nested = |levels| (1..levels).fold(Txn::default(), |txn, _| success(vec![Operation::Txn(txn)]));
@@ -301,7 +307,7 @@ fn transactions_keep_their_limits() {
     assert_eq!(too_large(&over), BatchUnit::Levels);
 
     let wide = success(vec![Operation::Txn(success(branch(128))); 40]);
-    assert_eq!(too_large(&log.run(Command::Txn(wide.clone()))), BatchUnit::Parts);
+    assert_eq!(too_large(&ordinary(&mut log, wide.clone())), BatchUnit::Parts);
     assert!(
         Command::Txn(wide).check(1 << 20).is_err(),
         "the edge says so as well"
@@ -417,4 +423,34 @@ fn lifetimes_in_transactions_count_from_the_entry() {
     );
     log.tick(log.clock + 40);
     assert!(log.view().is_empty());
+}
+
+#[test]
+fn long_keys_survive_pages_and_snapshots() {
+    let mut log = Log::new();
+    log.bytes(vec![
+        concord_core::version::ClusterVersion::known(concord_core::MachineVersion::FOURTH)
+            .unwrap()
+            .raise(),
+    ]);
+    let item = |number: usize| PutItem {
+        key: concord_core::Key::long(format!(
+            "{}{number}:",
+            "k".repeat([1, 1_025, 5_000, 70_000][number % 4])
+        ))
+        .unwrap(),
+        value: Value::text("1").into(),
+        lifetime: Lifetime::Ttl(concord_core::Millis::new(60_000)),
+    };
+    let put = |number| Operation::Put {
+        item: item(number),
+        return_previous: true,
+    };
+    for _ in 0..2 {
+        outcome(log.run(Command::Txn(success((0..130).map(put).collect()))));
+    }
+    let replica = crate::support::restored(&log.view());
+    assert_eq!(concord_core::invariants::check(&replica), Ok(()));
+    let view = concord_core::Machine::view(&replica);
+    assert!((0..130).all(|number| view.get(item(number).key.as_bytes()).is_some()));
 }

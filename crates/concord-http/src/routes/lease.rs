@@ -199,7 +199,7 @@ pub(crate) async fn info(
 /// stand in a URL.
 pub fn last_key(cursor: &str) -> Result<Key, Error> {
     let bytes = BASE64_URL_SAFE_NO_PAD.decode(cursor).ok();
-    let key = bytes.and_then(|bytes| Key::copy_of(&bytes).ok());
+    let key = bytes.and_then(|bytes| Key::long_copy_of(&bytes).ok());
     key.ok_or_else(|| {
         Error::invalid_request("query parameter `cursor` must be the `next_cursor` of an earlier page")
             .with("parameter", "cursor".to_owned())

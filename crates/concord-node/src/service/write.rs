@@ -154,6 +154,8 @@ impl Service {
     ) -> Result<AuthorizedWrite, Error> {
         let mut request = Request::decode(bytes).map_err(Rejection::from)?;
         request.guard = None;
+        // The request has passed its limits before it was encoded.
+        request.is_wide = true;
         let mut snapshot = self.views.load();
         if snapshot.view.policy_revision() < wanted {
             snapshot = self.node.read(FRESH, deadline).await?;

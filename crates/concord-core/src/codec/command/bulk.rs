@@ -47,7 +47,7 @@ pub(super) fn decode_puts(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Comm
 }
 
 pub(super) fn decode_deletes(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Command, CommandError> {
-    let keys = decode_items(reader, 1, |reader| Ok(Key::new(reader.shared(whole)?)?))?;
+    let keys = decode_items(reader, 1, |reader| super::decode_key(reader, whole))?;
     Ok(Command::DeleteMany { keys })
 }
 
@@ -72,7 +72,7 @@ pub(super) fn decode_put(
     known_flags: u8,
 ) -> Result<(PutItem, u8), CommandError> {
     let flags = decode_flags(reader, known_flags | FORMAT_MASK | PACKED | LIFETIME)?;
-    let key = Key::new(reader.shared(whole)?)?;
+    let key = super::decode_key(reader, whole)?;
     let lifetime = decode_lifetime(flags, reader)?;
     let bytes = reader.shared(whole)?;
     let value = decode_stored(flags, bytes, reader)?;
@@ -87,7 +87,7 @@ pub(super) fn encode_touch(item: &TouchItem, out: &mut Vec<u8>) {
 
 pub(super) fn decode_touch(reader: &mut Reader<'_>, whole: &Bytes) -> Result<TouchItem, CommandError> {
     let flags = decode_flags(reader, LIFETIME)?;
-    let key = Key::new(reader.shared(whole)?)?;
+    let key = super::decode_key(reader, whole)?;
     let lifetime = decode_lifetime(flags, reader)?;
     Ok(TouchItem { key, lifetime })
 }

@@ -91,6 +91,7 @@ impl Request {
             guard: None,
             idempotency,
             keeps_lifetime: put.is_some(),
+            is_wide: false,
             command,
         })
     }

@@ -18,8 +18,8 @@ use crate::codec::reader::Reader;
 use crate::codec::writer;
 use crate::expr::Variable;
 use crate::ids::{LeaseId, Revision};
-use crate::key::{InvalidKey, Key, KeyRange};
-use crate::limits::{KEY_BYTES_MAX, TXN_COMPARES_MAX, TXN_DEPTH_MAX, TXN_OPERATIONS_MAX, TXN_PARTS_MAX};
+use crate::key::{InvalidKey, KeyRange, longest_key};
+use crate::limits::{TXN_COMPARES_MAX, TXN_DEPTH_MAX, TXN_OPERATIONS_MAX, TXN_PARTS_MAX, WIDE_TXN_PARTS_MAX};
 use crate::reply::{BatchUnit, RequestPart};
 use crate::txn::{Compare, Keys, Operation, Operator, Test, Txn};
 use crate::value::ValueFormat;
@@ -202,9 +202,13 @@ impl<'r, 'a> Decoder<'r, 'a> {
                 (BatchUnit::Operations, TXN_OPERATIONS_MAX)
             }
         };
-        check(unit, count, limit)?;
         self.parts = self.parts.saturating_add(count);
-        check(BatchUnit::Parts, self.parts, TXN_PARTS_MAX)?;
+        if self.reader.is_wide() {
+            check(BatchUnit::Parts, self.parts, WIDE_TXN_PARTS_MAX)?;
+        } else {
+            check(unit, count, limit)?;
+            check(BatchUnit::Parts, self.parts, TXN_PARTS_MAX)?;
+        }
         let mut items = Vec::with_capacity(count);
         for index in 0..count {
             items.push(item(self).map_err(|cause| CommandError::InPart {
@@ -248,7 +252,7 @@ impl<'r, 'a> Decoder<'r, 'a> {
 
     fn keys(&mut self) -> Result<Keys, CommandError> {
         match self.reader.u8()? {
-            ONE => Ok(Keys::One(Key::new(self.reader.shared(self.whole)?)?)),
+            ONE => Ok(Keys::One(super::decode_key(self.reader, self.whole)?)),
             RANGE => {
                 let start = self.bound()?;
                 Ok(Keys::Range(if self.reader.bool()? {
@@ -264,7 +268,7 @@ impl<'r, 'a> Decoder<'r, 'a> {
     /// Decodes a bound of a range. The longest one is the first key after the longest key.
     fn bound(&mut self) -> Result<Bytes, CommandError> {
         let bound = self.reader.shared(self.whole)?;
-        if bound.len() > KEY_BYTES_MAX.saturating_add(1) {
+        if bound.len() > longest_key(self.reader.is_wide()).saturating_add(1) {
             let size_bytes = bound.len();
             return Err(InvalidKey::TooLong { size_bytes }.into());
         }

@@ -13,7 +13,7 @@ use crate::codec::reader::Reader;
 use crate::idempotency::{Remembered, check_name};
 use crate::ids::{LeaseId, LogIndex, Revision, Timestamp};
 use crate::index::{Fill, Index};
-use crate::key::{check_key, namespace_of};
+use crate::key::{InvalidKey, check_length, longest_key, namespace_of};
 use crate::lease::{LeaseCell, attached, counted, decode_lease_key};
 use crate::limits::{
     COMPACTION_MARKS_MAX, INDEXES_MAX, NAMESPACES_MAX, POLICY_BYTES_MAX, POLICY_KEY_BYTES_MAX,
@@ -247,8 +247,15 @@ impl StoreRestorer {
         }
     }
 
+    fn check_key(&self, key: &[u8]) -> Result<(), InvalidKey> {
+        check_length(
+            key,
+            longest_key(self.state.version.version >= MachineVersion::FOURTH),
+        )
+    }
+
     fn live(&mut self, key: &[u8], cell: &[u8]) -> Result<(), DecodeError> {
-        check_key(key).map_err(|_| malformed("invalid key"))?;
+        self.check_key(key).map_err(|_| malformed("invalid key"))?;
         let StoredCell::Record { header, value, .. } = self.version(cell, self.state.revision.next())? else {
             return Err(malformed("tombstone among the live records"));
         };
@@ -318,7 +325,7 @@ impl StoreRestorer {
     }
 
     fn tombstone(&mut self, key: &[u8], cell: &[u8]) -> Result<(), DecodeError> {
-        check_key(key).map_err(|_| malformed("invalid key"))?;
+        self.check_key(key).map_err(|_| malformed("invalid key"))?;
         if let StoredCell::Record { .. } = self.version(cell, self.state.revision.next())? {
             return Err(malformed("record among the tombstones"));
         }
@@ -333,7 +340,8 @@ impl StoreRestorer {
     fn change(&mut self, key: &[u8], cell: &[u8]) -> Result<(), DecodeError> {
         let place = change::decode_key(key)?;
         let entry = change::decode(cell)?;
-        check_key(entry.key).map_err(|_| malformed("invalid key in a change"))?;
+        self.check_key(entry.key)
+            .map_err(|_| malformed("invalid key in a change"))?;
         if place.revision > self.state.revision {
             return Err(malformed("change is newer than the snapshot"));
         }
