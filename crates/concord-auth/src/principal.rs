@@ -225,7 +225,10 @@ impl Principal {
     /// created it, even if its rights change later, so locks and elections work as usual.
     #[must_use]
     pub fn is_confined(&self) -> bool {
-        !self.rights.covers_everywhere(BuiltinRole::Editor.permissions())
+        let needed = BuiltinRole::Editor.permissions();
+        // No key is empty, so the first possible key is one zero byte.
+        let all = concord_core::KeyRange::from(&b"\0"[..]);
+        !self.rights.covers_everywhere(needed) && !self.rights.over(&all).covers(needed)
     }
 
     /// Returns the guard to wrap the requests of a principal in, after they were authorized by the policy at this

@@ -34,6 +34,12 @@ use crate::pb::etcdserverpb::auth_server::{Auth, AuthServer};
 /// The user and the role that administer etcd.
 const ROOT: &str = "root";
 
+/// A name of a role that clients of etcd can create, although Concord has a built-in role of this name.
+const NONE: &str = "none";
+
+/// The name under which that role is stored.
+const STORED_NONE: &str = "none@etcd";
+
 /// The errors for a user that does not exist. A name that is invalid is that of no user.
 const NO_USER: [(ErrorKind, EtcdError); 2] = [
     (ErrorKind::NotFound, EtcdError::UserNotFound),
@@ -79,6 +85,21 @@ impl Service {
 async fn user(concord: &Concord, name: &str) -> Result<TokenInfo, Status> {
     let found = concord.user(name).await;
     found.map_err(|error| status_here(&error, &NO_USER))
+}
+
+/// Returns the stored name of a role. `none` is the built-in role until a client creates its own.
+async fn stored_role(concord: &Concord, name: String) -> String {
+    match name == NONE && concord.role(STORED_NONE).await.is_ok() {
+        true => STORED_NONE.to_owned(),
+        false => name,
+    }
+}
+
+/// Returns the name by which clients know a role.
+fn shown_role(name: &impl ToString) -> String {
+    Some(name.to_string())
+        .filter(|name| name != STORED_NONE)
+        .unwrap_or_else(|| NONE.to_owned())
 }
 
 /// Checks that a role exists.
@@ -205,7 +226,7 @@ impl Auth for Service {
         let found = user(&concord, &request.get_ref().name).await?;
         Ok(Response::new(pb::AuthUserGetResponse {
             header: self.header(),
-            roles: found.roles.iter().map(ToString::to_string).collect(),
+            roles: found.roles.iter().map(shown_role).collect(),
         }))
     }
 
@@ -253,6 +274,7 @@ impl Auth for Service {
     ) -> Answer<pb::AuthUserGrantRoleResponse> {
         let concord = self.manager(request.extensions()).await?;
         let pb::AuthUserGrantRoleRequest { user: name, role } = request.into_inner();
+        let role = stored_role(&concord, role).await;
         let found = user(&concord, &name).await?;
         match check_role(&concord, &role).await {
             // The role root needs no creation.
@@ -271,6 +293,7 @@ impl Auth for Service {
     ) -> Answer<pb::AuthUserRevokeRoleResponse> {
         let concord = self.manager(request.extensions()).await?;
         let pb::AuthUserRevokeRoleRequest { name, role } = request.into_inner();
+        let role = stored_role(&concord, role).await;
         let found = user(&concord, &name).await?;
         if role == ROOT && is_needed_root(&concord, &found) {
             return Err(EtcdError::InvalidAuthManagement.into());
@@ -290,14 +313,17 @@ impl Auth for Service {
         if name.is_empty() {
             return Err(EtcdError::RoleEmpty.into());
         }
-        add_role(&concord, &name).await?;
+        add_role(&concord, if name == NONE { STORED_NONE } else { &name }).await?;
         let header = self.header();
         Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
 
     async fn role_get(&self, request: Request<pb::AuthRoleGetRequest>) -> Answer<pb::AuthRoleGetResponse> {
         let concord = self.node.of(request.extensions());
-        let found = concord.own_role(&request.get_ref().role).await;
+        let name = request.into_inner().role;
+        let found = concord
+            .own_role(if name == NONE { STORED_NONE } else { &name })
+            .await;
         let found = found.map_err(|error| status_here(&error, &NO_ROLE))?;
         Ok(Response::new(pb::AuthRoleGetResponse {
             header: self.header(),
@@ -310,7 +336,7 @@ impl Auth for Service {
         let roles = concord.custom_roles().await.map_err(|error| status(&error))?;
         Ok(Response::new(pb::AuthRoleListResponse {
             header: self.header(),
-            roles: roles.iter().map(ToString::to_string).collect(),
+            roles: roles.iter().map(shown_role).collect(),
         }))
     }
 
@@ -319,7 +345,7 @@ impl Auth for Service {
         request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Answer<pb::AuthRoleDeleteResponse> {
         let concord = self.manager(request.extensions()).await?;
-        let role = request.into_inner().role;
+        let role = stored_role(&concord, request.into_inner().role).await;
         if role == ROOT && concord.auth_status().is_required {
             return Err(EtcdError::InvalidAuthManagement.into());
         }
@@ -338,6 +364,7 @@ impl Auth for Service {
     ) -> Answer<pb::AuthRoleGrantPermissionResponse> {
         let concord = self.manager(request.extensions()).await?;
         let pb::AuthRoleGrantPermissionRequest { name, perm } = request.into_inner();
+        let name = stored_role(&concord, name).await;
         let perm = perm.ok_or(EtcdError::PermissionNotGiven)?;
         check_role(&concord, &name).await?;
         let permissions = asked(&perm).ok_or(EtcdError::PermissionNotGiven)?;
@@ -354,6 +381,7 @@ impl Auth for Service {
     ) -> Answer<pb::AuthRoleRevokePermissionResponse> {
         let concord = self.manager(request.extensions()).await?;
         let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = request.into_inner();
+        let role = stored_role(&concord, role).await;
         check_role(&concord, &role).await?;
         let removed = concord.remove_permissions(&role, &range_of(key, range_end)).await;
         // A range without keys was never granted.

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use self::observe::{leader, leaders};
 use crate::error::status;
 use crate::kv::value_of;
-use crate::lock::{Turn, lease_of, remove, unknown};
+use crate::lock::{Turn, lease_of, permit, remove, unknown};
 use crate::node::{Node, signed};
 use crate::pb::v3electionpb::election_server::{Election, ElectionServer};
 use crate::pb::v3electionpb::{
@@ -125,6 +125,11 @@ async fn proclaim(
     created: Revision,
     (lease, value): (i64, Value),
 ) -> Result<Revision, Status> {
+    if lease == 0 {
+        permit(concord, key)
+            .await
+            .map_err(|error| unknown(&status(&error)))?;
+    }
     let lease = lease_of(concord, lease).await.map_err(|error| unknown(&error))?;
     let txn = concord.txn().when(one(key).create_revision().is(created));
     let done = txn.then(one(key).put(value).lease(lease)).await;

@@ -80,7 +80,7 @@ async fn call(method: &Method, services: &Services, request: Request) -> Result<
         .await
     {
         Ok(mut call) => {
-            let input = Input::new(body, call.lacks_token());
+            let input = Input::new(body, call.lacks_token(), call.message_bytes_max());
             let body = encoded(method, services, input).await;
             let body = body.inspect_err(|refused| call.fail(refused))?;
             room::convert_answer(JSON_ANSWER_COPIES);

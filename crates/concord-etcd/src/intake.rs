@@ -17,9 +17,6 @@ use tonic::Status;
 use crate::error::{EtcdError, status};
 use crate::limits::WITHOUT_TOKEN_BYTES_MAX;
 
-/// The largest message: a request of 1.5 MiB, and 512 KiB for its encoding.
-const MESSAGE_BYTES_MAX: usize = 2 << 20;
-
 /// The largest size of a compressed message after it is unpacked: the limit of the gRPC library.
 const UNPACKED_BYTES_MAX: usize = 4 << 20;
 
@@ -36,6 +33,8 @@ pub(crate) struct Intake<B> {
     /// Completes when requests without an end have to end. `None`: the request has one message.
     stopping: Option<BoxFuture<'static, ()>>,
     lacks_token: bool,
+    /// The largest message of a client with a token.
+    bytes_max: usize,
     /// Whether the request counts against the budget because its body has not begun.
     is_idle: bool,
     /// The number of bytes that have arrived.
@@ -56,12 +55,18 @@ struct Arriving {
 
 impl<B> Intake<B> {
     /// `stopping` completes when the node stops: for requests that end only when the client wants it.
-    pub(crate) fn new(body: B, stopping: Option<BoxFuture<'static, ()>>, lacks_token: bool) -> Self {
+    pub(crate) fn new(
+        body: B,
+        stopping: Option<BoxFuture<'static, ()>>,
+        lacks_token: bool,
+        bytes_max: usize,
+    ) -> Self {
         Self {
             body,
             frame: Position::default(),
             stopping,
             lacks_token,
+            bytes_max,
             is_idle: !lacks_token && room::is_one_of_many(),
             received: 0,
             arriving: None,
@@ -94,7 +99,7 @@ impl<B> Intake<B> {
         let bytes_max = if self.lacks_token {
             WITHOUT_TOKEN_BYTES_MAX
         } else {
-            MESSAGE_BYTES_MAX
+            self.bytes_max
         };
         let has_ended = self.frame.advance(data, bytes_max)?;
         if let Some(arriving) = self
@@ -272,6 +277,8 @@ mod tests {
 
     use super::*;
 
+    const MESSAGE_BYTES_MAX: usize = 2 << 20;
+
     fn status(error: &axum::Error) -> Status {
         let source = std::error::Error::source(error).unwrap();
         source.downcast_ref::<Status>().unwrap().clone()
@@ -279,7 +286,13 @@ mod tests {
 
     async fn outcome(parts: Vec<Vec<u8>>) -> Result<usize, Status> {
         let parts = stream::iter(parts.into_iter().map(Ok::<_, std::io::Error>));
-        let mut body = Body::new(Intake::new(Body::from_stream(parts), None, false)).into_data_stream();
+        let mut body = Body::new(Intake::new(
+            Body::from_stream(parts),
+            None,
+            false,
+            MESSAGE_BYTES_MAX,
+        ))
+        .into_data_stream();
         let mut bytes = 0;
         while let Some(part) = body.next().await {
             bytes += part.map_err(|error| status(&error))?.len();
@@ -322,7 +335,13 @@ mod tests {
         for (start, is_late) in [(message(9), false), (message(9)[..7].to_vec(), true)] {
             let began = Instant::now();
             let parts = stream::iter([Ok::<_, std::io::Error>(start)]).chain(stream::pending());
-            let mut body = Body::new(Intake::new(Body::from_stream(parts), None, false)).into_data_stream();
+            let mut body = Body::new(Intake::new(
+                Body::from_stream(parts),
+                None,
+                false,
+                MESSAGE_BYTES_MAX,
+            ))
+            .into_data_stream();
             body.next().await.unwrap().unwrap();
             let late = tokio::time::timeout(2 * HTTP_BODY_TIMEOUT, body.next()).await;
             assert_eq!(late.is_ok(), is_late);
@@ -337,7 +356,13 @@ mod tests {
     async fn a_request_without_an_end_ends_when_the_node_stops() {
         let parts = stream::pending::<Result<Bytes, std::io::Error>>();
         let stopping = Some(std::future::ready(()).boxed());
-        let mut body = Body::new(Intake::new(Body::from_stream(parts), stopping, false)).into_data_stream();
+        let mut body = Body::new(Intake::new(
+            Body::from_stream(parts),
+            stopping,
+            false,
+            MESSAGE_BYTES_MAX,
+        ))
+        .into_data_stream();
         let ended = body.next().await.unwrap().unwrap_err();
         assert_eq!(status(&ended).message(), EtcdError::Stopped.message());
     }

@@ -15,6 +15,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 use self::places::Place;
 use crate::cluster;
+use crate::limits::RequestLimits;
 use crate::node::Node;
 use crate::router;
 use crate::services::Services;
@@ -57,6 +58,7 @@ impl Interface for Etcd {
         }
         places::check_member(&self.config)?;
         Limits::check(&self.config.http)?;
+        RequestLimits::of(&self.config).check()?;
         if self.config.auth_by_certificate {
             check_certificates(self.config.http.tls.as_ref())?;
         }
@@ -109,9 +111,11 @@ impl Bound for Reserved {
         Limits::set_budget(&own.http);
         let mut limits = Limits::new(&own.http).within_open_files(config, "etcd");
         limits.streams_max = limits::ETCD_STREAMS_MAX;
+        limits.ping_timeout = Some(crate::limits::PING_TIMEOUT);
         limits.cancelled_max = Some(limits::ETCD_CANCELLED_MAX);
         let services = Node::new(node.clone())
             .with_token_ttl(own.token_ttl)
+            .with_limits(RequestLimits::of(&own))
             .election_timeout(config.timing.election_max)
             .progress_every(own.watch_progress);
         // The addresses for clients share the limit.

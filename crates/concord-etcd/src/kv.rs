@@ -26,7 +26,9 @@ use crate::pb::etcdserverpb::{
 
 /// Adds the service.
 pub(crate) fn add(routes: Routes, node: &Node) -> Routes {
-    let service = KvServer::new(Service { node: node.clone() });
+    // A compressed message is measured again when it is unpacked.
+    let service = KvServer::new(Service { node: node.clone() })
+        .max_decoding_message_size(2 * node.limits().message_bytes());
     routes.add_service(Large(service.accept_compressed(CompressionEncoding::Gzip)))
 }
 

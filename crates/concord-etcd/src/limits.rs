@@ -1,12 +1,20 @@
 //! All limits of this crate. Those that it shares with the other interfaces are in [`concord_kv::limits`].
 
-/// The largest request that changes data, as in etcd.
-pub(crate) const REQUEST_BYTES_MAX: usize = 3 << 19;
+use std::time::Duration;
+
+use concord_core::limits::LONG_KEY_BYTES_MAX;
+use concord_kv::config::{ConfigError, EtcdConfig};
+
+/// The maximum of `etcd.request_bytes_max`: half of what one log entry can contain.
+const REQUEST_BYTES_MAX: usize = 32 << 20;
+
+/// The bytes by which a message can exceed the limit of a request, as in etcd.
+const ENCODING_BYTES: usize = 512 << 10;
 
 /// The largest message of a client without a token. A login, a health check and the start of a watch are smaller.
 pub(crate) const WITHOUT_TOKEN_BYTES_MAX: usize = 16 << 10;
 
-/// The number of values in a message of the JSON gateway. The largest transaction has half as many. A value takes a
+/// The number of values in a message of the JSON gateway. A value takes a
 /// hundred times more memory when it is parsed than as text.
 pub(crate) const JSON_VALUES_MAX: usize = 32_768;
 
@@ -15,13 +23,6 @@ pub(crate) const JSON_ANSWER_COPIES: u8 = 4;
 
 /// The largest answer: the limit of etcd and of its clients.
 pub(crate) const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
-
-/// The number of operations or compares in one list of a transaction. The longest list of a transaction reduces the
-/// limit for the transactions in it.
-pub(crate) const TXN_OPERATIONS_MAX: usize = 128;
-
-/// The number of compares and operations in a transaction with all nested ones.
-pub(crate) const TXN_PARTS_MAX: usize = 1_024;
 
 /// The number of keys that a transaction without writes may visit. For one with writes, the limit is
 /// [`concord_core::limits::TXN_KEYS_MAX`].
@@ -41,3 +42,55 @@ pub(crate) const RECORD_BYTES: usize = 64;
 
 /// The largest frame of HTTP/2 that the listener accepts, with its head.
 pub(crate) const FRAME_BYTES_MAX: usize = (16 << 10) + 9;
+
+/// How long a client can stand still, as in etcd. The client for Go does not resume its watches after a missed ping. If
+/// the host of a client is gone, TCP ends the connection much earlier, because nothing acknowledges the ping.
+pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(2 * 3_600);
+
+/// The limits that are settings: see the fields of [`EtcdConfig`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RequestLimits {
+    pub(crate) key_bytes: usize,
+    pub(crate) request_bytes: usize,
+    /// The longest list of a transaction reduces this limit for the transactions in it.
+    pub(crate) operations: usize,
+}
+
+impl RequestLimits {
+    pub(crate) const fn of(config: &EtcdConfig) -> Self {
+        Self {
+            key_bytes: config.key_bytes_max,
+            request_bytes: config.request_bytes_max,
+            operations: config.txn_operations_max,
+        }
+    }
+
+    pub(crate) fn check(self) -> Result<(), ConfigError> {
+        for (setting, value, max) in [
+            ("etcd.key_bytes_max", self.key_bytes, LONG_KEY_BYTES_MAX),
+            ("etcd.request_bytes_max", self.request_bytes, REQUEST_BYTES_MAX),
+        ] {
+            if !(1..=max).contains(&value) {
+                return Err(ConfigError::invalid(setting, format!("must be 1 to {max} bytes")));
+            }
+        }
+        if self.operations == 0 {
+            return Err(ConfigError::invalid(
+                "etcd.txn_operations_max",
+                "must be at least 1",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the size of the largest message of gRPC.
+    pub(crate) const fn message_bytes(self) -> usize {
+        self.request_bytes.saturating_add(ENCODING_BYTES)
+    }
+}
+
+impl Default for RequestLimits {
+    fn default() -> Self {
+        Self::of(&EtcdConfig::new(""))
+    }
+}

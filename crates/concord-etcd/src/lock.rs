@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::pb::v3lockpb::lock_server::{Lock, LockServer};
 use crate::pb::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 
-pub(crate) use self::turn::{Turn, keys_of, lease_of, look, remove, unknown};
+pub(crate) use self::turn::{Turn, keys_of, lease_of, look, permit, remove, unknown};
 
 /// Adds the service.
 pub(crate) fn add(routes: Routes, node: &Node) -> Routes {

@@ -9,6 +9,7 @@ use concord_kv::interface::Caller;
 use concord_kv::limits::{ETCD_TOKEN_TTL, ETCD_WATCH_PROGRESS};
 use tonic::Extensions;
 
+use crate::limits::RequestLimits;
 use crate::pb::etcdserverpb::ResponseHeader;
 use crate::watch::{History, Leadership};
 
@@ -23,6 +24,7 @@ pub(crate) struct Node {
     /// Empty until this node belongs to a cluster.
     cluster_id: Arc<OnceLock<u64>>,
     token_ttl: Duration,
+    limits: RequestLimits,
     leadership: Leadership,
     history: History,
     progress_interval: Duration,
@@ -36,6 +38,7 @@ impl Node {
             cluster_id: Arc::default(),
             history: History::default(),
             token_ttl: ETCD_TOKEN_TTL,
+            limits: RequestLimits::default(),
             progress_interval: ETCD_WATCH_PROGRESS,
         }
     }
@@ -49,6 +52,15 @@ impl Node {
     /// Returns how long the token of a login is valid.
     pub(crate) const fn token_ttl(&self) -> Duration {
         self.token_ttl
+    }
+
+    pub(crate) const fn with_limits(mut self, limits: RequestLimits) -> Self {
+        self.limits = limits;
+        self
+    }
+
+    pub(crate) const fn limits(&self) -> RequestLimits {
+        self.limits
     }
 
     /// Sets the election timeout of the cluster.

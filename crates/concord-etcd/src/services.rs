@@ -28,6 +28,7 @@ use tower::Service as _;
 use crate::authenticate;
 use crate::calls::{Calls, Method, Underway};
 use crate::intake::Intake;
+use crate::limits::RequestLimits;
 use crate::node::Node;
 
 /// The gRPC services of a node.
@@ -130,6 +131,13 @@ impl Call<'_> {
         matches!(self.caller, Caller::Nobody)
     }
 
+    /// Returns the size of the largest message of a client with a token.
+    pub(crate) fn message_bytes_max(&self) -> usize {
+        let node = self.services.node.as_ref();
+        node.map_or_else(RequestLimits::default, Node::limits)
+            .message_bytes()
+    }
+
     /// Counts the call as ended with this error.
     pub(crate) fn fail(&mut self, status: &Status) {
         self.underway.ended(status.code());
@@ -141,7 +149,7 @@ impl Call<'_> {
         B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<axum::BoxError>,
     {
-        let lacks_token = self.lacks_token();
+        let (lacks_token, bytes_max) = (self.lacks_token(), self.message_bytes_max());
         let Self {
             services,
             method,
@@ -149,7 +157,7 @@ impl Call<'_> {
             caller,
         } = self;
         let stopping = method.takes_stream.then(|| services.stopping().boxed());
-        let request = request.map(|body| Intake::new(body, stopping, lacks_token));
+        let request = request.map(|body| Intake::new(body, stopping, lacks_token, bytes_max));
         let answered = match (method.direct, &services.node) {
             (Some(direct), Some(node)) => direct.call(node, &caller, request).await,
             _ => Err(request.map(Body::new)),

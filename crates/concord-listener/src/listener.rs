@@ -59,6 +59,8 @@ pub struct Limits {
     /// The number of requests that an HTTP/2 client can cancel before the node has seen them. `None`: the default of
     /// the HTTP library.
     pub cancelled_max: Option<usize>,
+    /// How long an HTTP/2 client can take to answer a ping. `None`: `header_timeout`.
+    pub ping_timeout: Option<Duration>,
 }
 
 impl Limits {
@@ -101,6 +103,7 @@ impl Limits {
             idle_timeout: http.idle_timeout,
             streams_max: limits::HTTP2_STREAMS_MAX,
             cancelled_max: None,
+            ping_timeout: None,
         }
     }
 
@@ -195,7 +198,7 @@ fn builder(limits: &Limits, requests: Requests, between: Between) -> auto::Build
         .max_concurrent_streams(limits.streams_max)
         .initial_connection_window_size(WINDOW_BYTES)
         .keep_alive_interval(limits::HTTP2_PING_INTERVAL)
-        .keep_alive_timeout(limits.header_timeout);
+        .keep_alive_timeout(limits.ping_timeout.unwrap_or(limits.header_timeout));
     if let Some(cancelled_max) = limits.cancelled_max {
         http2.max_pending_accept_reset_streams(cancelled_max);
     }

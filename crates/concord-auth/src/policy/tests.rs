@@ -672,12 +672,16 @@ fn a_guard_says_whose_request_it_is_and_until_when() {
     stored.change(|policy| policy.create_token(&new)).unwrap();
     stored.role("narrow", WRITE, &[("a:*", WRITE)]);
     stored.token(2, READ, &["narrow"]);
+    let editor = crate::BuiltinRole::Editor.permissions();
+    stored.role("all", editor, &[("*", editor)]);
+    stored.token(3, Permissions::NONE, &["all"]);
     let guard = |byte| stored.authenticate(byte, NOW.get()).unwrap().guard(7).unwrap();
     assert_eq!(guard(1).policy_revision, 7);
     assert_eq!(guard(1).expires_at, Some(Timestamp::new(2_000)));
     assert_eq!(guard(1).principal.as_bytes(), new.hash.id().as_bytes());
     assert!(!guard(1).is_confined, "an editor is one at every key");
     assert!(guard(2).is_confined);
+    assert!(!guard(3).is_confined, "a pattern can have every key");
     assert_eq!(guard(2).expires_at, None);
     assert_eq!(Principal::embedder().guard(7), None);
     let anonymous = Principal::anonymous().guard(7).unwrap();

@@ -767,3 +767,25 @@ async fn a_node_that_requires_tokens_keeps_doing_so() {
         .await
         .unwrap();
 }
+
+#[tokio::test]
+async fn a_client_creates_and_deletes_a_role_named_none() {
+    let db = Concord::open(Config::temporary()).await.unwrap();
+    let client = Client::of(&db);
+    let roles = async || {
+        call!(client, role_list, pb::AuthRoleListRequest {})
+            .unwrap()
+            .roles
+    };
+    call!(client, role_add, add_role_named("none")).unwrap();
+    call!(client, role_get, pb::AuthRoleGetRequest { role: "none".into() }).unwrap();
+    assert_eq!(roles().await, ["none"]);
+    call!(
+        client,
+        role_delete,
+        pb::AuthRoleDeleteRequest { role: "none".into() }
+    )
+    .unwrap();
+    assert!(roles().await.is_empty());
+    db.shutdown().await.unwrap();
+}

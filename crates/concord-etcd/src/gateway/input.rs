@@ -9,9 +9,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::limits::{JSON_VALUES_MAX, WITHOUT_TOKEN_BYTES_MAX};
 
-/// The largest message as JSON: the largest message over gRPC as base64, with room for the names of fields.
-pub(super) const JSON_BYTES_MAX: usize = 3 << 20;
-
 /// The messages of a request body.
 #[derive(Debug)]
 pub(super) struct Input {
@@ -19,6 +16,8 @@ pub(super) struct Input {
     buffer: BytesMut,
     scan: Scan,
     lacks_token: bool,
+    /// The largest message as JSON: the largest message over gRPC as base64, with room for the names of fields.
+    bytes_max: usize,
 }
 
 /// Why the next message cannot be read.
@@ -37,12 +36,13 @@ pub(super) enum Cut {
 }
 
 impl Input {
-    pub(super) fn new(body: Body, lacks_token: bool) -> Self {
+    pub(super) fn new(body: Body, lacks_token: bool, message_bytes_max: usize) -> Self {
         Self {
             body: body.into_data_stream(),
             buffer: BytesMut::new(),
             scan: Scan::default(),
             lacks_token,
+            bytes_max: message_bytes_max + message_bytes_max / 2,
         }
     }
 
@@ -52,7 +52,7 @@ impl Input {
         let bytes_max = if self.lacks_token {
             WITHOUT_TOKEN_BYTES_MAX
         } else {
-            JSON_BYTES_MAX
+            self.bytes_max
         };
         let (mut upload, mut deadline) = (Upload::default(), None);
         loop {
@@ -150,7 +150,7 @@ mod tests {
 
     async fn texts(parts: &[&'static str]) -> Vec<String> {
         let parts: Vec<_> = parts.iter().map(|part| Ok::<_, std::io::Error>(*part)).collect();
-        let mut input = Input::new(Body::from_stream(stream::iter(parts)), false);
+        let mut input = Input::new(Body::from_stream(stream::iter(parts)), false, 2 << 20);
         let mut texts = Vec::new();
         while let Some(text) = input.next().await.unwrap() {
             texts.push(String::from_utf8(text.to_vec()).unwrap());
@@ -182,7 +182,7 @@ mod tests {
             ("[", true, Cut::TooLarge),
         ] {
             let parts = stream::repeat_with(move || Ok::<_, std::io::Error>(piece.repeat(1 << 12)));
-            let mut input = Input::new(Body::from_stream(parts), lacks_token);
+            let mut input = Input::new(Body::from_stream(parts), lacks_token, 2 << 20);
             assert_eq!(input.next().await, Err(cut), "{piece}");
         }
     }
@@ -191,7 +191,7 @@ mod tests {
     async fn a_message_must_end_in_time_but_the_next_may_wait() {
         for (rest, is_late) in [(" \n", false), (" {", true)] {
             let parts = stream::iter(["{}", rest].map(Ok::<_, std::io::Error>)).chain(stream::pending());
-            let mut input = Input::new(Body::from_stream(parts), false);
+            let mut input = Input::new(Body::from_stream(parts), false, 2 << 20);
             assert_eq!(input.next().await, Ok(Some("{}".into())));
             let next = tokio::time::timeout(2 * HTTP_BODY_TIMEOUT, input.next()).await;
             assert_eq!(next.ok(), is_late.then_some(Err(Cut::Late)), "{rest}");

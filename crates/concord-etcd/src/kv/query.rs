@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use concord_core::key::InvalidKey;
+use concord_core::limits::LONG_KEY_BYTES_MAX;
 use concord_core::{Key, KeyRange, Keys, Revision};
-use concord_kv::Error;
 use tonic::Status;
 
-use crate::error::{EtcdError, status};
+use crate::error::EtcdError;
 use crate::node::signed;
 use crate::pb::etcdserverpb::RangeRequest;
 use crate::pb::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -25,12 +25,21 @@ pub(crate) fn keys_of(key: Bytes, range_end: Bytes) -> Result<Keys, Status> {
     })
 }
 
-/// Returns the key to read or write.
+/// Returns the key to read or delete. It can be longer than a new key, because the limit may have been higher before.
 pub(crate) fn key_of(key: Bytes) -> Result<Key, Status> {
-    Key::new(key).map_err(|invalid| match invalid {
-        InvalidKey::Empty => EtcdError::EmptyKey.into(),
-        InvalidKey::TooLong { .. } => status(&Error::from(invalid)),
-    })
+    key_within(key, LONG_KEY_BYTES_MAX)
+}
+
+/// Returns a key of at most `bytes_max` bytes.
+pub(super) fn key_within(key: Bytes, bytes_max: usize) -> Result<Key, Status> {
+    let bytes = key.len();
+    match Key::long(key) {
+        Ok(key) if bytes <= bytes_max => Ok(key),
+        Err(InvalidKey::Empty) => Err(EtcdError::EmptyKey.into()),
+        Ok(_) | Err(InvalidKey::TooLong { .. }) => Err(Status::invalid_argument(format!(
+            "etcdserver: key is {bytes} bytes, limit is {bytes_max}"
+        ))),
+    }
 }
 
 /// A valid range request.

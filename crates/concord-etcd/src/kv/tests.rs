@@ -1,6 +1,7 @@
 //! Tests of the service on a node of its own. They call the methods that gRPC calls.
 
 mod large;
+mod limits;
 mod model;
 mod property;
 mod race;

@@ -31,7 +31,7 @@ use self::tree::{Given, Step, Tree};
 use super::large;
 use super::range::{plan, read_within};
 use super::select::Budget;
-use super::write::{check_size, time_until, unexpected};
+use super::write::{check_size, submit, time_until, unexpected};
 use crate::error::status;
 use crate::node::{Node, signed};
 use crate::pb::etcdserverpb::response_op::Response as OpResponse;
@@ -42,8 +42,8 @@ pub(super) async fn txn(
     concord: &Concord,
     request: TxnRequest,
 ) -> Result<Response<TxnResponse>, Status> {
-    let size = check_size(&request);
-    let tree = Tree::new(request)?;
+    let size = check_size(node, &request);
+    let tree = Tree::new(request, node.limits())?;
     let answer = if tree.is_read_only() {
         // Boxed like the rest, because these futures would enlarge that of the most frequent kind.
         Box::pin(read(node, concord, tree)).await?
@@ -82,9 +82,7 @@ async fn perform(node: &Node, concord: &Concord, tree: &Tree) -> Result<TxnRespo
         success: operations(&tree.success),
         failure: operations(&tree.failure),
     };
-    let reply = concord
-        .perform(Command::Txn(txn), concord.request_timeout())
-        .await;
+    let reply = submit(concord, Command::Txn(txn), concord.request_timeout()).await;
     let Reply::Txn { revision, outcome } = reply.map_err(|error| status(&error))? else {
         return Err(unexpected());
     };
@@ -127,8 +125,8 @@ async fn decide(node: &Node, concord: &Concord, tree: Arc<Tree>) -> Result<TxnRe
             }
             draft => draft?,
         };
-        let (txn, path, past) = draft.into_parts()?;
-        let reply = concord.perform(Command::Txn(txn), plan.timeout).await;
+        let (txn, path, past) = draft.into_parts();
+        let reply = submit(concord, Command::Txn(txn), plan.timeout).await;
         let Reply::Txn { revision, outcome } = reply.map_err(|error| status(&error))? else {
             return Err(unexpected());
         };

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use concord_auth::Read;
+use concord_core::options::CompressionMode;
+use concord_core::request::Request;
 use concord_core::txn::{Operation, OperationResult};
 use concord_core::{
     Command, Condition, Key, Keys, LeaseId, Lifetime, Millis, ReadView, RecordRef, Reply, Revision,
@@ -14,11 +16,10 @@ use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use super::large;
-use super::query::{key_of, keys_of};
+use super::query::{key_within, keys_of};
 use super::range::plan;
 use super::value_of;
 use crate::error::{EtcdError, status};
-use crate::limits::REQUEST_BYTES_MAX;
 use crate::node::{Node, signed};
 use crate::pb::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
@@ -31,8 +32,8 @@ pub(super) async fn put(
     request: PutRequest,
 ) -> Result<Response<PutResponse>, Status> {
     check_put(&request)?;
-    check_size(&request)?;
-    let key = key_of(request.key.clone())?;
+    check_size(node, &request)?;
+    let key = key_within(request.key.clone(), node.limits().key_bytes)?;
     let reply = if request.ignore_value || request.ignore_lease {
         // Boxed, because this case is rare and its future would enlarge every put.
         Box::pin(put_again(concord, key, request)).await?
@@ -44,7 +45,7 @@ pub(super) async fn put(
             condition: None,
             return_previous: request.prev_kv,
         };
-        let reply = concord.perform(command, concord.request_timeout()).await;
+        let reply = submit(concord, command, concord.request_timeout()).await;
         reply.map_err(|error| status(&error))?
     };
     let Reply::Written { revision, previous } = reply else {
@@ -61,6 +62,19 @@ pub(super) async fn put(
     Box::pin(large::response(answer)).await
 }
 
+/// Performs a command that has passed the limits of this interface, which can be above those of the others.
+pub(super) fn submit(
+    concord: &Concord,
+    command: Command,
+    timeout: Duration,
+) -> impl Future<Output = Result<Reply, Error>> {
+    let mut request = Request::from(command);
+    request.is_wide = true;
+    concord
+        .service()
+        .perform(concord.caller(), request, CompressionMode::Configured, timeout)
+}
+
 /// Checks the options of a put in the order of etcd.
 pub(super) fn check_put(request: &PutRequest) -> Result<(), EtcdError> {
     if request.key.is_empty() {
@@ -75,8 +89,8 @@ pub(super) fn check_put(request: &PutRequest) -> Result<(), EtcdError> {
 }
 
 /// Checks the size of a request that changes data.
-pub(super) fn check_size(request: &impl Message) -> Result<(), EtcdError> {
-    if request.encoded_len() > REQUEST_BYTES_MAX {
+pub(super) fn check_size(node: &Node, request: &impl Message) -> Result<(), EtcdError> {
+    if request.encoded_len() > node.limits().request_bytes {
         return Err(EtcdError::RequestTooLarge);
     }
     Ok(())
@@ -109,7 +123,7 @@ async fn put_again(concord: &Concord, key: Key, request: PutRequest) -> Result<R
             condition: Some(Condition::ModRevisionIs(found)),
             return_previous: request.prev_kv,
         };
-        match concord.perform(command, left).await {
+        match submit(concord, command, left).await {
             Err(error) if error.kind() == ErrorKind::ConditionFailed => {}
             outcome => return outcome.map_err(|error| status(&error)),
         }
@@ -170,7 +184,7 @@ pub(super) async fn delete_range(
     concord: &Concord,
     request: DeleteRangeRequest,
 ) -> Result<Response<DeleteRangeResponse>, Status> {
-    check_size(&request)?;
+    check_size(node, &request)?;
     let return_previous = request.prev_kv;
     let command = match keys_of(request.key, request.range_end)? {
         Keys::One(key) => Command::Delete {
@@ -189,7 +203,7 @@ pub(super) async fn delete_range(
             })
         }
     };
-    let reply = concord.perform(command, concord.request_timeout()).await;
+    let reply = submit(concord, command, concord.request_timeout()).await;
     let reply = reply.map_err(|error| {
         if error.kind() == ErrorKind::BatchTooLarge {
             too_large(&error)
@@ -247,7 +261,7 @@ pub(super) async fn compact(
     let command = Command::Compact {
         revision: Revision::new(revision),
     };
-    let reply = concord.perform(command, concord.request_timeout()).await;
+    let reply = submit(concord, command, concord.request_timeout()).await;
     let Reply::Compacted { revision } = reply.map_err(|error| status(&error))? else {
         return Err(unexpected());
     };

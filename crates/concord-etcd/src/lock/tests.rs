@@ -157,3 +157,27 @@ async fn a_lock_needs_the_right_to_read_the_whole_queue() {
     assert!(db.scan().await.unwrap().records.is_empty());
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_client_without_its_rights_leaves_neither_a_lease_nor_a_key() {
+    use concord_auth::{Permission, Permissions};
+    let db = Concord::open(Config::temporary().with_auth()).await.unwrap();
+    let rights = Permissions::of(&[Permission::Read, Permission::Write]);
+    db.create_role("keeper", rights).await.unwrap();
+    let take = |secret: &str| Turn::take(db.as_principal(secret), "L".into(), 0, Value::text(""));
+    let keeper = db.create_token().role("keeper").await.unwrap();
+    let refused = take(keeper.secret.expose()).await.unwrap_err();
+    assert_eq!(refused.message(), "etcdserver: permission denied");
+    assert_eq!(db.service().node().published().view.lease_count(), 0);
+
+    let editor = db.create_token().role("editor").await.unwrap();
+    let turn = take(editor.secret.expose()).await.unwrap();
+    let mut changes = db.watch().key(&turn.key).await.unwrap();
+    db.revoke(&editor.id.to_string(), concord_kv::access::Insists::Yes)
+        .await
+        .unwrap();
+    drop(turn);
+    changes.next().await.unwrap().unwrap();
+    assert!(db.scan().await.unwrap().records.is_empty());
+    db.shutdown().await.unwrap();
+}

@@ -8,9 +8,11 @@ use concord_audit::carried;
 use concord_auth::Read;
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::view::Direction;
-use concord_core::{Key, KeyRange, ReadView, Record, Value};
+use concord_core::{
+    Command, Key, KeyRange, Keys, Lifetime, Operation, PutItem, ReadView, Record, Txn, Value,
+};
 use concord_kv::interface::recipes::{Standing, detached, wait_for_turn};
-use concord_kv::interface::{AuthorizedView, ReadPlan, blocking};
+use concord_kv::interface::{AuthorizedView, Caller, ReadPlan, blocking};
 use concord_kv::read::ReadConsistency;
 use concord_kv::txn::{Transaction, key as one, prefix};
 use concord_kv::{Concord, Error};
@@ -90,7 +92,12 @@ impl Drop for Turn {
         let Ok(runtime) = Handle::try_current() else {
             return;
         };
-        let (concord, key, created) = (self.concord.clone(), self.key.clone(), self.created);
+        // The node removes the key, because the client may have lost its rights while it waited.
+        let (concord, key, created) = (
+            self.concord.on_behalf_of(Caller::Embedder),
+            self.key.clone(),
+            self.created,
+        );
         runtime.spawn(carried(async move {
             if let Err(error) = remove(&concord, &key, created).await {
                 tracing::debug!(%error, "cannot leave the queue: the key will end with its lease");
@@ -110,7 +117,7 @@ fn standing(view: &ReadView, keys: &KeyRange, key: &Key, created: Revision) -> S
     let earlier = view.records(keys, Direction::Ascending);
     let earlier = earlier.filter(|record| record.create_revision() < created);
     let last = earlier.max_by_key(|record| record.create_revision());
-    let last = last.and_then(|last| Key::copy_of(last.key()).ok());
+    let last = last.and_then(|last| Key::long_copy_of(last.key()).ok());
     last.map_or(Standing::First, Standing::Behind)
 }
 
@@ -150,11 +157,54 @@ pub(crate) fn unknown(error: &Status) -> Status {
     Status::new(Code::Unknown, error.message())
 }
 
+/// Checks that the client may read, write and delete its key, so that a refused request leaves no lease, and a holder
+/// can give up its turn.
+pub(crate) async fn permit(concord: &Concord, key: &Key) -> Result<(), Error> {
+    if !concord.caller().is_restricted() {
+        return Ok(());
+    }
+    let item = PutItem {
+        key: key.clone(),
+        value: Value::text("").into(),
+        lifetime: Lifetime::Forever,
+    };
+    let (keys, return_previous) = (Keys::One(key.clone()), false);
+    let all = Command::Txn(Txn {
+        success: vec![
+            Operation::Put {
+                item,
+                return_previous,
+            },
+            Operation::Delete {
+                keys,
+                return_previous,
+            },
+        ],
+        ..Txn::default()
+    });
+    let plan = ReadPlan {
+        consistency: ReadConsistency::Leader,
+        min_revision: None,
+        timeout: concord.request_timeout(),
+    };
+    let seen = concord.view(key, |key| Read::Get(key.as_bytes()), &plan).await?;
+    seen.permits(&all)
+        .map_err(|denied| concord.service().refuse(concord.caller(), &all, denied))
+}
+
 async fn enter(concord: Concord, name: &[u8], lease: i64, value: Value) -> Result<Turn, Status> {
-    let lease = lease_of(&concord, lease).await?;
     let keys = keys_of(name);
-    let key = [keys.start(), format!("{:x}", signed(lease.get())).as_bytes()].concat();
-    let key = Key::new(key).map_err(|invalid| status(&invalid.into()))?;
+    let key_for = |lease: i64| {
+        let key = [keys.start(), format!("{lease:x}").as_bytes()].concat();
+        Key::new(key).map_err(|invalid| status(&invalid.into()))
+    };
+    // A new lease has no id yet. The longest one stands for it.
+    let expected = key_for(if lease > 0 { lease } else { i64::MAX })?;
+    permit(&concord, &expected)
+        .await
+        .map_err(|error| status(&error))?;
+    let lease = lease_of(&concord, lease).await?;
+    let key = key_for(signed(lease.get()))?;
     let put = || one(&key).put(value.clone()).lease(lease);
     // If there is no other key, one request is enough.
     let joined = Transaction::new()

@@ -136,6 +136,10 @@ fn keys(key: Bytes, end: Bytes) -> Result<Keys, End> {
         key
     };
     Ok(match (&*key, &*end) {
+        // A watch names a long key by the range that has only this key.
+        (_, []) if key.len() > concord_core::limits::KEY_BYTES_MAX => {
+            Keys::Range(KeyRange::between(key.clone(), [&*key, b"\0"].concat()))
+        }
         (_, []) => Keys::One(Key::new(key).map_err(Error::from)?),
         (b"\0", b"\0") => Keys::Range(KeyRange::all()),
         (_, b"\0") => Keys::Range(KeyRange::from(key)),

@@ -43,7 +43,7 @@ impl Condition {
             }
             if !self.holds(Some(&record)) {
                 // The others do not matter as long as this record exists and fails.
-                if let Ok(key) = Key::copy_of(record.key()) {
+                if let Ok(key) = Key::long_copy_of(record.key()) {
                     self.check_one(&key, Some(&record), guards);
                     guards.push(exists(Keys::One(key), true));
                 }
@@ -52,7 +52,7 @@ impl Condition {
             first.get_or_insert(record);
         }
         let holds = first.is_some() || self.holds(None);
-        let first = first.and_then(|record| Key::copy_of(record.key()).ok());
+        let first = first.and_then(|record| Key::long_copy_of(record.key()).ok());
         match (first, &self.given) {
             (None, _) if !holds => guards.push(exists(self.keys.clone(), false)),
             (_, Given::Number(..)) => guards.extend(self.translate()),

@@ -105,15 +105,14 @@ impl Draft {
     }
 
     /// Returns the transaction to apply, the path and the answers from the past.
-    pub(super) fn into_parts(self) -> Result<(Txn, VecDeque<bool>, VecDeque<RangeResponse>), EtcdError> {
-        let txn = nested(self.guards, self.operations)?;
-        Ok((txn, self.path, self.past))
+    pub(super) fn into_parts(self) -> (Txn, VecDeque<bool>, VecDeque<RangeResponse>) {
+        (nested(self.guards, self.operations), self.path, self.past)
     }
 }
 
-/// Returns a transaction that performs the operations if all guards hold. Its lists can be longer than the store allows.
-/// It then has several levels, with the operations in the innermost one.
-fn nested(mut guards: Vec<Compare>, mut operations: Vec<Operation>) -> Result<Txn, EtcdError> {
+/// Returns a transaction that performs the operations if all guards hold. Long lists are spread over several levels,
+/// with the operations in the innermost one, so that a cluster before machine version 4 accepts them.
+fn nested(mut guards: Vec<Compare>, mut operations: Vec<Operation>) -> Txn {
     let mut levels = 1;
     if operations.len() > TXN_OPERATIONS_MAX {
         levels += 1;
@@ -129,7 +128,7 @@ fn nested(mut guards: Vec<Compare>, mut operations: Vec<Operation>) -> Result<Tx
         }
         operations = parts;
     }
-    while guards.len() > TXN_COMPARES_MAX {
+    while guards.len() > TXN_COMPARES_MAX && levels < TXN_DEPTH_MAX {
         levels += 1;
         let compares = guards.split_off(guards.len() - TXN_COMPARES_MAX);
         operations = vec![Operation::Txn(Txn {
@@ -138,14 +137,11 @@ fn nested(mut guards: Vec<Compare>, mut operations: Vec<Operation>) -> Result<Tx
             failure: Vec::new(),
         })];
     }
-    if levels > TXN_DEPTH_MAX {
-        return Err(EtcdError::TooManyOperations);
-    }
-    Ok(Txn {
+    Txn {
         compares: guards,
         success: operations,
         failure: Vec::new(),
-    })
+    }
 }
 
 /// Returns the results of the operations of a draft, or `None` if a guard did not hold.

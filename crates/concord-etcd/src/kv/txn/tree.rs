@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use concord_core::limits::WIDE_TXN_PARTS_MAX;
 use concord_core::{Key, Keys, Operator, Value};
 use tonic::Status;
 
 use crate::error::EtcdError;
-use crate::kv::query::{Query, key_of, keys_of};
+use crate::kv::query::{Query, key_within, keys_of};
 use crate::kv::value::forms_of;
 use crate::kv::write::check_put;
-use crate::limits::{TXN_OPERATIONS_MAX, TXN_PARTS_MAX};
+use crate::limits::RequestLimits;
 use crate::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::pb::etcdserverpb::request_op::Request;
 use crate::pb::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
@@ -64,15 +65,15 @@ pub(super) enum Number {
 }
 
 impl Tree {
-    pub(super) fn new(request: TxnRequest) -> Result<Self, Status> {
-        let tree = Self::part(request, TXN_OPERATIONS_MAX, &mut 0)?;
+    pub(super) fn new(request: TxnRequest, limits: RequestLimits) -> Result<Self, Status> {
+        let tree = Self::part(request, limits, &mut 0)?;
         changes(&tree.success)?;
         changes(&tree.failure)?;
         Ok(tree)
     }
 
-    /// Parses a transaction that may have `operations_max` compares or operations in one list.
-    fn part(request: TxnRequest, operations_max: usize, parts: &mut usize) -> Result<Self, Status> {
+    /// Parses a transaction within the limits that the transactions around it have left.
+    fn part(request: TxnRequest, limits: RequestLimits, parts: &mut usize) -> Result<Self, Status> {
         let lists = [
             request.compare.len(),
             request.success.len(),
@@ -80,12 +81,14 @@ impl Tree {
         ];
         let longest = lists.into_iter().max().unwrap_or_default();
         *parts += lists.into_iter().sum::<usize>();
-        let Some(left) = operations_max
+        let Some(operations) = limits
+            .operations
             .checked_sub(longest)
-            .filter(|_| *parts <= TXN_PARTS_MAX)
+            .filter(|_| *parts <= WIDE_TXN_PARTS_MAX)
         else {
             return Err(EtcdError::TooManyOperations.into());
         };
+        let left = RequestLimits { operations, ..limits };
         let conditions = request.compare.into_iter().map(Condition::new);
         let conditions = conditions.collect::<Result<_, _>>()?;
         let mut steps = |steps: Vec<RequestOp>| -> Result<Vec<Step>, Status> {
@@ -135,21 +138,21 @@ impl Tree {
 }
 
 impl Step {
-    fn new(step: RequestOp, operations_max: usize, parts: &mut usize) -> Result<Self, Status> {
+    fn new(step: RequestOp, limits: RequestLimits, parts: &mut usize) -> Result<Self, Status> {
         // etcd answers a step without a request in the same way.
         let request = step.request.ok_or(EtcdError::KeyNotFound)?;
         Ok(match request {
             Request::RequestRange(request) => Self::Range(Query::new(request)?),
             Request::RequestPut(request) => {
                 check_put(&request)?;
-                let key = key_of(request.key.clone())?;
+                let key = key_within(request.key.clone(), limits.key_bytes)?;
                 Self::Put { key, request }
             }
             Request::RequestDeleteRange(request) => Self::Delete {
                 keys: keys_of(request.key, request.range_end)?,
                 prev_kv: request.prev_kv,
             },
-            Request::RequestTxn(request) => Self::Txn(Tree::part(request, operations_max, parts)?),
+            Request::RequestTxn(request) => Self::Txn(Tree::part(request, limits, parts)?),
         })
     }
 }
