@@ -113,7 +113,8 @@ impl Bound for Reserved {
         limits.streams_max = limits::ETCD_STREAMS_MAX;
         limits.ping_timeout = Some(crate::limits::PING_TIMEOUT);
         limits.cancelled_max = Some(limits::ETCD_CANCELLED_MAX);
-        let services = Node::new(node.clone())
+        let member = Node::new(node.clone())
+            .with_config(&own)
             .with_token_ttl(own.token_ttl)
             .with_limits(RequestLimits::of(&own))
             .election_timeout(config.timing.election_max)
@@ -123,7 +124,7 @@ impl Bound for Reserved {
         let mut few = limits;
         few.connections_max = limits::METRICS_CONNECTIONS_MAX;
         let is_secure = addresses.first().is_some_and(|(_, place)| place.is_secure);
-        let served = router::build(&services, &own, is_secure);
+        let served = router::build(&member, &own, is_secure);
         let mut servers: Vec<Box<dyn Server>> = Vec::new();
         for (address, place) in addresses {
             let tls = tls.clone().filter(|_| place.is_secure);
@@ -134,7 +135,7 @@ impl Bound for Reserved {
             let services = served.services.clone();
             let listener = address.serve(|socket| Listener::start(socket, served, limits, tls))?;
             if servers.is_empty() {
-                cluster::announce(node, &own, listener.local_addr().port(), is_secure);
+                cluster::announce(&member, listener.local_addr().port(), is_secure);
             } else {
                 tracing::info!("{name} listening on {}", listener.local_addr());
             }

@@ -29,6 +29,7 @@ use crate::authenticate;
 use crate::calls::{Calls, Method, Underway};
 use crate::intake::Intake;
 use crate::limits::RequestLimits;
+use crate::maintenance::alarms;
 use crate::node::Node;
 
 /// The gRPC services of a node.
@@ -105,6 +106,7 @@ impl Services {
         if let Some(node) = &self.node {
             let admitted = authenticate::admit(node, path, headers, extensions).await;
             call.caller = admitted.inspect_err(|refused| call.fail(refused))?;
+            alarms::check_call(node, path).inspect_err(|refused| call.fail(refused))?;
         }
         // The listener adds this extension while the connection is not trusted.
         if let Some(connection) = extensions.get::<Progress>()
