@@ -116,7 +116,6 @@ impl Bound for Reserved {
         let member = Node::new(node.clone())
             .with_config(&own)
             .with_token_ttl(own.token_ttl)
-            .with_limits(RequestLimits::of(&own))
             .election_timeout(config.timing.election_max)
             .progress_every(own.watch_progress);
         // The addresses for clients share the limit.

@@ -32,7 +32,6 @@ pub(crate) struct Node {
     /// Empty until this node belongs to a cluster.
     cluster_id: Arc<OnceLock<u64>>,
     token_ttl: Duration,
-    limits: RequestLimits,
     leadership: Leadership,
     history: History,
     progress_interval: Duration,
@@ -48,7 +47,6 @@ impl Node {
             cluster_id: Arc::default(),
             history: History::default(),
             token_ttl: ETCD_TOKEN_TTL,
-            limits: RequestLimits::default(),
             progress_interval: ETCD_WATCH_PROGRESS,
         }
     }
@@ -99,13 +97,8 @@ impl Node {
         self.token_ttl
     }
 
-    pub(crate) const fn with_limits(mut self, limits: RequestLimits) -> Self {
-        self.limits = limits;
-        self
-    }
-
-    pub(crate) const fn limits(&self) -> RequestLimits {
-        self.limits
+    pub(crate) fn limits(&self) -> RequestLimits {
+        RequestLimits::of(&self.config)
     }
 
     /// Sets the election timeout of the cluster.

@@ -63,7 +63,7 @@ pub(super) async fn put(
 }
 
 /// Performs a command that has passed the limits of this interface, which can be above those of the others.
-pub(super) fn submit(
+pub(crate) fn submit(
     concord: &Concord,
     command: Command,
     timeout: Duration,

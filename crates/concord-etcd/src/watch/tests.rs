@@ -603,3 +603,31 @@ async fn a_stream_ends_without_a_leader_only_if_its_client_wants_that() {
     assert_eq!(patient.next().await.events.len(), 1);
     cluster.stop().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_long_key_can_be_watched() {
+    let (db, _, mut client) = open().await;
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+    assert!(
+        db.service()
+            .node()
+            .supports(concord_core::MachineVersion::FOURTH, deadline)
+            .await
+    );
+    let key = concord_core::Key::long("k".repeat(2_000)).unwrap();
+    let request = WatchCreateRequest {
+        key: key.clone().into_bytes(),
+        ..WatchCreateRequest::default()
+    };
+    assert!(client.create(request).await.ends_with("created"));
+    let put = concord_core::Command::Put {
+        key,
+        value: concord_core::Value::text("v").into(),
+        lifetime: concord_core::Lifetime::Forever,
+        condition: None,
+        return_previous: false,
+    };
+    crate::kv::submit(&db, put, db.request_timeout()).await.unwrap();
+    assert!(words(&client.next().await).contains("kk=v"));
+    db.shutdown().await.unwrap();
+}

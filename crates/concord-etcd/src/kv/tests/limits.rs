@@ -1,28 +1,28 @@
 //! The limits that are settings.
 
+use axum::body::Body;
+use concord_kv::config::EtcdConfig;
+use prost::Message as _;
+
 use super::*;
 use crate::limits::RequestLimits;
 use crate::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::pb::etcdserverpb::request_op::Request as Op;
 use crate::pb::etcdserverpb::{Compare, RequestOp};
+use crate::services::Services;
 
 async fn with_raised_limits() -> Server {
     let mut server = Server::start().await;
-    let limits = RequestLimits {
-        key_bytes: 100_000,
-        request_bytes: 4 << 20,
-        operations: 1_000,
-    };
-    limits.check().unwrap();
-    assert!(
-        RequestLimits {
-            key_bytes: 3 << 20,
-            ..limits
-        }
-        .check()
-        .is_err()
-    );
-    server.kv.node = server.kv.node.with_limits(limits);
+    let mut config = EtcdConfig::new("");
+    config.key_bytes_max = 3 << 20;
+    assert!(RequestLimits::of(&config).check().is_err());
+    (
+        config.key_bytes_max,
+        config.request_bytes_max,
+        config.txn_operations_max,
+    ) = (100_000, 6 << 20, 1_000);
+    RequestLimits::of(&config).check().unwrap();
+    server.kv.node = server.kv.node.with_config(&config);
     let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(60);
     assert!(
         server
@@ -69,7 +69,7 @@ async fn the_setting_limits_only_the_keys_that_are_written() {
     assert_eq!(page.records[0].key.as_bytes().len(), 100_000);
     assert!(page.cursor.is_some());
 
-    server.kv.node = server.kv.node.with_limits(RequestLimits::default());
+    server.kv.node = server.kv.node.with_config(&EtcdConfig::new(""));
     let put = PutRequest {
         key: long(1_025),
         ..Default::default()
@@ -123,5 +123,28 @@ async fn a_transaction_has_as_many_operations_as_the_setting_allows() {
         refused.message(),
         "etcdserver: too many operations in txn request"
     );
+    server.db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_message_can_be_as_large_as_the_setting_allows() {
+    let server = with_raised_limits().await;
+    let node = &server.kv.node;
+    let services = Services::new(add(Routes::default(), node).into_axum_router()).with_node(node);
+    for (bytes, code) in [(5 << 20, None), (6 << 20, Some("3")), (7 << 20, Some("8"))] {
+        let put = PutRequest {
+            key: "k".into(),
+            value: long(bytes),
+            ..Default::default()
+        }
+        .encode_to_vec();
+        let prefix = [&[0][..], &u32::try_from(put.len()).unwrap().to_be_bytes()].concat();
+        let parts = futures::stream::iter([prefix, put].map(Ok::<_, std::io::Error>));
+        let request = axum::http::Request::post("/etcdserverpb.KV/Put").body(Body::from_stream(parts));
+        let answer = services.call(request.unwrap()).await;
+        let found = answer.headers().get(Status::GRPC_STATUS);
+        assert_eq!(found.map(|code| code.to_str().unwrap()), code, "{bytes}");
+    }
+    assert_eq!(count(&server, "k".into()).await, 1);
     server.db.shutdown().await.unwrap();
 }
