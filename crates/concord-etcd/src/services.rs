@@ -29,8 +29,7 @@ use crate::authenticate;
 use crate::calls::{Calls, Method, Underway};
 use crate::intake::Intake;
 use crate::limits::RequestLimits;
-use crate::maintenance::alarms;
-use crate::node::Node;
+use crate::node::{Node, alarms};
 
 /// The gRPC services of a node.
 #[derive(Clone, Debug)]
