@@ -17,6 +17,8 @@ use tonic::{Request, Response, Status};
 pub(crate) use self::direct::Direct;
 use self::large::Large;
 pub(crate) use self::value::{key_value, value_of};
+#[cfg(test)]
+pub(crate) use self::write::submit;
 use crate::node::Node;
 use crate::pb::etcdserverpb::kv_server::{Kv, KvServer};
 use crate::pb::etcdserverpb::{
@@ -26,7 +28,9 @@ use crate::pb::etcdserverpb::{
 
 /// Adds the service.
 pub(crate) fn add(routes: Routes, node: &Node) -> Routes {
-    let service = KvServer::new(Service { node: node.clone() });
+    // A compressed message is measured again when it is unpacked.
+    let service = KvServer::new(Service { node: node.clone() })
+        .max_decoding_message_size(2 * node.limits().message_bytes());
     routes.add_service(Large(service.accept_compressed(CompressionEncoding::Gzip)))
 }
 

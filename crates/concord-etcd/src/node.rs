@@ -16,6 +16,7 @@ use concord_raft::ReadConsistency;
 use tokio::time::Instant;
 use tonic::Extensions;
 
+use crate::limits::RequestLimits;
 use crate::pb::etcdserverpb::ResponseHeader;
 use crate::watch::{History, Leadership};
 
@@ -96,6 +97,10 @@ impl Node {
     /// Returns how long the token of a login is valid.
     pub(crate) const fn token_ttl(&self) -> Duration {
         self.token_ttl
+    }
+
+    pub(crate) fn limits(&self) -> RequestLimits {
+        RequestLimits::of(&self.config)
     }
 
     /// Sets the election timeout of the cluster.
