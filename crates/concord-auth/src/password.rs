@@ -1,11 +1,13 @@
 //! Passwords: people choose them, so Concord stores only a slow, salted hash.
 //!
 //! The hash is Argon2id. Its cost is stored with it, so that a later release can raise the cost for new
-//! passwords and still verify the old ones.
+//! passwords and still verify the old ones. A password that was taken over from etcd keeps its bcrypt hash.
 
 use core::fmt;
 
 use argon2::{Algorithm, Argon2, Params, Version};
+use base64::Engine as _;
+use base64::engine::{GeneralPurpose, general_purpose};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
@@ -18,6 +20,12 @@ pub const SALT_BYTES: usize = 16;
 /// The memory that the verification of one password may take, whatever a record says.
 const MEMORY_KIB_MAX: u32 = 64 * 1_024;
 const PASSES_MAX: u32 = 16;
+
+/// The memory in the cost of a bcrypt hash, which Argon2 does not allow. Its passes are the cost of bcrypt.
+const BCRYPT: u32 = 0;
+/// The number of bytes of a password that bcrypt reads, and of its result that count.
+const BCRYPT_READ_BYTES: usize = 72;
+const BCRYPT_HASH_BYTES: usize = 23;
 
 /// The error for a password that is too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,7 +51,10 @@ impl Cost {
 
     /// Returns the cost if it is valid and not above the limits.
     pub(crate) fn checked(memory_kib: u32, passes: u32) -> Option<Self> {
-        let is_valid = (8..=MEMORY_KIB_MAX).contains(&memory_kib) && (1..=PASSES_MAX).contains(&passes);
+        let is_valid = match memory_kib {
+            BCRYPT => (4..=PASSES_MAX).contains(&passes),
+            _ => (8..=MEMORY_KIB_MAX).contains(&memory_kib) && (1..=PASSES_MAX).contains(&passes),
+        };
         is_valid.then_some(Self { memory_kib, passes })
     }
 }
@@ -74,6 +85,25 @@ impl PasswordHash {
         }
     }
 
+    /// Reads a bcrypt hash such as `$2a$10$...`. Returns `None` if it is malformed or its cost is above 16.
+    #[must_use]
+    pub fn from_bcrypt(text: &[u8]) -> Option<Self> {
+        let parts: Vec<&str> = str::from_utf8(text).ok()?.split('$').collect();
+        let ["", "2a" | "2b" | "2y", cost, rest] = parts[..] else {
+            return None;
+        };
+        let base64 = GeneralPurpose::new(&base64::alphabet::BCRYPT, general_purpose::NO_PAD);
+        let (salt, stated) = rest.split_at_checked(22)?;
+        let stated: [u8; BCRYPT_HASH_BYTES] = base64.decode(stated).ok()?.try_into().ok()?;
+        let mut hash = [0; 32];
+        *hash.first_chunk_mut()? = stated;
+        Some(Self {
+            cost: Cost::checked(BCRYPT, cost.parse().ok()?)?,
+            salt: base64.decode(salt).ok()?.try_into().ok()?,
+            hash,
+        })
+    }
+
     /// Returns a hash that no password has. The verification of an unknown user uses it, so that the time of the
     /// answer does not show whether a user exists.
     #[must_use]
@@ -95,9 +125,18 @@ impl PasswordHash {
 }
 
 fn hash(password: &str, salt: &[u8; SALT_BYTES], cost: Cost) -> Zeroizing<[u8; 32]> {
+    let mut hash = Zeroizing::new([0; 32]);
+    if cost.memory_kib == BCRYPT {
+        let mut read = Zeroizing::new([password.as_bytes(), b"\0"].concat());
+        read.truncate(BCRYPT_READ_BYTES);
+        let whole = Zeroizing::new(bcrypt::bcrypt(cost.passes, *salt, &read));
+        for (to, from) in hash.iter_mut().zip(whole.iter().take(BCRYPT_HASH_BYTES)) {
+            *to = *from;
+        }
+        return hash;
+    }
     let params =
         Params::new(cost.memory_kib, cost.passes, 1, Some(32)).expect("the cost is within the limits");
-    let mut hash = Zeroizing::new([0; 32]);
     Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
         .hash_password_into(password.as_bytes(), salt, hash.as_mut_slice())
         .expect("the lengths of password, salt and hash are valid");

@@ -95,6 +95,13 @@ impl PrincipalId {
         len: 0,
     };
 
+    /// The owner of an imported lease whose creator is unknown. Every principal that is no tenant can renew it and attach
+    /// keys to it.
+    pub const SHARED: Self = Self {
+        len: 1,
+        ..Self::NOBODY
+    };
+
     /// Creates an id from a copy of the bytes.
     ///
     /// # Errors
@@ -174,6 +181,11 @@ impl Caller {
 
     /// Returns whether this caller may use a lease of this owner.
     pub(crate) fn may_use(&self, owner: PrincipalId) -> bool {
+        self.may_revoke(owner) || owner == PrincipalId::SHARED && self.tenant.is_none()
+    }
+
+    /// Returns whether this caller may end a lease of this owner, and so delete its keys.
+    pub(crate) fn may_revoke(&self, owner: PrincipalId) -> bool {
         !self.is_confined || self.principal == owner
     }
 }

@@ -21,6 +21,9 @@ use crate::codec::{DecodeError, writer};
 use crate::ids::{Revision, Timestamp};
 use crate::state::State;
 
+/// The cluster id in the header of a backup that holds an [`Import`](crate::store::Import). No cluster has this id.
+pub const IMPORT_CLUSTER_ID: u128 = 0;
+
 /// The revisions that [`unused_revision`] reserves for each millisecond. No cluster makes as many on average.
 const REVISIONS_PER_MS: u64 = 1_000;
 /// The highest revision that a clock selects, from the year 2200 on. It leaves room for 10^15 writes below 2^53, where
@@ -46,6 +49,8 @@ pub fn unused_revision(known: Revision, now: Timestamp) -> Revision {
 
 /// The bits that are all set in the id of a restore from another cluster.
 const OTHER_CLUSTER: u128 = u128::MAX << 80;
+/// The same bits in the id of a restore that brings an [`Import`](crate::store::Import).
+const IMPORT: u128 = OTHER_CLUSTER << 1;
 
 /// The id of a restore: 128 random bits, drawn by the client that runs it. If the backup is from another cluster, the
 /// highest 48 bits are set instead.
@@ -64,6 +69,19 @@ impl RestoreId {
     #[must_use]
     pub const fn of_other_cluster(self) -> Self {
         Self(self.0 | OTHER_CLUSTER)
+    }
+
+    /// Marks the backup as an [`Import`](crate::store::Import). The restore keeps its revisions and its history, and fails unless the store is
+    /// [vacant](crate::ReadView::is_vacant).
+    #[must_use]
+    pub const fn of_import(self) -> Self {
+        Self(self.0 & !OTHER_CLUSTER | IMPORT)
+    }
+
+    /// Returns whether the id has the mark of [`Self::of_import`].
+    #[must_use]
+    pub const fn is_of_import(self) -> bool {
+        self.0 & OTHER_CLUSTER == IMPORT
     }
 
     pub(crate) const fn is_of_other_cluster(self) -> bool {

@@ -62,6 +62,7 @@ pub(crate) use index::derive_entries;
 use index::index_entries;
 use mutate::Scratch;
 pub(crate) use restore::Staging;
+pub use restore::import::{Import, InvalidChange};
 pub(crate) use sessions::{SessionHeader, SessionTable, decode_replies, session_key_parts};
 use usage::UsageDelta;
 pub(crate) use usage::add as add_usage;

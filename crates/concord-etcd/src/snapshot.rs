@@ -42,5 +42,6 @@ pub use self::error::SnapshotError;
 pub use self::live::{LiveKeys, SnapshotKey};
 pub use self::read::{SnapshotFile, SnapshotLease};
 
+pub(crate) use self::read::Entry;
 pub(crate) use self::tree::Unfinished;
 pub(crate) use self::write::write;

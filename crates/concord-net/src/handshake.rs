@@ -77,7 +77,9 @@ impl HandshakeError {
     /// Returns the reason under which the counters record the error.
     pub(crate) fn reason(&self) -> RefusalReason {
         match self {
-            Self::Hello(HelloError::NotConcord | HelloError::Malformed(_)) => RefusalReason::Malformed,
+            Self::Hello(
+                HelloError::NotConcord | HelloError::Etcd | HelloError::Http | HelloError::Malformed(_),
+            ) => RefusalReason::Malformed,
             // A node that stops leaves its TLS handshakes. Nothing is wrong with its certificate.
             Self::Tls(TlsFailure::Abandoned) => RefusalReason::Abandoned,
             Self::Tls(TlsFailure::Timeout(_)) => RefusalReason::HandshakeTimeout,
@@ -168,7 +170,12 @@ pub(crate) async fn answer<S: AsyncRead + AsyncWrite + Unpin, P>(
 ) -> Result<Admitted<P>, HandshakeError> {
     let nonce = nonce()?;
     let talk = async {
-        let hello = read_hello(stream, Side::Dialer).await?;
+        let hello = read_hello(stream, Side::Dialer).await;
+        if let Err(HandshakeError::Hello(HelloError::Etcd)) = hello {
+            // The refusal is reported here whether or not the answer arrives.
+            let _ = tell_etcd(stream).await;
+        }
+        let hello = hello?;
         let (answering, bytes) = Answering::begin(&hello, VERSIONS, &nonce)?;
         stream.write_all(&bytes).await?;
         stream.flush().await?;
@@ -204,6 +211,18 @@ pub(crate) async fn answer<S: AsyncRead + AsyncWrite + Unpin, P>(
     tokio::time::timeout(limit, talk)
         .await
         .unwrap_or(Err(HandshakeError::Timeout(limit)))
+}
+
+/// Answers a member of etcd with the status whose text it logs.
+async fn tell_etcd<S: AsyncRead + AsyncWrite + Unpin>(stream: &mut S) -> io::Result<()> {
+    let text = "this peer is Concord. etcd and Concord cannot share a cluster: replace etcd on all members";
+    let head = "HTTP/1.1 412 Precondition Failed\r\nConnection: close\r\nContent-Length";
+    // Unread bytes would reset the connection before the answer is read.
+    let _ = stream.read(&mut [0; 2_048]).await?;
+    stream
+        .write_all(format!("{head}: {}\r\n\r\n{text}", text.len()).as_bytes())
+        .await?;
+    stream.shutdown().await
 }
 
 #[cfg(test)]

@@ -36,6 +36,8 @@ pub(crate) const NONCE_BYTES: usize = 32;
 const MAGIC_BYTES: usize = 8;
 const DIALER_MAGIC: [u8; MAGIC_BYTES] = *b"CONCORD>";
 const LISTENER_MAGIC: [u8; MAGIC_BYTES] = *b"CONCORD<";
+/// How the requests begin that only a member of etcd sends to a peer.
+const ETCD_REQUESTS: [&[u8]; 3] = [b"GET /raft/", b"POST /raft", b"GET /members "];
 
 /// The proven dialer is admitted.
 const ADMITTED: u8 = 1;
@@ -82,6 +84,14 @@ pub(crate) enum Mode {
 pub(crate) enum HelloError {
     #[error("the other side does not speak the peer protocol")]
     NotConcord,
+    #[error(
+        "the other side is a member of etcd. etcd and Concord cannot share a cluster: replace etcd on all members"
+    )]
+    Etcd,
+    #[error(
+        "the other side speaks HTTP, as a client port or a member of etcd does. etcd and Concord cannot share a cluster"
+    )]
+    Http,
     #[error("the other side uses TLS and this node does not")]
     SpeaksTls,
     #[error("hello is malformed: {0}")]
@@ -125,7 +135,13 @@ pub(crate) fn hello_body_bytes(head: &[u8; HELLO_HEAD_BYTES], sender: Side) -> R
         Side::Listener => LISTENER_MAGIC,
     };
     if !head.starts_with(&magic) {
-        return Err(HelloError::NotConcord);
+        return Err(if ETCD_REQUESTS.iter().any(|request| head.starts_with(request)) {
+            HelloError::Etcd
+        } else if head.starts_with(b"HTTP/") {
+            HelloError::Http
+        } else {
+            HelloError::NotConcord
+        });
     }
     let (_, mut length) = head.split_at(HELLO_HEAD_BYTES - 2);
     let length = usize::from(length.get_u16());

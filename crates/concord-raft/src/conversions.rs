@@ -112,6 +112,7 @@ impl From<StorageError> for Error {
             | StorageError::OtherCluster { .. }
             | StorageError::Misuse { .. }
             | StorageError::Closed
+            | StorageError::OfEtcd { .. }
             | StorageError::HalfRestored { .. }
             | StorageError::HalfRecovered { .. } => ErrorKind::StorageFailed,
         };

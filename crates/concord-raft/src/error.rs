@@ -252,6 +252,7 @@ impl From<crate::storage_error::StorageError> for StartError {
             | E::OtherNode { .. }
             | E::OtherCluster { .. }
             | E::HalfRecovered { .. }
+            | E::OfEtcd { .. }
             | E::HalfRestored { .. } => Self::Directory { reason },
             E::Full { .. } | E::Io { .. } | E::TooLarge { .. } | E::Misuse { .. } | E::Closed => {
                 Self::Storage { reason }

@@ -6,7 +6,7 @@
 //! log/          the write-ahead log
 //! snapshots/    snapshot files
 //! damaged/      the damaged or outdated data that this node had before its last return
-//! restoring     while a restore creates the directory from a backup
+//! restoring     while a restore creates the directory from a backup, or an adoption from the data of etcd
 //! recovering/   the new state, while a recovery replaces the old one
 //! ```
 //!
@@ -39,6 +39,8 @@ pub(crate) const DAMAGED: &str = "damaged";
 pub(crate) const RESTORING: &str = "restoring";
 /// The subdirectory in which a recovery writes the new state.
 pub(crate) const RECOVERING: &str = "recovering";
+/// The data of etcd, before and after its adoption.
+const ETCD: [&str; 4] = ["member/snap", "member/wal", "member/wal.tmp", "member.etcd"];
 
 /// The identity of this node, shared by all parts that need it. It does not change once the node belongs to a cluster.
 #[derive(Debug)]
@@ -80,6 +82,7 @@ impl DataDirectory {
         disk: Arc<dyn Disk>,
         entropy: &dyn Entropy,
     ) -> Result<Self, StorageError> {
+        check_not_of_etcd(&*disk, root)?;
         disk.create_dir_all(root)
             .map_err(|e| StorageError::io("create directory", root, 0, e))?;
         let lock = lock(&*disk, root)?;
@@ -286,16 +289,12 @@ pub(crate) fn end_restore(disk: &dyn Disk, root: &Path) -> Result<(), StorageErr
 
 /// Returns whether a directory has the mark of a restore.
 pub(crate) fn is_restoring(disk: &dyn Disk, root: &Path) -> Result<bool, StorageError> {
-    let path = root.join(RESTORING);
-    disk.exists(&path)
-        .map_err(|e| StorageError::io("look for", &path, 0, e))
+    exists(disk, &root.join(RESTORING))
 }
 
 /// Returns whether a recovery has written the new state of a directory, but has not put all of it in place.
 pub(crate) fn is_recovering(disk: &dyn Disk, root: &Path) -> Result<bool, StorageError> {
-    let path = root.join(RECOVERING).join(IDENTITY);
-    disk.exists(&path)
-        .map_err(|e| StorageError::io("look for", &path, 0, e))
+    exists(disk, &root.join(RECOVERING).join(IDENTITY))
 }
 
 /// Returns a random 128-bit id, for a store, a cluster or a session.
@@ -343,6 +342,7 @@ pub(crate) fn read_stored(disk: &dyn Disk, root: &Path) -> Result<Option<Stored>
     }
     let path = root.join(IDENTITY);
     let Some(stored) = Stored::read(disk, root)? else {
+        check_not_of_etcd(disk, root)?;
         if is_restoring(disk, root)? {
             return Err(StorageError::HalfRestored {
                 directory: root.to_path_buf(),
@@ -350,26 +350,47 @@ pub(crate) fn read_stored(disk: &dyn Disk, root: &Path) -> Result<Option<Stored>
         }
         // A log without an identity belongs to a member that lost its id. With a new id it could vote twice (I13). If only
         // damaged data is left, the repair was interrupted, and a new node could form another cluster (I14).
-        for name in [LOG, SNAPSHOTS, DAMAGED] {
-            if has_files(disk, &root.join(name))? {
-                return Err(StorageError::corrupt(
-                    &path,
-                    0,
-                    "the file is missing, but the directory contains data",
-                ));
-            }
+        if has_data(disk, root)? {
+            let what = "the file is missing, but the directory contains data";
+            return Err(StorageError::corrupt(&path, 0, what));
         }
         return Ok(None);
     };
     Ok(Some(stored))
 }
 
+/// Refuses a directory that has data of etcd and none of a node. A node would serve it as an empty store.
+fn check_not_of_etcd(disk: &dyn Disk, root: &Path) -> Result<(), StorageError> {
+    // `member` can be a file, or unreadable.
+    let is_of_etcd = ETCD
+        .iter()
+        .any(|name| disk.exists(&root.join(name)).unwrap_or(false));
+    if is_of_etcd && !is_in_use(disk, root)? {
+        let directory = root.to_path_buf();
+        return Err(StorageError::OfEtcd { directory });
+    }
+    Ok(())
+}
+
+/// Returns whether a directory has an identity, or data that no interrupted restore has left.
+pub(crate) fn is_in_use(disk: &dyn Disk, root: &Path) -> Result<bool, StorageError> {
+    Ok(exists(disk, &root.join(IDENTITY))? || !is_restoring(disk, root)? && has_data(disk, root)?)
+}
+
+/// Returns whether a directory has a log, a snapshot or damaged data.
+fn has_data(disk: &dyn Disk, root: &Path) -> Result<bool, StorageError> {
+    let has = |name| has_files(disk, &root.join(name));
+    Ok(has(LOG)? || has(SNAPSHOTS)? || has(DAMAGED)?)
+}
+
+fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, StorageError> {
+    disk.exists(path)
+        .map_err(|e| StorageError::io("look for", path, 0, e))
+}
+
 /// Returns whether a directory exists and is not empty.
 pub(crate) fn has_files(disk: &dyn Disk, directory: &Path) -> Result<bool, StorageError> {
-    let exists = disk
-        .exists(directory)
-        .map_err(|e| StorageError::io("look for", directory, 0, e))?;
-    if !exists {
+    if !exists(disk, directory)? {
         return Ok(false);
     }
     let names = disk

@@ -99,8 +99,9 @@ pub const CLIENT_URL_BYTES_MAX: usize = ADDRESS_BYTES_MAX + 8;
 /// The largest number of voters. More than seven make every write slower and improve safety little.
 pub const VOTERS_MAX: usize = 15;
 
-/// The number of voter sets in a membership: one, or two during a change.
-pub(crate) const VOTER_SETS_MAX: usize = 2;
+/// The number of voter sets in a membership: one, or two during a change. An adopted cluster begins with a further one
+/// for each voter.
+pub(crate) const VOTER_SETS_MAX: usize = VOTERS_MAX + 1;
 
 /// The largest term or log index accepted from peers. No cluster reaches it, and arithmetic on accepted values cannot
 /// overflow.

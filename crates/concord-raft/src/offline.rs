@@ -1,5 +1,5 @@
 //! Operations on a data directory while no node runs in it: create one from a backup, turn a survivor's into a new
-//! cluster, examine one, list what damage has cost.
+//! cluster, adopt the state of another program, examine one, list what damage has cost.
 //!
 //! Not here: the contents of the machine. The calls block, so do not make them on a thread that runs async tasks.
 //!
@@ -12,6 +12,7 @@
 //! The identity is written last. A node refuses to start in a directory that has data and no identity, so no node
 //! uses a directory that was only half written (I13).
 
+mod adopt;
 mod doctor;
 mod exchange;
 mod found;
@@ -27,6 +28,7 @@ use concord_core::ids::Timestamp;
 use concord_core::machine::Machine;
 use concord_core::restore::unused_revision;
 
+pub use adopt::{Adoption, FormerCluster, FormerMember, adopt, adoption};
 pub use doctor::{Examination, Finding, LogFacts, SegmentFacts, Severity, SnapshotFacts, examine};
 pub use loss::{Intact, Loss, loss};
 pub use recover::{Forced, Survivor, SurvivorFacts, resume_recovery};

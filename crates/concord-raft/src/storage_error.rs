@@ -125,6 +125,17 @@ pub enum StorageError {
         /// The directory.
         directory: PathBuf,
     },
+    /// The directory has data of etcd that is not adopted. Nothing was changed.
+    #[error(
+        "{0} has the data of etcd: to continue with it, run `concord etcd` with the flags of etcd. To copy it, start \
+         with another data directory and run `concord import --etcd-snapshot {1}`",
+        directory.display(),
+        shell_word(directory)
+    )]
+    OfEtcd {
+        /// The directory.
+        directory: PathBuf,
+    },
     /// A recovery has written a new state, but has not put all of it in place. Nothing was changed.
     #[error(
         "the recovery of {0} has not finished: to complete it, run `concord recover --data-dir {1} \
@@ -222,6 +233,7 @@ impl StorageError {
             | Self::Locked { .. }
             | Self::OtherNode { .. }
             | Self::OtherCluster { .. }
+            | Self::OfEtcd { .. }
             | Self::HalfRecovered { .. }
             | Self::HalfRestored { .. }
             | Self::TooLarge { .. }
@@ -262,6 +274,7 @@ impl From<StorageError> for io::Error {
             | StorageError::NewerMachine { .. }
             | StorageError::Foreign { .. }
             | StorageError::HalfRecovered { .. }
+            | StorageError::OfEtcd { .. }
             | StorageError::HalfRestored { .. } => io::ErrorKind::InvalidData,
             StorageError::Full { .. } => io::ErrorKind::StorageFull,
             StorageError::Io { source, .. } => source.kind(),

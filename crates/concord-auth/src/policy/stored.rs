@@ -15,6 +15,7 @@
 //! u <id of a secret>           version, the last day on which it was used
 //! s                            the key that seals cursors
 //! p <principal>                version, name, policy revision that set the password, memory in KiB, passes, salt, hash
+//!                              (memory 0: bcrypt, whose cost stands in place of the passes)
 //! l <principal> <id>           version, hash, policy revision that set the password, expires_at
 //! i <hash>                     version, time, hash of a request with an idempotency key, its outcome
 //! a                            version. While it exists, every client needs a token

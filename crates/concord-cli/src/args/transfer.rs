@@ -30,7 +30,8 @@ pub(crate) struct ImportArgs {
     /// Start with this line. A failed import prints the line to continue from.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) from_line: usize,
-    /// Write the keys and leases of an etcd snapshot, or of a copy of the file `member/snap/db`. `-` is standard input.
+    /// Write the keys and leases of an etcd snapshot, of a copy of the file `member/snap/db`, or of the data directory of a
+    /// stopped etcd. An empty cluster also gets the revisions, the history, users and roles. `-` is standard input.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with_all = ["file", "from_line"])]
     pub(crate) etcd_snapshot: Option<PathBuf>,
     /// Only keys of the snapshot with this prefix.

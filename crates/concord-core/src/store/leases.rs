@@ -100,7 +100,9 @@ impl Store {
     }
 
     pub(super) fn lease_revoke(&mut self, lease: LeaseId) -> Result<Reply, Rejection> {
-        self.usable_lease(lease)?;
+        if !self.caller.may_revoke(self.usable_lease(lease)?.owner) {
+            return Err(Rejection::LeaseNotFound { lease });
+        }
         let keys = self.keys_on(lease);
         if !keys.is_empty() {
             self.open_revision();

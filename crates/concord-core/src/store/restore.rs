@@ -1,6 +1,7 @@
 //! Restores a backup: receives it in pieces, then replaces the current data with it.
 
 mod holders;
+pub(super) mod import;
 mod sequences;
 
 use alloc::boxed::Box;
@@ -184,7 +185,10 @@ impl Store {
         }
         let (restore, keeps_policy) = (staged.restore, staged.keeps_policy);
         self.state.staged = None;
+        let is_import = restore.is_of_import() && self.state.version.version >= MachineVersion::FOURTH;
         match self.staging.take() {
+            Some(_) if is_import && !self.view().is_vacant() => return Ok(self.restore_failed()),
+            Some(Staging::Whole(whole)) if is_import => self.take_import(*whole, keeps_policy),
             Some(Staging::Whole(whole)) => self.swap(*whole, restore, keeps_policy),
             Some(Staging::Fed(_)) | None => {}
         }

@@ -16,7 +16,7 @@ const WRITE_AND_DELETE: Permissions = Permissions::of(&[Right::Write, Right::Del
 const OPEN: &[u8] = b"\0";
 
 /// Returns the permissions that a request asks for. `None` if their type is unknown.
-pub(super) fn asked(permission: &Permission) -> Option<Permissions> {
+pub(crate) fn asked(permission: &Permission) -> Option<Permissions> {
     Some(match Type::try_from(permission.perm_type).ok()? {
         Type::Read => READ,
         Type::Write => WRITE_AND_DELETE,
@@ -25,7 +25,7 @@ pub(super) fn asked(permission: &Permission) -> Option<Permissions> {
 }
 
 /// Returns the range of keys from `key` to before `range_end`. Without an end it is this key alone.
-pub(super) fn range_of(key: Bytes, range_end: Bytes) -> KeyRange {
+pub(crate) fn range_of(key: Bytes, range_end: Bytes) -> KeyRange {
     match &range_end[..] {
         b"" => {
             let behind = [&key, OPEN].concat();

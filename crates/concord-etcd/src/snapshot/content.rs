@@ -1,12 +1,11 @@
-//! The buckets of a snapshot: the live keys of a view in order of revision, their leases, and what etcd expects beside
-//! them.
-//!
-//! The snapshot has no history. It looks like a store that was compacted at its last revision.
+//! The buckets of a snapshot: the keys of a view with their history, in order of revision, their leases, and what etcd
+//! expects beside them.
 
 use std::collections::BTreeMap;
 
 use concord_core::ids::{LeaseId, Millis, Revision, Timestamp};
 use concord_core::key::KeyRange;
+use concord_core::record::RecordRef;
 use concord_core::view::{Direction, ReadView};
 use prost::Message as _;
 
@@ -56,12 +55,14 @@ fn write_meta<S: Sink>(view: &ReadView, pages: &mut Pages<S>) -> Result<u64, Unf
     // `etcdutl snapshot restore` replaces the index and the term by those of the new cluster. etcd 3.6 recognises the
     // format of 3.5 by the term and the voters.
     let (index, term) = (view.applied().get().to_be_bytes(), 1_u64.to_be_bytes());
-    let compacted = place(view.revision(), 0);
+    let compacted = place(view.compact_revision(), 0);
     let mut tree = Tree::new(pages);
     tree.push(b"confState", br#"{"auto_leave":false}"#)?;
     tree.push(b"consistent_index", &index)?;
-    tree.push(b"finishedCompactRev", &compacted)?;
-    tree.push(b"scheduledCompactRev", &compacted)?;
+    if view.compact_revision().get() > 0 {
+        tree.push(b"finishedCompactRev", &compacted)?;
+        tree.push(b"scheduledCompactRev", &compacted)?;
+    }
     tree.push(b"term", &term)?;
     tree.finish()
 }
@@ -71,49 +72,77 @@ fn write_keys<S: Sink>(
     deadlines: &Deadlines,
     pages: &mut Pages<S>,
 ) -> Result<u64, Unfinished> {
-    let all = KeyRange::all();
-    let mut tree = Tree::new(pages);
-    let mut lowest = Lowest::new(SORTED_AT_ONCE);
-    let (mut last, mut order) = (Revision::new(0), 0);
+    let compacted = view.compact_revision();
+    let later = || view.changes(compacted).into_iter().flatten();
+    // A watch can start at the compaction revision, so its changes keep their order and their deletes.
+    let at_compaction = view.changes_at_compaction();
+    let is_earlier = |record: &RecordRef<'_>| match at_compaction {
+        Some(_) => record.mod_revision() < compacted,
+        None => record.mod_revision() <= compacted,
+    };
+    let mut keys = Keys {
+        tree: Tree::new(pages),
+        deadlines,
+        next: (Revision::new(0), 0),
+    };
+    // The records that were in force at the compaction revision are still live, or a later change has replaced them.
+    let (all, mut lowest) = (KeyRange::all(), Lowest::new(SORTED_AT_ONCE));
     loop {
-        for record in view.records(&all, Direction::Ascending) {
+        let replaced = later().filter_map(|change| change.previous());
+        for record in view
+            .records(&all, Direction::Ascending)
+            .chain(replaced)
+            .filter(is_earlier)
+        {
             lowest.offer((record.mod_revision(), record.key()));
         }
-        let (keys, goes_on) = lowest.take();
-        for (revision, key) in keys {
-            let Some(record) = view.get(key) else { continue };
-            order = if revision == last { order + 1 } else { 0 };
-            last = revision;
-            let mut message = key_value(&record)?;
-            if let Some(deadline) = record.expires_at() {
-                message.lease = deadlines.lease_of(deadline);
-            }
-            tree.push(&place(revision, order), &message.encode_to_vec())?;
+        let (found, goes_on) = lowest.take();
+        for (revision, key) in found {
+            keys.push(revision, key, view.get_at(key, compacted).ok().flatten())?;
         }
         if !goes_on {
             break;
         }
     }
-    if last < view.revision()
-        && let Some(key) = last_removed(view)
-    {
-        // Tools take the revision of the store from its last entry.
-        let mut mark = place(view.revision(), 0);
-        mark.push(b't');
-        let removed = KeyValue {
-            key: key.into(),
-            ..KeyValue::default()
-        };
-        tree.push(&mark, &removed.encode_to_vec())?;
+    for change in at_compaction.into_iter().flatten().chain(later()) {
+        keys.push(change.revision(), change.key(), change.record())?;
     }
-    tree.finish()
+    keys.tree.finish()
 }
 
-/// Returns a key that was removed at the last revision, if that is still known.
-fn last_removed(view: &ReadView) -> Option<Vec<u8>> {
-    let before = Revision::new(view.revision().get().checked_sub(1)?);
-    let change = view.changes(before).ok()?.next()?;
-    change.kind().is_removal().then(|| change.key().to_vec())
+/// The bucket `key` while it is written.
+struct Keys<'a, S> {
+    tree: Tree<'a, S>,
+    deadlines: &'a Deadlines,
+    /// The last revision, and the order of its next change.
+    next: (Revision, u64),
+}
+
+impl<S: Sink> Keys<'_, S> {
+    /// Adds a write, or a delete if there is no record.
+    fn push(
+        &mut self,
+        revision: Revision,
+        key: &[u8],
+        record: Option<RecordRef<'_>>,
+    ) -> Result<(), Unfinished> {
+        let order = if revision == self.next.0 { self.next.1 } else { 0 };
+        self.next = (revision, order + 1);
+        let mut place = place(revision, order);
+        let Some(record) = record else {
+            place.push(b't');
+            let removed = KeyValue {
+                key: key.to_vec().into(),
+                ..KeyValue::default()
+            };
+            return self.tree.push(&place, &removed.encode_to_vec());
+        };
+        let mut message = key_value(&record)?;
+        if let Some(deadline) = record.expires_at() {
+            message.lease = self.deadlines.lease_of(deadline);
+        }
+        self.tree.push(&place, &message.encode_to_vec())
+    }
 }
 
 /// Returns the key of an entry in the bucket `key`.

@@ -20,7 +20,7 @@ pub enum SnapshotError {
 }
 
 impl SnapshotError {
-    pub(super) fn damaged(offset: u64, what: impl Into<String>) -> Self {
+    pub(crate) fn damaged(offset: u64, what: impl Into<String>) -> Self {
         Self::Damaged {
             offset,
             what: what.into(),

@@ -20,8 +20,6 @@ use crate::pb::mvccpb::KeyValue;
 
 /// The number of entries whose keys are compared at once. Each takes about 50 bytes.
 const COMPARED_AT_ONCE: usize = if cfg!(test) { 100 } else { 1 << 21 };
-/// The length of the key of an entry that is a delete: revision, `_`, order, `t`.
-const DELETE_BYTES: usize = 18;
 
 /// A key of a snapshot with its latest value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +60,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
         })
     }
 
-    fn keys(&mut self) -> Result<Entries<'_, F>, SnapshotError> {
+    pub(crate) fn keys(&mut self) -> Result<Entries<'_, F>, SnapshotError> {
         self.bucket(b"key")?
             .ok_or_else(|| SnapshotError::damaged(0, "the snapshot has no keys: there is no bucket `key`"))
     }
@@ -103,11 +101,13 @@ struct Version {
 impl Version {
     fn of(entry: &Entry, place: usize) -> Result<Self, SnapshotError> {
         let damaged = |what| SnapshotError::damaged(entry.offset, what);
-        let hash = Sha256::digest(&read(entry)?.key);
+        let key = read(entry)?.key;
+        let hash = Sha256::digest(&key);
         Ok(Self {
             key: *hash.first_chunk().ok_or_else(|| damaged("no hash"))?,
             place: u32::try_from(place).map_err(|_| damaged("the snapshot has more than 2^32 entries"))?,
-            is_delete: entry.key.len() == DELETE_BYTES && entry.key.ends_with(b"t"),
+            // A restore with `--bump-revision` leaves an entry without a key.
+            is_delete: entry.is_delete() || key.is_empty(),
         })
     }
 }

@@ -141,7 +141,7 @@ impl<F: Read + Seek> SnapshotFile<F> {
     }
 
     /// Returns the entries of a bucket, in order. `None`: there is no such bucket.
-    pub(super) fn bucket(&mut self, name: &[u8]) -> Result<Option<Entries<'_, F>>, SnapshotError> {
+    pub(crate) fn bucket(&mut self, name: &[u8]) -> Result<Option<Entries<'_, F>>, SnapshotError> {
         let root = self.page(self.meta.root)?;
         let mut found = None;
         for entry in self.entries(root) {
@@ -342,17 +342,24 @@ enum Element {
 
 /// An entry of a bucket.
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
+pub(crate) struct Entry {
     is_bucket: bool,
-    pub(super) key: Bytes,
-    pub(super) value: Bytes,
+    pub(crate) key: Bytes,
+    pub(crate) value: Bytes,
     /// The position of the value in the file.
-    pub(super) offset: u64,
+    pub(crate) offset: u64,
+}
+
+impl Entry {
+    /// Returns whether this entry of the bucket `key` is a delete: its key is a revision, `_`, an order and `t`.
+    pub(crate) fn is_delete(&self) -> bool {
+        self.key.len() == 18 && self.key.ends_with(b"t")
+    }
 }
 
 /// The entries of a bucket, in order. Ends after the first error.
 #[derive(Debug)]
-pub(super) struct Entries<'f, F> {
+pub(crate) struct Entries<'f, F> {
     file: &'f mut SnapshotFile<F>,
     /// The pages from the root to the current leaf, each with the number of its next element.
     open: Vec<(Page, u16)>,

@@ -90,6 +90,18 @@ async fn no_decision_is_made_before_the_proof() {
 }
 
 #[tokio::test]
+async fn a_member_of_etcd_is_told_why_it_is_refused() {
+    let (mut here, mut there) = duplex(4096);
+    let request = b"GET /raft/stream/message/1 HTTP/1.1\r\nHost: somewhere\r\n\r\n";
+    here.write_all(request).await.unwrap();
+    let outcome = listen(&mut there, 1).await;
+    assert!(matches!(outcome, Err(HandshakeError::Hello(HelloError::Etcd))));
+    let mut answer = String::new();
+    here.read_to_string(&mut answer).await.unwrap();
+    assert!(answer.starts_with("HTTP/1.1 412") && answer.contains("cannot share a cluster"));
+}
+
+#[tokio::test]
 async fn random_bytes_are_dropped_at_their_first_fourteen() {
     let (mut here, mut there) = duplex(4096);
     here.write_all(b"GET / HTTP/1.1\r\nHost: somewhere\r\n\r\n")

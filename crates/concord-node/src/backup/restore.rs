@@ -17,7 +17,7 @@ use concord_core::ids::Revision;
 use concord_core::limits::RESTORE_PIECE_BYTES_MAX;
 use concord_core::machine::{Machine as _, Restorer as _};
 use concord_core::reply::Reply;
-use concord_core::restore::{RestoreId, RestoreStep};
+use concord_core::restore::{IMPORT_CLUSTER_ID, RestoreId, RestoreStep};
 use concord_core::version::{ClusterVersion, MachineVersion};
 use concord_core::{ReadView, Store};
 use concord_raft::backup::BackupFile;
@@ -194,7 +194,9 @@ impl Backups<'_> {
         let restore = async |node: Node<Store>| {
             self.check(&node, &file, options).await?;
             let mut restore = RestoreId::new(u128::from_be_bytes(*random()?));
-            if node.status().cluster_id != Some(file.header().cluster_id) {
+            if file.header().cluster_id == IMPORT_CLUSTER_ID {
+                restore = restore.of_import();
+            } else if node.status().cluster_id != Some(file.header().cluster_id) {
                 restore = restore.of_other_cluster();
             }
             let concord = self.node()?;
@@ -221,7 +223,10 @@ impl Backups<'_> {
         options: RestoreOptions,
     ) -> Result<(), Error> {
         let (ours, theirs) = (node.status().cluster_id, file.header().cluster_id);
-        if ours != Some(theirs) && !options.other_cluster {
+        if theirs == IMPORT_CLUSTER_ID {
+            let deadline = Instant::now() + self.node()?.request_timeout();
+            check_import(&node.read(ReadConsistency::Leader, deadline).await?.view, options)?;
+        } else if ours != Some(theirs) && !options.other_cluster {
             let ours = ours.unwrap_or_default();
             let message = format!(
                 "the backup is from cluster {theirs:032x}, and this is cluster {ours:032x}; to restore it \
@@ -238,6 +243,26 @@ impl Backups<'_> {
         wait_for_kept_locks(ours).await;
         Ok(())
     }
+}
+
+/// Checks that the cluster can take the data of an import, and its users and roles unless the policy is kept.
+fn check_import(view: &ReadView, options: RestoreOptions) -> Result<(), Error> {
+    if !view.is_vacant() {
+        return Err(not_empty());
+    }
+    let policy = Policy::of(view);
+    let is_unused =
+        policy.has_no_tokens() == Ok(true) && policy.role_names().is_ok_and(|roles| roles.is_empty());
+    if options.keep_policy || is_unused {
+        return Ok(());
+    }
+    let message = "the cluster has tokens or roles, so it cannot take those of an import: keep the policy";
+    Err(Error::invalid_request(message).with("reason", "has_policy".to_owned()))
+}
+
+fn not_empty() -> Error {
+    let message = "only a cluster without keys, leases and indexes can take the revisions of an import";
+    Error::invalid_request(message).with("reason", "not_empty".to_owned())
 }
 
 /// Waits a moment for the machine version from which a restore keeps locks. During an upgrade, the restore follows the
@@ -340,8 +365,14 @@ impl Restoring<'_> {
         }
         self.check_policy(node, keep_policy).await?;
         loop {
-            if let Reply::Restored { revision } = self.step(RestoreStep::Commit).await? {
-                return Ok(revision);
+            match self.step(RestoreStep::Commit).await {
+                Ok(Reply::Restored { revision }) => return Ok(revision),
+                Ok(_) => {}
+                // All pieces were valid, so a client has written since the check.
+                Err(error) if error.kind() == ErrorKind::Corrupt && self.restore.is_of_import() => {
+                    return Err(not_empty());
+                }
+                Err(error) => return Err(error),
             }
         }
     }

@@ -132,6 +132,7 @@ impl Files {
             | StorageError::OtherNode { .. }
             | StorageError::OtherCluster { .. }
             | StorageError::HalfRecovered { .. }
+            | StorageError::OfEtcd { .. }
             | StorageError::HalfRestored { .. }
             | StorageError::TooLarge { .. }
             | StorageError::Misuse { .. }

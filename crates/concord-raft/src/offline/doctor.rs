@@ -127,6 +127,7 @@ impl Examination {
             | StorageError::NewerMachine { file, .. }
             | StorageError::Foreign { file, .. }
             | StorageError::HalfRecovered { directory: file }
+            | StorageError::OfEtcd { directory: file }
             | StorageError::HalfRestored { directory: file } => (file, None, error.to_string()),
             StorageError::Full { .. }
             | StorageError::Locked { .. }

@@ -31,17 +31,26 @@ pub(super) struct Exchange<'a> {
     pub(super) disk: &'a dyn Disk,
 }
 
+/// Creates a directory, or removes its files.
+pub(super) fn empty_directory(disk: &dyn Disk, directory: &Path) -> Result<(), StorageError> {
+    let files = Exchange {
+        root: directory,
+        disk,
+    };
+    files.make_directory(directory)?;
+    for path in files.list(directory)?.iter().map(|name| directory.join(name)) {
+        let removed = disk.remove(&path);
+        removed.map_err(|e| StorageError::io("remove", &path, 0, e))?;
+    }
+    files.sync(directory)
+}
+
 impl Exchange<'_> {
     /// Returns the directory for the new state. Removes the files that an interrupted attempt has left in it.
     pub(super) fn prepare(&self) -> Result<PathBuf, StorageError> {
         let new = self.root.join(RECOVERING);
         for directory in [new.join(LOG), new.join(SNAPSHOTS)] {
-            self.make_directory(&directory)?;
-            for path in self.list(&directory)?.iter().map(|name| directory.join(name)) {
-                let removed = self.disk.remove(&path);
-                removed.map_err(|e| StorageError::io("remove", &path, 0, e))?;
-            }
-            self.sync(&directory)?;
+            empty_directory(self.disk, &directory)?;
         }
         Ok(new)
     }

@@ -1,4 +1,4 @@
-//! Writes the data directory of a new cluster that has one member and starts with existing state.
+//! Writes the data directory of a new cluster that starts with existing state.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,8 +23,16 @@ pub(super) fn draw(node_id: Option<concord_core::ids::NodeId>, entropy: &dyn Ent
     }
 }
 
-/// Writes the log and the snapshot durably, so that the log continues after `applied`. The caller writes the identity
-/// when everything is in its place.
+/// Where the log of a new cluster begins.
+pub(super) struct Beginning {
+    /// The log continues after this entry.
+    pub(super) applied: LogId,
+    /// The first election uses a later term than this one.
+    pub(super) term: u64,
+    pub(super) members: Membership,
+}
+
+/// Does the same as [`write_beginning`] for a cluster with one member.
 pub(super) fn write_state<M: Machine>(
     root: &Path,
     disk: &Arc<dyn Disk>,
@@ -32,11 +40,31 @@ pub(super) fn write_state<M: Machine>(
     applied: LogId,
     view: &M::View,
 ) -> Result<(), StorageError> {
+    let beginning = Beginning {
+        applied,
+        term: applied.leader_id.term,
+        members: only_member(identity)?,
+    };
+    write_beginning::<M>(root, disk, identity, beginning, view)
+}
+
+/// Writes the log and the snapshot durably. The caller writes the identity when everything is in its place.
+pub(super) fn write_beginning<M: Machine>(
+    root: &Path,
+    disk: &Arc<dyn Disk>,
+    identity: &PeerIdentity,
+    Beginning {
+        applied,
+        term,
+        members,
+    }: Beginning,
+    view: &M::View,
+) -> Result<(), StorageError> {
     let store = SnapshotStore::open(&root.join(SNAPSHOTS), Arc::clone(disk))?;
     let mut writer = store.create(SnapshotHeader {
         cluster_id: identity.cluster_id.unwrap_or_default(),
         last_log_id: Some(applied),
-        membership: StoredMembership::new(Some(applied), only_member(identity)?),
+        membership: StoredMembership::new(Some(applied), members),
     })?;
     for chunk in M::snapshot(view) {
         writer.write(&chunk)?;
@@ -49,9 +77,7 @@ pub(super) fn write_state<M: Machine>(
         .build()
         .map_err(|e| StorageError::io("start a runtime for", root, 0, e))?;
     runtime.block_on(async {
-        // A vote of the old term, so that the first election in the new cluster uses a later one.
-        log.set_vote(Vote::new(applied.leader_id.term, identity.node_id.get()))
-            .await?;
+        log.set_vote(Vote::new(term, identity.node_id.get())).await?;
         log.purge_upto(applied).await?;
         drop(log);
         handle.closed().await;

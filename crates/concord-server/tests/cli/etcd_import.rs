@@ -22,9 +22,15 @@ async fn an_etcd_snapshot_is_imported_as_often_as_necessary() {
     let checked = ok(node, &["import", "--etcd-snapshot", file, "--dry-run"]);
     assert_eq!(checked, "found 55 keys and 2 leases\n");
     assert_eq!(ok(node, &["scan"]).lines().count(), 1, "nothing is written yet");
-    for _ in 0..2 {
+    // The empty cluster takes the revisions of etcd. The second import writes each key again.
+    for version in [2, 3] {
         let imported = ok(node, &["import", "--etcd-snapshot", file]);
         assert_eq!(imported, "wrote 55 keys and 2 leases\n");
+        let record: Value = serde_json::from_str(&ok(node, &["get", "key/001", "-o", "json"])).unwrap();
+        assert_eq!(
+            (&record["create_revision"], &record["version"]),
+            (&2.into(), &version.into())
+        );
     }
     assert_eq!(ok(node, &["get", "key/001"]), "value 1 of round 1\n");
     assert_eq!(run(node, &["get", "binary", "--raw"]).stdout, b"\xff\0binary");

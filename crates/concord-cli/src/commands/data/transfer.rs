@@ -5,6 +5,7 @@
 //! bulk writes, which reads and checks them.
 
 mod etcd;
+mod revisions;
 
 use std::path::Path;
 use std::pin::pin;

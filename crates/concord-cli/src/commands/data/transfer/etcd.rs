@@ -4,7 +4,8 @@
 //!   snapshot ──▶ check all keys ──▶ batches in order of revision: grant their leases ──▶ write
 //! ```
 //!
-//! The command can be repeated: it grants and writes the same again.
+//! The command can be repeated: it grants and writes the same again. An empty cluster gets more: see
+//! [`revisions`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -13,10 +14,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_core::limits::{KEY_BYTES_MAX, TTL_MS_MAX};
+use concord_etcd::adopt::Converted;
 use concord_etcd::snapshot::{SnapshotError, SnapshotFile, SnapshotKey};
 use concord_kv::{Error, ErrorKind};
 
-use super::Sender;
+use super::{Sender, revisions};
 use crate::args::ImportArgs;
 use crate::commands::data::lines::record_of;
 use crate::commands::options::lease_id;
@@ -30,8 +32,14 @@ const ATTEMPTS: usize = 5;
 
 pub(super) async fn import(session: &mut Session, path: &Path, args: &ImportArgs) -> Result<(), CliError> {
     let unreadable = |error| unreadable(path, error);
-    let file = input::open_seekable(path).map_err(|error| CliError::io(name_of(path), error))?;
-    Binary::EtcdSnapshot.check(path, &file)?;
+    let is_whole = args.prefix.is_none() && !args.dry_run && revisions::has_no_keys(session).await;
+    let (file, converted) = open(path, is_whole, args)?;
+    if let Some(converted) = converted
+        && revisions::import(session, &converted).await?
+    {
+        let view = converted.view();
+        return report(session, "wrote", view.len() as u64, view.lease_count(), 0);
+    }
     let mut snapshot = SnapshotFile::open(file).map_err(unreadable)?;
     let leases = snapshot.leases().map_err(unreadable)?;
     let leases: BTreeMap<i64, i64> = leases.iter().map(|lease| (lease.id, lease.ttl_seconds)).collect();
@@ -71,6 +79,29 @@ pub(super) async fn import(session: &mut Session, path: &Path, args: &ImportArgs
     })?;
     let (keys, leases) = (import.written, import.granted.len());
     report(session, "wrote", keys, leases, found.invalid)
+}
+
+/// Opens a snapshot, or makes one from a data directory. If `is_whole` is set, also converts all of it.
+fn open(path: &Path, is_whole: bool, args: &ImportArgs) -> Result<(File, Option<Converted>), CliError> {
+    let failed = |error| CliError::io(name_of(path), error);
+    if path.is_dir() {
+        let converted = Converted::of_directory(path).map_err(revisions::unusable)?;
+        let mut file = input::temporary().map_err(failed)?;
+        converted
+            .write_snapshot(&mut file)
+            .map_err(input::in_temporary)
+            .map_err(failed)?;
+        return Ok((file, is_whole.then_some(converted)));
+    }
+    let file = input::open_seekable(path).map_err(failed)?;
+    Binary::EtcdSnapshot.check(path, &file)?;
+    let converted = is_whole.then(|| Converted::of_snapshot(&file, Path::new(&name_of(path))));
+    match converted.transpose() {
+        Ok(converted) => Ok((file, converted)),
+        // The other way leaves out the keys that the cluster cannot hold.
+        Err(_) if args.skip_invalid => Ok((file, None)),
+        Err(error) => Err(revisions::unusable(error)),
+    }
 }
 
 fn report(session: &mut Session, done: &str, keys: u64, leases: usize, invalid: u64) -> Result<(), CliError> {
@@ -136,7 +167,7 @@ fn invalid(key: &Bytes, count: u64) -> CliError {
         code: "invalid_key",
         message: format!(
             "HTTP cannot write {count} keys, because they are not text or longer than {KEY_BYTES_MAX} bytes, such as \
-             `{shown}`: leave them out with --skip-invalid"
+             `{shown}`: leave them out with --skip-invalid. An import of all keys into an empty cluster keeps them"
         ),
     }
 }

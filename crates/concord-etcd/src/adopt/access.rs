@@ -1,0 +1,168 @@
+//! The users and roles of etcd, with its rules for checking and changing them.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use concord_core::KeyRange;
+
+use super::request::{Caller, Request};
+use crate::auth::{ROOT, range_of};
+use crate::pb::authpb::permission::Type;
+use crate::pb::authpb::{Permission, User};
+
+/// Users and roles, by name.
+#[derive(Default)]
+pub(super) struct Access {
+    pub(super) is_enabled: bool,
+    pub(super) revision: u64,
+    pub(super) users: BTreeMap<Bytes, User>,
+    pub(super) roles: BTreeMap<Bytes, Vec<Permission>>,
+}
+
+pub(super) fn has_root_role(user: &User) -> bool {
+    user.roles.iter().any(|role| role == ROOT)
+}
+
+impl Access {
+    pub(super) fn is_administrator(&self, caller: &Caller) -> bool {
+        !self.is_enabled || self.users.get(&caller.name).is_some_and(has_root_role)
+    }
+
+    /// Returns whether the roles of the caller together cover a range.
+    pub(super) fn permits(&self, caller: &Caller, kind: Type, key: &[u8], end: &[u8]) -> bool {
+        let user = self
+            .users
+            .get(&caller.name)
+            .filter(|_| caller.revision >= self.revision);
+        let Some(user) = user.filter(|user| self.is_enabled && !has_root_role(user)) else {
+            return !self.is_enabled || user.is_some();
+        };
+        let granted = user
+            .roles
+            .iter()
+            .filter_map(|role| self.roles.get(role.as_bytes()));
+        let granted = granted
+            .flatten()
+            .filter(|given| [kind, Type::Readwrite].contains(&given.perm_type()));
+        let granted: Vec<KeyRange> = granted
+            .map(|given| range_of(given.key.clone(), given.range_end.clone()))
+            .collect();
+        let asked = range_of(Bytes::copy_from_slice(key), Bytes::copy_from_slice(end));
+        let mut next = asked.start();
+        while let Some(covering) = granted.iter().find(|range| range.contains(next)) {
+            match covering.end().filter(|end| asked.contains(end)) {
+                Some(end) => next = end,
+                None => return true,
+            }
+        }
+        false
+    }
+
+    /// Applies a request that changes users or roles.
+    pub(super) fn apply(&mut self, caller: &Caller, request: Request) -> Result<(), String> {
+        if self.is_administrator(caller) && self.change(request)?.is_some() {
+            self.revision += 1;
+        }
+        Ok(())
+    }
+
+    /// Returns `None` unless the request increases the revision.
+    fn change(&mut self, request: Request) -> Result<Option<()>, String> {
+        let is_enabled = self.is_enabled;
+        let is_protected = |name: &str| is_enabled && name == ROOT;
+        Ok(match request {
+            Request::Enable(_) => {
+                self.is_enabled |= self.users.get(ROOT.as_bytes()).is_some_and(has_root_role);
+                None
+            }
+            Request::Disable(_) => std::mem::take(&mut self.is_enabled).then_some(()),
+            Request::AddUser(new)
+                if !new.name.is_empty() && !self.users.contains_key(new.name.as_bytes()) =>
+            {
+                let user = User {
+                    password: hash_of(&new.password, &new.hashed_password)?,
+                    options: new.options,
+                    ..User::default()
+                };
+                self.users.insert(new.name.into(), user);
+                Some(())
+            }
+            Request::DeleteUser(gone) if !is_protected(&gone.name) => {
+                self.users.remove(gone.name.as_bytes()).map(drop)
+            }
+            Request::SetPassword(new) => {
+                let hash = hash_of(&new.password, &new.hashed_password)?;
+                self.users
+                    .get_mut(new.name.as_bytes())
+                    .map(|user| user.password = hash)
+            }
+            Request::GrantRole(new) if new.role == ROOT || self.roles.contains_key(new.role.as_bytes()) => {
+                let user = self.users.get_mut(new.user.as_bytes());
+                let user = user.filter(|user| !user.roles.contains(&new.role));
+                user.map(|user| user.roles.push(new.role))
+            }
+            Request::RevokeRole(gone) if !(is_protected(&gone.name) && gone.role == ROOT) => {
+                let user = self.users.get_mut(gone.name.as_bytes());
+                user.and_then(|user| remove(&mut user.roles, |role| *role == gone.role))
+            }
+            Request::AddRole(new)
+                if !new.name.is_empty() && !self.roles.contains_key(new.name.as_bytes()) =>
+            {
+                self.roles.insert(new.name.into(), Vec::new());
+                Some(())
+            }
+            Request::DeleteRole(gone) if !is_protected(&gone.role) => {
+                self.roles.remove(gone.role.as_bytes()).map(|_| {
+                    for user in self.users.values_mut() {
+                        user.roles.retain(|role| *role != gone.role);
+                    }
+                })
+            }
+            Request::GrantPermission(new) => {
+                let role = self.roles.get_mut(new.name.as_bytes());
+                role.zip(new.perm).map(|(role, new)| {
+                    role.retain(|old| (&old.key, &old.range_end) != (&new.key, &new.range_end));
+                    role.push(new);
+                })
+            }
+            Request::RevokePermission(gone) => {
+                let is_gone = |old: &Permission| old.key == gone.key && old.range_end == gone.range_end;
+                let role = self.roles.get_mut(gone.role.as_bytes());
+                role.and_then(|role| remove(role, is_gone))
+            }
+            Request::AddUser(_)
+            | Request::DeleteUser(_)
+            | Request::GrantRole(_)
+            | Request::RevokeRole(_)
+            | Request::AddRole(_)
+            | Request::DeleteRole(_)
+            | Request::Put(_)
+            | Request::Delete(_)
+            | Request::Txn(_)
+            | Request::Compact(_)
+            | Request::Grant(_)
+            | Request::Revoke(_)
+            | Request::Alarm(_) => None,
+        })
+    }
+}
+
+/// Removes items. Returns `None` if none matches.
+fn remove<T>(items: &mut Vec<T>, matches: impl Fn(&T) -> bool) -> Option<()> {
+    let before = items.len();
+    items.retain(|item| !matches(item));
+    (items.len() < before).then_some(())
+}
+
+/// Returns the hash that a request has for a password. It is empty for a user without one.
+fn hash_of(plain: &str, hashed: &str) -> Result<Bytes, String> {
+    let hash = BASE64_STANDARD
+        .decode(hashed)
+        .ok()
+        .filter(|hash| plain.is_empty() || !hash.is_empty());
+    let reason =
+        "it sets a password without the hash of etcd 3.5: start etcd, and stop it when it is healthy";
+    hash.map(Bytes::from).ok_or_else(|| reason.to_owned())
+}
