@@ -25,14 +25,15 @@ use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 use tonic::{Extensions, Request, Response, Status};
 
-use self::permission::{asked, granted, range_of};
+use self::permission::granted;
+pub(crate) use self::permission::{asked, range_of};
 use crate::error::{EtcdError, status, status_here};
 use crate::node::Node;
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::auth_server::{Auth, AuthServer};
 
 /// The user and the role that administer etcd.
-const ROOT: &str = "root";
+pub(crate) const ROOT: &str = "root";
 
 /// The errors for a user that does not exist. A name that is invalid is that of no user.
 const NO_USER: [(ErrorKind, EtcdError); 2] = [

@@ -9,6 +9,7 @@
 //! Each service translates between the messages of etcd and the handle of the node. The handle authorizes and
 //! performs every request, so this interface allows nothing that another interface denies.
 
+pub mod adopt;
 mod auth;
 mod authenticate;
 mod authority;

@@ -124,6 +124,7 @@ fn storage_kind(error: &StorageError) -> OpenErrorKind {
         | StorageError::OtherNode { .. }
         | StorageError::OtherCluster { .. }
         | StorageError::HalfRecovered { .. }
+        | StorageError::OfEtcd { .. }
         | StorageError::HalfRestored { .. } => OpenErrorKind::Refused,
         StorageError::Full { .. }
         | StorageError::Io { .. }

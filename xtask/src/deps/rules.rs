@@ -197,6 +197,7 @@ const OUTSIDE_OF_ONE: [(&str, &[&str]); 2] = [
         "concord-auth",
         &[
             "argon2",
+            "bcrypt",
             "base64",
             "hmac",
             "rmp-serde",
@@ -246,7 +247,7 @@ const RESTRICTED: [(&str, &[&str]); 28] = [
     ("openraft-macros", &["concord-raft"]),
     ("openraft-rt", &["concord-raft"]),
     ("openraft-rt-tokio", &["concord-raft"]),
-    ("crc32c", &["concord-raft", "concord-net", "concord-benches"]),
+    ("crc32c", &["concord-raft", "concord-net", "concord-etcd", "concord-benches"]),
     ("zstd", &["concord-raft"]),
     (
         "tokio",

@@ -110,7 +110,13 @@ fn has_identity(data_dir: &Path) -> bool {
 /// Does what the flags ask of the data directory.
 fn prepare(given: &Given, config: &Config) -> Result<(), CliError> {
     let is_forced = given.is_on("force-new-cluster");
-    if is_forced && has_identity(&config.data_dir) {
+    let source = concord_etcd::adopt::Source {
+        data_dir: &config.data_dir,
+        wal_dir: given.text("wal-dir").map(Path::new),
+        force_new_cluster: is_forced,
+    };
+    let adopted = concord_etcd::adopt::adopt(&source).map_err(|error| refused(error.to_string()))?;
+    if is_forced && adopted.is_none() && has_identity(&config.data_dir) {
         force_new_cluster(&config.data_dir)
             .map_err(|error| refused(format!("--force-new-cluster: {error}")))?;
     }

@@ -92,6 +92,13 @@ pub fn is_refused(error: &(dyn Error + 'static)) -> bool {
 /// Returns the library's message, with an explanation for certificates.
 fn words_of(error: &rustls::Error) -> String {
     use rustls::{Error, InvalidMessage};
+    if let Error::NoApplicationProtocol
+    | Error::AlertReceived(rustls::AlertDescription::NoApplicationProtocol) = error
+    {
+        return "the other side speaks another protocol, as a client port or a member of etcd does. etcd and Concord \
+                cannot share a cluster"
+            .to_owned();
+    }
     if let Error::AlertReceived(alert) = error {
         return format!("the other side refused the TLS handshake ({alert:?}); its log says why");
     }
