@@ -25,14 +25,15 @@ use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 use tonic::{Extensions, Request, Response, Status};
 
-use self::permission::{asked, granted, range_of};
+use self::permission::granted;
+pub(crate) use self::permission::{asked, range_of};
 use crate::error::{EtcdError, status, status_here};
 use crate::node::Node;
 use crate::pb::etcdserverpb as pb;
 use crate::pb::etcdserverpb::auth_server::{Auth, AuthServer};
 
 /// The user and the role that administer etcd.
-const ROOT: &str = "root";
+pub(crate) const ROOT: &str = "root";
 
 /// A name of a role that clients of etcd can create, although Concord has a built-in role of this name.
 const NONE: &str = "none";
