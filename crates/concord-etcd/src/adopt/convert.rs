@@ -200,7 +200,7 @@ impl Conversion {
     }
 
     fn add_change(&mut self, change: Change) -> Result<(), Box<dyn std::error::Error>> {
-        let (key, mod_revision) = (Key::new(change.key)?, revision(change.mod_revision));
+        let (key, mod_revision) = (Key::long(change.key)?, revision(change.mod_revision));
         if change.version == 0 {
             return Ok(self.import.delete(&key, mod_revision)?);
         }
