@@ -270,6 +270,8 @@ impl Plan {
         self.workload.weights = [3, 0, 1, 4, 2, 0, 0];
         self.workload.patience = Duration::from_millis(300);
         (self.workload.keys, self.workload.think_ms) = (1, 50);
+        // A remote handle would leave the deposed leader.
+        self.workload.remote_percent = 0;
     }
 
     /// Restricts the plan to a follower that restarts with an older copy of its data directory.

@@ -115,15 +115,19 @@ impl Client {
                 .perform(command.clone(), self.local.request_timeout())
                 .await
         };
+        let is_named = matches!(command, Command::Idempotent { .. });
         let send = async {
             match perform().await {
                 // With an idempotency key, the request can be retried. It still applies once.
-                Err(unknown)
-                    if unknown.may_have_written() && matches!(command, Command::Idempotent { .. }) =>
-                {
+                Err(unknown) if is_named && unknown.may_have_written() => {
                     self.trace.mark("retried with its idempotency key");
                     // An error of the retry says nothing about the first attempt.
                     perform().await.map_err(|_| unknown)
+                }
+                // A client that has lost the answer sends the request again, too.
+                Ok(first) if is_named && (self.new_value() / 1_000) % 4 == 0 => {
+                    drop(perform().await);
+                    Ok(first)
                 }
                 outcome => outcome,
             }
