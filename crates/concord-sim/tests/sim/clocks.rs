@@ -22,7 +22,9 @@ fn plan(seed: u64) -> Plan {
     plan.workload.data = Data {
         percent: 60,
         kinds: vec![(Kind::Put, 3), (Kind::Grant, 2), (Kind::KeepAlive, 1)],
-        ttl_ms_max: 2_000,
+        // With few keys, other writes would take them from a lease before it expires.
+        keys: 100,
+        ttl_ms_max: 1_000,
         lockers: 1,
         ..Data::none()
     };
@@ -41,5 +43,6 @@ fn leases_last_their_time_whatever_the_clocks_show() {
             }
         }
     }
+    println!("{checked} keys lasted as long as their leases");
     assert!(checked > 0, "no lease expired");
 }
