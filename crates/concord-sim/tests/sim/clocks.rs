@@ -18,7 +18,7 @@ fn plan(seed: u64) -> Plan {
     ];
     plan.fault_every_ms = 400;
     (plan.rolling, plan.workload.featured) = (false, false);
-    plan.workload.restorers = 0;
+    (plan.workload.restorers, plan.workload.think_ms) = (0, 30);
     plan.workload.data = Data {
         percent: 60,
         kinds: vec![(Kind::Put, 3), (Kind::Grant, 2), (Kind::KeepAlive, 1)],
@@ -35,7 +35,11 @@ fn plan(seed: u64) -> Plan {
 fn leases_last_their_time_whatever_the_clocks_show() {
     let mut checked = 0;
     let seeds = if is_simulation() { 3 } else { 1 };
-    for seed in 0..seeds {
+    // A cluster can be down for most of a run, so that no key gets a lease.
+    for seed in 0..10 {
+        if seed >= seeds && checked > 0 {
+            break;
+        }
         let report = scenario::run(plan(seed)).unwrap_or_else(|violation| panic!("{violation}"));
         for (mark, times) in report.trace.marks() {
             if mark == "checked: lease lasted its time" {
