@@ -137,13 +137,8 @@ async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<Lo
         stopped: OnceCell::new(),
         temporary: config.temporary.clone(),
     };
-    let service = Service::new(
-        node,
-        &service_config(config, around),
-        audit,
-        (traces, telemetry),
-        backups,
-    );
+    let limits = service_config(config, around);
+    let service = Service::new(node, &limits, audit, (traces, telemetry), backups);
     let concord = LocalNode::assemble(service, running, config.request_timeout);
     match finish(&concord, config, around, addresses).await {
         Ok(()) => {

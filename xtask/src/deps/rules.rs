@@ -247,7 +247,10 @@ const RESTRICTED: [(&str, &[&str]); 28] = [
     ("openraft-macros", &["concord-raft"]),
     ("openraft-rt", &["concord-raft"]),
     ("openraft-rt-tokio", &["concord-raft"]),
-    ("crc32c", &["concord-raft", "concord-net", "concord-etcd", "concord-benches"]),
+    (
+        "crc32c",
+        &["concord-raft", "concord-net", "concord-etcd", "concord-benches"],
+    ),
     ("zstd", &["concord-raft"]),
     (
         "tokio",

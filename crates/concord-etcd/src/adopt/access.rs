@@ -69,6 +69,7 @@ impl Access {
     }
 
     /// Returns `None` unless the request increases the revision.
+    #[expect(clippy::too_many_lines, reason = "an arm for each request, and nothing else")]
     fn change(&mut self, request: Request) -> Result<Option<()>, String> {
         let is_enabled = self.is_enabled;
         let is_protected = |name: &str| is_enabled && name == ROOT;

@@ -165,8 +165,8 @@ impl Translation {
                 "the peer URL {url} is ignored: Concord listens for peers only at {chosen}"
             ));
         }
-        let reached = members.values().filter_map(|urls| urls.first()).chain([&first]);
-        if let Some(other) = reached.cloned().find(|url| url.is_secure != chosen.is_secure) {
+        let mut reached = members.values().filter_map(|urls| urls.first()).chain([&first]);
+        if let Some(other) = reached.find(|url| url.is_secure != chosen.is_secure) {
             return Err(format!(
                 "all peer URLs must have the same scheme, but there are {chosen} and {other}"
             ));

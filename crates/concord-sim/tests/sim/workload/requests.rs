@@ -46,6 +46,7 @@ pub(super) async fn write_with(db: &Concord, key: &Key, action: Action) -> Resul
 }
 
 /// Returns the rejection that an error reports, if the checks can verify its reason.
+#[expect(clippy::wildcard_enum_match_arm, reason = "the other kinds are no rejections")]
 fn rejection(error: &Error) -> Option<Rejection> {
     let has = |name, text: String| {
         error
@@ -135,6 +136,7 @@ impl Client {
         self.record(command.clone(), send).await
     }
 
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the other actions are all alike")]
     pub(crate) async fn write(&self, key: usize, action: Action) {
         let (ticket, key) = (self.history.begin(self.seat, key, action), key_of(key));
         let answer = match action {
