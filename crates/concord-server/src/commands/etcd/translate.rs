@@ -165,8 +165,12 @@ impl Translation {
                 "the peer URL {url} is ignored: Concord listens for peers only at {chosen}"
             ));
         }
-        let mut reached = members.values().filter_map(|urls| urls.first()).chain([&first]);
-        if let Some(other) = reached.find(|url| url.is_secure != chosen.is_secure) {
+        let reached: Vec<_> = members
+            .values()
+            .filter_map(|urls| urls.first())
+            .chain([&first])
+            .collect();
+        if let Some(other) = reached.iter().find(|url| url.is_secure != chosen.is_secure) {
             return Err(format!(
                 "all peer URLs must have the same scheme, but there are {chosen} and {other}"
             ));
