@@ -489,7 +489,7 @@ mod tests {
         assert_eq!(count("concord-server", outside("openraft", "=0.10.0", None)), 1);
         assert_eq!(count("concord-core", outside("tokio", "1", None)), 1);
         assert_eq!(
-            count("concord-core", outside("serde", "1", None)),
+            count("concord-core", outside("serde_json", "1", None)),
             1,
             "pure crates have a short list"
         );
