@@ -91,7 +91,7 @@ impl<'a> Input<'a> {
     }
 }
 
-/// Implements [`Wire`](crate::wire::Wire) for structs. The order of the fields is part of the format.
+/// Implements [`Wire`] for structs. The order of the fields is part of the format.
 #[macro_export]
 macro_rules! wire_structs {
     ($($name:ty { $($field:ident),* $(,)? })+) => {$(
@@ -107,7 +107,7 @@ macro_rules! wire_structs {
     )+};
 }
 
-/// Implements [`Wire`](crate::wire::Wire) for enums. The numbers of the variants are part of the format.
+/// Implements [`Wire`] for enums. The numbers of the variants are part of the format.
 #[macro_export]
 macro_rules! wire_enums {
     ($($name:ty {
@@ -138,7 +138,7 @@ macro_rules! wire_enums {
     )+};
 }
 
-/// Implements [`Wire`](crate::wire::Wire) for types that travel as another type. The second function returns `None`
+/// Implements [`Wire`] for types that travel as another type. The second function returns `None`
 /// for an invalid value.
 #[macro_export]
 macro_rules! wire_as {

@@ -401,7 +401,7 @@ pub fn later(now: Timestamp, by: Duration) -> Timestamp {
 }
 
 /// Returns the later of the replicated clock and this node's wall clock, for display. Decisions use
-/// [`Authorizer::present`], which ignores the wall clock once the replicated clock has moved.
+/// `Authorizer::present`, which ignores the wall clock once the replicated clock has moved.
 pub fn present(view: &ReadView) -> Timestamp {
     view.now().max(OsClock.now())
 }

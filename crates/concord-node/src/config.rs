@@ -105,7 +105,7 @@ pub struct Config {
     /// Whether clients must authenticate.
     pub auth: AuthMode,
     /// The source of the first token, which has all rights. Used only while no token can administer the cluster.
-    /// `None`: Concord generates the token, and [`crate::Concord::root_token`] returns it once.
+    /// `None`: Concord generates the token, and `Concord::root_token` returns it once.
     pub root_token: Option<RootToken>,
     /// Whether to make the first token an administrator at every start, although others can administer the cluster. For
     /// one start, after all credentials were lost.
@@ -396,7 +396,7 @@ impl Config {
         self
     }
 
-    /// Checks the configuration without accessing files or the network. [`crate::Concord::open`] runs the same check.
+    /// Checks the configuration without accessing files or the network. `Concord::open` runs the same check.
     ///
     /// # Errors
     ///

@@ -5,7 +5,7 @@
 //!                                                 shutdown: drain ─▶ Server::shutdown ─▶ the node stops
 //! ```
 //!
-//! An interface sends requests to a node on behalf of a [`Caller`](crate::authorizer::Caller): see [`LocalNode::on_behalf_of`]. Names in this module
+//! An interface sends requests to a node on behalf of a `Caller`: see `LocalNode::on_behalf_of`. Names in this module
 //! may change in any release.
 
 pub use crate::bootstrap::check as check_root_token;

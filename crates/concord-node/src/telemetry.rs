@@ -195,7 +195,7 @@ pub enum Event {
     Stopping,
 }
 
-/// The functions of a program that receives events: [`Config::on_event`](crate::Config::on_event).
+/// The functions of a program that receives events: [`Config::on_event`](crate::config::Config::on_event).
 #[derive(Clone)]
 pub struct EventHook(Vec<Arc<Hook>>);
 

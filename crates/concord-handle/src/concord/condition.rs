@@ -12,7 +12,6 @@ use super::write::{Delete, Put, Write};
 use crate::error::Error;
 
 /// Parses an expression.
-#[cfg(feature = "embedded")]
 pub fn predicate(text: &str) -> Result<concord_core::Expression, Error> {
     let parsed = concord_query::expression::Parameters::new().predicate(Some(text))?;
     Ok(parsed.expect("a text gives an expression"))

@@ -52,7 +52,7 @@ concord_core::wire_enums! {
 pub struct Watcher(Open);
 
 #[cfg_attr(
-    feature = "remote",
+    all(feature = "embedded", feature = "remote"),
     expect(clippy::large_enum_variant, reason = "a local watcher needs no box")
 )]
 enum Open {

@@ -26,7 +26,7 @@ const DAY_SECONDS: u64 = 86_400;
 #[derive(Debug)]
 pub(crate) struct Uses {
     clock: Arc<dyn Clock>,
-    /// Days since the Unix epoch. [`run`] updates it, so that no request has to read the clock.
+    /// Days since the Unix epoch. A background task updates it, so that no request has to read the clock.
     pub(crate) today: AtomicU32,
     pub(crate) seen: Mutex<BTreeSet<TokenId>>,
     pub(crate) news: Notify,

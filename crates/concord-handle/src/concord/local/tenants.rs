@@ -136,7 +136,7 @@ impl Tenants<'_> {
     ///
     /// # Errors
     ///
-    /// `forbidden`; otherwise those of [`Concord::get`].
+    /// `forbidden`; otherwise those of `Concord::get`.
     pub async fn export(&self) -> Result<TenantExport, Error> {
         let local = self.concord.local()?;
         let seen = local.policy_view().await?;
