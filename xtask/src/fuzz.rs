@@ -95,7 +95,7 @@ impl Campaign {
         )?;
         let mut tests = Vec::new();
         for (program, directory) in messages.lines().filter_map(test_program) {
-            let listed = shell::output(Command::new(&program).args(["--list", "fuzz::any_"]))?;
+            let listed = shell::output(Command::new(&program).args(["--list", "fuzz::any_", "input::any_"]))?;
             let names = listed.lines().filter_map(|line| line.strip_suffix(": test"));
             tests.extend(names.map(|name| Test {
                 program: program.clone(),
