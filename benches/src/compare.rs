@@ -1,4 +1,4 @@
-//! Compares Concord with other stores on one machine: the same client, keys and operations, one store after the other.
+//! Compares Concord with other stores on one machine: the same client, keys and operations, and the stores in turns.
 //!
 //! ```text
 //!   programs ── cluster ── drivers ── engine ── table
@@ -11,6 +11,7 @@ mod cluster;
 mod limits;
 mod options;
 mod program;
+mod subject;
 mod table;
 
 use std::path::{Path, PathBuf};
@@ -24,22 +25,12 @@ pub use self::options::{CompareOptions, StoreKind};
 
 use self::cluster::Cluster;
 use self::program::Program;
-use self::table::{BASES, Measurement};
-use crate::load::driver::{Driver, Session, Watch};
-use crate::load::fan_out::FanOut;
-use crate::load::grpc::{Grpc, leader};
-use crate::load::http::Http;
-use crate::load::redis::Redis;
-use crate::load::{Consistency, DriverKind, KeySpace, Options, Row, Workload, preload, run};
+use self::subject::{OPERATIONS, Subject};
+use self::table::Measurement;
+use crate::load::{DriverKind, KeySpace, Options};
 
 /// The keys that each store has.
 const KEYS: usize = 10_000;
-/// The callers of each measurement of writes.
-const WRITERS: [usize; 3] = [1, 64, 512];
-/// The callers of the measurement of reads.
-const READERS: usize = 64;
-/// The watchers that get each event.
-const WATCHERS: usize = 1_000;
 
 /// The results.
 #[derive(Debug)]
@@ -103,13 +94,8 @@ async fn begin(options: &CompareOptions) -> Result<Comparison, String> {
     };
     let limits = limits::measure(&bench.directory, &bench.options).await?;
     let mut text = table::limits(&limits);
-    for nodes in [1, 3] {
-        for program in &programs {
-            // Redis has no replicas that must confirm a write.
-            if nodes == 1 || program.kind != StoreKind::Redis {
-                bench.store(program, nodes).await;
-            }
-        }
+    for nodes in options.nodes.iter().copied().map(usize::from) {
+        bench.in_turns(&programs, nodes, options).await;
         if bench.measurements.iter().any(|found| found.nodes == nodes) {
             let title = table::count(nodes);
             let rows = table::stores(&bench.measurements, nodes);
@@ -161,101 +147,52 @@ struct Bench {
     errors: Vec<String>,
 }
 
-/// One interface of a running store.
-struct Subject<'a> {
-    name: &'a str,
-    nodes: usize,
-}
-
 impl Bench {
-    /// Measures a store, and records why if it does not start.
-    async fn store(&mut self, program: &Program, nodes: usize) {
-        if let Err(error) = self.try_store(program, nodes).await {
-            let name = program.title();
-            self.errors
-                .push(format!("{name}, {}: {error}", table::count(nodes)));
+    /// Starts all stores with so many nodes, and measures each operation on one after the other.
+    async fn in_turns(&mut self, programs: &[Program], nodes: usize, chosen: &CompareOptions) {
+        let (mut clusters, mut subjects) = (Vec::new(), Vec::new());
+        // Redis has no replicas that must confirm a write.
+        for program in programs
+            .iter()
+            .filter(|program| nodes == 1 || program.kind != StoreKind::Redis)
+        {
+            let name = format!("{}, {}", program.title(), table::count(nodes));
+            eprintln!("{name}: {}", program.path.display());
+            let started = async {
+                let mut cluster = Cluster::start(program, nodes, &self.directory)?;
+                subjects.extend(Subject::all(program, &mut cluster, &self.keys, &self.options).await?);
+                Ok::<_, String>(cluster)
+            };
+            match started.await {
+                Ok(cluster) => clusters.push(cluster),
+                Err(error) => self.errors.push(format!("{name}: {error}")),
+            }
         }
-    }
-
-    async fn try_store(&mut self, program: &Program, nodes: usize) -> Result<(), String> {
-        let name = program.title();
-        eprintln!("{name}, {}: {}", table::count(nodes), program.path.display());
-        let mut cluster = Cluster::start(program, nodes, &self.directory)?;
-        if program.kind == StoreKind::Redis {
-            let redis = Redis::new(cluster.clients.clone());
-            let subject = Subject { name: &name, nodes };
-            self.fill(&mut cluster, &redis).await?;
-            return self.puts_and_gets(&subject, &redis).await;
+        for operation in OPERATIONS
+            .iter()
+            .filter(|found| found.name.contains(&chosen.only))
+        {
+            eprintln!("  {}", operation.name);
+            for round in 0..chosen.turns() {
+                for subject in &subjects {
+                    match subject.measure(operation, &self.keys, &self.options).await {
+                        Ok(row) => self.measurements.extend(row.map(|row| Measurement {
+                            nodes,
+                            operation: operation.name,
+                            store: subject.name.clone(),
+                            round,
+                            row,
+                        })),
+                        Err(error) => self
+                            .errors
+                            .push(format!("{}, {}: {error}", subject.name, operation.name)),
+                    }
+                }
+            }
         }
-        let clients = cluster.clients.clone();
-        let place = cluster.ready(async || leader(&clients).await).await?;
-        let endpoint = |addresses: &[String]| addresses.get(place).cloned().into_iter().collect();
-        let grpc = Grpc::new(endpoint(&cluster.clients), Consistency::Leader);
-        self.fill(&mut cluster, &grpc).await?;
-        if program.kind == StoreKind::Etcd {
-            return self.all(Subject { name: &name, nodes }, grpc).await;
+        drop(subjects);
+        for cluster in clusters {
+            cluster.stop().await;
         }
-        let http = Http::new(endpoint(&cluster.http), Consistency::Leader);
-        let [over_http, over_etcd] = BASES;
-        let subject = |name| Subject { name, nodes };
-        self.all(subject(over_http), http).await?;
-        self.all(subject(over_etcd), grpc).await?;
-        cluster.stop().await;
-        Ok(())
-    }
-
-    /// Waits until the store accepts a write, and then writes every key.
-    async fn fill(&self, cluster: &mut Cluster, driver: &impl Driver) -> Result<(), String> {
-        let mut value = Vec::new();
-        self.keys.value(0, &mut crate::load::Random::new(1), &mut value);
-        cluster
-            .ready(async || driver.session(0).await?.put(&self.keys, 0, &value).await)
-            .await?;
-        preload(driver, &self.keys, &self.options).await
-    }
-
-    /// Measures every operation.
-    async fn all(&mut self, subject: Subject<'_>, driver: impl Watch) -> Result<(), String> {
-        self.puts_and_gets(&subject, &driver).await?;
-        let watched = FanOut::new(driver, Arc::clone(&self.keys), WATCHERS);
-        let operation = format!("event to {WATCHERS} watchers");
-        self.measure(&subject, &watched, Workload::Watch, 1, operation)
-            .await
-    }
-
-    async fn puts_and_gets(&mut self, subject: &Subject<'_>, driver: &impl Driver) -> Result<(), String> {
-        for callers in WRITERS {
-            let operation = format!("put, {callers} callers").replace(" 1 callers", " 1 caller");
-            self.measure(subject, driver, Workload::Put, callers, operation)
-                .await?;
-        }
-        let operation = format!("get, {READERS} callers");
-        self.measure(subject, driver, Workload::Get, READERS, operation)
-            .await
-    }
-
-    async fn measure(
-        &mut self,
-        subject: &Subject<'_>,
-        driver: &impl Driver,
-        workload: Workload,
-        callers: usize,
-        operation: String,
-    ) -> Result<(), String> {
-        eprintln!("  {}: {operation}", subject.name);
-        let options = Options {
-            workload,
-            ..self.options.clone()
-        };
-        let outcome = run(driver, &self.keys, &options, callers)
-            .await
-            .map_err(|error| format!("{operation}: {error}"))?;
-        self.measurements.push(Measurement {
-            nodes: subject.nodes,
-            operation,
-            store: subject.name.to_owned(),
-            row: Row { callers, outcome },
-        });
-        Ok(())
     }
 }

@@ -13,6 +13,7 @@ mod engine;
 mod keys;
 mod options;
 mod report;
+mod usage;
 mod wire;
 
 pub mod constant;
@@ -22,14 +23,16 @@ pub mod etcd;
 pub mod fan_out;
 pub mod grpc;
 pub mod http;
+pub mod pipelined;
 pub mod redis;
 
 pub(crate) use engine::histogram;
-pub use engine::{Outcome, cpu_seconds, preload, run};
+pub use engine::{Outcome, preload, run};
 pub use keys::{KeySpace, Random};
 pub(crate) use options::seconds;
 pub use options::{Consistency, DriverKind, Options, Workload};
 pub use report::{Report, Row};
+pub use usage::{Usage, cpu_seconds};
 
 #[cfg(test)]
 mod tests;

@@ -20,6 +20,7 @@ use concord_benches::load::etcd::Etcd;
 use concord_benches::load::fan_out::FanOut;
 use concord_benches::load::grpc::Grpc;
 use concord_benches::load::http::Http;
+use concord_benches::load::pipelined::Pipelined;
 use concord_benches::load::redis::Redis;
 use concord_benches::load::{DriverKind, KeySpace, Options, Report, Row, Workload, constant, preload, run};
 
@@ -100,6 +101,14 @@ async fn load(options: &Options) -> Result<Report, String> {
         DriverKind::Grpc => {
             measure_or_watch(Grpc::new(endpoints()?, options.read_consistency), options).await
         }
+        DriverKind::Handle => {
+            measure(
+                &Embedded::connect(&endpoints()?, options.read_consistency)?,
+                options,
+            )
+            .await
+        }
+        DriverKind::Pipelined => measure(&Pipelined::connect(&endpoints()?).await?, options).await,
         DriverKind::Redis => measure(&Redis::new(endpoints()?), options).await,
         DriverKind::Etcd => measure(&Etcd::new(endpoints()?, options.read_consistency), options).await,
         DriverKind::Constant => {

@@ -103,6 +103,12 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns the process ids of the nodes.
+    pub(crate) fn process_ids(&self) -> Vec<u32> {
+        let ids = self.nodes.iter().map(|node| node.process.pid().as_raw_nonzero());
+        ids.map(|id| id.get().unsigned_abs()).collect()
+    }
+
     /// Repeats an attempt until it succeeds.
     ///
     /// # Errors

@@ -91,6 +91,7 @@ fn repeat(length: Duration, mut operation: impl FnMut() -> io::Result<()>) -> io
         not_started: 0,
         seconds: (now - began).as_secs_f64(),
         cpu_seconds: None,
+        server: None,
         latency,
     };
     Ok(Row { callers: 1, outcome })

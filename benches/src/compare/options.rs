@@ -6,7 +6,7 @@ use clap::{Parser, ValueEnum};
 
 use crate::load::seconds;
 
-/// Measures Concord, etcd and Redis on this machine, one after the other, and prints a table.
+/// Measures Concord, etcd and Redis on this machine, in turns, and prints a table.
 ///
 /// All of them sync each write to the disk. A store that is not installed is left out. Exits with 1 if an operation
 /// failed; a store that fails has no rate.
@@ -17,10 +17,19 @@ pub struct CompareOptions {
     #[arg(long, value_enum, value_delimiter = ',', default_value = "concord,etcd,redis")]
     pub stores: Vec<StoreKind>,
     /// Length of each measurement.
-    #[arg(long, default_value_t = 3.0, value_parser = seconds)]
+    #[arg(long, default_value_t = 1.0, value_parser = seconds)]
     pub seconds: f64,
+    /// How often each store has its turn. The table shows medians.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    pub rounds: u8,
+    /// The sizes of the clusters.
+    #[arg(long, value_delimiter = ',', default_value = "1,3", value_parser = clap::value_parser!(u8).range(1..=9))]
+    pub nodes: Vec<u8>,
+    /// Measures only the operations whose name in the table has this text, such as "put, 64".
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub only: String,
     /// Measures only briefly, for a first impression within a minute.
-    #[arg(long, conflicts_with = "seconds")]
+    #[arg(long, conflicts_with_all = ["seconds", "rounds"])]
     pub quick: bool,
     /// The program `concord`, unless it is beside this program or on PATH.
     #[arg(long)]
@@ -39,7 +48,7 @@ pub struct CompareOptions {
 /// A store that can be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum StoreKind {
-    /// Over HTTP, and over its port for clients of etcd.
+    /// By the remote handle, over HTTP, and over its port for clients of etcd.
     Concord,
     /// Over gRPC.
     Etcd,
@@ -80,6 +89,11 @@ impl CompareOptions {
     /// Returns the length of each measurement, in seconds.
     pub(super) fn length(&self) -> f64 {
         if self.quick { 0.5 } else { self.seconds }
+    }
+
+    /// Returns how often each store has its turn.
+    pub(super) const fn turns(&self) -> u8 {
+        if self.quick { 1 } else { self.rounds }
     }
 
     /// Returns the program that the user named for a store.

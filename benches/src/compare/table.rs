@@ -9,14 +9,13 @@ use crate::load::Row;
 pub(super) struct Measurement {
     pub(super) nodes: usize,
     /// What was done, with the number of callers.
-    pub(super) operation: String,
+    pub(super) operation: &'static str,
     /// The store and, if it has several, the interface.
     pub(super) store: String,
+    /// Measurements of the same round followed each other directly.
+    pub(super) round: u8,
     pub(super) row: Row,
 }
-
-/// The interfaces of Concord that others are compared with.
-pub(super) const BASES: [&str; 2] = ["Concord, HTTP", "Concord, etcd port"];
 
 /// Returns the limits of the machine.
 pub(super) fn limits(limits: &[(String, Row)]) -> String {
@@ -32,7 +31,8 @@ pub(super) fn limits(limits: &[(String, Row)]) -> String {
     aligned(&lines)
 }
 
-/// Returns the measurements with so many nodes. The ratios are those of the rates.
+/// Returns the measurements with so many nodes. Each figure is the median of the rounds. A ratio is taken within each
+/// round, because the speed of a shared machine changes.
 pub(super) fn stores(measurements: &[Measurement], nodes: usize) -> String {
     let title = [
         "operation",
@@ -40,32 +40,51 @@ pub(super) fn stores(measurements: &[Measurement], nodes: usize) -> String {
         "median",
         "p99",
         "rate",
-        "to Concord, HTTP",
-        "to Concord, etcd port",
+        "to etcd",
+        "to Redis",
+        "server CPU",
+        "to Redis",
+        "switches",
     ];
     let mut lines = vec![title.map(str::to_owned).to_vec()];
-    let mut chosen: Vec<_> = measurements.iter().filter(|found| found.nodes == nodes).collect();
-    // Stable, so operations and stores keep the order in which they were measured.
-    let order: Vec<&String> = chosen.iter().map(|found| &found.operation).collect();
-    chosen.sort_by_key(|found| order.iter().position(|name| **name == found.operation));
-    for found in &chosen {
-        let ratios = BASES.map(|base| {
-            let base = chosen
-                .iter()
-                .find(|other| other.operation == found.operation && other.store == base);
-            ratio(&found.row, base.map(|base| &base.row))
-        });
-        let mut line = vec![
-            found.operation.clone(),
-            found.store.clone(),
-            time(found.row.micros(0.5)),
-            time(found.row.micros(0.99)),
-            rate(found.row.operations_per_second()),
-        ];
-        line.extend(ratios);
-        lines.push(line);
+    let all: Vec<_> = measurements.iter().filter(|found| found.nodes == nodes).collect();
+    for first in all.iter().filter(|found| found.round == 0) {
+        let of_operation = || all.iter().filter(|found| found.operation == first.operation);
+        let rounds = || of_operation().filter(|found| found.store == first.store);
+        let middle = |figure: fn(&Row) -> Option<f64>| median(rounds().map(|found| figure(&found.row)));
+        let ratio = |peer: &str, figure: fn(&Row) -> Option<f64>| {
+            decimal(median(rounds().map(|own| {
+                let peer =
+                    of_operation().find(|other| other.round == own.round && other.store.starts_with(peer))?;
+                Some(figure(&own.row)? / figure(&peer.row)?)
+            })))
+        };
+        lines.push(vec![
+            first.operation.to_owned(),
+            first.store.clone(),
+            time(middle(|row| row.micros(0.5))),
+            time(middle(|row| row.micros(0.99))),
+            rate(middle(Row::operations_per_second)),
+            ratio("etcd", Row::operations_per_second),
+            ratio("Redis", Row::operations_per_second),
+            middle(Row::server_micros_each).map_or_else(|| "-".to_owned(), |micros| time(Some(micros))),
+            ratio("Redis", Row::server_micros_each),
+            decimal(middle(Row::server_switches_each)),
+        ]);
     }
     aligned(&lines)
+}
+
+/// Returns the median, if every round has a figure.
+fn median(figures: impl Iterator<Item = Option<f64>>) -> Option<f64> {
+    let mut figures = figures.collect::<Option<Vec<_>>>()?;
+    figures.sort_by(f64::total_cmp);
+    let (low, high) = (figures.len().checked_sub(1)? / 2, figures.len() / 2);
+    Some(f64::midpoint(*figures.get(low)?, *figures.get(high)?))
+}
+
+fn decimal(figure: Option<f64>) -> String {
+    figure.map_or_else(|| "-".to_owned(), |figure| format!("{figure:.2}"))
 }
 
 /// Returns every error, with what was measured.
@@ -89,14 +108,6 @@ pub(super) fn count(nodes: usize) -> String {
         1 => "one node".to_owned(),
         3 => "three nodes".to_owned(),
         nodes => format!("{nodes} nodes"),
-    }
-}
-
-fn ratio(row: &Row, base: Option<&Row>) -> String {
-    let base = base.and_then(Row::operations_per_second);
-    match row.operations_per_second().zip(base) {
-        Some((own, base)) => format!("{:.2}", own / base),
-        None => "-".to_owned(),
     }
 }
 
@@ -155,9 +166,9 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::load::{Outcome, histogram};
+    use crate::load::{Outcome, Usage, histogram};
 
-    fn measured(nodes: usize, operation: &str, store: &str, operations: u64) -> Measurement {
+    fn measured(nodes: usize, operation: &'static str, store: &str, operations: u64) -> Measurement {
         let mut latency = histogram();
         latency.record(1_500_000).unwrap();
         let outcome = Outcome {
@@ -166,11 +177,16 @@ mod tests {
             not_started: 0,
             seconds: 2.0,
             cpu_seconds: None,
+            server: Some(Usage {
+                seconds: 1.0,
+                switches: 10_000.0,
+            }),
             latency,
         };
         Measurement {
             nodes,
-            operation: operation.to_owned(),
+            operation,
+            round: 0,
             store: store.to_owned(),
             row: Row { callers: 1, outcome },
         }
@@ -178,22 +194,21 @@ mod tests {
 
     #[test]
     fn table_compares_the_stores_operation_by_operation() {
-        let measurements = [
-            measured(1, "put", "Concord, HTTP", 20_000),
-            measured(1, "get", "Concord, HTTP", 2_000_000),
-            measured(1, "put", "Concord, etcd port", 10_000),
-            measured(1, "put", "etcd 3.5.1", 5_000),
-            measured(1, "get", "etcd 3.5.1", 1_000_000),
-            measured(3, "put", "etcd 3.5.1", 1),
-        ];
+        let mut measurements = vec![measured(3, "put", "etcd 3.5.1", 1)];
+        for (round, own, etcd) in [(0, 20_000, 5_000), (1, 10_000, 10_000), (2, 40_000, 20_000)] {
+            for (store, operations) in [("Concord", own), ("etcd 3.5.1", etcd), ("Redis 7", 40_000)] {
+                measurements.push(Measurement {
+                    round,
+                    ..measured(1, "put", store, operations)
+                });
+            }
+        }
         let expected = "\
-| operation | store              | median | p99    | rate        | to Concord, HTTP | to Concord, etcd port |
-| --------- | ------------------ | ------ | ------ | ----------- | ---------------- | --------------------- |
-| put       | Concord, HTTP      | 1.5 ms | 1.5 ms | 10,000/s    | 1.00             | 2.00                  |
-| put       | Concord, etcd port | 1.5 ms | 1.5 ms | 5,000/s     | 0.50             | 1.00                  |
-| put       | etcd 3.5.1         | 1.5 ms | 1.5 ms | 2,500/s     | 0.25             | 0.50                  |
-| get       | Concord, HTTP      | 1.5 ms | 1.5 ms | 1,000,000/s | 1.00             | -                     |
-| get       | etcd 3.5.1         | 1.5 ms | 1.5 ms | 500,000/s   | 0.50             | -                     |
+| operation | store      | median | p99    | rate     | to etcd | to Redis | server CPU | to Redis | switches |
+| --------- | ---------- | ------ | ------ | -------- | ------- | -------- | ---------- | -------- | -------- |
+| put       | Concord    | 1.5 ms | 1.5 ms | 10,000/s | 2.00    | 0.50     | 50.0 µs    | 2.00     | 0.50     |
+| put       | etcd 3.5.1 | 1.5 ms | 1.5 ms | 5,000/s  | 1.00    | 0.25     | 100 µs     | 4.00     | 1.00     |
+| put       | Redis 7    | 1.5 ms | 1.5 ms | 20,000/s | 4.00    | 1.00     | 25.0 µs    | 1.00     | 0.25     |
 ";
         assert_eq!(stores(&measurements, 1), expected);
         assert_eq!(errors(&measurements), Vec::<String>::new());

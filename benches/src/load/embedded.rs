@@ -1,4 +1,4 @@
-//! Loads `Concord` handles in this process: one node, or a cluster over loopback.
+//! Loads `Concord` handles: of one node or a cluster in this process, or of servers.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::options::Consistency;
 /// How long nodes may take until they serve.
 const START_PATIENCE: Duration = Duration::from_secs(30);
 
-/// Nodes in this process.
+/// Nodes in this process, or the handle of servers.
 #[derive(Debug)]
 pub struct Embedded {
     nodes: Vec<Concord>,
@@ -69,6 +69,19 @@ impl Embedded {
             nodes,
             consistency,
             _directory: kept,
+        })
+    }
+
+    /// Makes one handle for servers at these `host:port`s.
+    ///
+    /// # Errors
+    ///
+    /// Why an endpoint is unusable.
+    pub fn connect(endpoints: &[String], consistency: Consistency) -> Result<Self, String> {
+        Ok(Self {
+            nodes: vec![concord_handle::Concord::connect(endpoints).map_err(text)?],
+            consistency,
+            _directory: None,
         })
     }
 

@@ -12,6 +12,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::driver::{Driver, Session};
 use super::keys::{KeySpace, Random};
 use super::options::Options;
+use super::usage::{Usage, cpu_seconds};
 
 /// Longest latency that is told apart; longer ones count as this.
 const LATENCY_NANOS_MAX: u64 = 120_000_000_000;
@@ -41,6 +42,8 @@ pub struct Outcome {
     /// embedded, for the store. Steadier than a rate where others use the machine. `None`
     /// where the system does not tell.
     pub cpu_seconds: Option<f64>,
+    /// What the processes of [`Options::server_pids`] used meanwhile.
+    pub server: Option<Usage>,
     /// Nanoseconds from start (closed loop) or due time (open loop) to the checked answer.
     pub latency: Histogram<u64>,
 }
@@ -67,21 +70,6 @@ struct Schedule {
 pub(crate) fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, LATENCY_NANOS_MAX, 3)
         .expect("the bounds are in order and three digits are allowed")
-}
-
-/// Processor time of this process so far, on Linux.
-pub fn cpu_seconds() -> Option<f64> {
-    // proc(5): user and system time are the 14th and 15th field, in hundredths of a second;
-    // the second, in brackets, may hold spaces.
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    let (_, fields) = stat.rsplit_once(") ")?;
-    let ticks = fields
-        .split(' ')
-        .skip(11)
-        .take(2)
-        .map(|field| field.parse::<u32>().ok())
-        .sum::<Option<u32>>()?;
-    Some(f64::from(ticks) / 100.0)
 }
 
 /// Writes every key once.
@@ -185,9 +173,9 @@ pub async fn run<D: Driver>(
         })
         .collect();
     tokio::time::sleep_until(measure_from.into()).await;
-    let cpu_before = cpu_seconds();
+    let (cpu_before, server_before) = (cpu_seconds(), Usage::of(&options.server_pids));
     tokio::time::sleep_until(shared.until.into()).await;
-    let cpu_after = cpu_seconds();
+    let (cpu_after, server_after) = (cpu_seconds(), Usage::of(&options.server_pids));
     let silent = join(tasks, shared.until + patience).await?;
     stop.store(true, Ordering::Relaxed);
     if let Some(pacer) = pacer {
@@ -204,6 +192,9 @@ pub async fn run<D: Driver>(
         not_started: schedule.map_or(0, |schedule| schedule.not_started(&shared)),
         seconds: options.seconds,
         cpu_seconds: cpu_before.zip(cpu_after).map(|(before, after)| after - before),
+        server: server_after
+            .zip(server_before)
+            .map(|(after, before)| after.since(before)),
         latency,
     })
 }

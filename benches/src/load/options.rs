@@ -49,6 +49,9 @@ pub struct Options {
     /// `host:port` of each server, unless the driver starts one; callers are spread over them.
     #[arg(long, value_delimiter = ',')]
     pub endpoints: Vec<String>,
+    /// The process ids of the servers, if they run on this machine. The report then shows what they use for an operation.
+    #[arg(long, value_delimiter = ',')]
+    pub server_pids: Vec<u32>,
     /// Nodes of an embedded cluster in this process; callers are spread over them.
     #[arg(long, default_value_t = 1)]
     pub nodes: usize,
@@ -74,6 +77,8 @@ pub struct Options {
 pub enum DriverKind {
     /// `Concord` handles in this process.
     Embedded,
+    /// One remote `Concord` handle, which all callers share.
+    Handle,
     /// Concord's HTTP interface.
     Http,
     /// etcd's v3 JSON gateway.
@@ -82,6 +87,8 @@ pub enum DriverKind {
     Grpc,
     /// Redis, over its own protocol.
     Redis,
+    /// Redis, with the commands of all callers in flight on one connection.
+    Pipelined,
     /// A page that is always the same, served in this process: the ceiling of the HTTP driver.
     Constant,
     /// Nothing at all: the ceiling of the generator.
@@ -156,6 +163,8 @@ impl DriverKind {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Embedded => "embedded",
+            Self::Handle => "handle",
+            Self::Pipelined => "pipelined",
             Self::Http => "http",
             Self::Etcd => "etcd",
             Self::Grpc => "grpc",

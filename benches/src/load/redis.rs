@@ -1,5 +1,7 @@
 //! Loads Redis over its own protocol: a connection for each caller, one command at a time.
 
+use std::io::Write;
+
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
@@ -32,7 +34,7 @@ pub struct RedisSession {
 
 /// A successful reply.
 #[derive(Debug, PartialEq, Eq)]
-enum Reply<'a> {
+pub(super) enum Reply<'a> {
     Done(&'a str),
     Value(&'a [u8]),
     Missing,
@@ -55,14 +57,7 @@ impl RedisSession {
     /// Sends a command and receives the whole reply.
     async fn exchange(&mut self, words: &[&[u8]]) -> Result<Reply<'_>, String> {
         self.command.clear();
-        self.command
-            .extend_from_slice(format!("*{}\r\n", words.len()).as_bytes());
-        for word in words {
-            self.command
-                .extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-            self.command.extend_from_slice(word);
-            self.command.extend_from_slice(b"\r\n");
-        }
+        encode(words, &mut self.command);
         if let Err(error) = self.receive().await {
             self.stream = None;
             return Err(error);
@@ -88,8 +83,24 @@ impl RedisSession {
     }
 }
 
+/// Appends a command.
+pub(super) fn encode(words: &[&[u8]], out: &mut Vec<u8>) {
+    // Writing to a vector cannot fail.
+    let _ = Write::write_fmt(out, format_args!("*{}\r\n", words.len()));
+    for word in words {
+        let _ = Write::write_fmt(out, format_args!("${}\r\n", word.len()));
+        out.extend_from_slice(word);
+        out.extend_from_slice(b"\r\n");
+    }
+}
+
 /// Reads a reply. `None` if it is not whole yet.
 fn reply(bytes: &[u8]) -> Result<Option<Reply<'_>>, String> {
+    Ok(first_reply(bytes)?.map(|(reply, _)| reply))
+}
+
+/// Reads a reply, and returns it with its length.
+pub(super) fn first_reply(bytes: &[u8]) -> Result<Option<(Reply<'_>, usize)>, String> {
     let Some(line_end) = find(bytes, b"\r\n") else {
         return Ok(None);
     };
@@ -99,41 +110,57 @@ fn reply(bytes: &[u8]) -> Result<Option<Reply<'_>>, String> {
         return Err(error.to_owned());
     }
     if let Some(text) = line.strip_prefix('+') {
-        return Ok(Some(Reply::Done(text)));
+        return Ok(Some((Reply::Done(text), line_end + 2)));
     }
     let length = line
         .strip_prefix('$')
         .ok_or("wrong answer: another kind of reply")?;
     if length == "-1" {
-        return Ok(Some(Reply::Missing));
+        return Ok(Some((Reply::Missing, line_end + 2)));
     }
     let length: u32 = length
         .parse()
         .map_err(|_| "wrong answer: a value without a length")?;
     let end = usize::try_from(length).unwrap_or(usize::MAX).saturating_add(2);
     let is_whole = after.len() >= end.saturating_add(2);
-    Ok(after.get(2..end).filter(|_| is_whole).map(Reply::Value))
+    Ok(after
+        .get(2..end)
+        .filter(|_| is_whole)
+        .map(|value| (Reply::Value(value), line_end + end + 2)))
 }
 
-impl Session for RedisSession {
-    async fn put(&mut self, keys: &KeySpace, number: usize, value: &[u8]) -> Result<(), String> {
-        match self
-            .exchange(&[b"SET", keys.key(number).as_bytes(), value])
-            .await?
-        {
-            Reply::Done("OK") => Ok(()),
-            other @ (Reply::Done(_) | Reply::Value(_) | Reply::Missing) => {
+impl Reply<'_> {
+    /// Checks the reply to a write.
+    pub(super) fn written(self) -> Result<(), String> {
+        match self {
+            Self::Done("OK") => Ok(()),
+            other @ (Self::Done(_) | Self::Value(_) | Self::Missing) => {
                 Err(format!("wrong answer to a write: {other:?}"))
             }
         }
     }
 
-    async fn get(&mut self, keys: &KeySpace, number: usize) -> Result<(), String> {
-        match self.exchange(&[b"GET", keys.key(number).as_bytes()]).await? {
-            Reply::Value(value) => keys.check(number, value),
-            Reply::Missing => Err("wrong answer: no value".to_owned()),
-            other @ Reply::Done(_) => Err(format!("wrong answer to a read: {other:?}")),
+    /// Checks the reply to a read of key `number`.
+    pub(super) fn read(self, keys: &KeySpace, number: usize) -> Result<(), String> {
+        match self {
+            Self::Value(value) => keys.check(number, value),
+            Self::Missing => Err("wrong answer: no value".to_owned()),
+            other @ Self::Done(_) => Err(format!("wrong answer to a read: {other:?}")),
         }
+    }
+}
+
+impl Session for RedisSession {
+    async fn put(&mut self, keys: &KeySpace, number: usize, value: &[u8]) -> Result<(), String> {
+        self.exchange(&[b"SET", keys.key(number).as_bytes(), value])
+            .await?
+            .written()
+    }
+
+    async fn get(&mut self, keys: &KeySpace, number: usize) -> Result<(), String> {
+        self.exchange(&[b"GET", keys.key(number).as_bytes()])
+            .await?
+            .read(keys, number)
     }
 }
 

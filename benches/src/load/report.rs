@@ -71,6 +71,18 @@ impl Row {
         Some(seconds * 1e6 / float(self.outcome.operations))
     }
 
+    /// Microseconds of processor time of the servers for each checked success.
+    pub fn server_micros_each(&self) -> Option<f64> {
+        let server = self.outcome.server.filter(|_| self.is_clean())?;
+        Some(server.seconds * 1e6 / float(self.outcome.operations))
+    }
+
+    /// Context switches of the servers for each checked success.
+    pub fn server_switches_each(&self) -> Option<f64> {
+        let server = self.outcome.server.filter(|_| self.is_clean())?;
+        Some(server.switches / float(self.outcome.operations))
+    }
+
     fn error_count(&self) -> u64 {
         self.outcome.errors.values().sum()
     }
@@ -93,6 +105,8 @@ impl Row {
             "operations": self.outcome.operations,
             "operations_per_second": self.operations_per_second(),
             "cpu_us_each": self.cpu_micros_each(),
+            "server_cpu_us_each": self.server_micros_each(),
+            "server_switches_each": self.server_switches_each(),
             "not_started": self.outcome.not_started,
             "latency_us": latency,
             "errors": self.outcome.errors,
@@ -157,6 +171,13 @@ impl Report {
             );
         }
         for row in &self.rows {
+            if let Some((micros, switches)) = row.server_micros_each().zip(row.server_switches_each()) {
+                let callers = row.callers;
+                let _ = writeln!(
+                    out,
+                    "{callers} callers: the servers use {micros:.2} us and {switches:.2} context switches for each"
+                );
+            }
             for (error, count) in &row.outcome.errors {
                 let _ = writeln!(out, "{} callers: {count} times: {error}", row.callers);
             }

@@ -11,6 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 use super::driver::{Driver, Watch};
+use super::embedded::Embedded;
 use super::fan_out::FanOut;
 use super::grpc::{Grpc, leader};
 use super::http::Http;
@@ -57,12 +58,17 @@ async fn serves(driver: impl Watch) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn node_is_loaded_over_http_and_grpc() {
+async fn node_is_loaded_by_each_interface() {
     let config = Config::temporary().http("127.0.0.1:0").etcd("127.0.0.1:0");
     let node = Concord::open(config).await.unwrap();
     let http = vec![node.http_address().unwrap().to_string()];
     let etcd = vec![node.etcd_address().unwrap().to_string()];
-    serves(Http::new(http, Consistency::Leader)).await;
+    serves(Http::new(http.clone(), Consistency::Leader)).await;
+    let handle = Embedded::connect(&http, Consistency::Leader).unwrap();
+    for workload in [Workload::Put, Workload::Get] {
+        let row = measure(&handle, &options(workload)).await;
+        assert!(row.is_clean(), "{workload:?}: {:?}", row.outcome);
+    }
     assert_eq!(leader(&etcd).await, Ok(0));
     serves(Grpc::new(etcd, Consistency::Leader)).await;
     node.shutdown().await.unwrap();

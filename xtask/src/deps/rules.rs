@@ -130,6 +130,7 @@ const OURS: [(&str, &[&str]); 26] = [
             "concord-raft",
             "concord-net",
             "concord-audit",
+            "concord-handle",
             "concord-kv",
             "concord-client",
             "concord-http",
