@@ -4,6 +4,7 @@
 //! carries many requests, while an idle leader proposes the first request immediately.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use concord_core::batch::{Batch, Group};
 use concord_core::ids::SessionId;
@@ -30,6 +31,7 @@ pub(super) enum Origin<M: Machine> {
 pub(super) struct Entry<M: Machine> {
     groups: Vec<(Origin<M>, usize)>,
     outcome: AppendOutcome<M>,
+    began: Instant,
 }
 
 /// The outcome of an entry.
@@ -47,6 +49,10 @@ pub(super) struct Entries<M: Machine> {
     /// Whether the next entry begins with this node's group. The sides alternate, so that neither can always take all
     /// the space.
     local_first: bool,
+    /// Whether the last entry was answered within [`QUICK`].
+    is_quick: bool,
+    /// The requests of the last entry, or half of this number before it, whichever is more.
+    recent_requests: usize,
 }
 
 /// A batch that is ready to be proposed, and the origins of its groups.
@@ -61,6 +67,8 @@ impl<M: Machine> Entries<M> {
             in_flight: VecDeque::new(),
             forwarded: VecDeque::new(),
             local_first: true,
+            is_quick: false,
+            recent_requests: 0,
         }
     }
 
@@ -74,30 +82,40 @@ impl<M: Machine> Entries<M> {
         limits::FORWARDED_GROUPS_MAX.saturating_sub(self.forwarded.len())
     }
 
-    pub(super) fn in_flight(&self) -> usize {
-        self.in_flight.len()
-    }
-
     pub(super) fn has_in_flight(&self) -> bool {
         !self.in_flight.is_empty()
     }
 
-    /// Returns whether another entry should be proposed now, given the number of unsent local requests.
+    /// Returns whether several callers have been writing at once.
+    pub(super) const fn has_many_callers(&self) -> bool {
+        self.recent_requests > 2
+    }
+
+    /// Returns how many requests must wait before another entry is worth its cost, which is that of dozens of requests.
     ///
-    /// Two entries in flight keep the log busy. A further entry is only worthwhile if it would be well filled;
-    /// otherwise there would be many small entries.
-    pub(super) fn wants_entry(&self, local_unsent: usize) -> bool {
-        let waiting = self
+    /// While entries are quick, requests lose little by waiting for the one in flight. With a slow disk or a far network,
+    /// a second entry begins at once.
+    pub(super) fn requests_wanted(&self) -> usize {
+        match self.in_flight.len() {
+            1 if self.is_quick => SECOND_ENTRY_REQUESTS,
+            0 | 1 => 1,
+            limits::ENTRIES_IN_FLIGHT_MAX.. => usize::MAX,
+            _ => WELL_FILLED_REQUESTS,
+        }
+    }
+
+    /// Returns the number of waiting requests, given that of the unsent local ones.
+    pub(super) fn waiting(&self, local_unsent: usize) -> usize {
+        let forwarded = self
             .forwarded
             .iter()
-            .map(|group| group.group.requests.len().max(1))
-            .sum::<usize>()
-            + local_unsent;
-        match self.in_flight.len() {
-            0 | 1 => waiting > 0,
-            in_flight if in_flight < limits::ENTRIES_IN_FLIGHT_MAX => waiting >= WELL_FILLED_REQUESTS,
-            _ => false,
-        }
+            .map(|group| group.group.requests.len().max(1));
+        forwarded.sum::<usize>() + local_unsent
+    }
+
+    /// Returns whether another entry should be proposed now, given the number of unsent local requests.
+    pub(super) fn wants_entry(&self, local_unsent: usize) -> bool {
+        self.waiting(local_unsent) >= self.requests_wanted()
     }
 
     /// Collects waiting groups into a batch, which may be empty.
@@ -156,7 +174,14 @@ impl<M: Machine> Entries<M> {
 
     /// Records that consensus has accepted the entry.
     pub(super) fn begun(&mut self, groups: Vec<(Origin<M>, usize)>, outcome: AppendOutcome<M>) {
-        self.in_flight.push_back(Entry { groups, outcome });
+        let requests: usize = groups.iter().map(|(_, requests)| requests).sum();
+        self.recent_requests = requests.max(self.recent_requests / 2);
+        let began = Instant::now();
+        self.in_flight.push_back(Entry {
+            groups,
+            outcome,
+            began,
+        });
     }
 
     /// Waits for the oldest entry to finish. Cancel safe.
@@ -165,6 +190,7 @@ impl<M: Machine> Entries<M> {
             return std::future::pending().await;
         };
         let outcome = (&mut oldest.outcome).await;
+        self.is_quick = oldest.began.elapsed() <= QUICK;
         let groups = self
             .in_flight
             .pop_front()
@@ -207,5 +233,9 @@ pub(super) fn close<M: Machine>(groups: Vec<(Origin<M>, usize)>) {
     }
 }
 
+/// The longest time of an entry for which other requests wait.
+const QUICK: Duration = Duration::from_millis(4);
+/// The number of requests that justifies a second entry in flight while entries are quick.
+const SECOND_ENTRY_REQUESTS: usize = 32;
 /// The number of requests that justifies a third or fourth entry or group in flight.
 pub(super) const WELL_FILLED_REQUESTS: usize = 256;

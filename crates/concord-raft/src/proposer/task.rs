@@ -38,6 +38,8 @@ const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(5);
 const RETRY_PAUSE_LAST: Duration = Duration::from_millis(200);
 /// How long a stopping node waits for the answers to requests that it has sent.
 const STOP_PATIENCE: Duration = Duration::from_secs(1);
+/// How often the task yields to callers before it proposes an entry, at most.
+const GATHER_TURNS_MAX: usize = 9;
 /// The largest number of groups taken from the queue at once.
 const TAKE_AT_ONCE: usize = 1_024;
 
@@ -251,34 +253,45 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         if !self.session.has_callers() {
             return 1;
         }
-        let in_flight = match &self.route {
+        let unsent = self.session.unsent();
+        let (wanted, waiting) = match &self.route {
             // The requests wait for an event of another kind.
-            Route::Nowhere { .. } | Route::Inheriting(_) | Route::Connecting(_) => {
-                limits::ENTRIES_IN_FLIGHT_MAX
-            }
-            Route::Local => self.entries.in_flight(),
-            Route::Connected(_) => self.session.groups_in_flight(),
+            Route::Nowhere { .. } | Route::Inheriting(_) | Route::Connecting(_) => return usize::MAX,
+            Route::Local => (self.entries.requests_wanted(), self.entries.waiting(unsent)),
+            Route::Connected(_) => (self.group_requests_wanted(), unsent),
         };
-        match in_flight {
+        wanted.saturating_sub(waiting).max(1)
+    }
+
+    /// Returns how many requests must wait before another group goes to the leader.
+    fn group_requests_wanted(&self) -> usize {
+        match self.session.groups_in_flight() {
             0 | 1 => 1,
             limits::ENTRIES_IN_FLIGHT_MAX.. => usize::MAX,
-            _ => entries::WELL_FILLED_REQUESTS
-                .saturating_sub(self.session.unsent())
-                .max(1),
+            _ => entries::WELL_FILLED_REQUESTS,
         }
     }
 
     /// Takes the waiting requests from the queue.
     ///
     /// Under load the task first yields to callers that are about to send. An answered entry wakes many callers, and
-    /// their next requests then share one entry.
+    /// their next requests then share one entry. If no entry is in flight, the task yields again as long as that brings
+    /// more requests. It never waits for a timer.
     async fn gather(&mut self) {
-        if self.session.has_callers() {
-            tokio::task::yield_now().await;
-        }
-        self.requests.take(&mut self.request_buffer);
-        for pending in self.request_buffer.drain(..) {
-            self.session.enqueue(pending);
+        let is_loaded = self.session.has_callers() || self.entries.has_many_callers();
+        let may_repeat = is_loaded && matches!(self.route, Route::Local) && !self.entries.has_in_flight();
+        for _ in 0..GATHER_TURNS_MAX {
+            if is_loaded {
+                tokio::task::yield_now().await;
+            }
+            self.requests.take(&mut self.request_buffer);
+            let has_more = !self.request_buffer.is_empty();
+            for pending in self.request_buffer.drain(..) {
+                self.session.enqueue(pending);
+            }
+            if !may_repeat || !has_more || self.session.unsent() >= entries::WELL_FILLED_REQUESTS {
+                return;
+            }
         }
     }
 
@@ -523,15 +536,10 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
 
     fn send_groups(&mut self) {
         let now = Instant::now();
-        while let Route::Connected(link) = &mut self.route {
-            let wanted = match self.session.groups_in_flight() {
-                0 | 1 => self.session.unsent() > 0,
-                in_flight if in_flight < limits::ENTRIES_IN_FLIGHT_MAX => {
-                    self.session.unsent() >= entries::WELL_FILLED_REQUESTS
-                }
-                _ => false,
-            };
-            if link.outbox.is_some() || !wanted {
+        while self.session.unsent() >= self.group_requests_wanted()
+            && let Route::Connected(link) = &mut self.route
+        {
+            if link.outbox.is_some() {
                 return;
             }
             let entropy = &*self.entropy;
