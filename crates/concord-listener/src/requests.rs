@@ -68,16 +68,22 @@ pub(super) struct Running {
     signal: Arc<Signal>,
     /// The waker of `signal`.
     waker: Waker,
+    /// The same for `requests`. That set wakes itself after it has polled all of them, for which the runtime would wake
+    /// another thread.
+    ready: Arc<Signal>,
+    ready_waker: Waker,
 }
 
 impl Running {
     pub(super) fn new(received: Requests) -> Self {
-        let signal = Arc::new(Signal::default());
+        let (signal, ready) = (Arc::new(Signal::default()), Arc::new(Signal::default()));
         Self {
             received,
             requests: FuturesUnordered::new(),
             waker: Waker::from(Arc::clone(&signal)),
             signal,
+            ready_waker: Waker::from(Arc::clone(&ready)),
+            ready,
         }
     }
 
@@ -104,9 +110,14 @@ impl Running {
                 let new = new.into_iter().map(|new| AssertUnwindSafe(new).catch_unwind());
                 self.requests.extend(new);
             }
-            while let Poll::Ready(Some(_)) = self.requests.poll_next_unpin(context) {}
-            self.received.0.progress.set_open(self.requests.len());
-            if self.signal.is_woken() {
+            if !self.requests.is_empty() {
+                self.ready.register(context.waker());
+                let mut woken = Context::from_waker(&self.ready_waker);
+                self.ready.begin_round();
+                while let Poll::Ready(Some(_)) = self.requests.poll_next_unpin(&mut woken) {}
+                self.received.0.progress.set_open(self.requests.len());
+            }
+            if !self.requests.is_empty() && !self.ready.end_round() || self.signal.is_woken() {
                 // More output follows.
                 continue;
             }
@@ -149,6 +160,20 @@ mod tests {
         let seen = poll_fn(|context| running.poll(connection.as_mut(), |_| {}, context)).await;
         assert_eq!(seen, Ok("done"));
         assert_eq!(running.requests.len(), 1);
+    }
+
+    /// The runtime would wake another thread for a task that wakes itself.
+    #[test]
+    fn a_request_that_waits_does_not_wake_the_task() {
+        let (requests, task) = (Requests::default(), Arc::new(Signal::default()));
+        let (respond, responds) = oneshot::channel::<()>();
+        requests.execute(responds.map(drop));
+        let (mut running, waker) = (Running::new(requests), Waker::from(Arc::clone(&task)));
+        task.begin_round();
+        let polled = running.poll(pin!(pending::<()>()), |_| {}, &mut Context::from_waker(&waker));
+        assert!(polled.is_pending() && !task.is_woken());
+        respond.send(()).unwrap();
+        assert!(task.is_woken());
     }
 
     /// A connection that counts how often it is polled.
