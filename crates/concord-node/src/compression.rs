@@ -6,26 +6,31 @@ pub(crate) use concord_core::options::CompressionMode;
 use concord_core::reply::Reply;
 use concord_core::request::Request;
 use concord_core::value::StoredValue;
+use futures::future::{BoxFuture, Either, Ready, ready};
 
 use crate::error::{Error, ErrorKind};
 use crate::limits::PACK_INLINE_BYTES;
 use crate::settings::CompressionConfig;
 
+/// The bytes of a request. This future has no room for the request, which would enlarge the future of every write.
+pub(crate) type Encoding = Either<Ready<Result<Bytes, Error>>, BoxFuture<'static, Result<Bytes, Error>>>;
+
+/// Returns an encoding that has ended.
+pub(crate) fn encoded(outcome: Result<Bytes, Error>) -> Encoding {
+    Either::Left(ready(outcome))
+}
+
 /// Encodes a request and compresses its values as configured. Large values are compressed on a separate thread.
-pub(crate) async fn encode(
-    config: CompressionConfig,
-    packing: CompressionMode,
-    mut request: Request,
-) -> Result<Bytes, Error> {
+pub(crate) fn encode(config: CompressionConfig, packing: CompressionMode, mut request: Request) -> Encoding {
     let Some(bytes_min) = threshold(config, packing) else {
-        return Ok(request.to_bytes());
+        return encoded(Ok(request.to_bytes()));
     };
     let mut work = 0_usize;
     request
         .command
         .each_value(&mut |value| work = work.saturating_add(work_of(value, bytes_min)));
     if work == 0 {
-        return Ok(request.to_bytes());
+        return encoded(Ok(request.to_bytes()));
     }
     let mut pack = move || {
         request.command.each_value(&mut |value| {
@@ -36,9 +41,9 @@ pub(crate) async fn encode(
         request.to_bytes()
     };
     if work <= PACK_INLINE_BYTES {
-        return Ok(pack());
+        return encoded(Ok(pack()));
     }
-    blocking(pack).await
+    Either::Right(Box::pin(blocking(pack)))
 }
 
 /// Returns the smallest size to compress, or `None` if no values are compressed.

@@ -347,7 +347,8 @@ impl Service {
         let observed;
         // In a block, so that the future of this function reuses the memory of the write for the report.
         let outcome = {
-            let request = request.into();
+            // Boxed, because each future on its way would have room for a copy.
+            let request = Box::new(request.into());
             observed = self.observe_write(caller, &request)?;
             let writing = pin!(self.write(caller, request, packing, observed.began + timeout));
             trace::within(observed.span.as_ref(), writing).await

@@ -38,7 +38,12 @@ impl Service {
         let command = Command::Restore { restore, step };
         let (began, kind) = (Instant::now(), Kind::RestoreStep(Operation(CommandKind::Restore)));
         let outcome = self
-            .write(caller, command.into(), CompressionMode::Skipped, began + timeout)
+            .write(
+                caller,
+                Box::new(command.into()),
+                CompressionMode::Skipped,
+                began + timeout,
+            )
             .await;
         self.report(caller, kind, began.elapsed(), None, &outcome);
         outcome

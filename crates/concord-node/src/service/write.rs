@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::{FRESH, Service, is_refusal, number};
 use crate::authorizer::{Caller, unauthorized};
-use crate::compression::{self, CompressionMode};
+use crate::compression::{self, CompressionMode, Encoding};
 use crate::error::{Error, ErrorKind};
 use crate::not_found::{Named, refusal};
 
@@ -58,7 +58,7 @@ impl Service {
     pub(super) async fn write(
         &self,
         caller: &Caller,
-        request: Request,
+        request: Box<Request>,
         packing: CompressionMode,
         deadline: Instant,
     ) -> Result<Reply, Error> {
@@ -68,8 +68,8 @@ impl Service {
         if let Some(principal) = self.authorizer.fixed_principal(caller)
             && !caller.depends_on_policy()
         {
-            let request = authorize(principal, request)?;
-            return answered(self.propose(request, packing, deadline).await?);
+            let encoding = self.prepare(authorize(principal, *request)?, packing);
+            return answered(self.send(encoding.await?, deadline).await?);
         }
         if request.guard.is_some() {
             return Err(Error::invalid_request(
@@ -93,14 +93,14 @@ impl Service {
     async fn write_guarded(
         &self,
         caller: &Caller,
-        request: Request,
+        request: Box<Request>,
         packing: CompressionMode,
         deadline: Instant,
         who: &mut Option<Arc<Principal>>,
     ) -> Result<Result<Reply, Rejection>, Error> {
         let mut authorized = match self
             .views
-            .peek(|latest| self.authorize_write(caller, request, &latest.view))
+            .peek(|latest| self.authorize_write(caller, *request, &latest.view))
         {
             Ok(authorized) => authorized,
             // Boxed, because this case is rare and its future would enlarge every write.
@@ -217,14 +217,21 @@ impl Service {
     }
 
     /// Encodes a command for the log.
-    async fn prepare(&self, request: Authorized<Request>, packing: CompressionMode) -> Result<Bytes, Error> {
+    fn prepare(&self, request: Authorized<Request>, packing: CompressionMode) -> Encoding {
         let request = request.into_request();
-        // Rejects what apply would reject, before it takes space in the log.
+        match self.admit_write(&request) {
+            Ok(()) => compression::encode(self.compression, packing, request),
+            Err(refused) => compression::encoded(Err(refused)),
+        }
+    }
+
+    /// Rejects what apply would reject, before it takes space in the log.
+    fn admit_write(&self, request: &Request) -> Result<(), Error> {
         request.check(number(self.value_bytes_max))?;
         if self.node.is_disk_full() {
             self.reserve.admit(&request.command)?;
         }
-        compression::encode(self.compression, packing, request).await
+        Ok(())
     }
 
     async fn send(&self, bytes: Bytes, deadline: Instant) -> Result<Result<Reply, Rejection>, Error> {
