@@ -15,12 +15,13 @@ use concord_core::Revision;
 use concord_core::error::{Error, ErrorKind};
 use concord_core::options::{REQUEST_TIMEOUT, REQUEST_TIMEOUT_MAX};
 use futures::stream::{BoxStream, StreamExt as _};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::endpoint_order::EndpointOrder;
-use crate::failover::{Failover, Failure, WAY_MAX, node_timeout};
-use crate::http::{Client, ClientError, HttpLink, TIMEOUT_MAX};
+use crate::failover::{Failover, Failure, WAY_MAX, node_timeout, sending};
+use crate::http::{Client, ClientError, HttpLink, Prompt, Step, TIMEOUT_MAX};
 use crate::{Attempt, Delivery, Link, RemoteConfig};
 
 /// What a call does, which decides whether it may be sent again.
@@ -43,6 +44,8 @@ pub struct Calls {
 
 struct Shared {
     link: Arc<dyn Link>,
+    /// The same link, if it is that of HTTP.
+    http: Option<Arc<HttpLink>>,
     endpoints: Vec<String>,
     order: Arc<EndpointOrder>,
     timeout: Duration,
@@ -57,6 +60,9 @@ pub struct Answers {
     endpoint: usize,
     deliveries: Deliveries,
 }
+
+/// The shortest timeout of a call that waits without a timer at first.
+const PROMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 type Deliveries = BoxStream<'static, Result<Delivery, ClientError>>;
 
@@ -76,7 +82,8 @@ impl Calls {
     /// Uses the endpoints, the credentials and the timeout of a client.
     pub fn new(client: Client) -> Self {
         let (endpoints, timeout, order) = (client.endpoints().to_vec(), client.timeout(), client.order());
-        Self::assemble(Arc::new(HttpLink::new(client)), endpoints, order, timeout)
+        let link = Arc::new(HttpLink::new(client));
+        Self::assemble(link.clone(), Some(link), endpoints, order, timeout)
     }
 
     /// Checks the settings. Does not connect yet, and needs no runtime.
@@ -102,17 +109,19 @@ impl Calls {
     /// Sends the calls over another link than HTTP. The endpoints are only names for errors.
     pub fn over(link: Arc<dyn Link>, endpoints: Vec<String>, timeout: Duration) -> Self {
         let order = Arc::new(EndpointOrder::of(endpoints.len()));
-        Self::assemble(link, endpoints, order, timeout)
+        Self::assemble(link, None, endpoints, order, timeout)
     }
 
     fn assemble(
         link: Arc<dyn Link>,
+        http: Option<Arc<HttpLink>>,
         endpoints: Vec<String>,
         order: Arc<EndpointOrder>,
         timeout: Duration,
     ) -> Self {
         let shared = Arc::new(Shared {
             link,
+            http,
             endpoints,
             order,
             timeout,
@@ -176,12 +185,52 @@ impl Calls {
     /// The error of the node, or why none has answered. Only `outcome_unknown` may have written.
     pub async fn call(&self, call: Bytes, effect: Effect, timeout: Duration) -> Result<Bytes, Error> {
         let began = Instant::now();
-        if effect == Effect::Writes && self.endpoints().len() > 1 && !self.shared.order.is_known() {
+        // Most calls succeed on the last endpoint within a moment. Their timers and failover would cost more than the rest.
+        let mut sent = None;
+        if let Some((at, prompt)) = self.send_prompt(&call, effect, timeout, began) {
+            match prompt.await {
+                Ok(Step::Done(Ok(Delivery {
+                    revision,
+                    answer: Ok(answer),
+                }))) => {
+                    self.shared.saw(revision);
+                    return Ok(answer);
+                }
+                step => sent = Some((at, Step::deliveries(step.ok()))),
+            }
+        } else if effect == Effect::Writes && self.endpoints().len() > 1 && !self.shared.order.is_known() {
             // A call that goes to only one node must not go to a silent one. It reports any failure itself.
-            let _ = Box::pin(self.send(Bytes::new(), Effect::Reads, timeout / 2, false)).await;
+            let _ = Box::pin(self.send(Bytes::new(), Effect::Reads, timeout / 2, false, None)).await;
         }
         let left = timeout.saturating_sub(began.elapsed());
-        Ok(self.send(call, effect, left, false).await?.0)
+        Ok(Box::pin(self.send(call, effect, left, false, sent)).await?.0)
+    }
+
+    /// Begins the first attempt of a call, if the link will report on it within a moment.
+    fn send_prompt(
+        &self,
+        call: &Bytes,
+        effect: Effect,
+        timeout: Duration,
+        now: Instant,
+    ) -> Option<(usize, Prompt)> {
+        if timeout < PROMPT_TIMEOUT_MIN || self.is_closed() {
+            return None;
+        }
+        let (link, at) = (self.shared.http.as_ref()?, self.shared.order.first()?);
+        let attempt = self.attempt(at, call, effect, patience(call, effect, timeout));
+        Some((at, link.send_prompt(attempt, now)?))
+    }
+
+    fn attempt(&self, endpoint: usize, call: &Bytes, effect: Effect, patience: Duration) -> Attempt {
+        Attempt {
+            endpoint,
+            token: self.token.clone(),
+            call: call.clone(),
+            timeout: node_timeout(patience),
+            is_write: effect != Effect::Reads,
+            is_watch: false,
+        }
     }
 
     /// Sends a call that opens a watch, and returns its first answer and the further ones.
@@ -190,7 +239,7 @@ impl Calls {
     ///
     /// Those of [`Calls::call`].
     pub async fn open(&self, call: Bytes, timeout: Duration) -> Result<(Bytes, Answers), Error> {
-        let (first, endpoint, deliveries) = self.send(call, Effect::Reads, timeout, true).await?;
+        let (first, endpoint, deliveries) = self.send(call, Effect::Reads, timeout, true, None).await?;
         let shared = Arc::clone(&self.shared);
         Ok((
             first,
@@ -202,12 +251,14 @@ impl Calls {
         ))
     }
 
+    /// Tries a call until it has an answer. `sent` is a first attempt that has begun, with its endpoint.
     async fn send(
         &self,
         call: Bytes,
         effect: Effect,
         timeout: Duration,
         is_watch: bool,
+        sent: Option<(usize, Deliveries)>,
     ) -> Result<(Bytes, usize, Deliveries), Error> {
         let failover = &Failover {
             is_write: effect != Effect::Reads,
@@ -218,24 +269,19 @@ impl Calls {
             timeout,
             deadline: Instant::now() + timeout.min(TIMEOUT_MAX),
         };
+        let (first, sent) = sent.unzip();
         // The attempts that may have been applied.
-        let (open, call) = (&AtomicUsize::new(0), &call);
+        let open = &AtomicUsize::new(usize::from(first.is_some()));
+        let (sent, call) = (&Mutex::new(sent), &call);
         let attempt = |endpoint| async move {
-            // A write is cheap to repeat, so it leaves a dead connection early. Other calls may need all their time.
-            let longest = match effect {
-                Effect::WritesOnce => REQUEST_TIMEOUT + failover.sending(),
-                Effect::Reads | Effect::Writes => REQUEST_TIMEOUT_MAX,
-            };
-            let patience = failover.left().min(longest + WAY_MAX);
-            let (token, call, timeout) = (self.token.clone(), call.clone(), node_timeout(patience));
-            open.fetch_add(1, Ordering::Relaxed);
-            let mut deliveries = self.shared.link.send(Attempt {
-                endpoint,
-                token,
-                call,
-                timeout,
-                is_write: failover.is_write,
-                is_watch,
+            let patience = patience(call, effect, failover.left());
+            let sent = sent.lock().take();
+            let mut deliveries = sent.unwrap_or_else(|| {
+                open.fetch_add(1, Ordering::Relaxed);
+                self.shared.link.send(Attempt {
+                    is_watch,
+                    ..self.attempt(endpoint, call, effect, patience)
+                })
             });
             let answer = self
                 .shared
@@ -255,14 +301,31 @@ impl Calls {
                 true => Error::new(ErrorKind::OutcomeUnknown, "the handle was shut down, the write may have been applied"),
                 false => closed,
             }),
-            outcome = failover.run(&self.shared.order, attempt) => {
+            outcome = failover.run(&self.shared.order, first, attempt) => {
                 outcome.map_err(|failure| failure.reported.unwrap_or_else(|| failure.error.into()))
             }
         }
     }
 }
 
+/// Returns how long one attempt may take, if the call has so much time left.
+fn patience(call: &Bytes, effect: Effect, left: Duration) -> Duration {
+    // A write is cheap to repeat, so it leaves a dead connection early. Other calls may need all their time.
+    let longest = match effect {
+        Effect::WritesOnce => REQUEST_TIMEOUT + sending(call.len()),
+        Effect::Reads | Effect::Writes => REQUEST_TIMEOUT_MAX,
+    };
+    left.min(longest + WAY_MAX)
+}
+
 impl Shared {
+    /// Records the revision of a server. Concurrent calls only read, as long as it does not change.
+    fn saw(&self, revision: Revision) {
+        if self.revision.load(Ordering::Relaxed) < revision.get() {
+            self.revision.fetch_max(revision.get(), Ordering::Relaxed);
+        }
+    }
+
     /// Completes when the handle is closed.
     async fn closed(&self) -> Error {
         let closing = self.closing.notified();
@@ -283,7 +346,7 @@ impl Shared {
         let endpoint = || self.endpoints.get(at).cloned().unwrap_or_default();
         let reason = match tokio::time::timeout(patience, deliveries.next()).await {
             Ok(Some(Ok(Delivery { revision, answer }))) => {
-                self.revision.fetch_max(revision.get(), Ordering::Relaxed);
+                self.saw(revision);
                 return answer.map_err(|reported| Failure {
                     error: ClientError::reported(endpoint(), &reported),
                     reported: Some(reported),

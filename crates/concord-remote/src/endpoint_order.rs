@@ -28,6 +28,12 @@ impl EndpointOrder {
         self.preferred.load(Ordering::Relaxed) != NONE_YET
     }
 
+    /// Returns the endpoint that has answered last, unless it has fallen silent since.
+    pub(crate) fn first(&self) -> Option<usize> {
+        let at = self.preferred.load(Ordering::Relaxed);
+        (!self.silent.get(at)?.load(Ordering::Relaxed)).then_some(at)
+    }
+
     /// Returns the indexes of the endpoints in the order in which to try them.
     pub(crate) fn in_order(&self) -> Vec<usize> {
         let count = self.silent.len();
@@ -45,8 +51,11 @@ impl EndpointOrder {
 
     /// Records that this endpoint has answered a request.
     pub(crate) fn answered(&self, at: usize) {
-        self.preferred.store(at, Ordering::Relaxed);
-        self.mark(at, false);
+        // Concurrent calls only read, as long as nothing changes.
+        if self.first() != Some(at) {
+            self.preferred.store(at, Ordering::Relaxed);
+            self.mark(at, false);
+        }
     }
 
     /// Records that this endpoint was silent for so long that the client tried another one.

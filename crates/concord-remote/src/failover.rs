@@ -114,14 +114,19 @@ impl Tried {
 
 impl Failover {
     /// Tries the nodes in order. The next one is tried when the previous one has failed, or has been silent for its
-    /// part of the time. `attempt` gets the index of an endpoint, and must end by the deadline.
+    /// part of the time. `attempt` gets the index of an endpoint, and must end by the deadline. `first` is an endpoint
+    /// that is tried before all others.
     pub(crate) async fn run<T, F: Future<Output = Result<T, Failure>>>(
         &self,
         order: &EndpointOrder,
+        first: Option<usize>,
         attempt: impl Fn(usize) -> F,
     ) -> Result<T, Failure> {
         let mut tried = Tried {
-            due: order.in_order().into(),
+            due: first
+                .into_iter()
+                .chain(order.in_order().into_iter().filter(|at| Some(*at) != first))
+                .collect(),
             ..Tried::default()
         };
         let (mut asked, mut pause) = (Vec::new(), PAUSE_FIRST);
@@ -221,12 +226,7 @@ impl Failover {
     /// Returns how long a node may be silent before the client also tries one of the `others`.
     fn patience(&self, others: usize) -> Duration {
         let share = self.left().saturating_sub(self.waits) / u32::try_from(others + 1).unwrap_or(u32::MAX);
-        share.min(PATIENCE_MAX + self.sending()) + self.waits
-    }
-
-    /// Returns the longest time that the transfer of the body takes.
-    pub(crate) fn sending(&self) -> Duration {
-        Duration::from_secs(u64::try_from(self.body_bytes / BODY_BYTES_PER_SECOND).unwrap_or_default())
+        share.min(PATIENCE_MAX + sending(self.body_bytes)) + self.waits
     }
 
     pub(crate) fn left(&self) -> Duration {
@@ -246,6 +246,11 @@ async fn first_of<F: Future>(asked: &mut Vec<(usize, Pin<Box<F>>)>) -> (usize, F
         Poll::Pending
     })
     .await
+}
+
+/// Returns the longest time that the transfer of a body takes.
+pub(crate) fn sending(body_bytes: usize) -> Duration {
+    Duration::from_secs(u64::try_from(body_bytes / BODY_BYTES_PER_SECOND).unwrap_or_default())
 }
 
 fn way(left: Duration) -> Duration {

@@ -36,7 +36,7 @@ use concord_api::header::REVISION;
 use concord_core::ids::Revision;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 
-pub(crate) use self::batches::HttpLink;
+pub(crate) use self::batches::{HttpLink, Prompt, Step};
 pub use self::download::Download;
 pub use self::error::ClientError;
 pub use self::follow::{Event, Follow};

@@ -49,6 +49,16 @@ pub(super) enum Kind {
     Change,
 }
 
+/// The room that the encoding of a call or an answer begins with. Most need no more.
+pub(super) const USUAL_BYTES: usize = 256;
+
+/// Encodes a call or an answer.
+pub(super) fn encoded(value: &impl Wire) -> Bytes {
+    let mut out = Vec::with_capacity(USUAL_BYTES);
+    value.write(&mut out);
+    out.into()
+}
+
 /// Runs an operation if its argument is valid.
 pub(super) fn checked<'a, A, T>(
     argument: Result<A, Error>,

@@ -16,6 +16,7 @@ use concord_core::wire::Wire;
 use concord_core::{Idempotency, IdempotencyKey, LogIndex, WriteId};
 use concord_remote::{Calls, Effect, RemoteConfig};
 use parking_lot::Mutex;
+use tokio::runtime::{Handle, Id};
 use tokio::time::Instant;
 
 pub(super) use self::watch::RemoteWatcher;
@@ -77,6 +78,25 @@ struct Position {
     read_at: Instant,
     /// Whether a write is fetching the next position.
     is_renewed: bool,
+    /// The rest of the last id, and the runtime that drew it. A forked process has another runtime.
+    last: (u128, Option<Id>),
+}
+
+impl Position {
+    /// Returns a new id. Only the first one is random: a node stores consecutive ids at a fraction of the cost.
+    fn next_id(&mut self, calls: &Calls) -> Result<Option<WriteId>, Error> {
+        let Some(position) = self.index else {
+            return Ok(None);
+        };
+        let runtime = Handle::try_current().ok().map(|runtime| runtime.id());
+        let number = match self.last {
+            (last, drawn_in) if drawn_in.is_some() && drawn_in == runtime => last.wrapping_add(1),
+            _ => u128::from_be_bytes(calls.random()?),
+        };
+        self.last = (number, runtime);
+        let random = number.to_be_bytes();
+        Ok(Some(WriteId { position, random }))
+    }
 }
 
 impl Remote {
@@ -105,7 +125,7 @@ impl Remote {
         kind: Kind,
         arguments: &dyn Fn(&mut Vec<u8>),
     ) -> Result<Bytes, Error> {
-        let mut out = Vec::new();
+        let mut out = Vec::with_capacity(call::USUAL_BYTES);
         number.write(&mut out);
         if kind == Kind::Keyed {
             let key = self.once.clone().map_or_else(|| self.new_key(), Ok)?;
@@ -131,22 +151,29 @@ impl Remote {
         decode(&answer, effect)
     }
 
-    /// Returns a recent position. While one write fetches the next one, the others continue with the last one.
-    async fn position(&self, timeout: Duration) -> Result<Option<LogIndex>, Error> {
+    /// Returns an id with a recent position, and shortens `timeout` by any wait for it. While one write fetches the next
+    /// position, the others continue with the last one.
+    async fn write_id(&self, timeout: &mut Duration) -> Result<Option<WriteId>, Error> {
+        let began = Instant::now();
         if let Some(known) = self.position.lock().as_mut() {
-            let (age, age_max) = (known.read_at.elapsed(), limits::WRITE_POSITION_AGE_MAX);
+            let (age, age_max) = (
+                began.saturating_duration_since(known.read_at),
+                limits::WRITE_POSITION_AGE_MAX,
+            );
             if age < age_max / 2 || age < age_max && std::mem::replace(&mut known.is_renewed, true) {
-                return Ok(known.index);
+                return known.next_id(&self.calls);
             }
         }
         let concord = Concord(Backend::Remote(self.clone()));
-        let index = call::write_position(&concord, ReadPlan::new(ReadConsistency::Leader, timeout)).await?;
-        *self.position.lock() = Some(Position {
+        let index = call::write_position(&concord, ReadPlan::new(ReadConsistency::Leader, *timeout)).await?;
+        *timeout = timeout.saturating_sub(began.elapsed());
+        let position = Position {
             index,
             read_at: Instant::now(),
             is_renewed: false,
-        });
-        Ok(index)
+            last: (0, None),
+        };
+        self.position.lock().insert(position).next_id(&self.calls)
     }
 
     /// I21: a write is sent again only if the cluster can recognize it, by the caller's key or by a write id.
@@ -164,15 +191,13 @@ impl Remote {
         }
         let mut effect = Effect::WritesOnce;
         if request.idempotency.is_none() && !is_repeated_as_it_is(&request.command) {
-            let (began, random) = (Instant::now(), self.calls.random()?);
-            match self.position(timeout).await? {
+            match self.write_id(&mut timeout).await? {
                 Some(_) if mutant!("remote-write-is-repeated-without-an-id") => {}
-                Some(position) => request.idempotency = Some(Idempotency::Id(WriteId { position, random })),
+                Some(id) => request.idempotency = Some(Idempotency::Id(id)),
                 None => effect = Effect::Writes,
             }
-            timeout = timeout.saturating_sub(began.elapsed());
         }
-        let call = (WRITE, (packing, request.to_bytes())).to_wire();
+        let call = call::encoded(&(WRITE, (packing, request.to_bytes())));
         let answer = self.calls.call(call, effect, timeout).await;
         if answer
             .as_ref()

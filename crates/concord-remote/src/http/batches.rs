@@ -9,33 +9,63 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use concord_api::calls::{BATCH_BYTES_MAX, BATCH_CALLS_MAX, CALL_HEAD_BYTES};
 use concord_core::error::{Error, ErrorKind};
+use futures::future::{Fuse, FusedFuture as _, FutureExt as _};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, Id};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 
 use super::exchange::{Batch, Exchange};
 use super::{Client, ClientError, IDLE_MAX};
-use crate::link::system_random;
 use crate::{Attempt, Delivery, Link};
 
 /// The number of requests of one queue behind which calls wait. With two, the node works while the client does.
 const TURNS: usize = 2;
 /// How long a request keeps its turn, for each open request of its queue. This also limits how fast the connections to
 /// a silent node grow.
-const TURN_TIME: Duration = Duration::from_micros(500);
+const TURN_TIME: Duration = Duration::from_millis(2);
+/// The fewest calls for which a second request is worth its cost.
+const SHARE_MIN: usize = 24;
 /// The largest number of calls in a queue.
 const QUEUED_MAX: usize = 65_536;
 
-/// The random bytes that one system call fetches. Each write needs some for its id.
-const RANDOM_BYTES: usize = 4_096;
+/// How long a request runs before its callers learn that it is slow.
+const PROMPT_TIME: Duration = Duration::from_millis(20);
+/// The open requests and the waiting calls of a queue up to which a call is taken within a moment.
+const PROMPT_OPEN_MAX: usize = 8;
+const PROMPT_WAITING_MAX: usize = 4 * BATCH_CALLS_MAX;
+
+/// The first news of a call.
+pub(crate) type Prompt = oneshot::Receiver<Step>;
+
+/// News of a call.
+pub(crate) enum Step {
+    Done(Outcome),
+    /// The request is slow. The caller now needs a timer.
+    Later(Prompt),
+}
+
+impl Step {
+    /// Returns the outcome of a call that has had this news. `None`: its request has ended without an answer.
+    pub(crate) fn deliveries(mut step: Option<Self>) -> BoxStream<'static, Outcome> {
+        let outcome = async move {
+            loop {
+                match step? {
+                    Self::Done(outcome) => return Some(outcome),
+                    Self::Later(next) => step = next.await.ok(),
+                }
+            }
+        };
+        stream::once(outcome).filter_map(std::future::ready).boxed()
+    }
+}
 
 type Outcome = Result<Delivery, ClientError>;
 /// The index of an endpoint, and a token.
@@ -53,8 +83,6 @@ struct Pool {
     client: Client,
     /// A queue exists while it has calls or open requests.
     queues: Mutex<BTreeMap<Target, Queue>>,
-    /// Unused random bytes. A forked process does not repeat them, because it has a runtime of its own.
-    random: Mutex<Vec<u8>>,
 }
 
 #[derive(Default)]
@@ -71,7 +99,7 @@ struct Queue {
 struct Waiting {
     attempt: Attempt,
     since: Instant,
-    caller: oneshot::Sender<Outcome>,
+    caller: oneshot::Sender<Step>,
 }
 
 impl HttpLink {
@@ -82,59 +110,57 @@ impl HttpLink {
         }
     }
 
-    fn pool(&self, now: Instant) -> Result<Arc<Pool>, ClientError> {
+    /// Queues a call whose first news arrives within a fraction of a second, whatever the server does. Returns `None`
+    /// and sends nothing if that is not certain.
+    pub(crate) fn send_prompt(&self, attempt: Attempt, now: Instant) -> Option<Prompt> {
+        if is_alone(&attempt) {
+            return None;
+        }
+        let has_room =
+            |queue: &Queue| queue.open <= PROMPT_OPEN_MAX && queue.waiting.len() < PROMPT_WAITING_MAX;
+        self.with_pool(now, |pool| pool.push(attempt, now, has_room))
+            .ok()?
+    }
+
+    fn with_pool<T>(&self, now: Instant, work: impl FnOnce(&Arc<Pool>) -> T) -> Result<T, ClientError> {
         let (runtime, mut pools) = (Handle::current().id(), self.pools.lock());
         if let Some((_, used, pool)) = pools.iter_mut().find(|(id, ..)| *id == runtime) {
             *used = now;
-            return Ok(Arc::clone(pool));
+            return Ok(work(pool));
         }
         pools.retain(|(_, used, _)| now.saturating_duration_since(*used) < IDLE_MAX);
         let pool = Arc::new(Pool {
             client: self.client.with_own_connections()?,
             queues: Mutex::default(),
-            random: Mutex::default(),
         });
-        pools.push((runtime, now, Arc::clone(&pool)));
-        Ok(pool)
+        let done = work(&pool);
+        pools.push((runtime, now, pool));
+        Ok(done)
     }
 }
 
-impl Link for HttpLink {
-    fn random(&self, bytes: &mut [u8]) -> Result<(), Error> {
-        let Some(pool) = Handle::try_current()
-            .ok()
-            .and_then(|_| self.pool(Instant::now()).ok())
-        else {
-            return system_random(bytes);
-        };
-        let mut stock = pool.random.lock();
-        if stock.len() < bytes.len() {
-            let mut fresh = vec![0; RANDOM_BYTES.max(bytes.len())];
-            system_random(&mut fresh)?;
-            *stock = fresh;
-        }
-        bytes.fill_with(|| stock.pop().unwrap_or_default());
-        Ok(())
-    }
+/// Whether a call needs a request of its own.
+fn is_alone(attempt: &Attempt) -> bool {
+    attempt.is_watch || 1 + CALL_HEAD_BYTES + attempt.call.len() > BATCH_BYTES_MAX
+}
 
+impl Link for HttpLink {
     fn send(&self, attempt: Attempt) -> BoxStream<'static, Outcome> {
-        let since = Instant::now();
-        let pool = match self.pool(since) {
-            Ok(pool) => pool,
-            Err(error) => return stream::iter([Err(error)]).boxed(),
-        };
-        if attempt.is_watch || 1 + CALL_HEAD_BYTES + attempt.call.len() > BATCH_BYTES_MAX {
-            return pool.send_alone(attempt);
-        }
-        let (caller, answer) = oneshot::channel();
-        pool.push(Waiting {
-            attempt,
-            since,
-            caller,
+        let now = Instant::now();
+        let sent = self.with_pool(now, |pool| {
+            if is_alone(&attempt) {
+                return Ok(Arc::clone(pool).send_alone(attempt));
+            }
+            let first = pool.push(attempt, now, |queue| queue.waiting.len() < QUEUED_MAX);
+            first
+                .map(|first| Step::deliveries(Some(Step::Later(first))))
+                .ok_or_else(|| {
+                    let message = format!("{QUEUED_MAX} calls of this handle are waiting");
+                    ClientError::reported(String::new(), &Error::new(ErrorKind::Overloaded, message))
+                })
         });
-        stream::once(answer)
-            .filter_map(|answer| std::future::ready(answer.ok()))
-            .boxed()
+        sent.flatten()
+            .unwrap_or_else(|error| stream::iter([Err(error)]).boxed())
     }
 }
 
@@ -160,20 +186,24 @@ impl Pool {
         stream::once(answers).try_flatten().boxed()
     }
 
-    fn push(self: &Arc<Self>, waiting: Waiting) {
-        let target = (waiting.attempt.endpoint, waiting.attempt.token.clone());
-        self.change(&target, |queue| {
-            if queue.waiting.len() < QUEUED_MAX {
-                return queue.waiting.push_back(waiting);
-            }
-            let full = Error::new(
-                ErrorKind::Overloaded,
-                format!("{QUEUED_MAX} calls of this handle are waiting"),
-            );
-            let _ = waiting
-                .caller
-                .send(Err(ClientError::reported(String::new(), &full)));
-        });
+    /// Adds a call to its queue, if that has room.
+    fn push(
+        self: &Arc<Self>,
+        attempt: Attempt,
+        since: Instant,
+        has_room: impl FnOnce(&Queue) -> bool,
+    ) -> Option<Prompt> {
+        let (caller, first) = oneshot::channel();
+        self.change(&(attempt.endpoint, attempt.token.clone()), |queue| {
+            has_room(queue).then(|| {
+                queue.waiting.push_back(Waiting {
+                    attempt,
+                    since,
+                    caller,
+                })
+            })
+        })?;
+        Some(first)
     }
 
     /// Changes a queue, and then starts a request if calls wait and a turn is free.
@@ -225,19 +255,23 @@ impl Pool {
 
     /// Sends a batch and hands out the answers. Ends the request if no caller waits any more.
     async fn exchange(&self, target: &Target, batch: Batch, callers: &mut Callers) {
+        let mut slow = pin!(tokio::time::sleep(PROMPT_TIME).fuse());
         let failure = async {
-            let mut frames = match callers.unless_gone(self.begin(target, batch)).await? {
+            let mut frames = match callers
+                .unless_gone(self.begin(target, batch), slow.as_mut())
+                .await?
+            {
                 Ok(frames) => frames,
                 Err(error) => return Some(error),
             };
             loop {
-                match callers.unless_gone(frames.next()).await? {
+                match callers.unless_gone(frames.next(), slow.as_mut()).await? {
                     Ok(answer) => {
                         let (id, delivery) = answer?;
                         let Some(caller) = callers.take(id) else {
                             return Some(frames.unreadable("no call has its id"));
                         };
-                        let _ = caller.send(Ok(delivery));
+                        let _ = caller.send(Step::Done(Ok(delivery)));
                     }
                     Err(error) => return Some(error),
                 }
@@ -245,7 +279,7 @@ impl Pool {
         };
         let failure = failure.await;
         for (caller, error) in callers.0.drain(..).flatten().zip(failure.iter().cycle()) {
-            let _ = caller.send(Err(error.clone()));
+            let _ = caller.send(Step::Done(Err(error.clone())));
         }
     }
 }
@@ -255,7 +289,14 @@ impl Queue {
     fn take(&mut self) -> (Batch, Callers) {
         let (mut batch, mut callers, now) = (Batch::new(), Vec::new(), Instant::now());
         self.is_called = false;
-        while callers.len() < BATCH_CALLS_MAX
+        // The only request leaves half of many calls to the other turn.
+        let turns = if self.open == 1 && self.waiting.len() >= 2 * SHARE_MIN {
+            TURNS
+        } else {
+            1
+        };
+        let most = self.waiting.len().div_ceil(turns).min(BATCH_CALLS_MAX);
+        while callers.len() < most
             && let Some(next) = self.waiting.front()
             && batch.bytes.len() + CALL_HEAD_BYTES + next.attempt.call.len() <= BATCH_BYTES_MAX
             && let Some(Waiting {
@@ -274,19 +315,30 @@ impl Queue {
 }
 
 /// The callers of a request, by the ids of their calls. Those that have their answer are `None`.
-struct Callers(Vec<Option<oneshot::Sender<Outcome>>>);
+struct Callers(Vec<Option<oneshot::Sender<Step>>>);
 
 impl Callers {
-    fn take(&mut self, id: u32) -> Option<oneshot::Sender<Outcome>> {
+    fn take(&mut self, id: u32) -> Option<oneshot::Sender<Step>> {
         self.0.get_mut(usize::try_from(id).ok()?)?.take()
     }
 
-    /// Waits for `work`, or returns `None` if nobody needs it.
-    async fn unless_gone<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+    /// Waits for `work`, or returns `None` if nobody needs it. Tells the callers when the request has become `slow`.
+    async fn unless_gone<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+        slow: Pin<&mut Fuse<Sleep>>,
+    ) -> Option<T> {
         if self.0.is_empty() {
             return None;
         }
         let gone = async {
+            if !slow.is_terminated() {
+                slow.await;
+                for caller in self.0.iter_mut().flatten() {
+                    let (next, later) = oneshot::channel();
+                    let _ = std::mem::replace(caller, next).send(Step::Later(later));
+                }
+            }
             let is_answered = self.0.iter().all(Option::is_none);
             for caller in self.0.iter_mut().flatten() {
                 caller.closed().await;

@@ -63,7 +63,7 @@ impl Client {
                 sent.map_err(|error| ClientError::transport(endpoint, &error, request.effect()))?;
             Ok(receive(endpoint, response, request.effect(), request.takes_absence()).await?)
         };
-        let outcome = failover.run(&self.endpoint_order, attempt).await;
+        let outcome = failover.run(&self.endpoint_order, None, attempt).await;
         outcome.map_err(|failure| failure.error)
     }
 }

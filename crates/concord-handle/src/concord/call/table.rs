@@ -48,7 +48,7 @@ macro_rules! calls {
                     $(let $argument: $type = Wire::read(input)?;)*
                     input.end()?;
                     let answer: Operation<'a, Result<$answer, Error>> = $run;
-                    Ok(answer.and_then(|answer| Operation::ready(answer.map(|answer| answer.to_wire()))))
+                    Ok(answer.and_then(|answer| Operation::ready(answer.map(|answer| encoded(&answer)))))
                 })+
                 _ => Err(input.error("unknown call")),
             }

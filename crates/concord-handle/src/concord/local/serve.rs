@@ -37,8 +37,9 @@ pub async fn answer_call(node: LocalNode, call: Bytes) -> Result<Answered, Error
     let mut input = Input::new(&call, CALL_ITEMS_MAX);
     let number = u64::read(&mut input).map_err(malformed)?;
     let local = match (number, call::kind_of(number)) {
-        (WRITE, _) => return Local(node).serve_write(input).await.map(Answered::once),
-        (WATCH, _) => return Local(node).serve_watch(input).await,
+        // Boxed, because their futures are large and would enlarge every read.
+        (WRITE, _) => return Box::pin(Local(node).serve_write(input)).await.map(Answered::once),
+        (WATCH, _) => return Box::pin(Local(node).serve_watch(input)).await,
         (_, Some(Kind::Reads | Kind::Change)) => Local(node),
         (_, Some(Kind::Keyed)) => {
             let key = IdempotencyKey::new(Bytes::read(&mut input).map_err(malformed)?);
@@ -74,7 +75,7 @@ impl Local {
             .service()
             .perform(self.caller(), request, packing, self.request_timeout())
             .await?;
-        Ok(reply.to_wire())
+        Ok(call::encoded(&reply))
     }
 
     async fn serve_watch(self, mut input: Input<'_>) -> Result<Answered, Error> {

@@ -26,6 +26,9 @@ use super::{Frame, counted};
 /// The interval between two checks whether the client reads.
 const LOOK: Duration = Duration::from_millis(250);
 
+/// The room that the answers of a batch begin with.
+const FIRST_BYTES: usize = 8 << 10;
+
 /// The answers that the connection has not taken yet.
 pub(super) struct Outbox {
     /// Chunks that are full. Their memory is counted.
@@ -43,7 +46,7 @@ impl Outbox {
     pub(super) async fn body(mut frames: BoxStream<'static, Frame>, count: usize) -> Body {
         let mut outbox = Self {
             chunks: VecDeque::new(),
-            last: Vec::new(),
+            last: Vec::with_capacity(FIRST_BYTES),
             missing: count,
             taken: Instant::now(),
         };
