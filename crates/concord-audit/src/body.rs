@@ -132,6 +132,24 @@ impl Body {
         Self { bytes, parts }
     }
 
+    /// Adds facts about a request that was allowed.
+    pub(super) fn add_facts(&mut self, facts: &Facts) {
+        if facts.is_empty() {
+            return;
+        }
+        let start = self.parts.about_bytes + self.parts.who_bytes;
+        if self.parts.facts_bytes == 0 {
+            self.bytes.truncate(start);
+            Fields::more(&mut self.bytes).details("metadata", facts);
+        } else {
+            // Continues the object before its closing brace.
+            self.bytes.truncate(start + self.parts.facts_bytes - 1);
+            Fields::more(&mut self.bytes).facts(facts);
+            self.bytes.push(b'}');
+        }
+        (self.parts.facts_bytes, self.parts.refused_bytes) = (self.bytes.len() - start, 0);
+    }
+
     /// Adds the answer. Returns the event and its bytes for the queue.
     pub(super) fn answered(&mut self, answered: &Answered<'_>) -> (Event, &[u8]) {
         if let Some(origin) = answered.origin {

@@ -25,7 +25,7 @@ pub struct Filter {
     pub upto: Option<u64>,
     /// The id or the name of a token, or the kind of a principal.
     pub principal: Option<String>,
-    /// One of the names of an operation, such as `put`.
+    /// One of the names of an operation, such as `put`. `delete` also selects transactions that have deleted keys.
     pub operation: Option<String>,
     /// `ok`, the name of an error, `error` for all errors, or `denied`.
     pub result: Option<String>,
@@ -53,6 +53,13 @@ struct Seen {
     keys: Option<SeenKeys>,
     /// The part of the request that was denied.
     refused: Option<SeenPlace>,
+    metadata: Option<SeenFacts>,
+}
+
+#[derive(Deserialize)]
+struct SeenFacts {
+    /// The number of keys that a transaction has deleted.
+    deleted: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -149,7 +156,7 @@ impl Filter {
             && self
                 .operation
                 .as_deref()
-                .is_none_or(|wanted| is_named(&seen.operation, wanted))
+                .is_none_or(|wanted| seen.is_operation(wanted))
             && self
                 .result
                 .as_deref()
@@ -183,6 +190,13 @@ impl Filter {
                     || place.range().is_some_and(|(start, _)| start.starts_with(prefix))
             }),
         }
+    }
+}
+
+impl Seen {
+    fn is_operation(&self, wanted: &str) -> bool {
+        let has_deleted = self.metadata.as_ref().and_then(|facts| facts.deleted) > Some(0);
+        is_named(&self.operation, wanted) || has_deleted && wanted == Action::Delete.name()
     }
 }
 

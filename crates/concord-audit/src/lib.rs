@@ -31,6 +31,7 @@ mod reader;
 mod recorder;
 mod recover;
 mod refusals;
+mod reply;
 mod retention;
 mod status;
 #[cfg(test)]
@@ -48,6 +49,7 @@ pub use self::outcome::{RequestError, Unrecorded};
 pub use self::read::{Lines, Place};
 pub use self::reader::LogFiles;
 pub use self::recorder::{AuditOpenError, Line, Recorder};
+pub use self::reply::with_branch;
 pub use self::status::AuditStatus;
 pub use self::time::{Moment, date_of};
 pub use self::verify::{AuditFinding, AuditHead, AuditReport, UNKNOWN_SECRET};

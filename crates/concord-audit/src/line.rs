@@ -239,15 +239,17 @@ impl Fields<'_> {
     }
 
     pub(super) fn details(&mut self, name: &str, facts: &[(&'static str, Detail)]) {
-        self.object(name, |line| {
-            for (name, detail) in facts {
-                match detail {
-                    Detail::Number(number) => line.number(name, *number),
-                    Detail::Text(text) => line.text(name, text),
-                    _ => line.text(name, &detail.to_string()),
-                }
+        self.object(name, |line| line.facts(facts));
+    }
+
+    pub(super) fn facts(&mut self, facts: &[(&'static str, Detail)]) {
+        for (name, detail) in facts {
+            match detail {
+                Detail::Number(number) => self.number(name, *number),
+                Detail::Text(text) => self.text(name, text),
+                _ => self.text(name, &detail.to_string()),
             }
-        });
+        }
     }
 
     /// Writes a key or one end of a range. Callers choose the bytes, so a long one is truncated, and its

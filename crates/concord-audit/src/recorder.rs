@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use concord_auth::{Principal, Read};
 use concord_core::error::ErrorKind;
 use concord_core::ids::{NodeId, Revision};
+use concord_core::reply::Reply;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
@@ -400,6 +401,13 @@ impl Line<'_> {
             draft.took = Some(took);
         }
         self
+    }
+
+    /// Adds the facts that only the reply to a write has.
+    pub fn note(&mut self, reply: &Reply) {
+        if let Some(draft) = &mut self.0 {
+            draft.body.add_facts(&super::reply::facts_of(reply));
+        }
     }
 
     /// Finishes the line with the outcome of the request. With [`AuditSync::Strict`], waits until the line is

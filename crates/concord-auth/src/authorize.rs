@@ -5,10 +5,18 @@ use std::fmt;
 use concord_core::KeyRange;
 use concord_core::reply::RequestPart;
 
-use crate::action::{Action, Request};
+use crate::action::{Action, ReadAction, Request};
 use crate::permission::{Permission, Permissions};
 use crate::principal::Principal;
 use crate::rights::Place;
+
+/// The actions for which a principal that shares leases needs no permission. Its guard limits which leases it can use.
+const ABOUT_LEASES: [Action; 4] = [
+    Action::LeaseGrant,
+    Action::LeaseKeepAlive,
+    Action::LeaseRevoke,
+    Action::Read(ReadAction::Lease),
+];
 
 /// A request with the proof that its principal may perform it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,7 +166,8 @@ pub fn authorize_or_return<T: Request>(
             asked += 1;
         });
     }
-    let Some((asked, needs, spot)) = missing else {
+    let is_free = || principal.shares_leases() && ABOUT_LEASES.contains(&request.action());
+    let Some((asked, needs, spot)) = missing.filter(|_| !is_free()) else {
         return Ok(Authorized { request });
     };
     let part = request.part(asked);

@@ -26,6 +26,7 @@ const BCRYPT: u32 = 0;
 /// The number of bytes of a password that bcrypt reads, and of its result that count.
 const BCRYPT_READ_BYTES: usize = 72;
 const BCRYPT_HASH_BYTES: usize = 23;
+const BCRYPT_BASE64: GeneralPurpose = GeneralPurpose::new(&base64::alphabet::BCRYPT, general_purpose::NO_PAD);
 
 /// The error for a password that is too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -92,16 +93,23 @@ impl PasswordHash {
         let ["", "2a" | "2b" | "2y", cost, rest] = parts[..] else {
             return None;
         };
-        let base64 = GeneralPurpose::new(&base64::alphabet::BCRYPT, general_purpose::NO_PAD);
         let (salt, stated) = rest.split_at_checked(22)?;
-        let stated: [u8; BCRYPT_HASH_BYTES] = base64.decode(stated).ok()?.try_into().ok()?;
+        let stated: [u8; BCRYPT_HASH_BYTES] = BCRYPT_BASE64.decode(stated).ok()?.try_into().ok()?;
         let mut hash = [0; 32];
         *hash.first_chunk_mut()? = stated;
         Some(Self {
             cost: Cost::checked(BCRYPT, cost.parse().ok()?)?,
-            salt: base64.decode(salt).ok()?.try_into().ok()?,
+            salt: BCRYPT_BASE64.decode(salt).ok()?.try_into().ok()?,
             hash,
         })
+    }
+
+    /// Returns the text of a hash that [`PasswordHash::from_bcrypt`] has read, and `None` for any other.
+    #[must_use]
+    pub fn to_bcrypt(&self) -> Option<String> {
+        let hash = self.hash.first_chunk::<BCRYPT_HASH_BYTES>()?;
+        let (salt, hash) = (BCRYPT_BASE64.encode(self.salt), BCRYPT_BASE64.encode(hash));
+        (self.cost.memory_kib == BCRYPT).then(|| format!("$2a${:02}${salt}{hash}", self.cost.passes))
     }
 
     /// Returns a hash that no password has. The verification of an unknown user uses it, so that the time of the

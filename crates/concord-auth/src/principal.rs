@@ -1,17 +1,18 @@
 //! Principals: the identity that a request runs as, with its rights.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use concord_core::ids::Timestamp;
-use concord_core::{Guard, PrincipalId};
+use concord_core::{Command, Guard, LeaseId, Lifetime, Operation, PrincipalId, ReadView, Txn};
 
 use crate::login::LoggedIn;
 use crate::name::Name;
 use crate::permission::{Permission, Permissions};
 use crate::policy::{TenantId, principal_id};
-use crate::rights::Rights;
+use crate::rights::{Place, Rights};
 use crate::token::TokenId;
 
 /// The roles that always exist. Their permissions cannot be changed.
@@ -74,6 +75,7 @@ pub struct Principal {
     /// The policy revision that set the password with which the principal has logged in.
     password: Option<NonZeroU64>,
     rights: Arc<Rights>,
+    shares_leases: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,6 +121,7 @@ impl Principal {
             expires_at,
             password: None,
             rights: Arc::new(rights),
+            shares_leases: false,
         }
     }
 
@@ -153,6 +156,7 @@ impl Principal {
             expires_at: None,
             password: None,
             rights: Arc::new(Rights::everywhere(permissions)),
+            shares_leases: false,
         }
     }
 
@@ -255,6 +259,41 @@ impl Principal {
         }
     }
 
+    /// Returns the same principal with the rules of etcd for leases, unless it belongs to a tenant. It needs no
+    /// permission for its own leases, and can use those of others: see [`Principal::guard_for`].
+    #[must_use]
+    pub fn sharing_leases(mut self) -> Self {
+        self.shares_leases = self.tenant().is_none();
+        self
+    }
+
+    /// Returns whether the rules of [`Principal::sharing_leases`] apply.
+    #[must_use]
+    pub const fn shares_leases(&self) -> bool {
+        self.shares_leases
+    }
+
+    /// Returns the guard for a command that was authorized by the policy of this view.
+    ///
+    /// A principal that shares leases can renew the lease of another one and attach keys to it, if it may write all
+    /// keys of that lease. It can never revoke it: the owner can attach a key between this view and apply.
+    #[must_use]
+    pub fn guard_for(&self, command: &Command, view: &ReadView) -> Option<Guard> {
+        let mut guard = self.guard(view.policy_revision())?;
+        if guard.is_confined && self.shares_leases {
+            let writes = Permissions::of(&[Permission::Write]);
+            let may_write = |key| self.rights.in_place(Place::Key(key)).covers(writes);
+            let may_use = |id: &LeaseId| {
+                view.lease(*id)
+                    .is_some_and(|lease| lease.owner == guard.principal)
+                    || view.lease_keys(*id, None).all(may_write)
+            };
+            let used = used_leases(command);
+            guard.is_confined = used.is_empty() || !used.iter().all(may_use);
+        }
+        Some(guard)
+    }
+
     /// Returns the kind of the principal as one word.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
@@ -287,6 +326,34 @@ impl Principal {
     #[must_use]
     pub const fn expires_at(&self) -> Option<Timestamp> {
         self.expires_at
+    }
+}
+
+/// Returns the leases that a renewal, a put or a transaction uses. Empty for all other commands.
+fn used_leases(command: &Command) -> BTreeSet<LeaseId> {
+    let mut lifetimes = Vec::new();
+    if let Command::LeaseKeepAlive { lease } = command {
+        lifetimes.push(Lifetime::Lease(*lease));
+    } else if let Command::Put { lifetime, .. } = command {
+        lifetimes.push(*lifetime);
+    } else if let Command::Txn(txn) = command {
+        add_lifetimes(txn, &mut lifetimes);
+    }
+    let leases = lifetimes.into_iter().filter_map(|lifetime| match lifetime {
+        Lifetime::Lease(lease) => Some(lease),
+        Lifetime::Forever | Lifetime::Ttl(_) => None,
+    });
+    leases.collect()
+}
+
+fn add_lifetimes(txn: &Txn, all: &mut Vec<Lifetime>) {
+    for operation in txn.success.iter().chain(&txn.failure) {
+        match operation {
+            Operation::Put { item, .. } => all.push(item.lifetime),
+            Operation::Touch(item) => all.push(item.lifetime),
+            Operation::Txn(nested) => add_lifetimes(nested, all),
+            Operation::Get { .. } | Operation::Delete { .. } => {}
+        }
     }
 }
 

@@ -13,18 +13,26 @@
 //! Each method checks first that the caller may manage the policy, as etcd does, and only then the names that it was
 //! given. The node authorizes each step again.
 
+mod export;
+pub(crate) mod name;
 mod permission;
 mod secrets;
 
 use std::net::IpAddr;
 
-use concord_auth::{HiddenText, Permissions};
+use concord_audit::PolicyRequest;
+use concord_auth::{BuiltinRole, HiddenText, NAME_BYTES_MAX, Permissions, Read, without_secrets};
+use concord_core::{Command, PolicyChange, Revision};
 use concord_kv::access::{Insists, TokenInfo};
+use concord_kv::interface::ReadPlan;
+use concord_kv::read::ReadConsistency;
 use concord_kv::{Concord, Error, ErrorKind};
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 use tonic::{Extensions, Request, Response, Status};
 
+pub(crate) use self::export::Exported;
+use self::name::{is_reserved, of_role, of_user, shown_role, shown_user};
 use self::permission::granted;
 pub(crate) use self::permission::{asked, range_of};
 use crate::error::{EtcdError, status, status_here};
@@ -34,12 +42,6 @@ use crate::pb::etcdserverpb::auth_server::{Auth, AuthServer};
 
 /// The user and the role that administer etcd.
 pub(crate) const ROOT: &str = "root";
-
-/// A name of a role that clients of etcd can create, although Concord has a built-in role of this name.
-const NONE: &str = "none";
-
-/// The name under which that role is stored.
-const STORED_NONE: &str = "none@etcd";
 
 /// The errors for a user that does not exist. A name that is invalid is that of no user.
 const NO_USER: [(ErrorKind, EtcdError); 2] = [
@@ -67,14 +69,31 @@ struct Service {
 }
 
 impl Service {
-    /// Returns the handle of a caller that may manage users and roles.
-    async fn manager(&self, extensions: &Extensions) -> Result<Concord, Status> {
+    /// Returns the handle of a caller that may manage users and roles. For another caller, the audit log gets the
+    /// change in words.
+    async fn manager(&self, extensions: &Extensions, change: String) -> Result<Concord, Status> {
         let concord = self.node.of(extensions);
-        concord
-            .check_policy_access()
-            .await
-            .map_err(|error| status(&error))?;
-        Ok(concord)
+        let plan = ReadPlan {
+            consistency: ReadConsistency::Leader,
+            min_revision: None,
+            timeout: concord.request_timeout(),
+        };
+        let seen = concord.view((), |()| Read::Whoami, &plan).await;
+        let seen = seen.map_err(|error| status(&error))?;
+        let command = &Command::EditPolicy(PolicyChange::unjudged(Vec::new()));
+        let Err(denied) = seen.permits(command) else {
+            return Ok(concord);
+        };
+        let (changes, answer) = (vec![change], status(&denied));
+        let who = || Some(&**seen.principal());
+        if let Ok(line) = concord
+            .service()
+            .audit()
+            .begin(who, &PolicyRequest { command, changes })
+        {
+            line.finish_now(&Err::<(), _>(denied), |()| Revision::EMPTY);
+        }
+        Err(answer)
     }
 
     fn header(&self) -> Option<pb::ResponseHeader> {
@@ -82,25 +101,24 @@ impl Service {
     }
 }
 
+/// Returns a name of a request for the audit log. A secret can stand for its user.
+fn logged(name: &str) -> String {
+    format!("{:.NAME_BYTES_MAX$}", without_secrets(name))
+}
+
 /// Returns a user by its name.
 async fn user(concord: &Concord, name: &str) -> Result<TokenInfo, Status> {
-    let found = concord.user(name).await;
+    let found = concord.user(&of_user(name)).await;
     found.map_err(|error| status_here(&error, &NO_USER))
 }
 
-/// Returns the stored name of a role. `none` is the built-in role until a client creates its own.
+/// Returns the stored name of a role. A reserved name means the role of Concord until a client creates its own.
 async fn stored_role(concord: &Concord, name: String) -> String {
-    match name == NONE && concord.role(STORED_NONE).await.is_ok() {
-        true => STORED_NONE.to_owned(),
-        false => name,
+    let stored = of_role(&name);
+    match is_reserved(&name) && concord.role(&stored).await.is_err() {
+        true => name,
+        false => stored,
     }
-}
-
-/// Returns the name by which clients know a role.
-fn shown_role(name: &impl ToString) -> String {
-    Some(name.to_string())
-        .filter(|name| name != STORED_NONE)
-        .unwrap_or_else(|| NONE.to_owned())
 }
 
 /// Checks that a role exists.
@@ -140,7 +158,9 @@ fn password(text: String) -> Option<HiddenText> {
 
 impl Auth for Service {
     async fn auth_enable(&self, request: Request<pb::AuthEnableRequest>) -> Answer<pb::AuthEnableResponse> {
-        let concord = self.manager(request.extensions()).await?;
+        let concord = self
+            .manager(request.extensions(), "enable authentication".to_owned())
+            .await?;
         if !concord.auth_status().is_required {
             let missing = [(ErrorKind::NotFound, EtcdError::RootUserNotFound)];
             concord
@@ -167,7 +187,9 @@ impl Auth for Service {
         &self,
         request: Request<pb::AuthDisableRequest>,
     ) -> Answer<pb::AuthDisableResponse> {
-        let concord = self.manager(request.extensions()).await?;
+        let concord = self
+            .manager(request.extensions(), "disable authentication".to_owned())
+            .await?;
         if concord.service().requires_tokens_itself() {
             return Err(Status::failed_precondition(
                 "etcdserver: authentication is on by the setting `auth.mode` of this node, which no request can change",
@@ -200,7 +222,12 @@ impl Auth for Service {
         let pb::AuthenticateRequest { name, password } = request.into_inner();
         let concord = self.node.unauthenticated();
         let token = concord
-            .log_in_from(address, &name, HiddenText::new(password), self.node.token_ttl())
+            .log_in_from(
+                address,
+                &of_user(&name),
+                HiddenText::new(password),
+                self.node.token_ttl(),
+            )
             .await;
         let token = token.map_err(|error| login_refused(&error))?;
         let token = token.ok_or(EtcdError::AuthNotEnabled)?.expose().to_owned();
@@ -209,14 +236,15 @@ impl Auth for Service {
     }
 
     async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> Answer<pb::AuthUserAddResponse> {
-        let concord = self.manager(request.extensions()).await?;
+        let change = format!("add user {}", logged(&request.get_ref().name));
+        let concord = self.manager(request.extensions(), change).await?;
         let new = request.into_inner();
         if new.name.is_empty() {
             return Err(EtcdError::UserEmpty.into());
         }
         let has_password = new.options.is_none_or(|options| !options.no_password);
         let password = password(new.password).filter(|_| has_password);
-        let made = concord.create_user(&new.name, password).await;
+        let made = concord.create_user(&of_user(&new.name), password).await;
         made.map_err(|error| status_here(&error, &[(ErrorKind::AlreadyExists, EtcdError::UserExists)]))?;
         let header = self.header();
         Ok(Response::new(pb::AuthUserAddResponse { header }))
@@ -236,7 +264,7 @@ impl Auth for Service {
         let users = concord.users().await.map_err(|error| status(&error))?;
         Ok(Response::new(pb::AuthUserListResponse {
             header: self.header(),
-            users: users.iter().map(ToString::to_string).collect(),
+            users: users.iter().map(shown_user).collect(),
         }))
     }
 
@@ -244,7 +272,8 @@ impl Auth for Service {
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
     ) -> Answer<pb::AuthUserDeleteResponse> {
-        let concord = self.manager(request.extensions()).await?;
+        let change = format!("delete user {}", logged(&request.get_ref().name));
+        let concord = self.manager(request.extensions(), change).await?;
         let name = request.into_inner().name;
         let found = user(&concord, &name).await?;
         if is_needed_root(&concord, &found) {
@@ -260,10 +289,13 @@ impl Auth for Service {
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Answer<pb::AuthUserChangePasswordResponse> {
-        let concord = self.manager(request.extensions()).await?;
+        let change = format!("change the password of user {}", logged(&request.get_ref().name));
+        let concord = self.manager(request.extensions(), change).await?;
         let new = request.into_inner();
         user(&concord, &new.name).await?;
-        let changed = concord.set_password(&new.name, password(new.password)).await;
+        let changed = concord
+            .set_password(&of_user(&new.name), password(new.password))
+            .await;
         changed.map_err(|error| refused(&error))?;
         let header = self.header();
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header }))
@@ -273,7 +305,12 @@ impl Auth for Service {
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Answer<pb::AuthUserGrantRoleResponse> {
-        let concord = self.manager(request.extensions()).await?;
+        let change = format!(
+            "grant role {} to user {}",
+            logged(&request.get_ref().role),
+            logged(&request.get_ref().user)
+        );
+        let concord = self.manager(request.extensions(), change).await?;
         let pb::AuthUserGrantRoleRequest { user: name, role } = request.into_inner();
         let role = stored_role(&concord, role).await;
         let found = user(&concord, &name).await?;
@@ -292,29 +329,40 @@ impl Auth for Service {
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
     ) -> Answer<pb::AuthUserRevokeRoleResponse> {
-        let concord = self.manager(request.extensions()).await?;
+        let change = format!(
+            "revoke role {} from user {}",
+            logged(&request.get_ref().role),
+            logged(&request.get_ref().name)
+        );
+        let concord = self.manager(request.extensions(), change).await?;
         let pb::AuthUserRevokeRoleRequest { name, role } = request.into_inner();
-        let role = stored_role(&concord, role).await;
         let found = user(&concord, &name).await?;
         if role == ROOT && is_needed_root(&concord, &found) {
             return Err(EtcdError::InvalidAuthManagement.into());
         }
-        if !found.roles.iter().any(|held| held.as_str() == role) {
-            return Err(EtcdError::RoleNotGranted.into());
-        }
-        let taken = concord.take(&found.id.to_string(), &role, Insists::No).await;
+        let is_meant = |held: &str| held == role || held == of_role(&role);
+        let held = found.roles.iter().find(|held| is_meant(held.as_str()));
+        let held = held.ok_or(EtcdError::RoleNotGranted)?;
+        let taken = concord
+            .take(&found.id.to_string(), held.as_str(), Insists::No)
+            .await;
         taken.map_err(|error| refused(&error))?;
         let header = self.header();
         Ok(Response::new(pb::AuthUserRevokeRoleResponse { header }))
     }
 
     async fn role_add(&self, request: Request<pb::AuthRoleAddRequest>) -> Answer<pb::AuthRoleAddResponse> {
-        let concord = self.manager(request.extensions()).await?;
+        let change = format!("add role {}", logged(&request.get_ref().name));
+        let concord = self.manager(request.extensions(), change).await?;
         let name = request.into_inner().name;
         if name.is_empty() {
             return Err(EtcdError::RoleEmpty.into());
         }
-        add_role(&concord, if name == NONE { STORED_NONE } else { &name }).await?;
+        // Unlike a built-in role, that of a tenant is in the list of roles.
+        if BuiltinRole::named(&name).is_none() && is_reserved(&name) && concord.role(&name).await.is_ok() {
+            return Err(EtcdError::RoleExists.into());
+        }
+        add_role(&concord, &of_role(&name)).await?;
         let header = self.header();
         Ok(Response::new(pb::AuthRoleAddResponse { header }))
     }
@@ -322,9 +370,10 @@ impl Auth for Service {
     async fn role_get(&self, request: Request<pb::AuthRoleGetRequest>) -> Answer<pb::AuthRoleGetResponse> {
         let concord = self.node.of(request.extensions());
         let name = request.into_inner().role;
-        let found = concord
-            .own_role(if name == NONE { STORED_NONE } else { &name })
-            .await;
+        let mut found = concord.own_role(&of_role(&name)).await;
+        if found.is_err() && is_reserved(&name) && name != BuiltinRole::None.name() {
+            found = concord.own_role(&name).await;
+        }
         let found = found.map_err(|error| status_here(&error, &NO_ROLE))?;
         Ok(Response::new(pb::AuthRoleGetResponse {
             header: self.header(),
@@ -345,7 +394,8 @@ impl Auth for Service {
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Answer<pb::AuthRoleDeleteResponse> {
-        let concord = self.manager(request.extensions()).await?;
+        let change = format!("delete role {}", logged(&request.get_ref().role));
+        let concord = self.manager(request.extensions(), change).await?;
         let role = stored_role(&concord, request.into_inner().role).await;
         if role == ROOT && concord.auth_status().is_required {
             return Err(EtcdError::InvalidAuthManagement.into());
@@ -363,7 +413,8 @@ impl Auth for Service {
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Answer<pb::AuthRoleGrantPermissionResponse> {
-        let concord = self.manager(request.extensions()).await?;
+        let change = format!("grant a permission to role {}", logged(&request.get_ref().name));
+        let concord = self.manager(request.extensions(), change).await?;
         let pb::AuthRoleGrantPermissionRequest { name, perm } = request.into_inner();
         let name = stored_role(&concord, name).await;
         let perm = perm.ok_or(EtcdError::PermissionNotGiven)?;
@@ -380,7 +431,11 @@ impl Auth for Service {
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Answer<pb::AuthRoleRevokePermissionResponse> {
-        let concord = self.manager(request.extensions()).await?;
+        let change = format!(
+            "revoke a permission from role {}",
+            logged(&request.get_ref().role)
+        );
+        let concord = self.manager(request.extensions(), change).await?;
         let pb::AuthRoleRevokePermissionRequest { role, key, range_end } = request.into_inner();
         let role = stored_role(&concord, role).await;
         check_role(&concord, &role).await?;
@@ -410,7 +465,6 @@ async fn add_role(concord: &Concord, name: &str) -> Result<(), Status> {
     let Err(error) = concord.create_role(name, permissions).await else {
         return Ok(());
     };
-    // The built-in roles of Concord always exist.
     match concord.role(name).await {
         Ok(_) => Err(EtcdError::RoleExists.into()),
         Err(_) => Err(refused(&error)),

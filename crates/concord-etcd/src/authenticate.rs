@@ -21,6 +21,7 @@ use concord_kv::ErrorKind;
 use concord_kv::interface::Caller;
 use tonic::Status;
 
+use crate::auth::name::of_user;
 use crate::error::{EtcdError, status};
 use crate::node::Node;
 
@@ -76,8 +77,10 @@ pub(crate) async fn admit(
     if is_open(path) {
         return Ok(Caller::Nobody);
     }
-    let certified = extensions.get::<ClientName>().map(|ClientName(name)| &**name);
-    let (caller, unknown) = match caller_of(headers, certified) {
+    let certified = extensions
+        .get::<ClientName>()
+        .map(|ClientName(name)| of_user(name));
+    let (caller, unknown) = match caller_of(headers, certified.as_deref()) {
         Some(caller) => (caller, EtcdError::InvalidAuthToken),
         None if WITHOUT_VALID_TOKEN.contains(&path) => return Ok(Caller::Nobody),
         // The node refuses it, too, and leaves a line in the audit log.

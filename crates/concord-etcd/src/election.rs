@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status};
 use self::observe::{leader, leaders};
 use crate::error::status;
 use crate::kv::value_of;
+use crate::lease::shown;
 use crate::lock::{Turn, lease_of, permit, remove, unknown};
 use crate::node::{Node, signed};
 use crate::pb::v3electionpb::election_server::{Election, ElectionServer};
@@ -48,13 +49,7 @@ impl Election for Service {
         let mut turn = turn.map_err(|error| unknown(&error))?;
         let is_new = turn.existing.as_ref().is_some_and(|record| record.value != value);
         if is_new {
-            proclaim(
-                &concord,
-                &turn.key,
-                turn.created,
-                (signed(turn.lease.get()), value),
-            )
-            .await?;
+            proclaim(&concord, &turn.key, turn.created, (shown(turn.lease), value)).await?;
         }
         let led = turn.wait().await.map_err(|error| unknown(&error))?;
         turn.keep();
@@ -65,7 +60,7 @@ impl Election for Service {
                 name,
                 key: turn.key.clone().into_bytes(),
                 rev: signed(turn.created.get()),
-                lease: signed(turn.lease.get()),
+                lease: shown(turn.lease),
             }),
         }))
     }

@@ -17,8 +17,7 @@ use tonic::{Request, Response, Status};
 pub(crate) use self::direct::Direct;
 use self::large::Large;
 pub(crate) use self::value::{key_value, value_of};
-#[cfg(test)]
-pub(crate) use self::write::submit;
+pub(crate) use self::write::{submit, unexpected};
 use crate::node::Node;
 use crate::pb::etcdserverpb::kv_server::{Kv, KvServer};
 use crate::pb::etcdserverpb::{

@@ -5,10 +5,9 @@ mod tests;
 
 use std::time::Duration;
 
-use concord_core::Key;
-use concord_core::ids::{LeaseId, Timestamp};
+use concord_core::ids::{LeaseId, Millis, Timestamp};
 use concord_core::limits::{SCAN_PAGE_RECORDS_MAX, TTL_MS_MAX};
-use concord_kv::lease::Leased;
+use concord_core::{Command, Key, Reply};
 use concord_kv::{Concord, Error, ErrorKind};
 use futures::stream::{BoxStream, StreamExt as _};
 use tonic::codec::CompressionEncoding;
@@ -16,6 +15,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::error::{EtcdError, status, status_here};
+use crate::kv::{submit, unexpected};
 use crate::node::{Node, signed};
 use crate::pb::etcdserverpb::lease_server::{Lease, LeaseServer};
 use crate::pb::etcdserverpb::{
@@ -51,11 +51,11 @@ impl Lease for Service {
     ) -> Result<Response<LeaseGrantResponse>, Status> {
         let concord = self.node.of(request.extensions());
         let LeaseGrantRequest { id, ttl } = request.into_inner();
-        let lease = grant(&concord, id, ttl).await?;
+        let (lease, ttl) = grant(&concord, id, ttl).await?;
         Ok(Response::new(LeaseGrantResponse {
             header: Some(self.node.header(concord.revision())),
-            id: signed(lease.id.get()),
-            ttl: seconds(lease.ttl),
+            id: shown(lease),
+            ttl,
             error: String::new(),
         }))
     }
@@ -118,9 +118,7 @@ impl Lease for Service {
         let concord = self.node.of(request.extensions());
         let mut leases = all(&concord).await.map_err(|error| status(&error))?;
         leases.sort_by_key(|(expires_at, _)| *expires_at);
-        let leases = leases
-            .into_iter()
-            .map(|(_, id)| LeaseStatus { id: signed(id.get()) });
+        let leases = leases.into_iter().map(|(_, id)| LeaseStatus { id: shown(id) });
         Ok(Response::new(LeaseLeasesResponse {
             header: Some(self.node.header(concord.revision())),
             leases: leases.collect(),
@@ -128,31 +126,34 @@ impl Lease for Service {
     }
 }
 
-/// Grants a lease. The id 0 stands for a random one.
-pub(crate) async fn grant(concord: &Concord, id: i64, ttl: i64) -> Result<Leased, Status> {
+/// Grants a lease. The id 0 stands for a new one. Returns its id and its seconds.
+pub(crate) async fn grant(concord: &Concord, id: i64, ttl: i64) -> Result<(LeaseId, i64), Status> {
     if ttl > TTL_MAX {
         return Err(EtcdError::LeaseTtlTooLarge.into());
     }
     let ttl = u64::try_from(ttl)
         .unwrap_or_default()
         .clamp(TTL_MIN, TTL_MS_MAX / 1_000);
-    let grant = concord.lease_grant(Duration::from_secs(ttl));
-    let granted = match (id, lease_id(id)) {
-        (0, _) => grant.await,
-        (_, Some(id)) => grant.id(id).await,
-        (_, None) => {
-            return Err(Status::invalid_argument(
-                "etcdserver: lease ID must not be negative",
-            ));
-        }
+    let command = Command::LeaseGrant {
+        lease: LeaseId::new(id.cast_unsigned()),
+        ttl: Millis::new(ttl * 1_000),
     };
-    granted.map_err(|error| status_here(&error, &[(ErrorKind::AlreadyExists, EtcdError::LeaseExists)]))
+    let granted = submit(concord, command, concord.request_timeout()).await;
+    let exists = [(ErrorKind::AlreadyExists, EtcdError::LeaseExists)];
+    let Reply::LeaseGranted { lease, .. } = granted.map_err(|error| status_here(&error, &exists))? else {
+        return Err(unexpected());
+    };
+    Ok((lease, signed(ttl)))
 }
 
-/// Returns the id of a lease that may exist.
+/// Returns the id of a lease that may exist. The store has a negative id as one above all positive ones.
 pub(crate) fn lease_id(id: i64) -> Option<LeaseId> {
-    let id = u64::try_from(id).ok().filter(|id| *id > 0)?;
-    Some(LeaseId::new(id))
+    (id != 0).then_some(LeaseId::new(id.cast_unsigned()))
+}
+
+/// Returns the id by which clients know a lease.
+pub(crate) const fn shown(id: LeaseId) -> i64 {
+    id.get().cast_signed()
 }
 
 async fn keep_alive(node: &Node, concord: &Concord, id: i64) -> Result<LeaseKeepAliveResponse, Status> {

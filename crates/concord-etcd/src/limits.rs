@@ -28,6 +28,9 @@ pub(crate) const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
 /// [`concord_core::limits::TXN_KEYS_MAX`].
 pub(crate) const READ_TXN_KEYS_MAX: usize = 1_000_000;
 
+/// The levels of a transaction, with the outermost one. The decoder allows 100 levels of messages, and each takes two.
+pub(crate) const TXN_LEVELS_MAX: usize = 50;
+
 /// The number of keys that a read may visit before it continues on another thread.
 pub(crate) const INLINE_KEYS_MAX: usize = 1_000;
 

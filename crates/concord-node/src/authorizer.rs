@@ -221,6 +221,7 @@ pub(crate) struct Authorizer {
     embedder: Arc<Principal>,
     anonymous: Arc<Principal>,
     mode: AuthMode,
+    shares_leases: bool,
     /// Whether the policy requires tokens, for the revision of the policy that was looked at last: twice the revision,
     /// plus 1 if it does.
     required: AtomicU64,
@@ -233,11 +234,17 @@ pub(crate) struct Authorizer {
 }
 
 impl Authorizer {
-    pub(crate) fn new(views: Views<ReadView>, mode: AuthMode, clock: Arc<dyn Clock>) -> Self {
+    pub(crate) fn new(
+        views: Views<ReadView>,
+        mode: AuthMode,
+        shares_leases: bool,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         Self {
             embedder: Arc::new(Principal::embedder()),
             anonymous: Arc::new(Principal::anonymous()),
             mode,
+            shares_leases,
             required: AtomicU64::new(0),
             recovered: views.peek(|latest| latest.view.now()),
             views,
@@ -379,7 +386,10 @@ impl Authorizer {
             Shown::Login(login) => policy.recognize_login(login, view.now()),
             Shown::User(login) => policy.recognize_user(login, view.now()),
         };
-        let principal = known.map_err(|_| unauthorized())?;
+        let mut principal = known.map_err(|_| unauthorized())?;
+        if self.shares_leases {
+            principal = principal.sharing_leases();
+        }
         let mut kept = self.kept.write();
         if kept.policy_revision < view.policy_revision() {
             kept.policy_revision = view.policy_revision();

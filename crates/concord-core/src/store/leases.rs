@@ -24,7 +24,7 @@ use crate::view::ChangeKind;
 impl Store {
     pub(super) fn lease_grant(&mut self, wanted: LeaseId, ttl: Millis) -> Result<Reply, Rejection> {
         check_lifetime(Lifetime::Ttl(ttl))?;
-        if wanted.get() > LEASE_ID_MAX {
+        if wanted.get() > LEASE_ID_MAX && self.state.version.version < MachineVersion::FOURTH {
             return Err(Rejection::InvalidRequest {
                 reason: InvalidRequestReason::LeaseIdOutOfRange,
             });

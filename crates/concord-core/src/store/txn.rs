@@ -10,13 +10,20 @@ use crate::check::{check_count, check_operations};
 use crate::command::TouchItem;
 use crate::expr::Scope;
 use crate::ids::{LeaseId, Timestamp};
-use crate::limits::{TXN_EVALUATIONS_MAX, TXN_KEYS_MAX, TXN_KEYS_MAX_BEFORE_3, TXN_REPLY_BYTES_MAX};
+use crate::key::KeyRange;
+use crate::limits::{
+    DELETE_RANGE_KEYS_MAX, TXN_EVALUATIONS_MAX, TXN_KEYS_MAX, TXN_KEYS_MAX_BEFORE_3, TXN_REPLY_BYTES_MAX,
+};
 use crate::mutants::mutant;
 use crate::record::{RecordRef, StoredRecord};
 use crate::reply::{BatchUnit, Rejection, Reply, RequestPart};
 use crate::txn::{Compare, Keys, Operation, OperationResult, Operator, Test, Txn, TxnOutcome};
 use crate::value::Value;
 use crate::version::MachineVersion;
+use crate::view::ChangeKind;
+
+/// The number of keys that a large delete copies at once.
+const DELETED_AT_ONCE: usize = 1_024;
 
 /// A transaction in progress.
 struct Run {
@@ -66,6 +73,11 @@ impl Store {
     pub(super) fn txn(&mut self, txn: &Txn) -> Result<Reply, Rejection> {
         // Decoding has already checked the structure.
         check_operations(txn, self.state.settings.value_bytes_max)?;
+        if let Some(range) = only_deleted_range(txn)
+            && self.state.version.version >= MachineVersion::FOURTH
+        {
+            return self.delete_range(range);
+        }
         let mut run = Run {
             draft: Draft::default(),
             budget: Budget {
@@ -77,6 +89,35 @@ impl Store {
         };
         let outcome = self.run_txn(&mut run, txn)?;
         let revision = self.commit(run.draft)?;
+        Ok(Reply::Txn { revision, outcome })
+    }
+
+    /// Deletes a range without a draft, which would take several times the memory of small records. No quota, size or
+    /// index can reject a delete.
+    fn delete_range(&mut self, range: &KeyRange) -> Result<Reply, Rejection> {
+        let found = self.state.live.range(range.bounds());
+        let count = found.take(DELETE_RANGE_KEYS_MAX.saturating_add(1)).count();
+        check_count(BatchUnit::Keys, count, DELETE_RANGE_KEYS_MAX)
+            .map_err(|cause| cause.in_part(RequestPart::Success, 0))?;
+        if count > 0 {
+            self.open_revision();
+        }
+        for _ in 0..count.div_ceil(DELETED_AT_ONCE) {
+            let first = self.state.live.range(range.bounds()).take(DELETED_AT_ONCE);
+            let doomed: Vec<Vec<u8>> = first.map(|(key, _)| key.to_vec()).collect();
+            for key in &doomed {
+                self.remove_key(key, ChangeKind::Delete);
+            }
+        }
+        let deleted = OperationResult::Deleted {
+            count: bytes(count),
+            previous: Vec::new(),
+        };
+        let outcome = TxnOutcome {
+            succeeded: true,
+            results: alloc::vec![deleted],
+        };
+        let revision = self.state.revision;
         Ok(Reply::Txn { revision, outcome })
     }
 
@@ -196,6 +237,20 @@ impl Store {
             Keys::Range(range) => Selected::Range(self.drafted_range(draft, range)),
         }
     }
+}
+
+/// Returns the range of a transaction that deletes it, and does nothing else.
+fn only_deleted_range(txn: &Txn) -> Option<&KeyRange> {
+    let [
+        Operation::Delete {
+            keys: Keys::Range(range),
+            return_previous: false,
+        },
+    ] = txn.success.as_slice()
+    else {
+        return None;
+    };
+    (txn.compares.is_empty() && !range.is_empty()).then_some(range)
 }
 
 /// See [`Store::selected`].

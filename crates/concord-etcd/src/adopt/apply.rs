@@ -94,7 +94,7 @@ impl Data {
     fn permits(&self, caller: &Caller, operation: &Operation, strict: bool) -> bool {
         let may = |kind, key, end| self.access.permits(caller, kind, key, end);
         match operation {
-            Operation::RequestRange(range) => may(Type::Read, &range.key, &range.range_end),
+            Operation::RequestRange(range) => may(Type::Read, &range.key, range.range_end()),
             Operation::RequestPut(put) => {
                 let may_read = !put.prev_kv || may(Type::Read, &put.key, &[]);
                 may(Type::Write, &put.key, &[]) && (!strict || may_read && self.may_use(caller, put.lease))

@@ -24,7 +24,7 @@ use super::database::{Change, Data};
 use super::directory::{Directory, MEMBER};
 use super::error::AdoptError;
 use super::request::Caller;
-use crate::auth::{ROOT, asked, range_of};
+use crate::auth::{ROOT, asked, name, range_of};
 use crate::kv::value_of;
 use crate::pb::authpb::{Permission, User};
 use crate::snapshot::{self, Unfinished};
@@ -149,6 +149,11 @@ fn shown(name: &[u8]) -> impl Display {
     name.get(..60).unwrap_or(name).escape_ascii()
 }
 
+fn stored_name(name: &[u8], store: fn(&str) -> String) -> Result<Name, String> {
+    let name = str::from_utf8(name).map_err(|_| "its name is not UTF-8")?;
+    Name::new(store(name)).map_err(|error| error.to_string())
+}
+
 struct Conversion {
     import: Import,
     now: Timestamp,
@@ -242,7 +247,7 @@ impl Conversion {
         let all: BTreeMap<&[u8], &[Permission]> = all.chain(root).collect();
         let mut roles = BTreeMap::new();
         for (name, granted) in all {
-            match self.add_role(name, granted, access) {
+            match self.add_role(name, granted) {
                 Ok(role) => drop(roles.insert(name, role)),
                 Err(reason) => self.left_out.push(format!(
                     "Concord cannot hold the role `{}`: {reason}",
@@ -273,41 +278,22 @@ impl Conversion {
         Ok(confined)
     }
 
-    fn add_role(&mut self, name: &[u8], granted: &[Permission], access: &Access) -> Result<Name, String> {
+    fn add_role(&mut self, name: &[u8], granted: &[Permission]) -> Result<Name, String> {
         let is_root = name == ROOT.as_bytes();
         let permissions = if is_root {
             Permissions::ALL
         } else {
             Permissions::NONE
         };
-        let mut create = |name: &str| {
-            let role = Name::new(name).map_err(|error| error.to_string())?;
-            self.edit(|policy| policy.create_role(&role, permissions))
-                .map(|()| role)
-        };
-        // A built-in role of the same name would grant other rights.
-        let role = match create(&String::from_utf8_lossy(name)) {
-            Ok(role) => role,
-            Err(reason) => {
-                let plain = name.iter().map(|byte| {
-                    if byte.is_ascii_alphanumeric() {
-                        char::from(*byte)
-                    } else {
-                        '-'
-                    }
-                });
-                let other = format!("etcd.{}", plain.collect::<String>());
-                if access.roles.contains_key(other.as_bytes()) {
-                    return Err(reason);
-                }
-                let role = create(&other)?;
-                self.warnings.push(format!(
-                    "the role `{}` is now named `{other}`: {reason}",
-                    shown(name)
-                ));
-                role
-            }
-        };
+        let role = stored_name(name, name::of_role)?;
+        self.edit(|policy| policy.create_role(&role, permissions))?;
+        if role.as_str().as_bytes() != name {
+            let note = format!(
+                "outside the etcd API, the role `{}` is named `{role}`",
+                shown(name)
+            );
+            self.warnings.push(note);
+        }
         for permission in granted.iter().filter(|_| !is_root) {
             let range = range_of(permission.key.clone(), permission.range_end.clone());
             if let Some(rights) = asked(permission).filter(|_| !range.is_empty()) {
@@ -319,7 +305,7 @@ impl Conversion {
     }
 
     fn add_user(&mut self, name: &[u8], user: &User, roles: Vec<Name>) -> Result<PrincipalId, String> {
-        let name = Name::new(String::from_utf8_lossy(name)).map_err(|error| error.to_string())?;
+        let name = stored_name(name, name::of_user)?;
         let has_password =
             !user.password.is_empty() && user.options.is_none_or(|options| !options.no_password);
         let malformed = "its password is no bcrypt hash with a cost of at most 16";

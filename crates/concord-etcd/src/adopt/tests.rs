@@ -174,7 +174,7 @@ fn a_conversion_keeps_revisions_history_leases_users_and_roles() {
     let ada = policy.token_named(&name("ada")).unwrap();
     assert_eq!(
         ada.roles,
-        [name("app"), name("etcd.admin")],
+        [name("app"), name("etcd@admin")],
         "not the built-in role"
     );
     assert_eq!(policy.role(&name("app")).unwrap().acls.len(), 1);
@@ -188,7 +188,7 @@ fn a_conversion_keeps_revisions_history_leases_users_and_roles() {
 }
 
 #[test]
-fn a_snapshot_for_etcd_keeps_revisions_history_and_leases() {
+fn a_snapshot_for_etcd_keeps_revisions_history_leases_users_and_roles() {
     let converted = Converted::of_snapshot(restarted(), Path::new("s.db")).unwrap();
     let mut file = Vec::new();
     converted.write_snapshot(&mut file).unwrap();
@@ -201,6 +201,17 @@ fn a_snapshot_for_etcd_keeps_revisions_history_and_leases() {
         (back.revision, back.compacted, back.leases),
         (original.revision, 6, original.leases)
     );
+    let (back, original) = (back.access, original.access);
+    assert!(back.is_enabled && back.users.keys().eq(original.users.keys()));
+    for (user, expected) in back.users.values().zip(original.users.values()) {
+        assert_eq!(
+            (&user.password, &user.roles),
+            (&expected.password, &expected.roles)
+        );
+    }
+    for (name, permissions) in original.roles.iter().filter(|(name, _)| *name != "root") {
+        assert_eq!(&back.roles[name], permissions, "{name:?}");
+    }
 }
 
 #[test]
@@ -329,10 +340,8 @@ fn a_directory_that_cannot_be_trusted_is_refused_and_stays_unchanged() {
     running.lock().unwrap();
     assert!(refusal(root.path()).contains("stop etcd first"));
     drop(running);
-    change(root.path(), DB, |db| {
-        replace(db, b"by-certificate", b"by certificate")
-    });
-    assert!(refusal(root.path()).contains("cannot hold the user `by certificate`"));
+    change(root.path(), DB, |db| replace(db, b"$2a$04$", b"$2a$17$"));
+    assert!(refusal(root.path()).contains("no bcrypt hash with a cost of at most 16"));
 }
 
 #[test]

@@ -86,6 +86,8 @@ macro_rules! call {
     };
 }
 
+mod names;
+
 fn user_named(name: &str) -> pb::AuthUserAddRequest {
     pb::AuthUserAddRequest {
         name: name.into(),
@@ -175,9 +177,9 @@ async fn users_have_the_answers_of_etcd() {
         error(call!(client, user_add, user_named("joe"))),
         known(UserExists)
     );
-    let (code, text) = error(call!(client, user_add, user_named("a b")));
+    let (code, text) = error(call!(client, user_add, user_named(&"a".repeat(129))));
     assert_eq!(code, Code::InvalidArgument);
-    assert!(text.contains("byte 1 is not allowed"), "{text}");
+    assert!(text.contains("limit is 128"), "{text}");
     let list = call!(client, user_list, pb::AuthUserListRequest {}).unwrap();
     assert_eq!(list.users, ["ann", "joe"]);
     for name in ["", "unknown", "a b"] {
@@ -246,7 +248,7 @@ async fn roles_have_the_answers_of_etcd() {
     for name in ["r", "root"] {
         call!(client, role_add, add_role_named(name)).unwrap();
     }
-    for name in ["r", "root", "admin"] {
+    for name in ["r", "root"] {
         assert_eq!(
             error(call!(client, role_add, add_role_named(name))),
             known(RoleExists),
@@ -676,10 +678,18 @@ async fn without_a_valid_token_the_list_of_members_shows_one_node() {
     let cluster = Cluster::start(3).await.unwrap();
     let client = Client::of(cluster.node(0));
     let root = enable(&client).await;
-    let services = crate::cluster::add(Routes::default(), &client.node);
-    let services = crate::authenticate::add(services.into_axum_router(), &client.node);
     let own = cluster.node(0).node_id().get();
-    for (token, is_known) in [(None, false), (Some("x"), false), (root.token.as_deref(), true)] {
+    let mut config = client.node.config().clone();
+    config.members_public = true;
+    let public = client.node.clone().with_config(&config);
+    for (node, token, is_known) in [
+        (&client.node, None, false),
+        (&client.node, Some("x"), false),
+        (&client.node, root.token.as_deref(), true),
+        (&public, None, true),
+    ] {
+        let services = crate::cluster::add(Routes::default(), node);
+        let services = crate::authenticate::add(services.into_axum_router(), node);
         let mut request = axum::http::Request::post("http://etcd/etcdserverpb.Cluster/MemberList")
             .header("content-type", "application/grpc");
         if let Some(token) = token {
@@ -687,7 +697,7 @@ async fn without_a_valid_token_the_list_of_members_shows_one_node() {
         }
         // An empty message, with its gRPC frame: not compressed, 0 bytes.
         let request = request.body(Body::from([0; 5].as_slice())).unwrap();
-        let answer = services.clone().oneshot(request).await.unwrap();
+        let answer = services.oneshot(request).await.unwrap();
         let answer = to_bytes(answer.into_body(), 4_096).await.unwrap();
         let listed = pb::MemberListResponse::decode(answer.slice(5..)).unwrap();
         let ids: Vec<u64> = listed.members.iter().map(|member| member.id).collect();
@@ -766,26 +776,4 @@ async fn a_node_that_requires_tokens_keeps_doing_so() {
         .put("k", "v")
         .await
         .unwrap();
-}
-
-#[tokio::test]
-async fn a_client_creates_and_deletes_a_role_named_none() {
-    let db = Concord::open(Config::temporary()).await.unwrap();
-    let client = Client::of(&db);
-    let roles = async || {
-        call!(client, role_list, pb::AuthRoleListRequest {})
-            .unwrap()
-            .roles
-    };
-    call!(client, role_add, add_role_named("none")).unwrap();
-    call!(client, role_get, pb::AuthRoleGetRequest { role: "none".into() }).unwrap();
-    assert_eq!(roles().await, ["none"]);
-    call!(
-        client,
-        role_delete,
-        pb::AuthRoleDeleteRequest { role: "none".into() }
-    )
-    .unwrap();
-    assert!(roles().await.is_empty());
-    db.shutdown().await.unwrap();
 }

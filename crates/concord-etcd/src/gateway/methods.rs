@@ -219,6 +219,10 @@ fn prepare(kind: &MessageDescriptor, json: &mut Value) -> Result<(), serde_json:
             for (name, value) in fields {
                 match (field_of(name).map(|field| field.kind()), value) {
                     (Some(Kind::Message(inner)), value) => prepare(&inner, value)?,
+                    // The gateway of etcd does not pass on an empty end, which would mean a range without an end.
+                    (Some(Kind::Bytes), value) if value == "" && name.starts_with("range") => {
+                        *value = Value::Null
+                    }
                     (Some(Kind::Bytes), Value::String(base64)) => {
                         base64.retain(|char| !matches!(char, '\r' | '\n'));
                         check_base64(base64)?;
@@ -262,6 +266,17 @@ mod tests {
     #[test]
     fn each_path_calls_a_method_that_exists() {
         assert_eq!(methods().len(), PATHS.len());
+    }
+
+    #[test]
+    fn an_empty_end_of_a_range_is_left_out() {
+        for name in ["range_end", "rangeEnd"] {
+            let json = format!(r#"{{"key":"YQ==","{name}":""}}"#);
+            assert_eq!(
+                methods()["kv/range"].encode(json.as_bytes()).unwrap(),
+                b"\x0a\x01a"
+            );
+        }
     }
 
     #[test]

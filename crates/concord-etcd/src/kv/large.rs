@@ -20,14 +20,14 @@ use futures::FutureExt as _;
 use futures::future::Map;
 use hyper::body::Frame;
 use prost::Message;
-use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
+use tonic::{Code, Status};
 use tower::Service;
 
 use crate::error::EtcdError;
 use crate::intake::PREFIX_BYTES;
-use crate::limits::ANSWER_BYTES_MAX;
+use crate::limits::{ANSWER_BYTES_MAX, TXN_LEVELS_MAX};
 
 /// An encoded message, which replaces the empty one of its response.
 #[derive(Clone, Debug)]
@@ -102,8 +102,19 @@ where
 fn filled(mut response: Response<Body>) -> Response<Body> {
     match response.extensions_mut().remove::<Encoded>() {
         Some(Encoded(message)) => response.map(|_| Body::new(Whole::of(message))),
+        None if is_too_deep(&response) => {
+            let message = format!("etcdserver: transaction has more than {TXN_LEVELS_MAX} levels");
+            Status::invalid_argument(message).into_http()
+        }
         None => response,
     }
+}
+
+/// Returns whether the decoder has rejected the depth of the request. Its error has no code for that.
+fn is_too_deep(response: &Response<Body>) -> bool {
+    Status::from_header_map(response.headers()).is_some_and(|status| {
+        status.code() == Code::Internal && status.message().ends_with("recursion limit reached")
+    })
 }
 
 /// The body of a response with one message: its parts and the trailers.

@@ -25,6 +25,15 @@ pub(crate) fn keys_of(key: Bytes, range_end: Bytes) -> Result<Keys, Status> {
     })
 }
 
+/// Returns keys as a range.
+pub(super) fn range_of(keys: &Keys) -> KeyRange {
+    match keys {
+        Keys::Range(range) => range.clone(),
+        // No other key lies between a key and the same key with a zero byte.
+        Keys::One(key) => KeyRange::between(key.as_bytes().to_vec(), [key.as_bytes(), b"\0"].concat()),
+    }
+}
+
 /// Returns the key to read or delete. It can be longer than a new key, because the limit may have been higher before.
 pub(crate) fn key_of(key: Bytes) -> Result<Key, Status> {
     key_within(key, LONG_KEY_BYTES_MAX)
@@ -74,7 +83,9 @@ struct Bounds {
 
 impl Query {
     pub(super) fn new(request: RangeRequest) -> Result<Self, Status> {
-        let keys = keys_of(request.key, request.range_end)?;
+        // As in etcd, an end that is present but empty means that the range has no end.
+        let open = |end: Bytes| if end.is_empty() { "\0".into() } else { end };
+        let keys = keys_of(request.key, request.range_end.map(open).unwrap_or_default())?;
         let unknown = |_| Status::from(EtcdError::InvalidSortOption);
         let order = SortOrder::try_from(request.sort_order).map_err(unknown)?;
         let target = SortTarget::try_from(request.sort_target).map_err(unknown)?;

@@ -6,12 +6,12 @@ use bytes::Bytes;
 use concord_core::limits::{TXN_KEYS_MAX, TXN_REPLY_BYTES_MAX};
 use concord_core::select::{Access, Walk};
 use concord_core::view::Direction;
-use concord_core::{KeyRange, Keys, ReadView, RecordRef, Revision};
+use concord_core::{KeyRange, ReadView, RecordRef, Revision};
 use concord_kv::Error;
 use concord_kv::limits::ANSWER_SMALL_BYTES;
 
 use super::key_value;
-use super::query::Query;
+use super::query::{Query, range_of};
 use super::value::without_value;
 use crate::limits::{INLINE_KEYS_MAX, READ_TXN_KEYS_MAX, RECORD_BYTES, STEP_BYTES_MAX, STEP_KEYS_MAX};
 use crate::pb::etcdserverpb::RangeResponse;
@@ -50,6 +50,12 @@ impl Budget {
         bytes: TXN_REPLY_BYTES_MAX,
     };
 
+    /// For the ranges of a transaction that was applied. They were within [`Budget::READ_TXN`] a moment before.
+    pub(super) const APPLIED: Self = Self {
+        keys: 2 * READ_TXN_KEYS_MAX,
+        bytes: 4 * TXN_REPLY_BYTES_MAX,
+    };
+
     /// For the compares of a transaction with writes, and its reads of earlier revisions. The store has the same limits
     /// for the other reads.
     pub(super) const DRAFT: Self = Self {
@@ -82,14 +88,11 @@ pub(super) struct Position {
 impl Position {
     /// Returns the begin of the records of `query`, in its direction if its order is that of the keys.
     pub(super) fn begin(query: &Query, revision: Revision) -> Self {
-        let range = match &query.keys {
-            Keys::Range(range) => range.clone(),
-            // No other key lies between a key and the same key with a zero byte.
-            Keys::One(key) => {
-                let key = key.as_bytes();
-                KeyRange::between(key.to_vec(), [key, b"\0"].concat())
-            }
-        };
+        Self::within(range_of(&query.keys), query, revision)
+    }
+
+    /// Does the same for a part of its keys.
+    pub(super) fn within(range: KeyRange, query: &Query, revision: Revision) -> Self {
         let is_reverse = query.order.is_by_key() && query.order.is_descending;
         Self {
             range,

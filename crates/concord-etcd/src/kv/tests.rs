@@ -1,5 +1,6 @@
 //! Tests of the service on a node of its own. They call the methods that gRPC calls.
 
+mod differences;
 mod large;
 mod limits;
 mod model;
@@ -26,7 +27,11 @@ struct Server {
 
 impl Server {
     async fn start() -> Self {
-        let db = Concord::open(Config::temporary()).await.unwrap();
+        Self::with(Config::temporary()).await
+    }
+
+    async fn with(config: Config) -> Self {
+        let db = Concord::open(config).await.unwrap();
         let node = Node::new(db.clone());
         Self {
             db,
@@ -64,7 +69,7 @@ impl Server {
 fn everything() -> RangeRequest {
     RangeRequest {
         key: "\0".into(),
-        range_end: "\0".into(),
+        range_end: Some("\0".into()),
         ..Default::default()
     }
 }

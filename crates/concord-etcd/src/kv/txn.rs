@@ -7,40 +7,57 @@
 //!                                      ▲                                                 │
 //!                                      └────── a guard does not hold any more ───────────┘
 //! ```
+//!
+//! The store returns all records of a range, whatever its options. If they exceed its limits, it writes nothing. The
+//! transaction is then performed without its ranges, which this node reads afterwards.
 
 mod answer;
 mod condition;
 mod draft;
+mod later;
 mod tree;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use concord_audit::with_branch;
 use concord_auth::Read;
 use concord_core::limits::TXN_REPLY_BYTES_MAX;
 use concord_core::{Command, Keys, Operation, ReadView, Reply, Txn};
 use concord_kv::interface::{AuthorizedView, ReadPlan, blocking};
 use concord_kv::read::ReadConsistency;
-use concord_kv::{Concord, Error};
+use concord_kv::{Concord, Error, ErrorKind};
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-use self::answer::{Answer, header};
-use self::draft::{Draft, operation, results};
+use self::answer::{Answer, around, header};
+pub(super) use self::draft::Reader;
+use self::draft::{Decided, Draft, operation, results};
+use self::later::Around;
 use self::tree::{Given, Step, Tree};
 use super::large;
 use super::range::{plan, read_within};
 use super::select::Budget;
 use super::write::{check_size, submit, time_until, unexpected};
-use crate::error::status;
+use crate::error::{EtcdError, status};
 use crate::node::{Node, signed};
 use crate::pb::etcdserverpb::response_op::Response as OpResponse;
 use crate::pb::etcdserverpb::{RangeResponse, ResponseHeader, ResponseOp, TxnRequest, TxnResponse};
 
-pub(super) async fn txn(
+pub(super) fn txn(
     node: &Node,
     concord: &Concord,
     request: TxnRequest,
+) -> impl Future<Output = Result<Response<TxnResponse>, Status>> {
+    txn_with(node, concord, request, Reader::Store)
+}
+
+/// Performs a transaction. If it writes, `reader` is the first to try its ranges.
+pub(super) async fn txn_with(
+    node: &Node,
+    concord: &Concord,
+    request: TxnRequest,
+    mut reader: Reader,
 ) -> Result<Response<TxnResponse>, Status> {
     let size = check_size(node, &request);
     let tree = Tree::new(request, node.limits())?;
@@ -52,10 +69,14 @@ pub(super) async fn txn(
         if has_put(&tree) {
             crate::node::alarms::check_space(node)?;
         }
-        if is_plain(&tree) {
-            perform(node, concord, &tree).await?
-        } else {
-            Box::pin(decide(node, concord, Arc::new(tree))).await?
+        let mut done = None;
+        if reader == Reader::Store && is_plain(&tree) {
+            done = perform(node, concord, &tree).await?;
+            reader = Reader::Node;
+        }
+        match done {
+            Some(answer) => answer,
+            None => Box::pin(decide(node, concord, Arc::new(tree), reader)).await?,
         }
     };
     large::response(answer).await
@@ -67,6 +88,16 @@ fn has_put(tree: &Tree) -> bool {
         Step::Range(_) | Step::Delete { .. } => false,
         Step::Txn(tree) => has_put(tree),
     })
+}
+
+/// Returns whether the store may have rejected a transaction for the records of its ranges.
+fn reads_too_much(tree: &Tree, error: &Error) -> bool {
+    error.kind() == ErrorKind::BatchTooLarge
+        && tree.steps().any(|step| match step {
+            Step::Range(query) => query.revision.is_none(),
+            Step::Put { .. } | Step::Delete { .. } => false,
+            Step::Txn(tree) => reads_too_much(tree, error),
+        })
 }
 
 /// Returns whether a transaction of the store has the same steps and the same effect.
@@ -81,8 +112,8 @@ fn is_plain(tree: &Tree) -> bool {
         })
 }
 
-/// Performs a plain transaction.
-async fn perform(node: &Node, concord: &Concord, tree: &Tree) -> Result<TxnResponse, Status> {
+/// Performs a plain transaction. `None`: it reads too much for the store, and nothing was written.
+async fn perform(node: &Node, concord: &Concord, tree: &Tree) -> Result<Option<TxnResponse>, Status> {
     let operations = |steps: &[Step]| steps.iter().filter_map(operation).collect();
     let txn = Txn {
         compares: tree
@@ -94,18 +125,26 @@ async fn perform(node: &Node, concord: &Concord, tree: &Tree) -> Result<TxnRespo
         failure: operations(&tree.failure),
     };
     let reply = submit(concord, Command::Txn(txn), concord.request_timeout()).await;
+    if reply.as_ref().is_err_and(|error| reads_too_much(tree, error)) {
+        return Ok(None);
+    }
     let Reply::Txn { revision, outcome } = reply.map_err(|error| status(&error))? else {
         return Err(unexpected());
     };
-    let path = [outcome.succeeded].into();
-    let answer = Answer::new(path, [].into(), outcome.results, revision).txn(tree)?;
+    let decided = Decided::new(Reader::Store, [outcome.succeeded].into());
+    let answer = Answer::new(decided, outcome.results, revision).txn(tree)?;
     let header = Some(node.header(revision));
-    Ok(TxnResponse { header, ..answer })
+    Ok(Some(TxnResponse { header, ..answer }))
 }
 
 /// Performs a transaction whose branches a view decides. The view may be outdated: the guards of the draft then fail, and
 /// a newer view decides.
-async fn decide(node: &Node, concord: &Concord, tree: Arc<Tree>) -> Result<TxnResponse, Status> {
+async fn decide(
+    node: &Node,
+    concord: &Concord,
+    tree: Arc<Tree>,
+    mut reader: Reader,
+) -> Result<TxnResponse, Status> {
     let deadline = Instant::now() + concord.request_timeout();
     let mut keys = Vec::new();
     tree.reads(&mut keys);
@@ -119,6 +158,13 @@ async fn decide(node: &Node, concord: &Concord, tree: Arc<Tree>) -> Result<TxnRe
     let mut plan = plan(true, Duration::ZERO);
     loop {
         plan.timeout = time_until(deadline)?;
+        // Reserved first, because a transaction that was applied must be answered.
+        let memory = if reader == Reader::Node {
+            TXN_REPLY_BYTES_MAX
+        } else {
+            0
+        };
+        let _seat = large::reserve(memory, memory, plan.timeout).await?;
         let seen = view_of(concord, &keys, &plan).await?;
         if let Err(denied) = seen.permits(&all) {
             if plan.consistency == ReadConsistency::Eventual {
@@ -128,7 +174,7 @@ async fn decide(node: &Node, concord: &Concord, tree: Arc<Tree>) -> Result<TxnRe
             }
             return Err(status(&concord.service().refuse(concord.caller(), &all, denied)));
         }
-        let draft = match draft(&tree, seen).await {
+        let draft = match draft(&tree, seen, reader).await {
             Err(_) if plan.consistency == ReadConsistency::Eventual => {
                 // Only a current view can reject the transaction.
                 plan.consistency = ReadConsistency::Leader;
@@ -136,28 +182,56 @@ async fn decide(node: &Node, concord: &Concord, tree: Arc<Tree>) -> Result<TxnRe
             }
             draft => draft?,
         };
-        let (txn, path, past) = draft.into_parts();
-        let reply = submit(concord, Command::Txn(txn), plan.timeout).await;
+        let (txn, mut decided) = draft.into_parts();
+        let succeeded = decided.path.front() == Some(&true);
+        let reply = with_branch(succeeded, submit(concord, Command::Txn(txn), plan.timeout)).await;
+        if reader == Reader::Store && reply.as_ref().is_err_and(|error| reads_too_much(&tree, error)) {
+            reader = Reader::Node;
+            continue;
+        }
         let Reply::Txn { revision, outcome } = reply.map_err(|error| status(&error))? else {
             return Err(unexpected());
         };
+        plan.consistency = ReadConsistency::Eventual;
+        plan.min_revision = Some(revision);
         if let Some(results) = results(outcome) {
-            let answer = Answer::new(path, past, results, revision).txn(&tree)?;
+            if reader == Reader::Node {
+                let read = read_pending(concord, &keys, &plan, decided, around(&results, revision));
+                // Clients treat this error as an unknown outcome.
+                decided = read.await.ok_or(EtcdError::Timeout)?;
+            }
+            let answer = Answer::new(decided, results, revision).txn(&tree)?;
             let header = Some(node.header(revision));
             return Ok(TxnResponse { header, ..answer });
         }
-        plan.consistency = ReadConsistency::Eventual;
-        plan.min_revision = Some(revision);
     }
 }
 
+/// Reads the ranges of a transaction that was applied.
+async fn read_pending(
+    concord: &Concord,
+    keys: &Vec<Keys>,
+    plan: &ReadPlan,
+    decided: Decided,
+    around: Around,
+) -> Option<Decided> {
+    let seen = view_of(concord, keys, plan).await.ok()?;
+    blocking(move || decided.read_pending(seen.view(), around))
+        .await
+        .ok()?
+}
+
 /// Returns the draft that a view decides. Reads many keys on another thread.
-async fn draft(tree: &Arc<Tree>, seen: AuthorizedView) -> Result<Draft, Status> {
-    if let Some(draft) = Draft::new(tree, seen.view(), Budget::INLINE)? {
+async fn draft(tree: &Arc<Tree>, seen: AuthorizedView, reader: Reader) -> Result<Draft, Status> {
+    if let Some(draft) = Draft::new(tree, seen.view(), reader, Budget::INLINE)? {
         return Ok(draft);
     }
     let tree = Arc::clone(tree);
-    let done = blocking(move || Draft::new(&tree, seen.view(), Budget::DRAFT));
+    let budget = match reader {
+        Reader::Store => Budget::DRAFT,
+        Reader::Node => Budget::READ_TXN,
+    };
+    let done = blocking(move || Draft::new(&tree, seen.view(), reader, budget));
     let draft = done.await.map_err(|error| status(&error))??;
     draft.ok_or_else(|| {
         Status::resource_exhausted("etcdserver: transaction with writes reads too many keys or bytes")
@@ -176,7 +250,11 @@ fn writes(tree: &Tree, all: &mut Vec<Operation>) {
 }
 
 async fn view_of(concord: &Concord, keys: &Vec<Keys>, plan: &ReadPlan) -> Result<AuthorizedView, Status> {
-    let seen = concord.view(keys, |keys| Read::Whole(keys), plan).await;
+    // A transaction that only writes needs no permission to read.
+    let seen = match keys.is_empty() {
+        true => concord.view((), |()| Read::Whoami, plan).await,
+        false => concord.view(keys, |keys| Read::Whole(keys), plan).await,
+    };
     seen.map_err(|error| status(&error))
 }
 
@@ -185,7 +263,9 @@ async fn read(node: &Node, concord: &Concord, tree: Tree) -> Result<TxnResponse,
     let timeout = concord.request_timeout();
     let mut keys = Vec::new();
     tree.reads(&mut keys);
-    let seen = view_of(concord, &keys, &plan(is_serializable(&tree), timeout)).await?;
+    let plan = plan(is_serializable(&tree), timeout);
+    let seen = concord.view(&keys, |keys| Read::Whole(keys), &plan).await;
+    let seen = seen.map_err(|error| status(&error))?;
     let header = Some(node.header(seen.view().revision()));
     let mut budget = Budget::INLINE;
     let mut answer = answer_of(seen.view(), &tree, &mut budget);

@@ -62,7 +62,7 @@ pub(super) fn without_value(key: Bytes, record: &RecordRef<'_>) -> KeyValue {
         mod_revision: signed(record.mod_revision().get()),
         version: signed(record.version()),
         value: Bytes::new(),
-        lease: record.lease().map_or(0, |lease| signed(lease.get())),
+        lease: record.lease().map_or(0, |lease| lease.get().cast_signed()),
     }
 }
 
@@ -74,7 +74,7 @@ impl From<Record> for KeyValue {
             mod_revision: signed(record.mod_revision.get()),
             version: signed(record.version),
             value: bytes_of(record.value),
-            lease: record.lease.map_or(0, |lease| signed(lease.get())),
+            lease: record.lease.map_or(0, |lease| lease.get().cast_signed()),
         }
     }
 }

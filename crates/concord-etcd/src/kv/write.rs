@@ -96,8 +96,8 @@ pub(super) fn check_size(node: &Node, request: &impl Message) -> Result<(), Etcd
     Ok(())
 }
 
-/// Returns the lifetime of a key with this lease; 0 means no lease. The store has no lease with a negative id, which it
-/// reads as an id above all others.
+/// Returns the lifetime of a key with this lease; 0 means no lease. The store has a negative id as one above all
+/// positive ones.
 pub(super) const fn lifetime(lease: i64) -> Lifetime {
     match lease {
         0 => Lifetime::Forever,
@@ -262,8 +262,13 @@ pub(super) async fn compact(
         revision: Revision::new(revision),
     };
     let reply = submit(concord, command, concord.request_timeout()).await;
-    let Reply::Compacted { revision } = reply.map_err(|error| status(&error))? else {
-        return Err(unexpected());
+    let is_whole = || node.peek(|view| view.compact_revision().get() == 0);
+    let revision = match reply {
+        Ok(Reply::Compacted { revision }) => revision,
+        Ok(_) => return Err(unexpected()),
+        // As in etcd, revision 0 is valid before the first compaction.
+        Err(error) if error.kind() == ErrorKind::Compacted && is_whole() => Revision::EMPTY,
+        Err(error) => return Err(status(&error)),
     };
     let header = Some(node.header(concord.revision().max(revision)));
     Ok(Response::new(CompactionResponse { header }))
@@ -275,7 +280,7 @@ pub(super) fn shown(record: StoredRecord) -> Result<KeyValue, Status> {
 }
 
 /// The error for a reply that does not belong to its command. The command was applied.
-pub(super) fn unexpected() -> Status {
+pub(crate) fn unexpected() -> Status {
     status(&Error::new(
         ErrorKind::OutcomeUnknown,
         "the reply does not belong to the request",

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use concord_kv::access::{Permission, Permissions};
+use concord_kv::interface::Caller;
 use concord_kv::lease::LeaseId;
 use concord_kv::testing::Cluster;
 use concord_kv::{Concord, Config};
@@ -51,12 +53,6 @@ async fn leases_have_the_limits_of_etcd() {
             9_000_000_001,
             Code::OutOfRange,
             "etcdserver: too large lease TTL",
-        ),
-        (
-            -5,
-            10,
-            Code::InvalidArgument,
-            "etcdserver: lease ID must not be negative",
         ),
     ];
     for (id, ttl, code, message) in refused {
@@ -137,4 +133,81 @@ async fn a_renewal_counts_from_its_own_time_and_an_expired_lease_has_none() {
     assert_eq!(renewed(7).await, 0);
     assert_eq!((renewed(0).await, renewed(-5).await), (0, 0));
     cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn only_clients_of_etcd_can_choose_a_negative_id() {
+    let db = Concord::open(Config::temporary()).await.unwrap();
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(60);
+    assert!(
+        db.service()
+            .node()
+            .supports(concord_core::MachineVersion::FOURTH, deadline)
+            .await
+    );
+    let (service, id) = (service(&db), LeaseId::new((-31_i64).cast_unsigned()));
+    let refused = db.lease_grant(Duration::from_secs(600)).id(id).await.unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::InvalidRequest);
+    assert_eq!(granted(&service, -31, 600).await.unwrap(), (-31, 600));
+    assert_eq!(keep_alive(&service.node, &db, -31).await.unwrap().ttl, 600);
+    let turn = crate::lock::Turn::take(db.clone(), "m".into(), -31, concord_core::Value::text("")).await;
+    let record = service
+        .node
+        .peek(|view| crate::kv::key_value(&view.get(b"m/-1f").unwrap()).unwrap());
+    assert_eq!((turn.unwrap().lease, record.lease), (id, -31));
+    let listed = service
+        .lease_leases(by_anyone(LeaseLeasesRequest {}))
+        .await
+        .unwrap();
+    assert_eq!(listed.into_inner().leases, [LeaseStatus { id: -31 }]);
+    service
+        .lease_revoke(by_anyone(LeaseRevokeRequest { id: -31 }))
+        .await
+        .unwrap();
+    assert!(!db.exists("m/-1f").await.unwrap().data);
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn with_shared_leases_a_user_renews_the_leases_whose_keys_it_may_write() {
+    for is_shared in [false, true] {
+        let mut config = Config::temporary().with_auth();
+        config.shared_leases = is_shared;
+        let db = Concord::open(config).await.unwrap();
+        let by = async |role: &str| {
+            let token = db.create_token().role(role).await.unwrap();
+            db.on_behalf_of(Caller::showing(token.secret.expose()))
+        };
+        let all = Permissions::of(&[Permission::Read, Permission::Write, Permission::Delete]);
+        db.create_role("a", all).await.unwrap();
+        db.set_acl("a", "a:*", all).await.unwrap();
+        db.tenants().create("acme").await.unwrap();
+        let (user, reader, tenant) = (by("a").await, by("viewer").await, by("tenant_acme").await);
+        let lease = grant(&db, 7, 600).await.unwrap().0;
+        assert!(tenant.lease_keep_alive(lease).await.is_err());
+        db.put("a:1", "").lease(lease).await.unwrap();
+        let uses = async || {
+            [
+                user.lease_keep_alive(lease).await.is_ok(),
+                user.put("a:2", "").lease(lease).await.is_ok(),
+                user.lease_info(lease).await.is_ok(),
+            ]
+        };
+        assert_eq!(uses().await, [is_shared; 3]);
+        for other in [&user, &reader] {
+            assert!(other.lease_revoke(lease).await.is_err());
+        }
+        db.put("b:1", "").lease(lease).await.unwrap();
+        assert_eq!(uses().await, [false; 3]);
+
+        // A session of the client for Go needs a lease, also if it only observes an election.
+        let own = LeaseId::new(8);
+        let session = [
+            grant(&reader, 8, 600).await.is_ok(),
+            reader.lease_keep_alive(own).await.is_ok(),
+            reader.lease_revoke(own).await.is_ok(),
+        ];
+        assert_eq!(session, [is_shared; 3]);
+        db.shutdown().await.unwrap();
+    }
 }

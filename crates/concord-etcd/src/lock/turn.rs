@@ -20,8 +20,7 @@ use tokio::runtime::Handle;
 use tonic::{Code, Status};
 
 use crate::error::status;
-use crate::lease::{grant, lease_id};
-use crate::node::signed;
+use crate::lease::{grant, lease_id, shown};
 
 /// The time to live of the lease for a client that brings none, in seconds.
 const LEASE_TTL: i64 = 60;
@@ -146,7 +145,7 @@ pub(crate) async fn remove(concord: &Concord, key: &Key, created: Revision) -> R
 /// Returns the lease with this id, or with the id 0 a new one.
 pub(crate) async fn lease_of(concord: &Concord, id: i64) -> Result<LeaseId, Status> {
     match id {
-        0 => Ok(grant(concord, 0, LEASE_TTL).await?.id),
+        0 => Ok(grant(concord, 0, LEASE_TTL).await?.0),
         _ => lease_id(id).ok_or_else(|| crate::error::EtcdError::LeaseNotFound.into()),
     }
 }
@@ -195,16 +194,21 @@ pub(crate) async fn permit(concord: &Concord, key: &Key) -> Result<(), Error> {
 async fn enter(concord: Concord, name: &[u8], lease: i64, value: Value) -> Result<Turn, Status> {
     let keys = keys_of(name);
     let key_for = |lease: i64| {
-        let key = [keys.start(), format!("{lease:x}").as_bytes()].concat();
+        let sign = if lease < 0 { "-" } else { "" };
+        let key = [
+            keys.start(),
+            format!("{sign}{:x}", lease.unsigned_abs()).as_bytes(),
+        ]
+        .concat();
         Key::new(key).map_err(|invalid| status(&invalid.into()))
     };
     // A new lease has no id yet. The longest one stands for it.
-    let expected = key_for(if lease > 0 { lease } else { i64::MAX })?;
+    let expected = key_for(if lease == 0 { i64::MAX } else { lease })?;
     permit(&concord, &expected)
         .await
         .map_err(|error| status(&error))?;
     let lease = lease_of(&concord, lease).await?;
-    let key = key_for(signed(lease.get()))?;
+    let key = key_for(shown(lease))?;
     let put = || one(&key).put(value.clone()).lease(lease);
     // If there is no other key, one request is enough.
     let joined = Transaction::new()

@@ -1,5 +1,5 @@
-//! The buckets of a snapshot: the keys of a view with their history, in order of revision, their leases, and what etcd
-//! expects beside them.
+//! The buckets of a snapshot: the keys of a view with their history, in order of revision, their leases, the users and
+//! roles, and what etcd expects beside them.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,12 @@ use concord_core::ids::{LeaseId, Millis, Revision, Timestamp};
 use concord_core::key::KeyRange;
 use concord_core::record::RecordRef;
 use concord_core::view::{Direction, ReadView};
-use prost::Message as _;
+use prost::Message;
 
 use super::lowest::Lowest;
 use super::read::LeaseMessage;
 use super::tree::{Pages, Sink, Tree, Unfinished};
+use crate::auth::Exported;
 use crate::kv::key_value;
 use crate::maintenance::CLUSTER_VERSION;
 use crate::node::signed;
@@ -20,8 +21,8 @@ use crate::pb::mvccpb::KeyValue;
 /// The number of keys that are sorted by revision at once. Each takes about 50 bytes.
 const SORTED_AT_ONCE: usize = if cfg!(test) { 100 } else { 1 << 20 };
 /// The buckets that etcd expects, even if they are empty.
-const EMPTY: [&str; 5] = ["alarm", "authRoles", "authUsers", "members", "members_removed"];
-/// The revision of etcd's users and roles in a store that has none.
+const EMPTY: [&str; 3] = ["alarm", "members", "members_removed"];
+/// The first revision of etcd's users and roles.
 const AUTH_REVISION: u64 = 1;
 
 /// Writes all buckets. Returns the page that leads to them.
@@ -31,8 +32,13 @@ pub(super) fn write<S: Sink>(view: &ReadView, pages: &mut Pages<S>) -> Result<u6
     buckets.insert("key", write_keys(view, &deadlines, pages)?);
     buckets.insert("lease", write_leases(view, &deadlines, pages)?);
     buckets.insert("meta", write_meta(view, pages)?);
-    let auth_revision = AUTH_REVISION.to_be_bytes();
-    buckets.insert("auth", write_one(b"authRevision", &auth_revision, pages)?);
+    let access = Exported::of(view);
+    let mut auth = Tree::new(pages);
+    auth.push(b"authEnabled", &[access.is_enabled.into()])?;
+    auth.push(b"authRevision", &AUTH_REVISION.to_be_bytes())?;
+    buckets.insert("auth", auth.finish()?);
+    buckets.insert("authRoles", write_named(&access.roles, pages)?);
+    buckets.insert("authUsers", write_named(&access.users, pages)?);
     let cluster = CLUSTER_VERSION.as_bytes();
     buckets.insert("cluster", write_one(b"clusterVersion", cluster, pages)?);
     for name in EMPTY {
@@ -48,6 +54,17 @@ pub(super) fn write<S: Sink>(view: &ReadView, pages: &mut Pages<S>) -> Result<u6
 fn write_one<S: Sink>(key: &[u8], value: &[u8], pages: &mut Pages<S>) -> Result<u64, Unfinished> {
     let mut tree = Tree::new(pages);
     tree.push(key, value)?;
+    tree.finish()
+}
+
+fn write_named<S: Sink>(
+    all: &BTreeMap<String, impl Message>,
+    pages: &mut Pages<S>,
+) -> Result<u64, Unfinished> {
+    let mut tree = Tree::new(pages);
+    for (name, message) in all {
+        tree.push(name.as_bytes(), &message.encode_to_vec())?;
+    }
     tree.finish()
 }
 
@@ -174,7 +191,7 @@ fn write_leases<S: Sink>(
 
 fn push_lease<S: Sink>(tree: &mut Tree<'_, S>, id: u64, seconds: u64) -> Result<(), Unfinished> {
     let lease = LeaseMessage {
-        id: signed(id),
+        id: id.cast_signed(),
         ttl: signed(seconds),
         // As etcd does by default: after a restore, clients have the whole TTL to renew their leases.
         remaining_ttl: 0,

@@ -15,6 +15,7 @@ use concord_audit::{Audited, Line};
 use concord_auth::{AdminAction, Read, Request as _};
 use concord_core::facts::Shape;
 use concord_core::ids::Revision;
+use concord_core::reply::Reply;
 use concord_core::request::Request;
 use concord_raft::ReadConsistency;
 use tokio::time::Instant;
@@ -114,6 +115,13 @@ impl Service {
 }
 
 impl Observed<'_> {
+    /// Passes the reply to a write to the audit log.
+    pub(super) fn note(&mut self, outcome: &Result<Reply, Error>) {
+        if let Ok(reply) = outcome {
+            self.line.note(reply);
+        }
+    }
+
     /// Reports the outcome. `revision` returns the revision of an answer, for the audit log.
     ///
     /// # Errors

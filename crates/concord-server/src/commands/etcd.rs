@@ -59,18 +59,16 @@ struct Plan {
 }
 
 impl Plan {
-    fn new(given: &Given, variables: Vec<(String, String)>) -> Result<Self, CliError> {
-        let mut translation = translate::translate(given).map_err(CliError::Usage)?;
-        let variable = |name: &str| {
-            variables
-                .iter()
-                .find(|(key, value)| key == name && !value.is_empty())
-        };
-        if variable("CONCORD_HTTP_LISTEN").is_none() {
-            translation.imply("http.enabled", "false");
-        }
+    fn new(given: &Given, mut variables: Vec<(String, String)>) -> Result<Self, CliError> {
+        let translation = translate::translate(given).map_err(CliError::Usage)?;
+        // The image sets these two. They would lead to an empty store beside the data of etcd, and to a port that the
+        // flags of etcd do not open.
+        let has_http = variables.iter().any(|(name, _)| name == "CONCORD_HTTP_ENABLED");
+        variables
+            .retain(|(name, _)| name != "CONCORD_DATA_DIR" && (has_http || name != "CONCORD_HTTP_LISTEN"));
         let mut loader = Loader::new().defaults(translation.defaults);
-        if let Some((_, path)) = variable("CONCORD_CONFIG") {
+        let is_file = |(name, path): &&(String, String)| name == "CONCORD_CONFIG" && !path.is_empty();
+        if let Some((_, path)) = variables.iter().find(is_file) {
             loader = loader.file(path);
         }
         Ok(Self {

@@ -95,6 +95,11 @@ async fn seeds_form_one_cluster() {
     }
 }
 
+async fn ready(node: &Concord, probe: &str) {
+    let is_ready = async || (send(&url(node), "GET", probe, "", b"").await.status == 200).then_some(());
+    eventually("the node is ready", is_ready).await;
+}
+
 /// Adds, promotes, moves leadership, replaces and removes, all over HTTP and through any node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_change_over_http() {
@@ -130,7 +135,11 @@ async fn members_change_over_http() {
         (2, 1),
         "it learns, and does not vote: {listed}"
     );
+    ready(second, "/ready").await;
+    let refused = send(&url(second), "GET", "/ready?voter=true", "", b"").await;
+    assert_eq!(refused.status, 503);
     promote(first, second).await;
+    ready(second, "/ready?voter=true").await;
     let moved = post(
         &url(first),
         "/cluster/transfer",

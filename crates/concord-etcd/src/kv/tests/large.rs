@@ -129,7 +129,7 @@ async fn a_range_that_is_too_large_to_delete_is_rejected_with_advice() {
     }
     let delete = |prev_kv| DeleteRangeRequest {
         key: "k".into(),
-        range_end: "l".into(),
+        range_end: Some("l".into()),
         prev_kv,
     };
     let refused = server.kv.delete_range(by_anyone(delete(true))).await.unwrap_err();
@@ -279,7 +279,7 @@ async fn a_stream_slows_down_to_the_rate_of_its_tenant() {
     let token = server.db.create_token().role("tenant_acme").await.unwrap();
     let mut request = Request::new(RangeRequest {
         key: "acme:".into(),
-        range_end: "acme;".into(),
+        range_end: Some("acme;".into()),
         ..Default::default()
     });
     request

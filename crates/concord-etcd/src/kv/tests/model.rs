@@ -84,7 +84,7 @@ impl Model {
             revision if revision < self.compacted => return Err(COMPACTED),
             revision => &self.past[size(revision)],
         };
-        let found = within(keys, &request.key, &request.range_end);
+        let found = within(keys, &request.key, request.range_end());
         let count = found.len() as i64;
         let mut kvs: Vec<KeyValue> = if request.count_only { vec![] } else { found };
         kvs.retain(|kv| {

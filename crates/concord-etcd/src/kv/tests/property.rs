@@ -60,7 +60,7 @@ impl Random {
         let bounds = [bound(), bound(), bound(), bound()];
         RangeRequest {
             key: self.key(),
-            range_end: self.end(),
+            range_end: Some(self.end()).filter(|end| !end.is_empty()),
             limit: self.pick(&[0, 0, 0, 1, 2, -1]),
             revision: if self.one_in(6) { self.revision(model) } else { 0 },
             sort_order: self.pick(&[0, 0, 1, 2]),
@@ -195,7 +195,12 @@ async fn random_requests_have_the_answers_of_the_model() {
                 }
                 8..=10 => {
                     let request = random.txn(&model, 2);
-                    let answer = kv.txn(by_anyone(request.clone())).await;
+                    let reader = if seed % 2 == 0 {
+                        txn::Reader::Store
+                    } else {
+                        txn::Reader::Node
+                    };
+                    let answer = txn::txn_with(&kv.node, &server.db, request.clone(), reader).await;
                     check(&request, answer, model.txn(&request), |answer| &mut answer.header);
                 }
                 _ if random.one_in(4) => {

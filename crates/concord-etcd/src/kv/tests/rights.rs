@@ -18,7 +18,7 @@ fn one(key: &'static str) -> RangeRequest {
 
 fn prefix(prefix: &'static str, end: &'static str) -> RangeRequest {
     RangeRequest {
-        range_end: end.into(),
+        range_end: Some(end.into()),
         ..one(prefix)
     }
 }

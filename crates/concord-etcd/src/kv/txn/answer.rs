@@ -1,11 +1,11 @@
 //! Builds the answer to a transaction from the results of its operations.
 
-use std::collections::VecDeque;
-
 use concord_core::Revision;
 use concord_core::txn::OperationResult;
 use tonic::Status;
 
+use super::draft::{Decided, Reader};
+use super::later::Around;
 use super::tree::{Step, Tree};
 use crate::kv::query::Query;
 use crate::kv::select::Selection;
@@ -18,8 +18,7 @@ use crate::pb::etcdserverpb::{
 
 /// The results of a transaction that was applied.
 pub(super) struct Answer {
-    path: VecDeque<bool>,
-    past: VecDeque<RangeResponse>,
+    decided: Decided,
     results: std::vec::IntoIter<OperationResult>,
     /// The revision that the next operation sees.
     current: i64,
@@ -28,26 +27,19 @@ pub(super) struct Answer {
 }
 
 impl Answer {
-    pub(super) fn new(
-        path: VecDeque<bool>,
-        past: VecDeque<RangeResponse>,
-        results: Vec<OperationResult>,
-        revision: Revision,
-    ) -> Self {
-        let after = signed(revision.get());
-        let has_changed = results.iter().any(is_change);
+    pub(super) fn new(decided: Decided, results: Vec<OperationResult>, revision: Revision) -> Self {
+        let Around { before, after } = around(&results, revision);
         Self {
-            path,
-            past,
+            decided,
             results: results.into_iter(),
-            current: after - i64::from(has_changed),
-            after,
+            current: signed(before.get()),
+            after: signed(after.get()),
         }
     }
 
     /// Returns the answer without its header.
     pub(super) fn txn(&mut self, tree: &Tree) -> Result<TxnResponse, Status> {
-        let succeeded = self.path.pop_front().ok_or_else(unexpected)?;
+        let succeeded = self.decided.path.pop_front().ok_or_else(unexpected)?;
         let steps = tree.branch(succeeded).iter();
         let responses = steps.map(|step| {
             let response = Some(self.step(step)?);
@@ -68,10 +60,10 @@ impl Answer {
             return Ok(Response::ResponseTxn(TxnResponse { header, ..answer }));
         }
         if let Step::Range(query) = step
-            && query.revision.is_some()
+            && (query.revision.is_some() || self.decided.reader == Reader::Node)
         {
             let header = self.header();
-            let answer = self.past.pop_front().ok_or_else(unexpected)?;
+            let answer = self.decided.ranges.pop_front().ok_or_else(unexpected)?;
             return Ok(Response::ResponseRange(RangeResponse { header, ..answer }));
         }
         let result = self.results.next().ok_or_else(unexpected)?;
@@ -113,6 +105,13 @@ pub(super) fn header(revision: i64) -> Option<ResponseHeader> {
         revision,
         ..ResponseHeader::default()
     })
+}
+
+/// Returns the revisions around a transaction with these results.
+pub(super) fn around(results: &[OperationResult], after: Revision) -> Around {
+    let has_changed = results.iter().any(is_change);
+    let before = Revision::new(after.get().saturating_sub(has_changed.into()));
+    Around { before, after }
 }
 
 const fn is_change(result: &OperationResult) -> bool {

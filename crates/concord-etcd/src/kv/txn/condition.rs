@@ -16,7 +16,7 @@ impl Condition {
     /// have no equal, because the store distinguishes their formats. The result for them never holds.
     pub(super) fn translate(&self) -> Option<Compare> {
         let test = match self.given {
-            Given::Number(number, given) => number.test(self.operator, given.into()),
+            Given::Number(number, given) => number.test(self.operator, given),
             Given::Value { .. } => Some(NEVER),
         };
         test.map(|test| Compare {
@@ -75,13 +75,10 @@ impl Condition {
         };
         match (&self.given, record) {
             (Given::Number(number, given), _) if holds => {
-                number
-                    .test(self.operator, (*given).into())
-                    .into_iter()
-                    .for_each(guard);
+                number.test(self.operator, *given).into_iter().for_each(guard);
             }
             (Given::Number(number, given), _) => {
-                let (operator, given) = opposite(self.operator, (*given).into());
+                let (operator, given) = opposite(self.operator, *given);
                 number.test(operator, given).into_iter().for_each(guard);
             }
             (Given::Value { .. }, None) => guard(Test::Exists(false)),
@@ -105,7 +102,7 @@ impl Condition {
         let order = match (&self.given, record) {
             (Given::Number(number, given), record) => {
                 let found = record.map_or(0, |record| number.of(record));
-                i128::from(found).cmp(&i128::from(*given))
+                i128::from(found).cmp(given)
             }
             (Given::Value { .. }, None) => return false,
             (Given::Value { bytes, forms }, Some(record)) => match self.operator {

@@ -10,32 +10,87 @@ use std::collections::VecDeque;
 use concord_core::limits::{TXN_COMPARES_MAX, TXN_DEPTH_MAX, TXN_OPERATIONS_MAX};
 use concord_core::txn::{Operation, OperationResult, Test, TxnOutcome};
 use concord_core::{Compare, Keys, Operator, PutItem, ReadView, Txn};
+use concord_kv::Error;
 use tonic::Status;
 
+use super::later::{self, Around};
 use super::tree::{Step, Tree};
 use crate::error::{EtcdError, status};
+use crate::kv::query::Query;
 use crate::kv::range::read_within;
 use crate::kv::select::Budget;
 use crate::kv::value_of;
 use crate::kv::write::{check_lease, kept, lifetime};
 use crate::pb::etcdserverpb::RangeResponse;
 
-#[derive(Debug, Default)]
+/// Who reads the ranges of a transaction with writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::kv) enum Reader {
+    /// The store returns all records of each range.
+    Store,
+    /// This node reads them from the history, with their options: see [`later`].
+    Node,
+}
+
+#[derive(Debug)]
 pub(super) struct Draft {
     guards: Vec<Compare>,
     operations: Vec<Operation>,
-    /// Whether each transaction on the path succeeds, in the order in which they are performed.
-    path: VecDeque<bool>,
-    /// The answers to reads of earlier revisions, which no write can change.
-    past: VecDeque<RangeResponse>,
-    /// The first error of such a read. Errors of puts come first, as in etcd.
+    decided: Decided,
+    /// The first error of a read. Errors of puts come first, as in etcd.
     unreadable: Option<Status>,
+}
+
+/// What the answer needs beside the results of the store.
+#[derive(Debug)]
+pub(super) struct Decided {
+    pub(super) reader: Reader,
+    /// Whether each transaction on the path succeeds, in the order in which they are performed.
+    pub(super) path: VecDeque<bool>,
+    /// The answers to the ranges that the store does not read, in order.
+    pub(super) ranges: VecDeque<RangeResponse>,
+    /// The ranges to read after the transaction: the place in `ranges`, and the number of writes before it.
+    pending: Vec<(usize, Query, usize)>,
+    /// The keys of all writes, in order. Only for [`Reader::Node`].
+    written: Vec<Keys>,
+}
+
+impl Decided {
+    pub(super) fn new(reader: Reader, path: VecDeque<bool>) -> Self {
+        Self {
+            reader,
+            path,
+            ranges: VecDeque::new(),
+            pending: Vec::new(),
+            written: Vec::new(),
+        }
+    }
+
+    /// Reads the pending ranges. Returns `None` if they have grown too much, or their history is compacted.
+    pub(super) fn read_pending(mut self, view: &ReadView, around: Around) -> Option<Self> {
+        let mut budget = Budget::APPLIED;
+        for (place, query, writes) in &self.pending {
+            let answer = later::read(&mut budget, view, query, self.written.get(..*writes)?, around);
+            *self.ranges.get_mut(*place)? = answer.ok()??;
+        }
+        Some(self)
+    }
 }
 
 impl Draft {
     /// Returns the draft of a transaction, or `None` if its reads exceed the budget.
-    pub(super) fn new(tree: &Tree, view: &ReadView, mut budget: Budget) -> Result<Option<Self>, Status> {
-        let mut draft = Self::default();
+    pub(super) fn new(
+        tree: &Tree,
+        view: &ReadView,
+        reader: Reader,
+        mut budget: Budget,
+    ) -> Result<Option<Self>, Status> {
+        let mut draft = Self {
+            guards: Vec::new(),
+            operations: Vec::new(),
+            decided: Decided::new(reader, VecDeque::new()),
+            unreadable: None,
+        };
         draft.add(tree, view, &mut budget)?;
         if budget.is_spent() {
             return Ok(None);
@@ -59,19 +114,18 @@ impl Draft {
                 break;
             }
         }
-        self.path.push_back(succeeded);
+        self.decided.path.push_back(succeeded);
         for step in tree.branch(succeeded) {
             // The results of compares may be wrong now, and the wrong branch could be rejected for a reason of its own.
             if budget.is_spent() {
                 return Ok(());
             }
             match step {
-                Step::Range(query) if query.revision.is_some() => match read_within(budget, view, query) {
-                    Ok(answer) => self.past.extend(answer),
-                    Err(error) => {
+                Step::Range(query) if query.revision.is_some() || self.decided.reader == Reader::Node => {
+                    if let Err(error) = self.read(query, view, budget) {
                         self.unreadable.get_or_insert(status(&error));
                     }
-                },
+                }
                 Step::Put { key, request } if request.ignore_value || request.ignore_lease => {
                     // In a transaction, etcd looks for the key before the lease.
                     if view.get(key.as_bytes()).is_none() {
@@ -100,13 +154,32 @@ impl Draft {
                     self.operations.extend(operation(step));
                 }
             }
+            if self.decided.reader == Reader::Node {
+                self.decided.written.extend(step.written());
+            }
         }
         Ok(())
     }
 
-    /// Returns the transaction to apply, the path and the answers from the past.
-    pub(super) fn into_parts(self) -> (Txn, VecDeque<bool>, VecDeque<RangeResponse>) {
-        (nested(self.guards, self.operations), self.path, self.past)
+    /// Reads an earlier revision, which no write can change. For a current range, only checks that it fits the budget.
+    fn read(&mut self, query: &Query, view: &ReadView, budget: &mut Budget) -> Result<(), Error> {
+        let decided = &mut self.decided;
+        if query.revision.is_some() {
+            decided.ranges.extend(read_within(budget, view, query)?);
+            return Ok(());
+        }
+        let (before, after) = (view.revision(), view.revision());
+        later::read(budget, view, query, &decided.written, Around { before, after })?;
+        decided
+            .pending
+            .push((decided.ranges.len(), query.clone(), decided.written.len()));
+        decided.ranges.push_back(RangeResponse::default());
+        Ok(())
+    }
+
+    /// Returns the transaction to apply, and what its answer needs.
+    pub(super) fn into_parts(self) -> (Txn, Decided) {
+        (nested(self.guards, self.operations), self.decided)
     }
 }
 

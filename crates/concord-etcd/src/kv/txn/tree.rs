@@ -46,7 +46,7 @@ pub(super) struct Condition {
 #[derive(Debug)]
 pub(super) enum Given {
     /// A number, which is 0 for an absent record.
-    Number(Number, i64),
+    Number(Number, i128),
     /// A value. No compare of it holds for an absent record.
     Value {
         bytes: Bytes,
@@ -138,6 +138,15 @@ impl Tree {
 }
 
 impl Step {
+    /// Returns the keys that the step itself can change.
+    pub(super) fn written(&self) -> Option<Keys> {
+        match self {
+            Self::Put { key, .. } => Some(Keys::One(key.clone())),
+            Self::Delete { keys, .. } => Some(keys.clone()),
+            Self::Range(_) | Self::Txn(_) => None,
+        }
+    }
+
     fn new(step: RequestOp, limits: RequestLimits, parts: &mut usize) -> Result<Self, Status> {
         // etcd answers a step without a request in the same way.
         let request = step.request.ok_or(EtcdError::KeyNotFound)?;
@@ -171,18 +180,24 @@ impl Condition {
         // Without a number or value for its target, the compare expects 0 or an empty value.
         let given = match (target, compare.target_union) {
             (CompareTarget::Version, Some(TargetUnion::Version(given))) => {
-                Given::Number(Number::Version, given)
+                Given::Number(Number::Version, given.into())
             }
             (CompareTarget::Version, _) => Given::Number(Number::Version, 0),
             (CompareTarget::Create, Some(TargetUnion::CreateRevision(given))) => {
-                Given::Number(Number::CreateRevision, given)
+                Given::Number(Number::CreateRevision, given.into())
             }
             (CompareTarget::Create, _) => Given::Number(Number::CreateRevision, 0),
             (CompareTarget::Mod, Some(TargetUnion::ModRevision(given))) => {
-                Given::Number(Number::ModRevision, given)
+                Given::Number(Number::ModRevision, given.into())
             }
             (CompareTarget::Mod, _) => Given::Number(Number::ModRevision, 0),
-            (CompareTarget::Lease, Some(TargetUnion::Lease(given))) => Given::Number(Number::Lease, given),
+            (CompareTarget::Lease, Some(TargetUnion::Lease(given))) => match operator {
+                // The store has a negative id as a number above all positive ones.
+                Operator::Equal | Operator::NotEqual => {
+                    Given::Number(Number::Lease, given.cast_unsigned().into())
+                }
+                Operator::Less | Operator::Greater => Given::Number(Number::Lease, given.into()),
+            },
             (CompareTarget::Lease, _) => Given::Number(Number::Lease, 0),
             (CompareTarget::Value, Some(TargetUnion::Value(value))) => Given::value(operator, value),
             (CompareTarget::Value, _) => Given::value(operator, Bytes::new()),

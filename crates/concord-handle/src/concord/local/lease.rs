@@ -90,6 +90,11 @@ fn page<'a>(keys: impl Iterator<Item = &'a [u8]>, limit: usize) -> (Vec<Key>, Op
 }
 
 /// A caller that may not read all keys sees only its own leases, because the keys of other leases do not concern it.
+/// If it shares leases, it also sees those of which it may read all keys.
 fn is_shown(lease: &concord_core::Lease, seen: &AuthorizedView) -> bool {
-    !seen.sight().is_confined() || !seen.principal().is_confined() || lease.owner == seen.principal().id()
+    let (sight, principal) = (seen.sight(), seen.principal());
+    !sight.is_confined()
+        || !principal.is_confined()
+        || lease.owner == principal.id()
+        || principal.shares_leases() && seen.view().lease_keys(lease.id, None).all(|key| sight.shows(key))
 }

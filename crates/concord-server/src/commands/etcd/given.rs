@@ -107,7 +107,7 @@ impl Given {
     }
 
     /// Notes each flag that is ignored, and fails at the first one that is refused.
-    fn judged(mut self) -> Result<Self, String> {
+    fn checked(mut self) -> Result<Self, String> {
         for flag in flags::all() {
             match (self.get(flag.name), flag.effect) {
                 (Some(value), Effect::Ignored(reason)) => {
@@ -160,7 +160,7 @@ pub(super) fn read(arguments: &[String], variables: &[(String, String)]) -> Resu
         .or(by_variable.map(|(_, path)| path.as_str()))
     else {
         given.take_variables(variables)?;
-        return given.judged().map(Request::Start);
+        return given.checked().map(Request::Start);
     };
     let mut of_file = Given::of_file(path)?;
     let others = given.values.values().map(|value| &value.source);
@@ -169,7 +169,7 @@ pub(super) fn read(arguments: &[String], variables: &[(String, String)]) -> Resu
         let note = format!("{other} is ignored: as in etcd, only the configuration file applies");
         of_file.notes.push(note);
     }
-    of_file.judged().map(Request::Start)
+    of_file.checked().map(Request::Start)
 }
 
 fn no_flag(position: usize, argument: &str) -> String {

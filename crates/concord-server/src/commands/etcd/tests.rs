@@ -105,7 +105,10 @@ fn without_flags_a_node_has_the_defaults_of_etcd() {
     ];
     assert_shows(&plan, &lines);
     assert!(config.warnings().concat().contains("neither TLS nor a secret"));
-    let plan = self::plan("CONCORD_HTTP_LISTEN=127.0.0.1:1 CONCORD_METRICS_PUBLIC=false").unwrap();
+    assert!(config.shared_leases);
+    let in_image = self::plan("CONCORD_DATA_DIR=/data CONCORD_HTTP_LISTEN=0.0.0.0:4000").unwrap();
+    assert!(in_image.loaded.config.http.is_none() && in_image.loaded.config.data_dir == config.data_dir);
+    let plan = self::plan("CONCORD_HTTP_ENABLED=true CONCORD_METRICS_PUBLIC=false").unwrap();
     assert!(plan.loaded.config.http.is_some() && !plan.loaded.config.metrics_public);
 }
 
@@ -289,7 +292,7 @@ async fn probes_need_neither_a_certificate_nor_a_token() {
         "--data-dir=PKI/data --listen-client-urls=https://127.0.0.1:0 --listen-metrics-urls=http://127.0.0.1:0 \
          --listen-peer-urls=http://127.0.0.1:0 --initial-advertise-peer-urls=http://127.0.0.1:1 \
          --cert-file=PKI/cert.pem --key-file=PKI/key.pem --trusted-ca-file=PKI/cert.pem CONCORD_AUTH_MODE=on \
-         CONCORD_HTTP_LISTEN={ANY} CONCORD_METRICS_LISTEN={ANY} CONCORD_METRICS_PLAINTEXT=true",
+         CONCORD_HTTP_ENABLED=true CONCORD_HTTP_LISTEN={ANY} CONCORD_METRICS_LISTEN={ANY} CONCORD_METRICS_PLAINTEXT=true",
         ANY = "127.0.0.1:0"
     );
     let plan = plan(&with_certificates(&line, directory.path())).unwrap();

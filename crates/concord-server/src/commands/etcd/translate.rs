@@ -13,7 +13,9 @@ use crate::Overrides;
 const IMPLIED: &str = "the defaults of etcd";
 
 /// The settings under the name `etcd`, unless a `CONCORD_*` variable changes them.
-const DEFAULTS: [(&str, &str); 7] = [
+const DEFAULTS: [(&str, &str); 9] = [
+    ("auth.shared_leases", "true"),
+    ("http.enabled", "false"),
     ("etcd.key_bytes_max", "2MiB"),
     ("logging.format", "json"),
     ("cluster.keep_history", "all"),
@@ -60,7 +62,7 @@ pub(super) fn translate(given: &Given) -> Result<Translation, String> {
 }
 
 impl Translation {
-    pub(super) fn imply(&mut self, key: &str, text: &str) {
+    fn imply(&mut self, key: &str, text: &str) {
         self.defaults.set(IMPLIED, key, Some(text));
     }
 

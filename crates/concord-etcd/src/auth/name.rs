@@ -1,0 +1,93 @@
+//! The names of users and roles. etcd allows any text, and Concord only a [`Name`] that it has not reserved.
+//!
+//! Another name is stored with the prefix `etcd@`, and with `@XX` for each byte that a name cannot have:
+//! `system:node` becomes `etcd@system@3anode`, and the role `admin` becomes `etcd@admin`.
+
+use concord_auth::{BuiltinRole, Name, TENANT_ROLE_PREFIX};
+
+const PREFIX: &str = "etcd@";
+
+/// Returns the name under which a user is stored.
+pub(crate) fn of_user(name: &str) -> String {
+    match name.is_empty() || Name::new(name).is_ok() {
+        true => name.to_owned(),
+        false => escaped(name),
+    }
+}
+
+/// Returns the name under which a role that a client has created is stored.
+pub(crate) fn of_role(name: &str) -> String {
+    match is_reserved(name) {
+        true => escaped(name),
+        false => of_user(name),
+    }
+}
+
+/// Returns whether Concord itself can have a role of this name.
+pub(super) fn is_reserved(role: &str) -> bool {
+    BuiltinRole::named(role).is_some() || role.starts_with(TENANT_ROLE_PREFIX)
+}
+
+/// Returns the name by which clients know a user.
+pub(super) fn shown_user(stored: &Name) -> String {
+    shown(stored.as_str(), of_user)
+}
+
+/// Returns the name by which clients know a role.
+pub(super) fn shown_role(stored: &Name) -> String {
+    shown(stored.as_str(), of_role)
+}
+
+fn shown(stored: &str, store: fn(&str) -> String) -> String {
+    let name = unescaped(stored).filter(|name| store(name) == stored);
+    name.unwrap_or_else(|| stored.to_owned())
+}
+
+fn escaped(name: &str) -> String {
+    let parts = name.bytes().map(
+        |byte| match byte.is_ascii_alphanumeric() || b"_-.".contains(&byte) {
+            true => char::from(byte).to_string(),
+            false => format!("@{byte:02x}"),
+        },
+    );
+    std::iter::once(PREFIX.to_owned()).chain(parts).collect()
+}
+
+fn unescaped(stored: &str) -> Option<String> {
+    let mut parts = stored.strip_prefix(PREFIX)?.split('@');
+    let mut name = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (byte, rest) = part.split_at_checked(2)?;
+        name.push(u8::from_str_radix(byte, 16).ok()?);
+        name.extend_from_slice(rest.as_bytes());
+    }
+    String::from_utf8(name).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_name_is_shown_as_it_was_given() {
+        let names = [
+            "joe",
+            "a@b",
+            "a b@c",
+            "*.example.com",
+            "_a",
+            "ä",
+            "admin",
+            "tenant_a",
+            "etcd@joe",
+            "etcd@",
+            "etcd@@4",
+        ];
+        for name in names {
+            assert_eq!(shown_user(&Name::new(of_user(name)).unwrap()), name);
+            assert_eq!(shown_role(&Name::new(of_role(name)).unwrap()), name);
+        }
+        assert_eq!([of_user("admin"), of_role("admin")], ["admin", "etcd@admin"]);
+        assert_eq!(of_user("system:node"), "etcd@system@3anode");
+    }
+}
