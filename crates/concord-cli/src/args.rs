@@ -107,6 +107,8 @@ Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 invalid request, 5 c
 pub(crate) enum Command {
     /// Run a node. Without flags: one node, ./data, HTTP on 127.0.0.1:4000.
     Start(Box<StartArgs>),
+    /// Run a node with the flags and the data directory of etcd. `concord etcd --help` lists the flags.
+    Etcd,
     /// Show the status of a node and its cluster.
     Status(ClientArgs),
     /// Whether a node can serve: it has a leader and has caught up. Exits with 7 if not.

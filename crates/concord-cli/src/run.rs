@@ -124,6 +124,8 @@ fn client_args(
 fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
     match command {
         Command::Start(args) => (node::commands()?.start)(&args),
+        // The program reads the flags of etcd itself, if this command is its first argument.
+        Command::Etcd => Err(CliError::Usage("`etcd` must be the first argument".to_owned())),
         Command::Config(command) => (node::commands()?.config)(&command),
         Command::Cert(command) => cert::run(&command),
         Command::Context(command) => context::run(&command),
@@ -215,6 +217,7 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
         Command::Cluster(UnderCluster::Change(command)) => change::run(s, &command).await,
         Command::Backup(command) => backup::run(s, &command).await,
         Command::Start(_)
+        | Command::Etcd
         | Command::Config(_)
         | Command::Cert(_)
         | Command::Recover(_)
@@ -247,6 +250,7 @@ impl Command {
     fn client_args(&self) -> Option<&ClientArgs> {
         match self {
             Self::Start(_)
+            | Self::Etcd
             | Self::Config(_)
             | Self::Cert(_)
             | Self::Recover(_)

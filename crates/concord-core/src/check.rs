@@ -6,9 +6,9 @@ use bytes::Bytes;
 use crate::command::{Command, Lifetime, PutItem};
 use crate::key::{InvalidKey, Key, check_length, longest_key};
 use crate::limits::{
-    BATCH_ITEMS_MAX, DELETE_WHERE_KEYS_MAX, POLICY_EDIT_BYTES_MAX, POLICY_EDITS_MAX, POLICY_KEY_BYTES_MAX,
-    POLICY_RECORD_BYTES_MAX, RESTORE_PIECE_BYTES_MAX, TTL_MS_MAX, TXN_COMPARES_MAX, TXN_DEPTH_MAX,
-    TXN_OPERATIONS_MAX, TXN_PARTS_MAX, WIDE_TXN_PARTS_MAX,
+    BATCH_ITEMS_MAX, DELETE_WHERE_KEYS_MAX, LEASE_ID_MAX, POLICY_EDIT_BYTES_MAX, POLICY_EDITS_MAX,
+    POLICY_KEY_BYTES_MAX, POLICY_RECORD_BYTES_MAX, RESTORE_PIECE_BYTES_MAX, TTL_MS_MAX, TXN_COMPARES_MAX,
+    TXN_DEPTH_MAX, TXN_OPERATIONS_MAX, TXN_PARTS_MAX, WIDE_TXN_PARTS_MAX,
 };
 use crate::policy::PolicyChange;
 use crate::reply::{BatchUnit, InvalidRequestReason, Rejection, RequestPart};
@@ -78,7 +78,14 @@ impl Command {
             }
             // Decoding has checked the filter. A limit of 0 deletes nothing.
             Self::DeleteWhere { limit, .. } => check_matching(*limit),
-            Self::LeaseGrant { ttl, .. } => check_lifetime(Lifetime::Ttl(*ttl)),
+            Self::LeaseGrant { lease, ttl } => {
+                check_lifetime(Lifetime::Ttl(*ttl))?;
+                let (is_valid, reason) = (
+                    is_wide || lease.get() <= LEASE_ID_MAX,
+                    InvalidRequestReason::LeaseIdOutOfRange,
+                );
+                is_valid.then_some(()).ok_or(Rejection::InvalidRequest { reason })
+            }
             Self::Delete { .. }
             | Self::Compact { .. }
             | Self::Configure(_)

@@ -48,6 +48,10 @@ pub const TXN_KEYS_MAX: usize = 100_000;
 /// The same before machine version 3.
 pub(crate) const TXN_KEYS_MAX_BEFORE_3: usize = 10_000;
 
+/// The maximum number of keys for a transaction that only deletes one range and returns no record, from machine version
+/// 4 on. Other writes wait meanwhile.
+pub const DELETE_RANGE_KEYS_MAX: usize = 1_000_000;
+
 /// The maximum number of expression evaluations in a transaction.
 pub const TXN_EVALUATIONS_MAX: usize = 128;
 
@@ -60,7 +64,7 @@ pub const LEASES_MAX: usize = 1_000_000;
 /// The maximum number of keys attached to one lease. All of them are deleted in one batch.
 pub const LEASE_KEYS_MAX: u64 = 10_000;
 
-/// The greatest id of a lease: a positive signed number, as clients of etcd expect.
+/// The greatest id of a lease: a positive signed number. From machine version 4 on, a wide request can choose any id.
 pub const LEASE_ID_MAX: u64 = u64::MAX / 2;
 
 /// The maximum length of an idempotency key.

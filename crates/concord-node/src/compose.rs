@@ -430,6 +430,7 @@ fn node_config(
 fn service_config(config: &Config, around: &Arc<dyn Surroundings>) -> ServiceConfig {
     ServiceConfig {
         auth: config.auth,
+        shared_leases: config.shared_leases,
         value_bytes_max: config.value_bytes_max,
         watches_max: config.watches_max,
         compression: config.compression,

@@ -110,6 +110,9 @@ pub struct Config {
     /// Whether to make the first token an administrator at every start, although others can administer the cluster. For
     /// one start, after all credentials were lost.
     pub recover_root: bool,
+    /// Whether leases follow the rules of etcd: every token can have leases, and can renew, read and attach keys to the
+    /// lease of another one if it has the same right at all keys of that lease. Not for tenants.
+    pub shared_leases: bool,
     /// The peer listener and how to find other nodes. `None`: a cluster of one without a peer listener.
     pub peers: Option<PeerConfig>,
     /// How often Concord checks the certificate files for changes; at least 100 ms.
@@ -243,6 +246,7 @@ impl Config {
             auth: AuthMode::Off,
             root_token: None,
             recover_root: false,
+            shared_leases: false,
             peers: None,
             tls_reload_interval: limits::TLS_RELOAD_INTERVAL,
             request_timeout: limits::REQUEST_TIMEOUT,

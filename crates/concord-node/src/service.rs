@@ -60,6 +60,7 @@ pub(crate) type Snapshot = Arc<Published<ReadView>>;
 #[derive(Debug)]
 pub(crate) struct ServiceConfig {
     pub(crate) auth: AuthMode,
+    pub(crate) shared_leases: bool,
     pub(crate) value_bytes_max: usize,
     pub(crate) watches_max: usize,
     pub(crate) compression: CompressionConfig,
@@ -122,6 +123,7 @@ impl Service {
             authorizer: Arc::new(Authorizer::new(
                 views.clone(),
                 config.auth,
+                config.shared_leases,
                 config.surroundings.clock(),
             )),
             entropy: config.surroundings.entropy(),
@@ -344,7 +346,7 @@ impl Service {
         packing: CompressionMode,
         timeout: Duration,
     ) -> Result<Reply, Error> {
-        let observed;
+        let mut observed;
         // In a block, so that the future of this function reuses the memory of the write for the report.
         let outcome = {
             let request = request.into();
@@ -352,6 +354,7 @@ impl Service {
             let writing = pin!(self.write(caller, request, packing, observed.began + timeout));
             trace::within(observed.span.as_ref(), writing).await
         };
+        observed.note(&outcome);
         observed.finish(outcome, revision_of).await
     }
 

@@ -174,6 +174,8 @@ config! {
     /// Whether to make the first token an administrator at every start, although others can administer the cluster. For
     /// one start, after all credentials were lost.
     recover_root: bool,
+    /// Whether leases follow the rules of etcd: see [`concord_kv::Config::shared_leases`].
+    shared_leases: bool,
     /// The peer listener and how to find other nodes. `None`: a cluster of one without a peer listener.
     peers: Option<PeerConfig>,
     /// How often Concord checks the certificate files for changes; at least 100 ms.

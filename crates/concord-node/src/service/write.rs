@@ -194,7 +194,7 @@ impl Service {
             Err(refused) => return Err((refused, Box::new(request))),
         };
         let policy_revision = view.policy_revision();
-        request.guard = principal.guard(policy_revision);
+        request.guard = principal.guard_for(&request.command, view);
         match authorize_or_return(&principal, request) {
             Ok(request) => Ok(AuthorizedWrite {
                 request,

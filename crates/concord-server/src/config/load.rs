@@ -380,6 +380,7 @@ fn build(draft: Draft, places: &BTreeMap<&'static str, Place>) -> Result<Config,
         .as_ref()
         .map(|path| RootToken::File(path.into()));
     put(&mut config.recover_root, draft.auth_recover_root);
+    put(&mut config.shared_leases, draft.auth_shared_leases);
     put(&mut config.auth_by_certificate, draft.auth_certificates);
     put(&mut config.request_timeout, draft.request_timeout);
     put(&mut config.tls_reload_interval, draft.tls_reload_interval);

@@ -113,6 +113,12 @@ static SETTINGS: &[Setting] = &[
         show: |config| Some(config.auth_by_certificate.to_string()),
     },
     Setting {
+        key: "auth.shared_leases",
+        about: "as in etcd, every token except those of tenants can have leases, and can renew and attach keys to a lease of another if it may write all keys of that lease",
+        read: |draft, raw| set(&mut draft.auth_shared_leases, raw.boolean()),
+        show: |config| Some(config.shared_leases.to_string()),
+    },
+    Setting {
         key: "http.enabled",
         about: "serve HTTP",
         read: |draft, raw| set(&mut draft.http_enabled, raw.boolean()),

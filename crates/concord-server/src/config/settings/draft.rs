@@ -21,6 +21,7 @@ pub(in crate::config) struct Draft {
     pub(in crate::config) root_token_file: Option<String>,
     pub(in crate::config) auth_recover_root: Option<bool>,
     pub(in crate::config) auth_certificates: Option<bool>,
+    pub(in crate::config) auth_shared_leases: Option<bool>,
     pub(in crate::config) request_timeout: Option<Duration>,
     pub(in crate::config) http_enabled: Option<bool>,
     pub(in crate::config) http_listen: Option<String>,
