@@ -326,9 +326,47 @@ fn seconds(micros: u64) -> f64 {
 mod tests {
     use std::time::Duration;
 
+    use concord_kv::{Config, PeerConfig, Secret};
     use concord_raft::stats::Histogram;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_leader_reports_its_commits_and_the_round_trips_to_each_member() {
+        let peers = || PeerConfig::new("127.0.0.1:0", Secret::new("a secret of tests in one process"));
+        let leader = Concord::open(Config::temporary().peers(peers())).await.unwrap();
+        let other = Concord::open(Config::temporary().peers(peers().wait()))
+            .await
+            .unwrap();
+        let id = leader.add_learner(&other.peer_address().unwrap()).await.unwrap();
+        let names = [
+            "etcd_disk_backend_commit_duration_seconds_count ".to_owned(),
+            format!(
+                "etcd_network_peer_round_trip_time_seconds_count{{To=\"{:x}\"}} ",
+                id.get()
+            ),
+        ];
+        let (node, calls) = (Node::new(leader.clone()), Calls::new());
+        let are_counted = || {
+            let text = Reading::take(&node, &leader, Arc::default())
+                .unwrap()
+                .render(&calls);
+            let count = |name| text.lines().find_map(|line| line.strip_prefix(name));
+            names
+                .iter()
+                .all(|name| count(name).is_some_and(|count| count != "0"))
+        };
+        let writes = async {
+            while !are_counted() {
+                leader.put("k", "v").await.unwrap();
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), writes)
+            .await
+            .unwrap();
+        other.shutdown().await.unwrap();
+        leader.shutdown().await.unwrap();
+    }
 
     #[test]
     fn buckets_contain_the_ones_below() {

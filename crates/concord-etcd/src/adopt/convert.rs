@@ -57,7 +57,12 @@ impl Converted {
     ///
     /// As [`adopt`](super::adopt).
     pub fn of_directory(data_dir: &Path) -> Result<Self, AdoptError> {
-        let directory = Directory::read(&data_dir.join(MEMBER), None)?;
+        let member = data_dir.join(MEMBER);
+        if member.is_file() {
+            let reason = "Concord has adopted this directory: run `etcdctl snapshot save` against its node";
+            return Err(AdoptError::new(data_dir, reason));
+        }
+        let directory = Directory::read(&member, None)?;
         Self::of(directory.data, Vec::new(), data_dir)
     }
 

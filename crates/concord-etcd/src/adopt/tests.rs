@@ -248,6 +248,8 @@ async fn a_node_opens_the_directory_only_after_its_adoption() {
     assert!(root.join(MEMBER).is_file());
     assert!(files(&root.join(KEPT)).values().eq(before.values()));
     assert_eq!(adopt(&source(root)).unwrap(), None);
+    let imported = Converted::of_directory(root).unwrap_err().to_string();
+    assert!(imported.contains("has adopted this directory"), "{imported}");
 
     let db = Concord::open(Config::at(root)).await.unwrap();
     assert_eq!(value(&db, "last").await.as_deref(), Some("acknowledged"));
@@ -431,6 +433,39 @@ async fn three_members_continue_with_the_latest_acknowledged_write() {
         for (node, _root) in nodes {
             node.shutdown().await.unwrap();
         }
+    }
+}
+
+#[tokio::test]
+async fn a_learner_a_long_key_and_a_log_in_its_own_directory_are_adopted() {
+    for (name, is_voter) in [("voter", true), ("learner", false)] {
+        let (root, elsewhere) = (
+            unpack(&format!("with-learner/{name}")),
+            tempfile::tempdir().unwrap(),
+        );
+        let (root, wal_dir) = (root.path(), elsewhere.path().join("wal"));
+        fs::rename(root.join("member/wal"), &wal_dir).unwrap();
+        assert!(adopted(root).is_err());
+        let wal_dir = Some(wal_dir.as_path());
+        let member = adopt_at(
+            &Source {
+                wal_dir,
+                ..source(root)
+            },
+            |_| String::new(),
+        );
+        let member = member.unwrap().unwrap();
+        assert_eq!((member.name.as_str(), member.voters), (name, 1));
+
+        let peers = PeerConfig::new("127.0.0.1:0", Secret::new("a secret of tests in one process"));
+        let db = Concord::open(Config::at(root).peers(peers)).await.unwrap();
+        let node = db.service().node();
+        let members = node.status().members;
+        let own = members.iter().find(|found| found.node_id == member.node_id);
+        assert_eq!((members.len(), own.unwrap().voter), (2, is_voter));
+        let long = format!("long/{}", "k".repeat(2_000));
+        assert!(node.published().view.contains_key(long.as_bytes()));
+        db.shutdown().await.unwrap();
     }
 }
 

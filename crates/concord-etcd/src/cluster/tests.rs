@@ -254,3 +254,26 @@ async fn a_member_is_added_before_its_node_starts() {
     second.shutdown().await.unwrap();
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn the_audit_log_names_a_refused_removal_and_takes_a_list_for_no_refusal() {
+    let config = Config::temporary()
+        .with_auth()
+        .audit(concord_audit::AuditConfig::new());
+    let db = Concord::open(config).await.unwrap();
+    let token = db.create_token().role("none").await.unwrap();
+    let (service, caller) = (members(&db), Caller::showing(token.secret.expose()));
+    let list = by(caller.clone(), pb::MemberListRequest::default());
+    service.member_list(list).await.unwrap();
+    let removed = service
+        .member_remove(by(caller, pb::MemberRemoveRequest { id: 5 }))
+        .await;
+    assert_eq!(answer(removed).0, Code::PermissionDenied);
+    let lines = db.audit().query().result("forbidden").await.unwrap().lines;
+    let [line] = &lines[..] else { panic!("{lines:?}") };
+    assert!(
+        line.contains("change_members") && line.contains(r#"{"change":"remove","member":5}"#),
+        "{line}"
+    );
+    db.shutdown().await.unwrap();
+}

@@ -61,7 +61,11 @@ impl Frames {
                     }
                     Ok(data) if self.buffer.is_empty() => self.buffer = BytesMut::from(data),
                     Ok(data) => self.buffer.extend_from_slice(&data),
-                    Err(frame) => self.trailers.extend(frame.into_trailers().unwrap_or_default()),
+                    Err(frame) => {
+                        // After an error, the body would end only with the stream of the client.
+                        self.trailers.extend(frame.into_trailers().unwrap_or_default());
+                        return self.status();
+                    }
                 },
             }
         }
@@ -88,5 +92,34 @@ impl Frames {
             Some(status) => Err(status),
             None => Err(Status::internal("the answer has no status")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt as _, StreamExt as _, stream};
+    use http_body_util::StreamBody;
+    use hyper::body::Frame;
+
+    use super::*;
+
+    #[test]
+    fn an_error_does_not_wait_for_the_end_of_the_body() {
+        let mut trailers = HeaderMap::new();
+        Status::permission_denied("no").add_header(&mut trailers).unwrap();
+        let parts = [Frame::data(frame(b"a")), Frame::trailers(trailers)].map(Ok::<_, Status>);
+        let body = Body::new(StreamBody::new(stream::iter(parts).chain(stream::pending())));
+        let mut frames = Frames::new(&HeaderMap::new(), body);
+        let mut next = || {
+            frames
+                .next()
+                .now_or_never()
+                .unwrap()
+                .map_err(|status| status.code())
+        };
+        assert_eq!(
+            [next(), next()],
+            [Ok(Some("a".into())), Err(Code::PermissionDenied)]
+        );
     }
 }

@@ -129,7 +129,7 @@ async fn a_range_that_is_too_large_to_delete_is_rejected_with_advice() {
     }
     let delete = |prev_kv| DeleteRangeRequest {
         key: "k".into(),
-        range_end: Some("l".into()),
+        range_end: "l".into(),
         prev_kv,
     };
     let refused = server.kv.delete_range(by_anyone(delete(true))).await.unwrap_err();
