@@ -84,7 +84,7 @@ async fn the_audit_log_names_a_refused_change_but_no_secret() {
         "disable authentication",
     ];
     assert_eq!(lines.len(), expected.len(), "{lines:?}");
-    for (line, change) in lines.iter().zip(expected) {
+    for (line, change) in lines.iter().rev().zip(expected) {
         assert!(
             line.contains(r#""operation":"edit_policy""#) && line.contains(change),
             "{line}"

@@ -206,7 +206,7 @@ async fn the_audit_log_has_the_branch_and_the_numbers_of_changed_keys() {
             .lines;
         let facts =
             |line: &String| serde_json::from_str::<serde_json::Value>(line).unwrap()["metadata"].clone();
-        lines.iter().map(facts).collect::<Vec<_>>()
+        lines.iter().rev().map(facts).collect::<Vec<_>>()
     };
     let written = serde_json::json!({"branch": "success", "written": 2, "deleted": 0});
     let deleted = serde_json::json!({"conditional": 1, "branch": "failure", "written": 1, "deleted": 2});
