@@ -5,22 +5,17 @@
 //! bulk writes, which reads and checks them.
 
 mod etcd;
+mod export;
 mod revisions;
 
 use std::path::Path;
-use std::pin::pin;
 
-use concord_api::{Format, KeyBody, TtlBody, ValueBody};
 use concord_core::limits::BATCH_ITEMS_MAX;
-use concord_kv::lease::LeaseId;
-use concord_kv::read::Scan;
-use futures::TryStreamExt as _;
-use serde::Serialize;
 
-use crate::args::{ExportArgs, ImportArgs};
+pub(crate) use self::export::export;
+use crate::args::ImportArgs;
 use crate::commands::data::bulk::BULK;
 use crate::commands::data::lines::{Lines, Records, operations};
-use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
 use crate::output::progress::Progress;
 use crate::session::Session;
@@ -28,47 +23,6 @@ use concord_client::http::{ClientError, Request};
 
 /// The size in bytes at which a batch is sent.
 const BATCH_BYTES: usize = 4 << 20;
-
-/// The fields of a record that an import needs.
-#[derive(Serialize)]
-struct Exported<'a> {
-    #[serde(flatten)]
-    key: KeyBody<'a>,
-    value: ValueBody<'a>,
-    format: Format,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    lease: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ttl_ms: Option<u64>,
-}
-
-/// `concord export`
-pub(crate) async fn export(Session { db, out, .. }: &mut Session, args: &ExportArgs) -> Result<(), CliError> {
-    let scan = db.scan().given(args.prefix.as_ref(), Scan::prefix);
-    let scan = scan.given(options::revision("--revision", args.revision)?, Scan::revision);
-    let (mut pages, mut left_out) = (pin!(scan.pages()), 0_u64);
-    while let Some(page) = pages.try_next().await? {
-        for record in &page.records {
-            if record.lease.is_some() && !args.with_leases {
-                left_out += 1;
-                continue;
-            }
-            out.body(&Exported {
-                key: KeyBody::new(record.key.as_bytes()),
-                value: ValueBody::new(&record.value),
-                format: record.value.format().into(),
-                lease: record.lease.map(LeaseId::get),
-                ttl_ms: TtlBody::new(record.expires_at, page.now).ttl_ms,
-            })?;
-        }
-    }
-    if left_out > 0 {
-        out.hint(&format!(
-            "left out {left_out} keys that are attached to leases: see --with-leases"
-        ))?;
-    }
-    Ok(())
-}
 
 /// `concord import`
 pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(), CliError> {
