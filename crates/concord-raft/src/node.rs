@@ -245,6 +245,17 @@ impl<M: Machine> Node<M> {
         self.inner.server.reads.read_now(request.into())
     }
 
+    /// Does the same as [`Node::read_now`], but lends the view to `look`, which must be short. This avoids a reference
+    /// count that all threads would contend for.
+    #[inline]
+    pub fn peek_now<T>(
+        &self,
+        request: impl Into<ReadRequest>,
+        look: impl FnOnce(&M::View) -> Option<T>,
+    ) -> Option<T> {
+        self.inner.server.reads.peek_now(request.into(), look)
+    }
+
     /// Returns the latest view of this node, as an `eventual` read sees it. Takes no lock and does not await.
     pub fn published(&self) -> Arc<Published<M::View>> {
         self.inner.server.reads.published()

@@ -162,6 +162,28 @@ impl<M: Machine> Reads<M> {
     /// Returns the published view if it already satisfies the request, else `None`. Never waits.
     pub(crate) fn read_now(&self, request: ReadRequest) -> Option<Arc<Published<M::View>>> {
         let published = self.views.load();
+        self.satisfies(&published, request).then_some(published)
+    }
+
+    /// Does the same as [`Reads::read_now`], but lends the view to `look`.
+    #[inline]
+    pub(crate) fn peek_now<T>(
+        &self,
+        request: ReadRequest,
+        look: impl FnOnce(&M::View) -> Option<T>,
+    ) -> Option<T> {
+        self.views.peek(|published| {
+            if self.satisfies(published, request) {
+                look(&published.view)
+            } else {
+                None
+            }
+        })
+    }
+
+    /// Returns whether a view that was just loaded answers the request.
+    #[inline]
+    fn satisfies(&self, published: &Published<M::View>, request: ReadRequest) -> bool {
         let is_fresh = match request.consistency {
             ReadConsistency::Eventual => true,
             // Load the view before checking that this node decides alone: any other node could only have decided
@@ -171,7 +193,7 @@ impl<M: Machine> Reads<M> {
         let is_enough = request
             .min_revision
             .is_none_or(|least| M::revision_of(&published.view) >= least);
-        (is_fresh && is_enough && M::has_data(&published.view)).then_some(published)
+        is_fresh && is_enough && M::has_data(&published.view)
     }
 
     /// Returns a view that is as fresh as the request requires.
