@@ -7,10 +7,10 @@
 //!
 //! Each store syncs every write to the disk before it answers. With three nodes, all requests go to the leader.
 
-mod cluster;
+pub(crate) mod cluster;
 mod limits;
 mod options;
-mod program;
+pub(crate) mod program;
 mod table;
 
 use std::path::{Path, PathBuf};
@@ -56,6 +56,13 @@ pub struct Comparison {
 ///
 /// When it cannot begin, or was interrupted. Failures of one store are in the result.
 pub async fn compare(options: &CompareOptions) -> Result<Comparison, String> {
+    unless_interrupted(begin(options)).await
+}
+
+/// Performs the work until it ends, or until Ctrl-C or a similar signal.
+pub(crate) async fn unless_interrupted<T>(
+    work: impl Future<Output = Result<T, String>>,
+) -> Result<T, String> {
     let failed = |error: io::Error| format!("cannot wait for signals: {error}");
     let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
@@ -66,17 +73,17 @@ pub async fn compare(options: &CompareOptions) -> Result<Comparison, String> {
         _ = interrupt.recv() => Err("interrupted".to_owned()),
         _ = terminate.recv() => Err("terminated".to_owned()),
         _ = hangup.recv() => Err("the terminal was closed".to_owned()),
-        result = begin(options) => result,
+        result = work => result,
     }
 }
 
 async fn begin(options: &CompareOptions) -> Result<Comparison, String> {
-    let directory = directory(options)?;
+    let directory = directory(options.dir.as_deref())?;
     allow_connections();
     let mut notes = Vec::new();
     let mut programs = Vec::new();
     for &kind in &options.stores {
-        match Program::find(kind, options)? {
+        match Program::find(kind, options.named(kind))? {
             Some(program) => programs.push(program),
             None => notes.push(format!(
                 "{} is not installed: no {} on PATH, and no {}",
@@ -127,8 +134,8 @@ async fn begin(options: &CompareOptions) -> Result<Comparison, String> {
 }
 
 /// Returns the directory for data. It must be on a disk, or syncing would cost nothing.
-fn directory(options: &CompareOptions) -> Result<PathBuf, String> {
-    let named = options.dir.clone();
+pub(crate) fn directory(named: Option<&Path>) -> Result<PathBuf, String> {
+    let named = named.map(Path::to_owned);
     let own = || env::current_exe().ok()?.parent().map(Path::to_owned);
     let directory = named.or_else(own).ok_or("--dir is needed here")?;
     let directory =

@@ -1,5 +1,6 @@
 //! Benchmarks and the load generator.
 
+pub mod capacity;
 pub mod compare;
 pub mod fixture;
 pub mod load;

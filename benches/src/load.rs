@@ -13,7 +13,7 @@ mod engine;
 mod keys;
 mod options;
 mod report;
-mod wire;
+pub(crate) mod wire;
 
 pub mod constant;
 pub mod driver;

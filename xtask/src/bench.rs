@@ -1,5 +1,5 @@
 //! `bench`: the criterion benches, in release; the load generator, as `bench load`; the comparison with other stores, as
-//! `bench compare`; and counts of instructions, as `bench instructions`.
+//! `bench compare` and `bench capacity`; and counts of instructions, as `bench instructions`.
 //!
 //! Further arguments go to criterion (a filter, for example) or to the load generator. The measured times are only
 //! reported, because they vary too much on shared processors. Only the counts of instructions are checked.
@@ -15,13 +15,16 @@ use crate::{Failure, shell};
 
 /// The `bench` command.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
-    match args.subcommand(&["load", "compare", "instructions"]).as_deref() {
+    match args
+        .subcommand(&["load", "compare", "capacity", "instructions"])
+        .as_deref()
+    {
         Some("load") => {
             let load = ["run", "--locked", "--release", "--package", "concord-benches"];
             let load = &mut shell::cargo(&load);
             shell::run(load.args(["--bin", "concord-bench", "--"]).args(args.into_rest()))
         }
-        Some("compare") => compare(&args.into_rest()),
+        Some(command @ ("compare" | "capacity")) => compare(command, &args.into_rest()),
         Some(_) => {
             let is_update = args.flag("--update");
             args.finish()?;
@@ -45,7 +48,7 @@ pub(crate) fn check_instructions() -> Result<(), Failure> {
 }
 
 /// Builds the server and the load generator, and continues as the load generator.
-fn compare(words: &[String]) -> Result<(), Failure> {
+fn compare(command: &str, words: &[String]) -> Result<(), Failure> {
     // In one build, so that both use the same features of their dependencies.
     let mut build = shell::cargo(&["build", "--locked", "--release", "--package", "concord-server"]);
     build
@@ -64,7 +67,7 @@ fn compare(words: &[String]) -> Result<(), Failure> {
         executable(&messages, "concord-bench").ok_or("cargo did not report the path of concord-bench")?;
     // The load generator finds `concord` beside itself. It replaces this process, so that signals reach it and it can
     // end the stores.
-    let error = Command::new(&program).arg("compare").args(words).exec();
+    let error = Command::new(&program).arg(command).args(words).exec();
     Err(format!("cannot run {}: {error}", program.display()))
 }
 

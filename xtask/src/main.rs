@@ -47,6 +47,7 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   bench [CRITERION ARGS]    the criterion benches
   bench load ARGS           the load generator; `bench load --help` lists its flags
   bench compare ARGS        Concord beside the installed etcd and Redis; `bench compare --help`
+  bench capacity ARGS       memory, disk and restart of large stores, beside etcd; `bench capacity --help`
   bench instructions [--update]
                             counts of instructions, against the committed ones
   cluster [--nodes 3] [--base-port 4001] [--dir DIR] [--release] [--restart]

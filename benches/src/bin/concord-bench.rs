@@ -1,4 +1,5 @@
-//! The load generator's command line. With `compare` as the first word, it starts the stores that it measures.
+//! The load generator's command line. With `compare` or `capacity` as the first word, it starts the stores that it
+//! measures.
 
 #![expect(
     clippy::print_stdout,
@@ -12,6 +13,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::Parser;
+use concord_benches::capacity::{CapacityOptions, capacity};
 use concord_benches::compare::{CompareOptions, compare};
 use concord_benches::load::constant::Constant;
 use concord_benches::load::driver::{Driver, Nothing, Watch};
@@ -32,6 +34,9 @@ fn main() -> ExitCode {
     let is_clean = if words.get(1).is_some_and(|word| word == "compare") {
         words.remove(1);
         compare_stores(&CompareOptions::parse_from(words))
+    } else if words.get(1).is_some_and(|word| word == "capacity") {
+        words.remove(1);
+        measure_capacity(&CapacityOptions::parse_from(words))
     } else {
         load_store(&Options::parse_from(words))
     };
@@ -62,6 +67,15 @@ fn compare_stores(options: &CompareOptions) -> Result<bool, String> {
         eprintln!("concord-bench: {error}");
     }
     Ok(comparison.errors.is_empty())
+}
+
+/// Returns whether every part succeeded.
+fn measure_capacity(options: &CapacityOptions) -> Result<bool, String> {
+    let errors = block_on(0, capacity(options, &|line| println!("{line}")))?;
+    for error in &errors {
+        eprintln!("concord-bench: {error}");
+    }
+    Ok(errors.is_empty())
 }
 
 /// Returns whether every operation succeeded.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use concord_launch::{Form, Process, SECRET_FILE, Seat, Signal, free_address};
+use concord_launch::{Form, Pid, Process, SECRET_FILE, Seat, Signal, free_address};
 use tempfile::TempDir;
 
 use super::options::StoreKind;
@@ -25,19 +25,23 @@ const SECRET: &[u8] = b"a benchmark has no secrets to keep\n";
 
 /// A running store. Dropping it ends the nodes and removes their data.
 #[derive(Debug)]
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     // In this order: the data goes after the processes that use it.
     nodes: Vec<Node>,
     /// The address of each node for clients: gRPC for Concord and etcd, RESP for Redis.
-    pub(super) clients: Vec<String>,
+    pub(crate) clients: Vec<String>,
     /// The address of each node of Concord for HTTP.
-    pub(super) http: Vec<String>,
+    pub(crate) http: Vec<String>,
     directory: TempDir,
 }
 
+/// A node, with what is needed to start it again.
 #[derive(Debug)]
-struct Node {
+pub(crate) struct Node {
     process: Process,
+    command: Command,
+    /// Its data.
+    pub(crate) directory: PathBuf,
     log: PathBuf,
 }
 
@@ -48,6 +52,16 @@ impl Cluster {
     ///
     /// When a process does not start.
     pub(super) fn start(program: &Program, count: usize, directory: &Path) -> Result<Self, String> {
+        Self::start_with(program, count, directory, &|_| {})
+    }
+
+    /// Does the same, with further settings for each node.
+    pub(crate) fn start_with(
+        program: &Program,
+        count: usize,
+        directory: &Path,
+        configure: &dyn Fn(&mut Command),
+    ) -> Result<Self, String> {
         let directory = tempfile::Builder::new()
             .prefix("concord-bench-")
             .tempdir_in(directory)
@@ -59,12 +73,23 @@ impl Cluster {
             directory,
         };
         cluster
-            .add_nodes(program, count)
+            .add_nodes(program, count, configure)
             .map_err(|error| error.to_string())?;
         Ok(cluster)
     }
 
-    fn add_nodes(&mut self, program: &Program, count: usize) -> io::Result<()> {
+    /// Returns the node with the addresses at this place.
+    pub(crate) fn node(&mut self, place: usize) -> Result<&mut Node, String> {
+        let node = self.nodes.get_mut(place);
+        node.ok_or_else(|| format!("no node at place {place}"))
+    }
+
+    fn add_nodes(
+        &mut self,
+        program: &Program,
+        count: usize,
+        configure: &dyn Fn(&mut Command),
+    ) -> io::Result<()> {
         let root = self.directory.path();
         concord_launch::write_private(&root.join(SECRET_FILE), SECRET)?;
         let peers = (0..count)
@@ -95,8 +120,8 @@ impl Cluster {
                 StoreKind::Etcd => etcd(&mut command, &seat, client, &peers),
                 StoreKind::Redis => redis(&mut command, &seat, client),
             }
-            self.nodes
-                .push(Node::start(command, seat.dir().with_extension("log"))?);
+            configure(&mut command);
+            self.nodes.push(Node::start(command, seat.dir())?);
             self.clients.push(client.to_string());
             self.http.push(http.to_string());
         }
@@ -108,7 +133,7 @@ impl Cluster {
     /// # Errors
     ///
     /// When a node ends, or with the last failure when time is up.
-    pub(super) async fn ready<T>(
+    pub(crate) async fn ready<T>(
         &mut self,
         attempt: impl AsyncFn() -> Result<T, String>,
     ) -> Result<T, String> {
@@ -144,13 +169,35 @@ impl Cluster {
 }
 
 impl Node {
-    fn start(mut command: Command, log: PathBuf) -> io::Result<Self> {
+    fn start(mut command: Command, directory: PathBuf) -> io::Result<Self> {
+        let log = directory.with_extension("log");
         let process = Process::spawn_logged(&mut command, &log)?;
-        Ok(Self { process, log })
+        Ok(Self {
+            process,
+            command,
+            directory,
+            log,
+        })
+    }
+
+    pub(crate) fn pid(&self) -> Pid {
+        self.process.pid()
+    }
+
+    /// Ends the process as `kill -9` does.
+    pub(crate) fn kill(&mut self) {
+        self.process.kill();
+    }
+
+    /// Starts a node that was killed, with its data.
+    pub(crate) fn start_again(&mut self) -> Result<(), String> {
+        let process = Process::spawn_logged(&mut self.command, &self.log);
+        self.process = process.map_err(|error| error.to_string())?;
+        Ok(())
     }
 
     /// Fails if the process has ended, with the end of its log.
-    fn check(&mut self) -> Result<(), String> {
+    pub(crate) fn check(&mut self) -> Result<(), String> {
         let Some(status) = self.process.ended() else {
             return Ok(());
         };

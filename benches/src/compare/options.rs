@@ -49,7 +49,7 @@ pub enum StoreKind {
 
 impl StoreKind {
     /// Returns the name for people.
-    pub(super) const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Concord => "Concord",
             Self::Etcd => "etcd",
@@ -67,7 +67,7 @@ impl StoreKind {
     }
 
     /// Returns the flag that names the program.
-    pub(super) const fn flag(self) -> &'static str {
+    pub(crate) const fn flag(self) -> &'static str {
         match self {
             Self::Concord => "--concord",
             Self::Etcd => "--etcd",

@@ -4,14 +4,14 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use super::options::{CompareOptions, StoreKind};
+use super::options::StoreKind;
 
 /// An installed store.
 #[derive(Clone, Debug)]
-pub(super) struct Program {
-    pub(super) kind: StoreKind,
-    pub(super) path: PathBuf,
-    pub(super) version: String,
+pub(crate) struct Program {
+    pub(crate) kind: StoreKind,
+    pub(crate) path: PathBuf,
+    pub(crate) version: String,
 }
 
 impl Program {
@@ -20,8 +20,8 @@ impl Program {
     /// # Errors
     ///
     /// When the user named a file that does not exist, or the program does not run.
-    pub(super) fn find(kind: StoreKind, options: &CompareOptions) -> Result<Option<Self>, String> {
-        let path = match options.named(kind) {
+    pub(crate) fn find(kind: StoreKind, named: Option<&PathBuf>) -> Result<Option<Self>, String> {
+        let path = match named {
             Some(path) if path.is_file() => Some(std::path::absolute(path).map_err(|e| e.to_string())?),
             Some(path) => return Err(format!("{}: no such file: {}", kind.flag(), path.display())),
             None => installed(kind),
@@ -34,7 +34,7 @@ impl Program {
     }
 
     /// Returns the name with the version.
-    pub(super) fn title(&self) -> String {
+    pub(crate) fn title(&self) -> String {
         format!("{} {}", self.kind.name(), self.version)
     }
 }
@@ -72,8 +72,6 @@ fn number(text: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
 
     #[test]
@@ -89,8 +87,7 @@ mod tests {
 
     #[test]
     fn named_program_must_exist() {
-        let words = ["compare", "--etcd", "no/such/etcd"];
-        let found = Program::find(StoreKind::Etcd, &CompareOptions::parse_from(words));
+        let found = Program::find(StoreKind::Etcd, Some(&"no/such/etcd".into()));
         assert!(found.is_err_and(|error| error.contains("--etcd") && error.contains("no/such/etcd")));
     }
 }

@@ -48,7 +48,7 @@ impl Grpc {
 
 /// An HTTP/2 connection. A general client would cost as much as the servers that are measured with it.
 #[derive(Clone, Debug)]
-struct Connection {
+pub(crate) struct Connection {
     requests: SendRequest<Bytes>,
     /// The URI without the path.
     origin: String,
@@ -61,8 +61,13 @@ const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 impl Connection {
     async fn open(endpoint: &str) -> Result<Self, String> {
+        Self::open_with(endpoint, &h2::client::Builder::new()).await
+    }
+
+    pub(crate) async fn open_with(endpoint: &str, settings: &h2::client::Builder) -> Result<Self, String> {
         let stream = wire::connect(endpoint).await?;
-        let (requests, connection) = h2::client::handshake(stream)
+        let (requests, connection) = settings
+            .handshake(stream)
             .await
             .map_err(|error| format!("connect: {error}"))?;
         // Ends with its last request. Requests report its errors.
@@ -74,7 +79,7 @@ impl Connection {
     }
 
     /// Begins a call with its first message.
-    async fn begin(
+    pub(crate) async fn begin(
         &self,
         path: &str,
         message: &impl Message,
@@ -107,7 +112,11 @@ impl Connection {
     }
 
     /// Calls a method with one request and one response.
-    async fn call<A: Message + Default>(&self, path: &str, request: &impl Message) -> Result<A, String> {
+    pub(crate) async fn call<A: Message + Default>(
+        &self,
+        path: &str,
+        request: &impl Message,
+    ) -> Result<A, String> {
         let (_, mut responses) = self.begin(path, request, true).await?;
         let response = responses.next().await?.ok_or("wrong answer: no message")?;
         match responses.next::<A>().await? {
@@ -119,14 +128,14 @@ impl Connection {
 
 /// The messages of a response.
 #[derive(Debug)]
-struct Responses {
+pub(crate) struct Responses {
     body: RecvStream,
     received: BytesMut,
 }
 
 impl Responses {
     /// Returns the next message, or `None` after a successful end.
-    async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, String> {
+    pub(crate) async fn next<A: Message + Default>(&mut self) -> Result<Option<A>, String> {
         let broken = |error: h2::Error| format!("connection: {error}");
         loop {
             if let Some((&[compressed, ref length @ ..], rest)) =
