@@ -74,15 +74,16 @@ async fn small_put(mut trial: Trial<'_>, puts: u64) -> Result<(), String> {
         // Otherwise the snapshot that the loading has made due might count for the puts.
         trial.snapshot().await?;
     }
-    let before = trial.rest().await?;
+    trial.rest().await?;
+    let (device, process) = (trial.device_bytes()?, trial.written_bytes()?);
     for number in 0..puts {
         trial.client.put_small(number).await?;
     }
-    let each = (trial.rest().await? - before) / puts;
-    trial.show(
-        &format!("written for each of {puts} puts"),
-        &format!("{each} bytes"),
-    );
+    trial.rest().await?;
+    let device = (trial.device_bytes()? - device) / puts;
+    let process = (trial.written_bytes()? - process) / puts;
+    let figure = format!("{device} bytes on the device, by all programs; {process} counted for the process");
+    trial.show(&format!("written for each of {puts} puts"), &figure);
     Ok(())
 }
 

@@ -199,14 +199,18 @@ impl<'a> Trial<'a> {
         usage::written_bytes(self.cluster.node(self.first)?.pid())
     }
 
-    /// Waits until the node has finished its work in the background. Returns all bytes that it has written.
-    pub(super) async fn rest(&mut self) -> Result<u64, String> {
+    pub(super) fn device_bytes(&mut self) -> Result<u64, String> {
+        usage::device_bytes(&self.cluster.node(self.first)?.directory)
+    }
+
+    /// Waits until the node has finished its work in the background.
+    pub(super) async fn rest(&mut self) -> Result<(), String> {
         loop {
             let before = self.written_bytes()?;
             tokio::time::sleep(REST).await;
             let after = self.written_bytes()?;
             if after - before < REST_BYTES {
-                return Ok(after);
+                return Ok(());
             }
         }
     }
