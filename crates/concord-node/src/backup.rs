@@ -23,7 +23,11 @@ use tokio::time::Instant;
 
 pub use self::restore::{RestoreOptions, RestoreProgress, RestoredBackup};
 pub(crate) use self::schedule::schedule;
+pub use crate::archive::ArchiveStatus;
+use crate::archive::Past;
 use crate::authorizer::Caller;
+pub use crate::backup_header::counts;
+use crate::backup_header::header_of;
 use crate::compression::blocking;
 use crate::error::{Error, ErrorKind};
 use crate::local::LocalNode;
@@ -233,6 +237,20 @@ impl<'a> Backups<'a> {
         self.node()?.administer(AdminAction::Backup, facts, list).await
     }
 
+    /// Returns the state of the continuous archive, or `None` if this node has none.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden`, if the caller may not list backups.
+    pub async fn archive(&self) -> Result<Option<ArchiveStatus>, Error> {
+        let Some(past) = self.node()?.past() else {
+            return Ok(None);
+        };
+        let status = async |_: Node<Store>| Ok(Some(past.status().await));
+        let facts = what("list_archive", None);
+        self.node()?.administer(AdminAction::Backup, facts, status).await
+    }
+
     /// Reads a backup completely and checks every byte.
     ///
     /// # Errors
@@ -352,19 +370,16 @@ impl<'a> Backups<'a> {
         let facts = what(change, None);
         let (status, view) = self.node()?.administer(AdminAction::Backup, facts, cut).await?;
         let cluster_id = status.cluster_id.ok_or_else(outside)?;
-        let header = BackupHeader {
-            cluster_id,
-            node_id: status.node_id,
-            // The view may belong to an older term, but contains no entry of a later one.
-            term: status.term,
-            applied: view.applied,
-            revision: view.view.revision(),
-            created_at: OsClock.now(),
-            product: env!("CARGO_PKG_VERSION").to_owned(),
-            counts: counts(&view.view),
-        };
+        let header = header_of(cluster_id, &status, &view, OsClock.now());
         // Data of a restore in progress is not part of the current state.
         Ok((header, view.view.without_restore()))
+    }
+}
+
+impl LocalNode {
+    /// Returns the continuous archive, if the node has one. It does not authorize the caller.
+    pub fn past(&self) -> Option<Past> {
+        self.service().backups().archive().cloned()
     }
 }
 
@@ -379,20 +394,6 @@ fn what(change: &str, name: Option<&str>) -> Facts {
         facts.push(("name", name.to_string().into()));
     }
     facts
-}
-
-fn counts(view: &ReadView) -> Vec<(String, u64)> {
-    let number = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
-    let statistics = view.statistics();
-    let counts = [
-        ("keys", statistics.usage.keys),
-        ("bytes", statistics.usage.bytes),
-        ("history_entries", number(statistics.history_entries)),
-        ("leases", number(view.lease_count())),
-        ("indexes", number(view.indexes().count())),
-        ("subscriptions", number(view.subscriptions().count())),
-    ];
-    counts.map(|(name, count)| (name.to_owned(), count)).to_vec()
 }
 
 fn encode(

@@ -1,16 +1,19 @@
 //! Where a node keeps its backups, and how many it has made.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use concord_core::Store;
 use concord_core::ids::Timestamp;
+use concord_raft::Node;
 use concord_raft::backup::BackupRepository;
-use concord_raft::os::{OsClock, OsDisk};
+use concord_raft::os::OsClock;
 use concord_raft::ports::Clock as _;
 
+use crate::archive::Past;
 use crate::error::Error;
 use crate::settings::{BackupConfig, ConfigError, S3Config};
+use crate::surroundings::Surroundings;
 
 /// The default directory of backups, inside the data directory.
 const DIRECTORY: &str = "backups";
@@ -23,17 +26,18 @@ pub struct BackupPlace {
     arriving: PathBuf,
     interval: Option<std::time::Duration>,
     pub(crate) counts: BackupCounts,
+    archive: Option<Past>,
 }
 
 impl BackupPlace {
     /// Opens the configured location. This sends no request to a bucket yet.
-    pub(crate) fn open(data_dir: &Path, config: &BackupConfig) -> Result<Self, ConfigError> {
+    pub(crate) fn open(data_dir: &Path, config: &BackupConfig, around: &dyn Surroundings) -> Result<Self, ConfigError> {
         let beside = data_dir.join(DIRECTORY);
         let (repository, arriving) = match &config.s3 {
             Some(s3) => (s3.backups()?, beside),
             None => {
                 let directory = config.dir.clone().unwrap_or(beside);
-                let repository = BackupRepository::directory(&directory, Arc::new(OsDisk));
+                let repository = BackupRepository::directory(&directory, around.backup_disk());
                 (repository, directory)
             }
         };
@@ -42,11 +46,28 @@ impl BackupPlace {
             arriving,
             interval: config.interval,
             counts: BackupCounts::default(),
+            archive: None,
         })
     }
 
-    /// Ends all waits for a disk or a bucket.
-    pub(crate) fn close(&self) {
+    /// Starts the continuous archive of a node, if the settings ask for one.
+    pub(crate) fn archiving(self, node: &Node<Store>, config: &BackupConfig, around: &dyn Surroundings) -> Self {
+        let keep = config.archive_keep.unwrap_or(BackupConfig::ARCHIVE_KEEP_DEFAULT);
+        let start = || Past::start(node.clone(), self.repository.clone(), keep, around);
+        let archive = config.continuous.then(start);
+        Self { archive, ..self }
+    }
+
+    /// Returns the continuous archive, if the node has one.
+    pub const fn archive(&self) -> Option<&Past> {
+        self.archive.as_ref()
+    }
+
+    /// Archives the last changes, and ends all waits for a disk or a bucket.
+    pub(crate) async fn close(&self) {
+        if let Some(archive) = &self.archive {
+            archive.flush().await;
+        }
         self.repository.close();
     }
 
@@ -74,7 +95,7 @@ impl S3Config {
     /// The error in the configuration. This includes a bucket in a program without the feature `s3`.
     pub fn backups(&self) -> Result<BackupRepository, ConfigError> {
         #[cfg(feature = "s3")]
-        return Ok(BackupRepository::new(Arc::new(crate::s3::Bucket::open(self)?)));
+        return Ok(BackupRepository::new(std::sync::Arc::new(crate::s3::Bucket::open(self)?)));
         #[cfg(not(feature = "s3"))]
         return Err(crate::settings::s3::no_s3());
     }

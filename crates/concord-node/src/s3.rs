@@ -27,6 +27,7 @@ use concord_core::ids::NodeId;
 use concord_net::tls::{Trust, client_config};
 use concord_raft::StorageError;
 use concord_raft::backup::{BackupDraft, BackupName, BackupSource, BackupTarget};
+use futures::TryStreamExt as _;
 use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::Path as Key;
 use object_store::{BackoffConfig, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
@@ -117,12 +118,12 @@ impl Shared {
     }
 
     fn key(&self, name: &BackupName) -> Key {
-        Key::from_iter(
-            self.prefix
-                .split('/')
-                .chain([name.as_str()])
-                .filter(|part| !part.is_empty()),
-        )
+        self.key_of(name.as_str())
+    }
+
+    fn key_of(&self, path: &str) -> Key {
+        let parts = self.prefix.split('/').chain(path.split('/'));
+        Key::from_iter(parts.filter(|part| !part.is_empty()))
     }
 
     fn location_of(&self, name: &BackupName) -> PathBuf {
@@ -272,6 +273,31 @@ impl BackupTarget for Bucket {
     fn draft(&self, name: &BackupName, node_id: NodeId) -> Result<Box<dyn BackupDraft>, StorageError> {
         leftovers::remove(&self.0, node_id)
             .map_err(|error| failed("write", &self.0.location_of(name), 0, &error))?;
+        Ok(Box::new(draft::Upload::new(&self.0, name)))
+    }
+
+    fn folders(&self) -> Result<Vec<String>, StorageError> {
+        let listed = self.0.wait(0, self.0.store.list_with_delimiter(Some(&self.0.key_of(""))));
+        let listed = listed.map_err(|error| failed("list", &self.0.location, 0, &error))?;
+        let names = listed.common_prefixes.iter().filter_map(Key::filename);
+        Ok(names.map(str::to_owned).collect())
+    }
+
+    fn names_in_folder(&self, folder: &str, after: &str) -> Result<Vec<String>, StorageError> {
+        let (prefix, after) = (self.0.key_of(folder), self.0.key_of(&format!("{folder}/{after}")));
+        let mut objects = self.0.store.list_with_offset(Some(&prefix), &after);
+        let mut names = Vec::new();
+        // Each page has its own time limit, because an archive can have many.
+        loop {
+            let next = self.0.wait(0, objects.try_next());
+            match next.map_err(|error| failed("list", &self.0.location.join(folder), 0, &error))? {
+                Some(object) => names.extend(object.location.filename().map(str::to_owned)),
+                None => return Ok(names),
+            }
+        }
+    }
+
+    fn draft_in_folder(&self, name: &BackupName, _: NodeId) -> Result<Box<dyn BackupDraft>, StorageError> {
         Ok(Box::new(draft::Upload::new(&self.0, name)))
     }
 

@@ -30,6 +30,7 @@ use concord_core::machine::{Machine, Restorer};
 use concord_core::version::ClusterVersion;
 
 pub use header::BackupHeader;
+pub(crate) use name::date;
 pub use name::{BackupName, InvalidBackupName};
 pub use repository::{BackupRepository, Cleaned, Listed};
 pub use retention::Retention;
@@ -80,7 +81,7 @@ impl BackupEncoder {
 }
 
 /// Writes the backup of a view to a draft. The draft becomes a backup when it is finished.
-fn write<M: Machine>(
+pub(crate) fn write<M: Machine>(
     draft: &mut dyn BackupDraft,
     path: &Path,
     header: &BackupHeader,

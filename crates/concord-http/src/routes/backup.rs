@@ -10,6 +10,7 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
 use concord_api::Consistency;
+use concord_core::ids::{Revision, Timestamp};
 use concord_raft::backup::BackupBytes;
 use futures::stream;
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ use crate::respond::answer::{ok, unversioned, with_body};
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use concord_kv::Error;
-use concord_kv::backup::{BackupInfo, KeepBackups, ListedBackup};
+use concord_kv::backup::{ArchiveStatus, BackupInfo, KeepBackups, ListedBackup};
 use concord_kv::interface::{blocking, room};
 
 /// The size of one piece of a backup in a streamed response.
@@ -133,6 +134,58 @@ impl From<ListedBackup> for ListedBody {
 pub(crate) struct BackupsAnswer {
     /// The backups, the oldest first.
     backups: Vec<ListedBody>,
+    /// The continuous archive. Absent if `backup.continuous` is off.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archive: Option<ArchiveBody>,
+}
+
+/// The continuous archive, as this node sees it.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ArchiveBody {
+    /// Its folder, in the directory or bucket of the backups.
+    location: String,
+    /// How long the oldest change that it may lack has waited, in milliseconds.
+    lag_ms: u64,
+    /// Why this node cannot use it at present. Null if it can.
+    error: Option<String>,
+    /// The number of its files.
+    files: usize,
+    /// The oldest state that it can restore. Null before its first base.
+    oldest: Option<ArchivedBody>,
+    /// The newest state that it can restore. Null before its first base.
+    newest: Option<ArchivedBody>,
+    /// The changes that could not be archived, in words.
+    gaps: Vec<String>,
+    /// The parts that were written but are no longer there, in words.
+    missing: Vec<String>,
+}
+
+/// A state in the archive.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ArchivedBody {
+    /// Its revision.
+    revision: u64,
+    /// Its time, in milliseconds since 1970 by the clock of the cluster.
+    at: u64,
+}
+
+impl From<ArchiveStatus> for ArchiveBody {
+    fn from(archive: ArchiveStatus) -> Self {
+        let state = |(revision, at): (Revision, Timestamp)| ArchivedBody {
+            revision: revision.get(),
+            at: at.get(),
+        };
+        Self {
+            location: archive.location,
+            lag_ms: u64::try_from(archive.lag.as_millis()).unwrap_or(u64::MAX),
+            error: archive.error,
+            files: archive.files,
+            oldest: archive.oldest.map(state),
+            newest: archive.newest.map(state),
+            gaps: archive.gaps,
+            missing: archive.missing,
+        }
+    }
 }
 
 /// The result of verifying a backup. Every byte was checked.
@@ -202,7 +255,7 @@ pub(crate) async fn create(
     ok(BackupBody::from(made), revision)
 }
 
-/// Lists the backups in the backup directory or bucket of this node.
+/// Lists the backups in the backup directory or bucket of this node, and describes its continuous archive.
 #[utoipa::path(
     get, path = "/api/v1/backups", tag = "backups",
     responses(
@@ -211,7 +264,8 @@ pub(crate) async fn create(
 pub(crate) async fn list(app: App, _: NoQuery) -> ApiResult {
     let backups = app.concord.backups().list().await?;
     let backups = backups.into_iter().map(ListedBody::from).collect();
-    unversioned(BackupsAnswer { backups })
+    let archive = app.concord.backups().archive().await?.map(ArchiveBody::from);
+    unversioned(BackupsAnswer { backups, archive })
 }
 
 /// Streams a new backup without storing it on the node.

@@ -93,6 +93,29 @@ impl BackupTarget for Directory {
         Ok(Box::new(FileDraft { draft, path }))
     }
 
+    fn names_in_folder(&self, folder: &str, _: &str) -> Result<Vec<String>, StorageError> {
+        let (directory, disk) = (self.directory.join(folder), Arc::clone(&self.disk));
+        Self { directory, disk }.names()
+    }
+
+    fn draft_in_folder(&self, name: &BackupName, node_id: NodeId) -> Result<Box<dyn BackupDraft>, StorageError> {
+        let path = self.path(name);
+        let folder = path.parent().unwrap_or(&self.directory);
+        if !self.has(folder)? {
+            self.disk
+                .create_dir_all(folder)
+                .map_err(|e| StorageError::io("create directory", folder, 0, e))?;
+            sync_parent(&*self.disk, folder)?;
+            sync_parent(&*self.disk, &self.directory)?;
+        }
+        let temporary = self.directory.join(format!("{name}.n{node_id}{TEMPORARY}"));
+        if self.has(&temporary)? {
+            self.discard(&temporary)?;
+        }
+        let draft = Draft::new(Arc::clone(&self.disk), temporary)?;
+        Ok(Box::new(FileDraft { draft, path }))
+    }
+
     fn remove(&self, name: &BackupName) -> Result<(), StorageError> {
         let path = self.path(name);
         self.discard(&path)?;

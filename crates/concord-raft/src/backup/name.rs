@@ -45,6 +45,11 @@ impl BackupName {
         Self(format!("{time}-r{revision}-n{node}{EXTENSION}"))
     }
 
+    /// Returns the name of a file of an archive. Only this name has a `/`, after the folder.
+    pub(crate) fn in_folder(folder: &str, name: &impl fmt::Display) -> Self {
+        Self(format!("{folder}/{name}"))
+    }
+
     /// Returns how the names of backups from this time begin.
     pub fn time(created_at: Timestamp) -> String {
         let created = created_at.get();
@@ -78,6 +83,10 @@ impl fmt::Display for BackupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
+}
+
+pub(crate) fn date(at: Timestamp) -> String {
+    BackupName::time(at)
 }
 
 /// Returns year, month and day for a number of days since 1970, in the Gregorian calendar.

@@ -78,6 +78,10 @@ impl BackupRepository {
         Self::new(Arc::new(Directory { directory, disk }))
     }
 
+    pub(crate) const fn target(&self) -> &Arc<dyn BackupTarget> {
+        &self.target
+    }
+
     /// Returns the location, for messages.
     pub fn location(&self) -> &Path {
         self.target.location()

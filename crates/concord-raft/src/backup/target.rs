@@ -65,12 +65,43 @@ pub trait BackupTarget: Debug + Send + Sync + 'static {
     ///
     /// Returns [`StorageError::Io`].
     fn remove(&self, name: &BackupName) -> Result<(), StorageError>;
+    /// Returns the names of the folders, which hold archives. It may return other names too.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StorageError::Io`].
+    fn folders(&self) -> Result<Vec<String>, StorageError> {
+        self.names()
+    }
+    /// Returns the names of the files in a folder, in any order. It may omit those that sort before `after`.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StorageError::Io`], also if the place has no folders.
+    fn names_in_folder(&self, folder: &str, after: &str) -> Result<Vec<String>, StorageError> {
+        let _ = (folder, after);
+        Err(no_folders(self.location()))
+    }
+    /// Starts a file whose name is a folder, `/` and a file name. It replaces a file with this name when it lands.
+    /// Unlike [`BackupTarget::draft`], this removes no other draft.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StorageError::Full`] or [`StorageError::Io`], also if the place has no folders.
+    fn draft_in_folder(&self, name: &BackupName, node_id: NodeId) -> Result<Box<dyn BackupDraft>, StorageError> {
+        let _ = (name, node_id);
+        Err(no_folders(self.location()))
+    }
     /// Returns how many backups to open at once. A local disk answers at once, another machine only after a while.
     fn opened_at_once(&self) -> usize {
         1
     }
     /// Cancels all current and future calls that wait for another machine. A local disk needs no action.
     fn close(&self) {}
+}
+
+fn no_folders(location: &Path) -> StorageError {
+    StorageError::io("keep an archive in", location, 0, std::io::ErrorKind::Unsupported.into())
 }
 
 /// A backup that is being written. It gets its name when it lands. If it is dropped earlier, it is removed.
