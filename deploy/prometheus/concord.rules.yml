@@ -234,6 +234,26 @@ groups:
           summary: "the newest backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old"
           description: "The schedule requires a backup at least twice as often. An age of decades means that there is no backup."
           runbook: "docs/operations/runbook.md#concordbackuptooold"
+      - alert: ConcordArchiveLags
+        expr: |-
+          concord_archive_lag_seconds > 60
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "changes of {{ $labels.instance }} do not reach the archive"
+          description: "The node keeps up to 1 GiB of log for the archive. After that, the archive has a gap. `concord status` on the node shows the reason."
+          runbook: "docs/operations/runbook.md#concordarchivelags"
+      - alert: ConcordArchiveGap
+        expr: |-
+          increase(concord_archive_gaps_total[1h]) > 0
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has found a gap or damage in the archive"
+          description: "The archive continues with a new base. `concord backup verify` on its folder names the states that it cannot restore."
+          runbook: "docs/operations/runbook.md#concordarchivegap"
       - alert: ConcordTenantNearQuota
         expr: |-
           max by (job, tenant) (concord_tenant_stored_bytes / (concord_tenant_max_stored_bytes > 0)) > 0.9

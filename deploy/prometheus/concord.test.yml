@@ -151,6 +151,39 @@ tests:
       - eval_time: 40m
         alertname: ConcordBackupsFail
 
+  - name: the bucket of the archive fails for so long that a gap remains
+    interval: 1m
+    input_series:
+      - series: 'concord_archive_lag_seconds{job="concord", instance="a"}'
+        values: "1x5 60+60x10 1x20"
+      - series: 'concord_archive_gaps_total{job="concord", instance="a"}'
+        values: "0x16 1x20"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ConcordArchiveLags
+      - eval_time: 10m
+        alertname: ConcordArchiveLags
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              instance: a
+              severity: warning
+            exp_annotations:
+              summary: "changes of a do not reach the archive"
+              description: "The node keeps up to 1 GiB of log for the archive. After that, the archive has a gap. `concord status` on the node shows the reason."
+              runbook: "docs/operations/runbook.md#concordarchivelags"
+      - eval_time: 20m
+        alertname: ConcordArchiveGap
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              instance: a
+              severity: warning
+            exp_annotations:
+              summary: "a has found a gap or damage in the archive"
+              description: "The archive continues with a new base. `concord backup verify` on its folder names the states that it cannot restore."
+              runbook: "docs/operations/runbook.md#concordarchivegap"
+
   - name: the disk fills up
     interval: 1m
     input_series:

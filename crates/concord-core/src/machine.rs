@@ -55,6 +55,20 @@ pub trait Machine: Send + 'static {
     /// A batch without requests only advances the replicated clock.
     fn apply(&mut self, meta: Meta, batch: &Batch) -> Vec<Self::Reply>;
 
+    /// Applies a batch like [`Machine::apply`], and passes the machine and its revision to `proceed` at least once for
+    /// each new revision. From the first `false` on, which `proceed` must then repeat, it skips the rest of the batch.
+    /// The state is then that of no replica, and must get no further batch. For replays outside the log.
+    fn apply_while(
+        &mut self,
+        meta: Meta,
+        batch: &Batch,
+        mut proceed: impl FnMut(&Self, Revision) -> bool,
+    ) -> Vec<Self::Reply> {
+        let replies = self.apply(meta, batch);
+        proceed(self, Self::revision_of(&self.view()));
+        replies
+    }
+
     /// Returns the state after the last applied batch. O(1).
     fn view(&self) -> Self::View;
 

@@ -143,6 +143,13 @@ impl Store {
         copy.request(request)
     }
 
+    /// Returns whether the latest revision has changed this key. Unlike a view, this costs only one search.
+    #[must_use]
+    pub fn has_just_changed(&self, key: &[u8]) -> bool {
+        let newest = self.state.newest(key);
+        newest.is_some_and(|newest| crate::record::cell::stored(newest.bytes).revision() == self.state.revision)
+    }
+
     pub(crate) fn state(&self) -> &State {
         &self.state
     }
@@ -363,6 +370,15 @@ impl Machine for Store {
     /// If `meta.index` is not after the last applied one (I1). The log reader is then faulty, and continuing
     /// would make this replica differ from the others.
     fn apply(&mut self, meta: Meta, batch: &Batch) -> Vec<Reply> {
+        self.apply_while(meta, batch, |_, _| true)
+    }
+
+    fn apply_while(
+        &mut self,
+        meta: Meta,
+        batch: &Batch,
+        mut proceed: impl FnMut(&Self, Revision) -> bool,
+    ) -> Vec<Reply> {
         assert!(meta.index > self.state.applied, "I1: entries apply in log order");
         self.state.applied = meta.index;
         self.batch_changes = 0;
@@ -382,14 +398,18 @@ impl Machine for Store {
         self.forget_idle_restore();
         let mut replies = Vec::with_capacity(batch.groups.iter().map(|group| group.requests.len()).sum());
         for group in &batch.groups {
-            self.apply_group(group, &mut replies);
+            self.apply_group(group, &mut replies, &mut proceed);
         }
         if expires_last {
             self.advance_clock(batch.proposed_at);
         }
         self.fill_some_indexes();
-        self.empty_some_namespaces();
-        self.compact_some();
+        if proceed(self, self.state.revision) {
+            self.empty_some_namespaces();
+        }
+        if proceed(self, self.state.revision) {
+            self.compact_some();
+        }
         self.flush_usage();
         self.state.session_usage = self.sessions.usage();
         self.state.expiry_bytes = self.expiry.counted_bytes();

@@ -102,12 +102,14 @@ async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<Lo
     };
     let ports = ports(peers.as_ref(), around);
     let (traces, telemetry) = observers(config, node_id)?;
-    let backups = BackupPlace::open(&config.data_dir, &config.backup)?;
+    let backups = BackupPlace::open(&config.data_dir, &config.backup, &**around)?;
     let listen = config.peers.as_ref().map(|peers| &peers.listen);
     let peer_address = peers.as_ref().map(|peers| &peers.address).or(listen).cloned();
     let node_observer = node_observer(node_id, &traces, &telemetry);
     let settings = node_config(config, around, peer_address.clone(), node_observer);
-    let node = Node::<Store>::start(settings, directory, ports).boxed().await?;
+    let backlog_bytes = config.backup.continuous.then(|| around.archive_backlog_bytes());
+    let node = Node::<Store>::start_with_reader(settings, directory, ports, backlog_bytes);
+    let node = node.boxed().await?;
     let members = node.status().members.len();
     if config.peers.is_none() && members > 1 {
         node.shutdown().boxed().await;
@@ -138,6 +140,7 @@ async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<Lo
         temporary: config.temporary.clone(),
     };
     let limits = service_config(config, around);
+    let backups = backups.archiving(&node, &config.backup, &**around);
     let service = Service::new(node, &limits, audit, (traces, telemetry), backups);
     let concord = LocalNode::assemble(service, running, config.request_timeout);
     match finish(&concord, config, around, addresses).await {

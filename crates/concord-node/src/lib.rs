@@ -10,6 +10,8 @@ mod open_error;
 mod settings;
 pub mod surroundings;
 
+pub mod archive;
+mod backup_header;
 mod backup_place;
 pub mod certificates;
 pub mod compression;

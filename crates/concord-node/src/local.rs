@@ -213,7 +213,7 @@ impl LocalNode {
         // Watches do not end by themselves, and the listener waits for its requests.
         self.service().end_watches();
         // The same applies to a request for a backup whose bucket does not respond.
-        self.service().backups().close();
+        self.service().backups().close().await;
         let stopped = self.inner.running.shutdown(self.service().node()).await;
         // Requests that were in flight have written their audit records by now.
         self.service().audit().close().await;

@@ -534,6 +534,8 @@ impl Service {
         let mut status = self.node.status();
         status.warnings.extend(size::warnings(seen.view()));
         status.warnings.extend(self.audit.warning());
+        let archive = self.backups.archive();
+        status.warnings.extend(archive.and_then(|archive| archive.warning()));
         status.warnings.extend(self.openness(seen.view()));
         Ok((status, seen))
     }

@@ -37,6 +37,15 @@ pub struct BackupConfig {
     /// The number of days for which backups are kept, checked after each scheduled backup. The newest complete backup
     /// is always kept.
     pub keep_days: Option<u64>,
+    /// Whether committed changes go to an archive in the directory or bucket, within about a second.
+    pub continuous: bool,
+    /// How far back the archive reaches; at least one second. `None`: [`BackupConfig::ARCHIVE_KEEP_DEFAULT`].
+    pub archive_keep: Option<Duration>,
+}
+
+impl BackupConfig {
+    /// How far back the archive reaches by default: seven days.
+    pub const ARCHIVE_KEEP_DEFAULT: Duration = Duration::from_secs(7 * 86_400);
 }
 
 /// Compression of values with zstd, done once before a value is replicated. A value that compression does not shrink is

@@ -19,6 +19,21 @@ pub trait Surroundings: Debug + Send + Sync + 'static {
         Arc::new(OsDisk)
     }
 
+    /// Returns the disk with the directory of backups and of the archive.
+    fn backup_disk(&self) -> Arc<dyn Disk> {
+        Arc::new(OsDisk)
+    }
+
+    /// Returns the time between two writes to the archive. All its other intervals are multiples of it.
+    fn archive_tick(&self) -> std::time::Duration {
+        std::time::Duration::from_secs(1)
+    }
+
+    /// Returns how much of its log the node keeps for an archive that lags.
+    fn archive_backlog_bytes(&self) -> u64 {
+        1 << 30
+    }
+
     /// Returns the wall clock.
     fn clock(&self) -> Arc<dyn Clock> {
         Arc::new(OsClock)

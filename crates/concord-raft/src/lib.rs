@@ -7,6 +7,7 @@
 
 mod adapter;
 mod alarm;
+pub mod archive;
 pub mod backup;
 pub mod blocking;
 mod bootstrap;

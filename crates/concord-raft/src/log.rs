@@ -167,6 +167,11 @@ impl LogHandle {
         self.shared.keep_free(bytes);
     }
 
+    /// Reads entries in pieces of bounded size. Blocks.
+    pub(crate) fn pieces_blocking(&self, range: std::ops::Range<u64>) -> LogPieces {
+        LogReader::new(Arc::clone(&self.shared), Host::Task).pieces_blocking(range)
+    }
+
     /// Returns the counters of the log.
     pub fn stats(&self) -> &LogStats {
         &self.shared.stats

@@ -9,6 +9,7 @@
 //! cluster if its directory belongs to none yet. Every operation works on every node: a node forwards requests that
 //! only the leader can serve.
 
+mod committed;
 mod file_check;
 mod freshness;
 mod heartbeats;
@@ -35,6 +36,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub use self::committed::CommittedEntry;
 pub use self::snapshots::SnapshotError;
 use crate::blocking::Blocking;
 use crate::bootstrap::Formation;
@@ -76,6 +78,7 @@ struct Inner<M: Machine> {
     /// Becomes true when proposals and reads must end.
     quit: watch::Sender<bool>,
     log: LogHandle,
+    unread: Option<committed::Unread>,
     /// The tasks that serve proposals and reads.
     clients: Mutex<Vec<Task<()>>>,
     seeking_vote: AtomicBool,
@@ -109,6 +112,21 @@ impl<M: Machine> Node<M> {
         config: NodeConfig,
         directory: DataDirectory,
         ports: Ports,
+    ) -> Result<Self, StartError> {
+        Self::start_with_reader(config, directory, ports, None).await
+    }
+
+    /// Does the same, for a reader of [`Node::committed_entries`] if `kept_bytes` is set. The node then keeps up to
+    /// that much of its log until [`Node::release_entries`] is called.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`Node::start`].
+    pub async fn start_with_reader(
+        config: NodeConfig,
+        directory: DataDirectory,
+        ports: Ports,
+        kept_bytes: Option<u64>,
     ) -> Result<Self, StartError> {
         config.check()?;
         let stop = Stop::new();
@@ -158,6 +176,7 @@ impl<M: Machine> Node<M> {
                 server,
                 quit,
                 log: started.log,
+                unread: kept_bytes.map(committed::Unread::all),
                 clients: Mutex::new(clients),
                 seeking_vote: AtomicBool::new(false),
                 shut_down: tokio::sync::Mutex::new(false),

@@ -128,7 +128,12 @@ struct Block {
 
 impl Store {
     /// Applies the requests of a group, or returns their remembered replies.
-    pub(super) fn apply_group(&mut self, group: &Group, replies: &mut Vec<Reply>) {
+    pub(super) fn apply_group(
+        &mut self,
+        group: &Group,
+        replies: &mut Vec<Reply>,
+        proceed: &mut impl FnMut(&Self, crate::ids::Revision) -> bool,
+    ) {
         let count = group.requests.len();
         let Some(mut session) = self.session(group.session) else {
             // I7: only an empty group creates a session. A group with requests could be a late copy whose
@@ -155,6 +160,9 @@ impl Store {
         let is_known_in_part = self.last_known_before(group.session, end) > group.first_sequence;
         let mut block = Block::default();
         for (sequence, request) in (group.first_sequence..end).zip(&group.requests) {
+            if !proceed(self, self.state.revision) {
+                break;
+            }
             let reply = if sequence < session.floor {
                 Some(Reply::Rejected(Rejection::SessionExpired))
             } else if is_known_in_part && !mutant!("retry-applies-again") {

@@ -82,9 +82,10 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         let overdue = if is_full {
             Some(taken)
         } else {
-            inner.overdue(taken, &needs)
+            inner.spare_unread(taken, inner.overdue(taken, &needs))
         };
-        let purgeable = inner.purgeable(taken, &needs).max(overdue);
+        let purgeable = inner.spare_unread(taken, inner.purgeable(taken, &needs));
+        let purgeable = purgeable.max(overdue);
         let raft = engine.raft.clone();
         let asked = engine.tasks.scope(async move {
             if is_due {

@@ -351,6 +351,8 @@ fn backup(draft: &Draft, places: &BTreeMap<&'static str, Place>) -> Result<Backu
     backup.interval = draft.backup_interval;
     backup.keep_count = count.transpose()?;
     backup.keep_days = draft.backup_keep_days;
+    backup.continuous = draft.backup_continuous.unwrap_or_default();
+    backup.archive_keep = draft.backup_archive_keep;
     Ok(backup)
 }
 

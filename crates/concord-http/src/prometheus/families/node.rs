@@ -137,6 +137,26 @@ pub(super) static FAMILIES: &[Family] = &[
         },
     },
     Family {
+        name: "archive_lag_seconds",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "Seconds for which the oldest change that the archive may lack has waited; 0 without `backup.continuous`",
+        read: |from, out| {
+            let archive = from.concord.service().backups().archive();
+            put(out, &[], archive.map_or(0.0, |archive| archive.lag().as_secs_f64()));
+        },
+    },
+    Family {
+        name: "archive_gaps",
+        kind: Kind::Counter,
+        labels: &[],
+        about: "Gaps and damaged or missing parts of the archive that this node has reported",
+        read: |from, out| {
+            let archive = from.concord.service().backups().archive();
+            only(out, archive.map_or(0, |archive| archive.gaps()));
+        },
+    },
+    Family {
         name: "audit_lines",
         kind: Kind::Counter,
         labels: &[],

@@ -75,6 +75,8 @@ pub(in crate::config) struct Draft {
     pub(in crate::config) backup_interval: Option<Duration>,
     pub(in crate::config) backup_keep_count: Option<u64>,
     pub(in crate::config) backup_keep_days: Option<u64>,
+    pub(in crate::config) backup_continuous: Option<bool>,
+    pub(in crate::config) backup_archive_keep: Option<Duration>,
     pub(in crate::config) log_format: Option<LogFormat>,
     pub(in crate::config) log_filter: Option<String>,
     pub(in crate::config) slow_request: Option<Duration>,

@@ -287,6 +287,18 @@ pub(super) static SETTINGS: &[Setting] = &[
         show: |config| config.backup.keep_days.map(|days| days.to_string()),
     },
     Setting {
+        key: "backup.continuous",
+        about: "copy committed changes to an archive in the directory or bucket within about a second; set it on every node",
+        read: |draft, raw| set(&mut draft.backup_continuous, raw.boolean()),
+        show: |config| Some(config.backup.continuous.to_string()),
+    },
+    Setting {
+        key: "backup.archive_keep",
+        about: "how far back the archive reaches; seven days if not set",
+        read: |draft, raw| set(&mut draft.backup_archive_keep, raw.duration()),
+        show: |config| config.backup.archive_keep.map(length),
+    },
+    Setting {
         key: "logging.format",
         about: "log format: human or json",
         read: |draft, raw| {
