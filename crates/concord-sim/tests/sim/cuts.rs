@@ -41,6 +41,7 @@ async fn start(disk: &SimDisk, seed: u64) -> Result<Concord, String> {
     config.snapshot.log_entries_kept = 10;
     config.replace_damaged = false;
     let process = Process {
+        backup_disk: None,
         number: 0,
         disk: disk.clone(),
         clock: SimClock::new(&Arc::default(), 0),

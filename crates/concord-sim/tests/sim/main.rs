@@ -24,6 +24,7 @@
     reason = "a test that indexes out of bounds has failed, and a run reports what it did"
 )]
 
+mod archive;
 mod checks;
 mod clocks;
 mod cuts;

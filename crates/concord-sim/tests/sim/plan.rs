@@ -144,6 +144,8 @@ impl Slowness {
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
+    /// Where the nodes keep a continuous archive, if they do.
+    pub(crate) archive: Option<crate::archive::Place>,
     pub(crate) nodes: usize,
     /// Nodes that may join later.
     pub(crate) spares: usize,
@@ -183,6 +185,7 @@ impl Plan {
         }
         let mut plan = Self {
             seed,
+            archive: None,
             nodes,
             spares: random.index(3),
             clients_per_node: random.index(3) + 1,

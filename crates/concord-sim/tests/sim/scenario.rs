@@ -111,7 +111,8 @@ fn run_phases(world: &mut World) -> Result<(), String> {
     // First with clients and without faults, then without clients.
     world.run_for(CALM)?;
     use_all_nodes(world)?;
-    settle(world)
+    settle(world)?;
+    crate::archive::check(world)
 }
 
 /// Waits until all nodes are ready after the faults.

@@ -35,6 +35,8 @@ pub(crate) struct Reported {
 pub(crate) struct Process {
     pub(crate) number: usize,
     pub(crate) disk: SimDisk,
+    /// The disk of its archive, if it has one.
+    pub(crate) backup_disk: Option<Arc<dyn Disk>>,
     pub(crate) clock: Arc<SimClock>,
     pub(crate) entropy: Arc<SimEntropy>,
     pub(crate) network: Network,
@@ -60,6 +62,15 @@ impl Process {
 impl Surroundings for Process {
     fn disk(&self) -> Arc<dyn Disk> {
         Arc::new(self.disk.clone())
+    }
+
+    fn backup_disk(&self) -> Arc<dyn Disk> {
+        let own = || Arc::new(concord_raft::os::OsDisk) as Arc<dyn Disk>;
+        self.backup_disk.clone().unwrap_or_else(own)
+    }
+
+    fn archive_tick(&self) -> Duration {
+        crate::archive::TICK
     }
 
     fn clock(&self) -> Arc<dyn Clock> {

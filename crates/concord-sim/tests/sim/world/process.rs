@@ -76,7 +76,9 @@ impl World {
             return;
         }
         let start = self.mode_of(number);
-        let config = self.config_of(number, start.clone());
+        let mut config = self.config_of(number, start.clone());
+        let archive = self.plan.archive.as_ref();
+        let backup_disk = archive.map(|place| place.configure(&mut config, self.disk(number)));
         let seats = self.seats.len();
         let seat = &mut self.seats[number];
         seat.incarnation += 1;
@@ -94,6 +96,7 @@ impl World {
         let process = Process {
             number,
             disk: seat.disk.clone(),
+            backup_disk,
             clock: Arc::clone(&seat.clock),
             entropy: SimEntropy::new(seat.random.fork()),
             network: self.network.clone(),
