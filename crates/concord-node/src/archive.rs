@@ -8,8 +8,6 @@
 //! No write waits for any of this. Not here: the files (`concord_raft::archive`), and authorization.
 
 mod past;
-#[cfg(test)]
-mod tests;
 mod upkeep;
 mod writer;
 
@@ -154,7 +152,9 @@ impl Past {
         }
         let (incident, at) = self.0.progress.borrow().incident.clone()?;
         (at.elapsed() < INCIDENT_SHOWN_FOR).then(|| {
-            format!("the archive is incomplete: {incident}. `concord backup verify` shows what it can restore")
+            format!(
+                "the archive is incomplete: {incident}. `concord backup verify` shows what it can restore"
+            )
         })
     }
 
@@ -165,9 +165,17 @@ impl Past {
         let position = |mark: Mark| (mark.revision, mark.at);
         let folder = self.archive().map(|archive| archive.location());
         ArchiveStatus {
-            location: folder.as_deref().unwrap_or(self.0.backups.location()).display().to_string(),
+            location: folder
+                .as_deref()
+                .unwrap_or(self.0.backups.location())
+                .display()
+                .to_string(),
             lag: self.lag(),
-            error: listed.as_ref().err().map(ToString::to_string).or_else(|| self.error()),
+            error: listed
+                .as_ref()
+                .err()
+                .map(ToString::to_string)
+                .or_else(|| self.error()),
             files: catalog.map_or(0, |catalog| catalog.files()),
             oldest: catalog.and_then(|catalog| catalog.oldest()).map(position),
             newest: catalog.and_then(|catalog| catalog.newest()).map(position),
@@ -198,7 +206,10 @@ impl Past {
 
     fn error(&self) -> Option<String> {
         let progress = self.0.progress.borrow();
-        progress.write_error.clone().or_else(|| progress.upkeep_error.clone())
+        progress
+            .write_error
+            .clone()
+            .or_else(|| progress.upkeep_error.clone())
     }
 
     /// Reports a gap or damage.
@@ -206,7 +217,9 @@ impl Past {
         tracing::error!("the archive is incomplete: {incident}");
         self.0.gaps.fetch_add(1, Ordering::Relaxed);
         let incident = Some((incident, Instant::now()));
-        self.0.progress.send_modify(|progress| progress.incident = incident);
+        self.0
+            .progress
+            .send_modify(|progress| progress.incident = incident);
     }
 
     /// Records the result of an attempt. Logs only the first failure, and the first success after it.
@@ -230,7 +243,10 @@ impl Past {
         }
         let outside = || Error::new(ErrorKind::NotReady, "this node belongs to no cluster yet");
         let cluster_id = self.0.node.status().cluster_id.ok_or_else(outside)?;
-        Ok(self.0.archive.get_or_init(|| Archive::of(&self.0.backups, cluster_id)))
+        Ok(self
+            .0
+            .archive
+            .get_or_init(|| Archive::of(&self.0.backups, cluster_id)))
     }
 
     /// Runs blocking work on the archive, at low priority.
@@ -249,6 +265,8 @@ impl Past {
 impl fmt::Debug for Past {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let location = self.0.backups.location();
-        f.debug_struct("Past").field("location", &location).finish_non_exhaustive()
+        f.debug_struct("Past")
+            .field("location", &location)
+            .finish_non_exhaustive()
     }
 }

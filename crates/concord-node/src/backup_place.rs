@@ -31,7 +31,11 @@ pub struct BackupPlace {
 
 impl BackupPlace {
     /// Opens the configured location. This sends no request to a bucket yet.
-    pub(crate) fn open(data_dir: &Path, config: &BackupConfig, around: &dyn Surroundings) -> Result<Self, ConfigError> {
+    pub(crate) fn open(
+        data_dir: &Path,
+        config: &BackupConfig,
+        around: &dyn Surroundings,
+    ) -> Result<Self, ConfigError> {
         let beside = data_dir.join(DIRECTORY);
         let (repository, arriving) = match &config.s3 {
             Some(s3) => (s3.backups()?, beside),
@@ -51,7 +55,12 @@ impl BackupPlace {
     }
 
     /// Starts the continuous archive of a node, if the settings ask for one.
-    pub(crate) fn archiving(self, node: &Node<Store>, config: &BackupConfig, around: &dyn Surroundings) -> Self {
+    pub(crate) fn archiving(
+        self,
+        node: &Node<Store>,
+        config: &BackupConfig,
+        around: &dyn Surroundings,
+    ) -> Self {
         let keep = config.archive_keep.unwrap_or(BackupConfig::ARCHIVE_KEEP_DEFAULT);
         let start = || Past::start(node.clone(), self.repository.clone(), keep, around);
         let archive = config.continuous.then(start);
@@ -95,7 +104,9 @@ impl S3Config {
     /// The error in the configuration. This includes a bucket in a program without the feature `s3`.
     pub fn backups(&self) -> Result<BackupRepository, ConfigError> {
         #[cfg(feature = "s3")]
-        return Ok(BackupRepository::new(std::sync::Arc::new(crate::s3::Bucket::open(self)?)));
+        return Ok(BackupRepository::new(std::sync::Arc::new(
+            crate::s3::Bucket::open(self)?,
+        )));
         #[cfg(not(feature = "s3"))]
         return Err(crate::settings::s3::no_s3());
     }

@@ -277,7 +277,9 @@ impl BackupTarget for Bucket {
     }
 
     fn folders(&self) -> Result<Vec<String>, StorageError> {
-        let listed = self.0.wait(0, self.0.store.list_with_delimiter(Some(&self.0.key_of(""))));
+        let listed = self
+            .0
+            .wait(0, self.0.store.list_with_delimiter(Some(&self.0.key_of(""))));
         let listed = listed.map_err(|error| failed("list", &self.0.location, 0, &error))?;
         let names = listed.common_prefixes.iter().filter_map(Key::filename);
         Ok(names.map(str::to_owned).collect())

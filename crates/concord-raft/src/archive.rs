@@ -15,8 +15,6 @@ mod catalog;
 mod name;
 mod part;
 mod replay;
-#[cfg(test)]
-mod tests;
 mod upkeep;
 
 use std::io;

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use concord_query::when::When;
 
 use super::{ClientArgs, Consistency, Output};
 
@@ -15,9 +16,9 @@ pub(crate) enum BackupCommand {
     Create(CreateBackupArgs),
     /// List the backups in the directory or bucket of each node in `--endpoints`.
     List(ClientArgs),
-    /// Read a complete backup and verify every byte. Needs no cluster.
+    /// Read a complete backup or a continuous archive, and verify every byte. Needs no cluster.
     Verify {
-        /// The backup: a file, or s3://BUCKET/PREFIX/NAME.
+        /// The backup: a file, or s3://BUCKET/PREFIX/NAME. Or an archive: its directory, or s3://BUCKET/PREFIX.
         file: PathBuf,
         /// The settings of a node (TOML), for access to a bucket.
         #[arg(long, value_name = "FILE", env = "CONCORD_CONFIG")]
@@ -45,10 +46,19 @@ pub(crate) struct CreateBackupArgs {
     pub(crate) client: ClientArgs,
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// The backup: a file, or s3://BUCKET/PREFIX/NAME.
+    /// The backup: a file, or s3://BUCKET/PREFIX/NAME. Or a continuous archive: its directory, or s3://BUCKET/PREFIX.
     pub(crate) file: PathBuf,
+    /// Restore an archive only up to this revision.
+    #[arg(long, value_name = "N", conflicts_with_all = ["to", "on_node"])]
+    pub(crate) to_revision: Option<u64>,
+    /// Restore an archive only up to this time: 10m for ten minutes ago, or a timestamp with its time zone.
+    #[arg(long, value_name = "TIME", conflicts_with = "on_node")]
+    pub(crate) to: Option<When>,
+    /// Restore an earlier history of an archive, from before the cluster lost writes. `backup verify` lists them.
+    #[arg(long, value_name = "N", conflicts_with = "on_node")]
+    pub(crate) history: Option<u64>,
     /// The settings of a node (TOML), for access to a bucket.
     #[arg(long, value_name = "FILE", env = "CONCORD_CONFIG")]
     pub(crate) config: Option<PathBuf>,

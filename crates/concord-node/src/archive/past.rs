@@ -65,7 +65,8 @@ impl Past {
             let (series, base) = source.catalog.start_for(point)?;
             // A base of this very revision may have compacted its changes.
             let earlier = series.bases.iter().rfind(|base| base.mark.revision < revision);
-            let is_whole = |earlier: &&Base| series.holes_after(earlier).iter().all(|hole| hole.0 >= base.mark);
+            let is_whole =
+                |earlier: &&Base| series.holes_after(earlier).iter().all(|hole| hole.0 >= base.mark);
             let mut replay = source.load(*earlier.filter(is_whole).unwrap_or(&base))?;
             replay.run_to(&source.catalog, point)?;
             Ok(replay.view())
@@ -85,7 +86,11 @@ impl Past {
                 // Changes that the archive still lacks may be earlier than this time.
                 source.catalog.start_for(Point::Revision(revision))?;
             }
-            let Source { archive, catalog, bytes_max } = source;
+            let Source {
+                archive,
+                catalog,
+                bytes_max,
+            } = source;
             Ok(Replay::<Store>::to(archive, catalog, Point::Time(at), *bytes_max)?.view())
         };
         Ok(self.replay(revision, |_| false, rebuild).await?.revision())
@@ -145,8 +150,12 @@ impl Past {
             let mut page = Vec::new();
             for (base, after, upto) in spans {
                 let limit = request.limit.saturating_sub(page.len());
-                let request = HistoryRequest { limit, ..request.clone() };
-                let (found, is_cut) = source.versions(base, &request, Revision::new(after), Revision::new(upto))?;
+                let request = HistoryRequest {
+                    limit,
+                    ..request.clone()
+                };
+                let (found, is_cut) =
+                    source.versions(base, &request, Revision::new(after), Revision::new(upto))?;
                 page.extend(found);
                 if is_cut || page.iter().map(bytes_of).sum::<usize>() >= SCAN_PAGE_BYTES {
                     break;
@@ -177,7 +186,10 @@ impl Past {
         drop(tokio::time::timeout_at(deadline, self.reach(|end| end.revision >= revision)).await);
         loop {
             let catalog = self.work(|archive| Ok(archive.catalog()?)).await?;
-            let awaits_base = catalog.series().last().is_some_and(|series| series.bases.is_empty());
+            let awaits_base = catalog
+                .series()
+                .last()
+                .is_some_and(|series| series.bases.is_empty());
             if !awaits_base || self.error().is_some() || Instant::now() >= deadline {
                 return Ok(catalog);
             }
@@ -228,16 +240,27 @@ impl Past {
     ) -> Result<T, Error> {
         let catalog = self.catalog_with(needed).await?;
         let bytes_max = self.spare_bytes();
-        self.work(move |archive| work(&Source { archive, catalog, bytes_max })).await
+        self.work(move |archive| {
+            work(&Source {
+                archive,
+                catalog,
+                bytes_max,
+            })
+        })
+        .await
     }
 
     /// Returns the memory for a second store. The capacity of a node leaves room for as much again.
     fn spare_bytes(&self) -> u64 {
         let (own, view) = (self.0.node.status().node_id, &self.0.node.published().view);
         // A learner reports no capacity. It needs that of the smallest voter.
-        let capacity = view.capacities().min_by_key(|(node, bytes)| (*node != own, *bytes));
+        let capacity = view
+            .capacities()
+            .min_by_key(|(node, bytes)| (*node != own, *bytes));
         let used = Store::size_of(view).unwrap_or_default();
-        capacity.map_or(u64::MAX, |(_, bytes)| bytes.saturating_mul(2).saturating_sub(used))
+        capacity.map_or(u64::MAX, |(_, bytes)| {
+            bytes.saturating_mul(2).saturating_sub(used)
+        })
     }
 }
 
@@ -259,13 +282,22 @@ impl Source<'_> {
         let (mut found, mut is_cut, mut failure) = (VecDeque::new(), false, None);
         if after < base.mark.revision {
             let after = Some(if is_ascending { after } else { upto.next() });
-            let page = replay.view().history(&HistoryRequest { after, ..request.clone() })?;
-            let versions = page.versions.into_iter().filter(|version| version.revision() <= upto);
+            let page = replay.view().history(&HistoryRequest {
+                after,
+                ..request.clone()
+            })?;
+            let versions = page
+                .versions
+                .into_iter()
+                .filter(|version| version.revision() <= upto);
             found.extend(versions.map(|version| (version, None)));
             is_cut = page.next.is_some();
         }
         let mut bytes: usize = found.iter().map(bytes_of).sum();
-        let newest = HistoryRequest { limit: 1, ..HistoryRequest::new(request.key.clone()) };
+        let newest = HistoryRequest {
+            limit: 1,
+            ..HistoryRequest::new(request.key.clone())
+        };
         if upto > base.mark.revision && !(is_ascending && (is_cut || found.len() >= request.limit)) {
             replay.run(&self.catalog, None, &mut |store, revision| {
                 if after < revision && revision <= upto && store.has_just_changed(request.key.as_bytes()) {
@@ -281,7 +313,10 @@ impl Source<'_> {
                     }
                     is_cut |= found.len() >= request.limit || bytes >= SCAN_PAGE_BYTES;
                     // The oldest versions make room for newer ones.
-                    while !is_ascending && found.len() > 1 && (found.len() > request.limit || bytes > SCAN_PAGE_BYTES) {
+                    while !is_ascending
+                        && found.len() > 1
+                        && (found.len() > request.limit || bytes > SCAN_PAGE_BYTES)
+                    {
                         bytes -= found.pop_back().as_ref().map_or(0, bytes_of);
                     }
                 }

@@ -105,7 +105,9 @@ impl Upkeep {
             state,
         };
         let task = tokio::spawn(async move {
-            let done = past.work(move |archive| run.perform(archive, &mut damaged.lock())).await;
+            let done = past
+                .work(move |archive| run.perform(archive, &mut damaged.lock()))
+                .await;
             past.note(done.as_ref().err(), |progress| &mut progress.upkeep_error);
         });
         (self.last, self.has_written) = (Some((task, Instant::now())), false);
@@ -122,7 +124,9 @@ impl Run {
         if self.needs_base(&catalog, series, damaged) {
             let mut header = header_of(archive.cluster_id(), &status, &self.state, self.mark.at);
             let bytes = Store::size_of(&self.state.view).unwrap_or_default();
-            header.counts.push((Replay::<Store>::STATE_BYTES.to_owned(), bytes));
+            header
+                .counts
+                .push((Replay::<Store>::STATE_BYTES.to_owned(), bytes));
             archive.write_base::<Store>(self.series, &header, &self.state.view)?;
         }
         drop(self.state);
@@ -153,7 +157,9 @@ impl Run {
             return true;
         }
         let parts = series.parts_after(base.mark.index);
-        let bytes = parts.iter().fold(0_u64, |sum, part| sum.saturating_add(part.bytes));
+        let bytes = parts
+            .iter()
+            .fold(0_u64, |sum, part| sum.saturating_add(part.bytes));
         let state_bytes = Store::size_of(&self.state.view).unwrap_or_default();
         parts.iter().any(|part| damaged.contains(part))
             || bytes >= BASE_AFTER_BYTES.max(state_bytes.saturating_mul(BASE_AFTER_STATES))

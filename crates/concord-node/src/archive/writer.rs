@@ -111,7 +111,8 @@ impl Writer {
                 (self.first, self.stuck_since, self.is_current) = (None, None, false);
             }
             if !matches!(done, Ok(false)) {
-                self.past.note(done.as_ref().err(), |progress| &mut progress.write_error);
+                self.past
+                    .note(done.as_ref().err(), |progress| &mut progress.write_error);
             }
         }
     }
@@ -119,7 +120,9 @@ impl Writer {
     /// Returns whether it has found out that the archive works.
     async fn round(&mut self, status: &NodeStatus, state: State, is_hurried: bool) -> Result<bool, Error> {
         let (began, leads) = (Instant::now(), status.leader == Some(status.node_id));
-        let is_due = self.looked.is_none_or(|(at, _)| at.elapsed() >= self.tick * LOOK_TICKS);
+        let is_due = self
+            .looked
+            .is_none_or(|(at, _)| at.elapsed() >= self.tick * LOOK_TICKS);
         let (mut obstacle, mut writes) = (None, leads || is_hurried);
         self.is_current &= leads;
         if self.has(state.applied) {
@@ -163,7 +166,11 @@ impl Writer {
 
     fn mark(&self, state: &State) -> Mark {
         let mark = Mark::of::<Store>(state);
-        let at = if mark.at.get() == 0 { self.started_at } else { mark.at };
+        let at = if mark.at.get() == 0 {
+            self.started_at
+        } else {
+            mark.at
+        };
         Mark { at, ..mark }
     }
 
@@ -175,13 +182,20 @@ impl Writer {
     fn advance(&mut self, series: SeriesId, end: Mark) {
         (self.end, self.first, self.stuck_since) = (Some((series, end)), None, None);
         self.past.0.node.release_entries(end.index);
-        self.past.0.progress.send_modify(|progress| progress.end = Some(end));
+        self.past
+            .0
+            .progress
+            .send_modify(|progress| progress.end = Some(end));
     }
 
     /// Learns the end of the archive.
     async fn look(&mut self, writer: NodeId) -> Result<Option<Obstacle>, Error> {
         if let Some(known) = self.end {
-            match self.past.work(move |archive| Ok(archive.end_after(known)?)).await? {
+            match self
+                .past
+                .work(move |archive| Ok(archive.end_after(known)?))
+                .await?
+            {
                 None => return Ok(None),
                 Some((series, end)) if series.history == known.0.history => {
                     self.advance(series, end);
@@ -193,8 +207,15 @@ impl Writer {
         let list = move |archive: &Archive| {
             let catalog = archive.catalog()?;
             archive.remove_drafts(&catalog, writer)?;
-            let mut parts = catalog.series().last().into_iter().flat_map(|series| &series.parts);
-            let last = match parts.rfind(|part| part.bytes > 0).map(|part| archive.last_entry(part)) {
+            let mut parts = catalog
+                .series()
+                .last()
+                .into_iter()
+                .flat_map(|series| &series.parts);
+            let last = match parts
+                .rfind(|part| part.bytes > 0)
+                .map(|part| archive.last_entry(part))
+            {
                 // The upkeep reports damage.
                 None | Some(Err(StorageError::Corrupt { .. })) => None,
                 Some(entry) => entry?,
@@ -239,14 +260,20 @@ impl Writer {
                     true => (upto, true),
                     false => (Mark { index: last, ..end }, false),
                 };
-                Ok(Some(archive.write_part(writer, series, end.index, reached, &entries)?))
+                Ok(Some(
+                    archive.write_part(writer, series, end.index, reached, &entries)?,
+                ))
             };
             match self.past.work(write).await? {
                 Some(part) => self.advance(series, part.end),
                 None => return Ok(Some(Obstacle::Purged(series, end))),
             }
         }
-        Ok(if self.end.is_none() { Some(Obstacle::Empty) } else { None })
+        Ok(if self.end.is_none() {
+            Some(Obstacle::Empty)
+        } else {
+            None
+        })
     }
 
     /// Returns whether no other node will overcome the obstacle, so that this one must begin a series.
@@ -272,9 +299,8 @@ impl Writer {
         };
         let (mark, origin) = (self.mark(&state), state.applied);
         let series = SeriesId { history, origin };
-        let write = move |archive: &Archive| {
-            Ok(archive.write_part(writer, series, origin, (mark, true), &[])?)
-        };
+        let write =
+            move |archive: &Archive| Ok(archive.write_part(writer, series, origin, (mark, true), &[])?);
         self.past.work(write).await?;
         match obstacle {
             Obstacle::Empty => tracing::info!("the archive begins with {mark}"),

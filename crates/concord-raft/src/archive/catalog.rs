@@ -64,7 +64,10 @@ impl Series {
     pub fn holes_after(&self, base: &Base) -> Vec<(Mark, LogIndex)> {
         let (mut holes, mut reached) = (Vec::new(), base.mark);
         let parts = self.parts_after(reached.index).iter();
-        for (after, end) in parts.map(|part| (part.after, part.end)).chain([(self.end.index, self.end)]) {
+        for (after, end) in parts
+            .map(|part| (part.after, part.end))
+            .chain([(self.end.index, self.end)])
+        {
             if after > reached.index {
                 holes.push((reached, after));
             }
@@ -79,7 +82,9 @@ impl Catalog {
         let (mut all, mut drafts) = (BTreeMap::new(), Vec::new());
         for name in names {
             let Some(file) = File::parse(&name) else {
-                let complete = name.strip_suffix(TEMPORARY).and_then(|name| name.rsplit_once('.'));
+                let complete = name
+                    .strip_suffix(TEMPORARY)
+                    .and_then(|name| name.rsplit_once('.'));
                 let file = complete.and_then(|(name, _)| File::parse(name));
                 drafts.extend(file.map(|file| (name, file.end())));
                 continue;
@@ -153,7 +158,9 @@ impl Catalog {
 
     /// Describes the parts that were written, but are no longer there.
     pub fn missing(&self) -> Vec<String> {
-        let holes = self.readable().flat_map(|(first, series)| series.holes_after(first));
+        let holes = self
+            .readable()
+            .flat_map(|(first, series)| series.holes_after(first));
         holes.map(|(before, last)| self.hole(before, last)).collect()
     }
 
@@ -164,7 +171,10 @@ impl Catalog {
     }
 
     fn gap_marks(&self) -> Vec<(Mark, Mark)> {
-        let mut spans: Vec<_> = self.readable().map(|(first, series)| (first.mark, series.end)).collect();
+        let mut spans: Vec<_> = self
+            .readable()
+            .map(|(first, series)| (first.mark, series.end))
+            .collect();
         spans.sort_unstable();
         let (mut gaps, mut reached) = (Vec::new(), None::<Mark>);
         for (first, end) in spans {
@@ -195,7 +205,8 @@ impl Catalog {
             return Err(Error::new(ErrorKind::NotFound, message));
         };
         if matches!(point, Point::Revision(revision) if revision > newest.revision) {
-            let message = format!("the archive {location} does not have {point}: it ends with {newest}. {ELSEWHERE}");
+            let message =
+                format!("the archive {location} does not have {point}: it ends with {newest}. {ELSEWHERE}");
             return Err(Error::new(ErrorKind::FutureRevision, message));
         }
         for (_, series) in self.readable().rev() {
@@ -208,7 +219,9 @@ impl Catalog {
         let mut gaps = self.gap_marks().into_iter();
         let (message, kept) = match gaps.rfind(|(before, _)| point.compare(*before).is_ge()) {
             Some((before, next)) => (
-                format!("{point} is in a gap of the archive {location}, between {before} and {next}. {ELSEWHERE}"),
+                format!(
+                    "{point} is in a gap of the archive {location}, between {before} and {next}. {ELSEWHERE}"
+                ),
                 next,
             ),
             None => (

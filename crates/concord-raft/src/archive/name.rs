@@ -77,11 +77,21 @@ impl fmt::Display for Mark {
 
 /// Returns how the names of the files begin that end with this entry.
 pub(super) fn prefix(series: SeriesId, last: LogIndex) -> String {
-    format!("{:04}-{:015}-{:015}", series.history, series.origin.get(), last.get())
+    format!(
+        "{:04}-{:015}-{:015}",
+        series.history,
+        series.origin.get(),
+        last.get()
+    )
 }
 
 fn stem(series: SeriesId, mark: Mark) -> String {
-    format!("{}-r{}-t{}", prefix(series, mark.index), mark.revision, mark.at.get())
+    format!(
+        "{}-r{}-t{}",
+        prefix(series, mark.index),
+        mark.revision,
+        mark.at.get()
+    )
 }
 
 impl fmt::Display for Base {
@@ -92,7 +102,13 @@ impl fmt::Display for Base {
 
 impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-a{}-b{}{PART}", stem(self.series, self.end), self.after, self.bytes)
+        write!(
+            f,
+            "{}-a{}-b{}{PART}",
+            stem(self.series, self.end),
+            self.after,
+            self.bytes
+        )
     }
 }
 

@@ -102,7 +102,11 @@ impl Archive {
                 .map_err(|what| StorageError::corrupt(path, blocks.offset(), what))?;
         }
         if left > 0 {
-            return Err(StorageError::corrupt(path, blocks.offset(), "entries are missing"));
+            return Err(StorageError::corrupt(
+                path,
+                blocks.offset(),
+                "entries are missing",
+            ));
         }
         Ok(Content { entries, is_exact })
     }
@@ -139,7 +143,9 @@ fn decode(
         if index <= previous || index > part.end.index || term > limits::NUMBER_MAX || len == 0 {
             return Err("an entry is out of order, or empty");
         }
-        *left = left.checked_sub(u64::from(len)).ok_or("the entries are too large")?;
+        *left = left
+            .checked_sub(u64::from(len))
+            .ok_or("the entries are too large")?;
         let batch = decoder.slice(usize::try_from(len).unwrap_or(usize::MAX))?;
         entries.push(CommittedEntry {
             index,

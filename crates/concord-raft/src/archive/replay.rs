@@ -58,7 +58,9 @@ pub struct Replay<'a, M> {
 
 impl<M> fmt::Debug for Replay<'_, M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Replay").field("reached", &self.reached).finish_non_exhaustive()
+        f.debug_struct("Replay")
+            .field("reached", &self.reached)
+            .finish_non_exhaustive()
     }
 }
 
@@ -74,7 +76,11 @@ impl<'a, M: Machine> Replay<'a, M> {
     pub fn of(archive: &'a Archive, base: Base, bytes_max: u64) -> Result<Self, Error> {
         archive.check_open()?;
         let file = archive.open_base(&base)?;
-        let size = file.header().counts.iter().find(|(name, _)| name == Self::STATE_BYTES);
+        let size = file
+            .header()
+            .counts
+            .iter()
+            .find(|(name, _)| name == Self::STATE_BYTES);
         check_size(size.map(|(_, bytes)| *bytes), bytes_max)?;
         Ok(Self {
             archive,
@@ -196,7 +202,13 @@ impl<'a, M: Machine> Replay<'a, M> {
             // I24: by other rules, the entries would give another state.
             if let Some(needs) = versions::newer(&self.machine, M::NEWEST) {
                 let (what, known) = (format!("entry {}", entry.index), M::NEWEST);
-                return Err(StorageError::NewerMachine { file, what, needs, known }.into());
+                return Err(StorageError::NewerMachine {
+                    file,
+                    what,
+                    needs,
+                    known,
+                }
+                .into());
             }
             if !proceeds {
                 return Ok(false);
@@ -219,13 +231,14 @@ impl<'a, M: Machine> Replay<'a, M> {
     ) -> bool {
         let (index, term) = (entry.index, entry.term);
         let (reached, mut proceeds) = (&mut self.reached, true);
-        self.machine.apply_while(Meta { index, term }, batch, |machine, revision| {
-            if revision > reached.revision {
-                reached.revision = revision;
-                proceeds = proceed(machine, revision);
-            }
-            proceeds
-        });
+        self.machine
+            .apply_while(Meta { index, term }, batch, |machine, revision| {
+                if revision > reached.revision {
+                    reached.revision = revision;
+                    proceeds = proceed(machine, revision);
+                }
+                proceeds
+            });
         (reached.index, reached.at) = (index, reached.at.max(batch.proposed_at));
         self.term = self.term.max(term);
         proceeds

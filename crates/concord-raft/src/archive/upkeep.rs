@@ -85,9 +85,15 @@ impl Archive {
             return Ok(());
         };
         // Bases go first, so that an interruption leaves none whose parts are missing.
-        let mut names: Vec<String> = bases().take_while(|base| *base != kept).map(ToString::to_string).collect();
+        let mut names: Vec<String> = bases()
+            .take_while(|base| *base != kept)
+            .map(ToString::to_string)
+            .collect();
         for series in catalog.series() {
-            let parts = series.parts.iter().chain(series.contained.iter().map(|(part, _)| part));
+            let parts = series
+                .parts
+                .iter()
+                .chain(series.contained.iter().map(|(part, _)| part));
             let old = parts.filter(|part| (part.series, part.end.index) < (kept.series, kept.mark.index));
             names.extend(old.map(ToString::to_string));
         }
@@ -108,18 +114,17 @@ impl Archive {
         drafts.try_for_each(|(name, _)| self.remove(name))
     }
 
-    /// Reads all files and checks every byte, also while nodes write. Passes the number of files so far to `progress`.
+    /// Reads all files and checks every byte, also while nodes write.
     ///
     /// # Errors
     ///
     /// Returns [`StorageError::Version`] or [`StorageError::Io`].
-    pub fn verify(&self, mut progress: impl FnMut(u64)) -> Result<Verified, StorageError> {
+    pub fn verify(&self) -> Result<Verified, StorageError> {
         let (mut read, mut damaged, mut attempts) = (BTreeSet::new(), Vec::new(), 0);
         loop {
             let (catalog, mut gone) = (self.catalog()?, None);
             let mut check = |name: String, check: &dyn Fn() -> Result<(), StorageError>| {
                 if read.insert(name) {
-                    progress(read.len() as u64);
                     match check() {
                         Err(error) if is_gone(&error) => gone = Some(error),
                         Err(error @ StorageError::Corrupt { .. }) => damaged.push(error),
@@ -130,9 +135,15 @@ impl Archive {
             };
             for series in catalog.series() {
                 for base in &series.bases {
-                    check(base.to_string(), &|| self.open_base(base)?.verify(|_| {}).map(drop))?;
+                    check(base.to_string(), &|| {
+                        self.open_base(base)?.verify(|_| {}).map(drop)
+                    })?;
                 }
-                for part in series.parts.iter().chain(series.contained.iter().map(|(part, _)| part)) {
+                for part in series
+                    .parts
+                    .iter()
+                    .chain(series.contained.iter().map(|(part, _)| part))
+                {
                     check(part.to_string(), &|| self.read_part(part).map(drop))?;
                 }
             }
@@ -161,7 +172,9 @@ fn groups(parts: &[Part], damaged: &BTreeSet<Part>) -> Vec<Vec<Part>> {
         let (mut bytes, mut group, mut after) = (part.bytes, vec![*part], part.after);
         while let Some((earlier_bytes, mut earlier)) = groups.pop_if(|(earlier_bytes, earlier)| {
             let is_adjacent = earlier.last().is_some_and(|last| last.end.index >= after);
-            is_adjacent && bytes.max(*earlier_bytes) < MERGED_BYTES && *earlier_bytes <= bytes.max(1 << 10) * 2
+            is_adjacent
+                && bytes.max(*earlier_bytes) < MERGED_BYTES
+                && *earlier_bytes <= bytes.max(1 << 10) * 2
         }) {
             after = earlier.first().map_or(after, |first| first.after);
             earlier.append(&mut group);

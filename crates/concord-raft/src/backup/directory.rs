@@ -98,7 +98,11 @@ impl BackupTarget for Directory {
         Self { directory, disk }.names()
     }
 
-    fn draft_in_folder(&self, name: &BackupName, node_id: NodeId) -> Result<Box<dyn BackupDraft>, StorageError> {
+    fn draft_in_folder(
+        &self,
+        name: &BackupName,
+        node_id: NodeId,
+    ) -> Result<Box<dyn BackupDraft>, StorageError> {
         let path = self.path(name);
         let folder = path.parent().unwrap_or(&self.directory);
         if !self.has(folder)? {

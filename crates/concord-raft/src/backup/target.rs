@@ -88,7 +88,11 @@ pub trait BackupTarget: Debug + Send + Sync + 'static {
     /// # Errors
     ///
     /// Returns [`StorageError::Full`] or [`StorageError::Io`], also if the place has no folders.
-    fn draft_in_folder(&self, name: &BackupName, node_id: NodeId) -> Result<Box<dyn BackupDraft>, StorageError> {
+    fn draft_in_folder(
+        &self,
+        name: &BackupName,
+        node_id: NodeId,
+    ) -> Result<Box<dyn BackupDraft>, StorageError> {
         let _ = (name, node_id);
         Err(no_folders(self.location()))
     }
@@ -101,7 +105,12 @@ pub trait BackupTarget: Debug + Send + Sync + 'static {
 }
 
 fn no_folders(location: &Path) -> StorageError {
-    StorageError::io("keep an archive in", location, 0, std::io::ErrorKind::Unsupported.into())
+    StorageError::io(
+        "keep an archive in",
+        location,
+        0,
+        std::io::ErrorKind::Unsupported.into(),
+    )
 }
 
 /// A backup that is being written. It gets its name when it lands. If it is dropped earlier, it is removed.

@@ -1,5 +1,6 @@
 //! `concord backup`: backups of a running cluster, and backup files.
 
+mod archive;
 mod download;
 mod place;
 mod restore;
@@ -21,7 +22,7 @@ use crate::args::{BackupCommand, CleanupArgs, CreateBackupArgs, LocalArgs, Outpu
 use crate::error::CliError;
 use crate::input::name_of;
 use crate::output::progress::Progress;
-use crate::output::{Out, plain};
+use crate::output::{Out, moment, plain};
 use crate::session::Session;
 use concord_client::http::{Client, ClientError, Request};
 use concord_kv::OpenError;
@@ -92,6 +93,7 @@ async fn list(session: &mut Session) -> Result<(), CliError> {
         return show_list(session, &answer, several);
     }
     let (mut backups, mut silent, mut failure) = (BTreeMap::new(), Vec::new(), None);
+    let mut archives = Vec::new();
     for client in session.client.each() {
         let endpoint = client.endpoints().first().cloned().unwrap_or_default();
         let answer = async { patient(&client).await?.send(&request).await?.data::<Value>() };
@@ -103,6 +105,10 @@ async fn list(session: &mut Session) -> Result<(), CliError> {
                 continue;
             }
         };
+        if let Some(archive) = listed.get_mut("archive").and_then(Value::as_object_mut) {
+            archive.insert("endpoint".to_owned(), json!(endpoint));
+            archives.push(Value::Object(std::mem::take(archive)));
+        }
         let listed = listed.get_mut("backups").and_then(Value::as_array_mut);
         for mut backup in listed.into_iter().flat_map(std::mem::take) {
             let name = plain(backup.get("name"));
@@ -118,7 +124,8 @@ async fn list(session: &mut Session) -> Result<(), CliError> {
         return Err(failure.into());
     }
     let backups: Vec<Value> = backups.into_values().collect();
-    show_list(session, &json!({ "backups": backups, "failed": silent }), several)
+    let answer = json!({ "backups": backups, "archives": archives, "failed": silent });
+    show_list(session, &answer, several)
 }
 
 fn show_list(session: &mut Session, answer: &Value, several: bool) -> Result<(), CliError> {
@@ -149,7 +156,28 @@ fn show_list(session: &mut Session, answer: &Value, several: bool) -> Result<(),
             .out
             .line(format!("cannot list the backups of {endpoint}: {error}"))?;
     }
-    Ok(())
+    let mut archives = items("archives").chain(answer.get("archive"));
+    archives.try_for_each(|archive| show_archive(&mut session.out, archive))
+}
+
+fn show_archive(out: &mut Out, archive: &Value) -> Result<(), CliError> {
+    let state = |name: &str| {
+        let part = |part: &str| archive.get(name)?.get(part)?.as_u64();
+        Some(format!("revision {} ({})", part("revision")?, moment(part("at"))))
+    };
+    let span = state("oldest").zip(state("newest"));
+    let span = span.map_or("nothing yet".to_owned(), |(oldest, newest)| {
+        format!("{oldest} to {newest}")
+    });
+    let at = archive
+        .get("endpoint")
+        .map(|endpoint| format!(" at {}", plain(Some(endpoint))));
+    let location = plain(archive.get("location"));
+    out.line(format!("archive {location}{}: {span}", at.unwrap_or_default()))?;
+    let findings = |name| archive.get(name).and_then(Value::as_array).into_iter().flatten();
+    let error = archive.get("error").filter(|error| !error.is_null());
+    let mut findings = findings("gaps").chain(findings("missing")).chain(error);
+    findings.try_for_each(|finding| out.line(format!("  {}", plain(Some(finding)))))
 }
 
 async fn clean_up(session: &mut Session, args: &CleanupArgs) -> Result<(), CliError> {
@@ -182,6 +210,9 @@ async fn clean_up(session: &mut Session, args: &CleanupArgs) -> Result<(), CliEr
 }
 
 fn verify(path: &Path, config: Option<&Path>, local: LocalArgs) -> Result<(), CliError> {
+    if let Some(found) = archive::find(path, config)? {
+        return archive::verify(&found, local.output);
+    }
     let file = place::open(path, config)?;
     let mut progress = Progress::new("checking", Some(file.file_bytes()));
     let verified = file.verify(|done| progress.show(done));
@@ -227,7 +258,7 @@ fn verify(path: &Path, config: Option<&Path>, local: LocalArgs) -> Result<(), Cl
 }
 
 fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
-    let file = place::open(&args.file, args.config.as_deref())?;
+    let file = archive::backup_for(args)?;
     let mut progress = Progress::new("checking", Some(file.file_bytes()));
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let mut target = offline::RestoreTarget::new(data_dir);

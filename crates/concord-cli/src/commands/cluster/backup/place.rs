@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use concord_raft::StorageError;
-use concord_raft::backup::{BackupFile, BackupName, BackupSource};
+use concord_raft::backup::{BackupFile, BackupName, BackupRepository, BackupSource};
 use concord_raft::ports::ReadAt;
 
 use super::storage;
@@ -37,18 +37,28 @@ pub(super) fn open(place: &Path, config: Option<&Path>) -> Result<BackupFile, Cl
         };
         return of_file(file, name);
     };
-    // Checked first, so that the command does not ask for credentials that it cannot use.
+    check_s3(url)?;
+    let (prefix, name) = url.rsplit_once('/').unwrap_or((url, ""));
+    let name = BackupName::parse(name).map_err(|invalid| CliError::Usage(format!("{url}: {invalid}")))?;
+    bucket(prefix, config)?.open(&name).map_err(storage)
+}
+
+/// Returns the backups under `s3://BUCKET/PREFIX`.
+pub(super) fn bucket(url: &str, config: Option<&Path>) -> Result<BackupRepository, CliError> {
+    check_s3(url)?;
+    match (node::commands()?.bucket)(url, config)? {
+        Some(s3) => Ok(s3.backups()?),
+        None => Err(CliError::Usage(format!("{url} is not a bucket"))),
+    }
+}
+
+/// Comes first, so that a command does not ask for credentials that it cannot use.
+fn check_s3(url: &str) -> Result<(), CliError> {
     if cfg!(not(feature = "s3")) {
         let message = format!("{url}: this program does not support buckets: {BUILD_S3}");
         return Err(CliError::Usage(message));
     }
-    let (bucket, name) = url.rsplit_once('/').unwrap_or((url, ""));
-    let name = BackupName::parse(name).map_err(|invalid| CliError::Usage(format!("{url}: {invalid}")))?;
-    let Some(s3) = (node::commands()?.bucket)(bucket, config)? else {
-        return Err(CliError::Usage(format!("{url} is not a bucket")));
-    };
-    let backups = s3.backups()?;
-    backups.open(&name).map_err(storage)
+    Ok(())
 }
 
 /// Rejects a bucket where the output must be a file.

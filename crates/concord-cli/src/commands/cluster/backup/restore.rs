@@ -13,7 +13,7 @@ use concord_raft::backup::{BackupBytes, BackupFile};
 use futures::stream;
 use serde_json::{Value, json};
 
-use super::{BACKUPS, described, patient, place, storage};
+use super::{BACKUPS, archive, described, patient, storage};
 use crate::args::RestoreArgs;
 use crate::error::CliError;
 use crate::escape::shown;
@@ -77,7 +77,7 @@ pub(super) async fn restore(session: &mut Session, args: &RestoreArgs) -> Result
 /// Adds the option for a backup of the node to the error, if there is no such file here. `backup create` and
 /// `backup list` print names without a directory.
 fn with_place(error: CliError, args: &RestoreArgs) -> CliError {
-    let is_name = args.file.parent() == Some(Path::new(""));
+    let is_name = args.file.parent() == Some(Path::new("")) && !args.file.is_dir();
     if !is_name || error.code() != "not_found" {
         return error;
     }
@@ -238,8 +238,8 @@ async fn send(
 
 /// Verifies the backup before it is sent.
 async fn checked(args: &RestoreArgs) -> Result<BackupFile, CliError> {
-    let (path, config) = (args.file.clone(), args.config.clone());
-    let checking = tokio::task::spawn_blocking(move || check(&path, config.as_deref()));
+    let args = args.clone();
+    let checking = tokio::task::spawn_blocking(move || check(&args));
     checking.await.map_err(unread)?
 }
 
@@ -247,8 +247,8 @@ fn unread(error: tokio::task::JoinError) -> CliError {
     CliError::io("cannot read the backup", error.into())
 }
 
-fn check(path: &Path, config: Option<&Path>) -> Result<BackupFile, CliError> {
-    let file = place::open(path, config)?;
+fn check(args: &RestoreArgs) -> Result<BackupFile, CliError> {
+    let file = archive::backup_for(args)?;
     let mut progress = Progress::new("checking", Some(file.file_bytes()));
     let verified = file.verify(|done| progress.show(done));
     progress.end();
