@@ -30,7 +30,6 @@ use concord_core::machine::{Machine, Restorer};
 use concord_core::version::ClusterVersion;
 
 pub use header::BackupHeader;
-pub(crate) use name::date;
 pub use name::{BackupName, InvalidBackupName};
 pub use repository::{BackupRepository, Cleaned, Listed};
 pub use retention::Retention;

@@ -35,12 +35,18 @@ pub(super) struct Upkeep {
     past: Past,
     keep: Duration,
     tick: Duration,
-    /// The parts whose damage is known.
-    damaged: Arc<Mutex<BTreeSet<Part>>>,
+    damaged: Arc<Mutex<Damaged>>,
     /// The last run, and its start.
     last: Option<(JoinHandle<()>, Instant)>,
     /// Whether this node has written a part since.
     has_written: bool,
+}
+
+/// The damage that was reported.
+#[derive(Default)]
+struct Damaged {
+    parts: BTreeSet<Part>,
+    base: Option<String>,
 }
 
 /// One run.
@@ -115,13 +121,13 @@ impl Upkeep {
 }
 
 impl Run {
-    fn perform(self, archive: &Archive, damaged: &mut BTreeSet<Part>) -> Result<(), Error> {
+    fn perform(self, archive: &Archive, damaged: &mut Damaged) -> Result<(), Error> {
         let (catalog, status) = (archive.catalog()?, self.past.0.node.status());
         let Some(series) = catalog.series().iter().find(|series| series.id == self.series) else {
             return Ok(());
         };
-        damaged.retain(|part| series.parts.contains(part));
-        if self.needs_base(&catalog, series, damaged) {
+        damaged.parts.retain(|part| series.parts.contains(part));
+        if self.needs_base(&catalog, series, &damaged.parts) {
             let mut header = header_of(archive.cluster_id(), &status, &self.state, self.mark.at);
             let bytes = Store::size_of(&self.state.view).unwrap_or_default();
             header
@@ -130,7 +136,7 @@ impl Run {
             archive.write_base::<Store>(self.series, &header, &self.state.view)?;
         }
         drop(self.state);
-        for damage in archive.merge(status.node_id, series, damaged)? {
+        for damage in archive.merge(status.node_id, series, &mut damaged.parts)? {
             self.past.report(damage.with_cause());
         }
         // The replicated clock decides, because the wall clock of one node can be wrong.
@@ -138,8 +144,11 @@ impl Run {
         match archive.expire(&catalog, oldest) {
             // The older files still lead to all states. They go when the next base is old enough.
             Err(error @ StorageError::Corrupt { .. }) => {
-                let message = format!("{}: remove this file", error.with_cause());
-                Err(Error::from(error).with_message(message))
+                let damage = error.with_cause();
+                if damaged.base.replace(damage.clone()).as_ref() != Some(&damage) {
+                    self.past.report(damage);
+                }
+                Ok(())
             }
             expired => Ok(expired?),
         }

@@ -1,6 +1,7 @@
 //! The names of the files of an archive. A name says all that is needed to choose the file, and names sort by series
 //! and last entry.
 
+use concord_core::calendar::text_ms;
 use std::fmt;
 
 use concord_core::ids::{LogIndex, Revision, Timestamp};
@@ -71,7 +72,7 @@ impl Mark {
 
 impl fmt::Display for Mark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "revision {} ({})", self.revision, crate::backup::date(self.at))
+        write!(f, "revision {} ({})", self.revision, text_ms(self.at))
     }
 }
 

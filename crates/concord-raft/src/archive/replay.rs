@@ -1,5 +1,6 @@
 //! Rebuilds an earlier state: loads a base, and applies the entries after it. Holds one state and one part in memory.
 
+use concord_core::calendar::text_ms;
 use std::cmp::Ordering;
 use std::fmt;
 
@@ -39,7 +40,7 @@ impl fmt::Display for Point {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Revision(revision) => write!(f, "revision {revision}"),
-            Self::Time(at) => write!(f, "the state at {}", crate::backup::date(*at)),
+            Self::Time(at) => write!(f, "the state at {}", text_ms(*at)),
             Self::End => f.write_str("the newest state"),
         }
     }

@@ -85,10 +85,6 @@ impl fmt::Display for BackupName {
     }
 }
 
-pub(crate) fn date(at: Timestamp) -> String {
-    BackupName::time(at)
-}
-
 /// Returns year, month and day for a number of days since 1970, in the Gregorian calendar.
 const fn civil(days: u64) -> (u64, u64, u64) {
     // Years are counted from 1 March of year 0, so that a leap day is the last day of its year.

@@ -232,7 +232,7 @@ async fn an_outage_is_reported_and_leaves_a_gap_only_if_the_log_cannot_be_kept()
         sleep(SECOND).await;
         assert_eq!((past.lag(), past.warning()), (Duration::ZERO, None));
         machine.bucket.fail();
-        let during = write(&db, "during", 400, SECOND / 5).await;
+        let during = write(&db, "during", 160, SECOND * 2 / 5).await;
         assert!(past.lag() > SECOND * 60);
         let warnings = db.node().unwrap().status().unwrap().warnings.concat();
         assert!(warnings.contains("the archive cannot be written"), "{warnings}");
@@ -244,7 +244,7 @@ async fn an_outage_is_reported_and_leaves_a_gap_only_if_the_log_cannot_be_kept()
             (Duration::ZERO, None, gaps)
         );
         assert_eq!((past.gaps(), past.warning().is_some()), (gaps as u64, gaps > 0));
-        let within = past.view_at(Revision::new(during.get() - 200)).await;
+        let within = past.view_at(Revision::new(during.get() - 80)).await;
         let is_named = within.is_err_and(|error| error.message().contains("is in a gap of the archive"));
         assert_eq!(is_named, gaps > 0);
         for revision in [before, after] {
@@ -312,9 +312,9 @@ async fn the_archive_reaches_back_as_far_as_configured_with_few_files() {
         (120_000..=190_000).contains(&reach) && status.files < 50,
         "{status:?}"
     );
-    past.view_at(oldest).await.unwrap();
     let error = past.view_at(first).await.unwrap_err();
     assert_eq!(error.compact_revision(), Some(oldest), "{error}");
+    past.view_at(oldest).await.unwrap();
 
     // A lost file is reported, and a new base makes later states safe.
     let (archive, catalog) = (machine.archive(), machine.archive().catalog().unwrap());
