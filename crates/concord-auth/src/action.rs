@@ -9,6 +9,7 @@
 mod phrase;
 
 use concord_core::reply::RequestPart;
+use concord_core::undo::Undo;
 use concord_core::{Command, CommandKind, Filter, Key, KeyRange, KeyTest, Keys, Operation, Txn};
 
 use crate::permission::{Permission, Permissions};
@@ -34,7 +35,7 @@ macro_rules! actions {
 
         impl Action {
             /// All actions.
-            pub const ALL: [Self; 46] = [
+            pub const ALL: [Self; 47] = [
                 $(Self::$kind,)+
                 Self::Read(ReadAction::Get),
                 Self::Read(ReadAction::Scan),
@@ -103,7 +104,7 @@ macro_rules! actions {
 actions! {
     Put Delete Touch Increment Compact Configure CreateIndex DropIndex Reindex CreateSubscription
     DeleteSubscription AckSubscription ResetSubscription PutMany DeleteMany DeleteWhere TouchMany Txn
-    LeaseGrant LeaseKeepAlive LeaseRevoke EditPolicy
+    LeaseGrant LeaseKeepAlive LeaseRevoke EditPolicy Undo
 }
 
 /// The kind of a read. Reads never enter the log.
@@ -328,6 +329,7 @@ impl Request for Command {
             Self::DeleteMany { keys } => at_each(keys.iter(), DELETE, ask),
             // A filter reads stored records, and the answer contains the number of matches.
             Self::DeleteWhere { filter, .. } => ask(Place::Range(&reach(filter)), with_read(DELETE, true)),
+            Self::Undo(undo) => demands_of_undo(undo, ask),
             // The answer to an empty transaction still contains the revision.
             Self::Txn(txn) if is_empty(txn) => ask(Place::Anywhere, READ),
             Self::Txn(txn) => demands_of(txn, ask),
@@ -526,6 +528,21 @@ fn demands_of(txn: &Txn, ask: &mut dyn FnMut(Place<'_>, Permissions)) {
             Operation::Touch(item) => ask(at(&item.key), WRITE),
             Operation::Txn(inner) => demands_of(inner, ask),
         }
+    }
+}
+
+/// Asks for the permissions of an undo's writes. Its report shows the keys, so it also reads them.
+fn demands_of_undo(undo: &Undo, ask: &mut dyn FnMut(Place<'_>, Permissions)) {
+    if undo.includes_later {
+        // Apply chooses some of the keys.
+        return ask(Place::Range(&undo.range), READ.union(WRITE).union(DELETE));
+    }
+    if undo.writes.is_empty() {
+        ask(Place::Anywhere, READ);
+    }
+    for write in &undo.writes {
+        let needed = if write.earlier.is_some() { WRITE } else { DELETE };
+        ask(at(&write.key), with_read(needed, true));
     }
 }
 

@@ -170,7 +170,21 @@ fn subscriptions() -> Vec<(&'static str, Command)> {
             "edit the policy",
             Command::EditPolicy(PolicyChange::new(0, Vec::new())),
         ),
+        ("undo", undo(false)),
+        ("undo with later changes", undo(true)),
     ]
+}
+
+/// A rollback of all keys that deletes one of them.
+fn undo(includes_later: bool) -> Command {
+    let key = Key::new("k").expect("it is a key");
+    Command::Undo(Box::new(concord_core::undo::Undo {
+        target: concord_core::undo::Target::Rollback(Revision::new(1)),
+        range: KeyRange::all(),
+        planned_at: Revision::new(2),
+        includes_later,
+        writes: vec![concord_core::undo::UndoWrite { key, earlier: None }],
+    }))
 }
 
 /// The records of a policy, in memory.
@@ -319,6 +333,7 @@ fn number(action: Action) -> usize {
         Action::LeaseKeepAlive => 19,
         Action::LeaseRevoke => 20,
         Action::EditPolicy => 44,
+        Action::Undo => 46,
         Action::Read(read) => {
             21 + match read {
                 ReadAction::Get => 0,
@@ -354,7 +369,7 @@ fn number(action: Action) -> usize {
     }
 }
 
-const ACTIONS: usize = 46;
+const ACTIONS: usize = 47;
 
 #[test]
 fn every_action_is_listed_once_under_a_name_of_its_own() {

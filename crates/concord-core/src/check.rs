@@ -79,7 +79,9 @@ impl Command {
             // Decoding has checked the filter. A limit of 0 deletes nothing.
             Self::DeleteWhere { limit, .. } => check_matching(*limit),
             Self::LeaseGrant { ttl, .. } => check_lifetime(Lifetime::Ttl(*ttl)),
-            Self::Delete { .. }
+            // The values of an undo were stored before. Apply checks them against the limit of the cluster.
+            Self::Undo(_)
+            | Self::Delete { .. }
             | Self::Compact { .. }
             | Self::Configure(_)
             | Self::Restore { .. }

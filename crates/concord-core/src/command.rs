@@ -17,6 +17,7 @@ use crate::restore::{RestoreId, RestoreStep};
 use crate::settings::Settings;
 use crate::subscription::SubscriptionName;
 use crate::txn::Txn;
+use crate::undo::Undo;
 use crate::value::{StoredRef, StoredValue, Value};
 
 /// A request to change the store.
@@ -192,6 +193,8 @@ pub enum Command {
         /// Any command except another `Guarded`.
         command: Box<Command>,
     },
+    /// Gives keys an earlier state, at one revision: see [`crate::undo`]. Only a node plans this command.
+    Undo(Box<Undo>),
 }
 
 /// One item of [`Command::PutMany`].

@@ -14,6 +14,7 @@ use crate::policy::PolicyChange;
 use crate::restore::RestoreStep;
 use crate::subscription::SubscriptionName;
 use crate::txn::{Operation, Txn};
+use crate::undo::Target;
 
 macro_rules! kinds {
     ($($kind:ident $name:literal $metric:literal $phrase:literal)+) => {
@@ -72,6 +73,7 @@ kinds! {
     Configure          "configure"           "configure"           "change the settings of the cluster"
     EditPolicy         "edit_policy"         "policy_edit"         "change tokens, roles, acls or tenants"
     Restore            "restore"             "restore"             "restore a backup"
+    Undo               "undo"                "undo"                "undo changes of these keys"
 }
 
 /// The facts about one command.
@@ -207,6 +209,10 @@ impl Command {
             // Aborting a restore deletes all data that it has brought.
             Self::Restore { step: RestoreStep::Abort, .. } => internal(Kind::Restore, Frees),
             Self::Restore { .. } => internal(Kind::Restore, Adds),
+            Self::Undo(undo) => Facts {
+                shape: Shape { items: undo.writes.len(), ..Shape::default() },
+                ..internal(Kind::Undo, if undo.writes.iter().all(|it| it.earlier.is_none()) { Frees } else { Adds })
+            },
             Self::Idempotent { command, .. } | Self::Guarded { command, .. } => command.facts(),
         }
     }
@@ -252,6 +258,10 @@ impl Command {
                 [subscription(name), after.map(|it| number("after", it.get()))]
             }
             Self::Compact { revision } => [Some(number("compact_revision", revision.get())), None],
+            Self::Undo(undo) => match undo.target {
+                Target::Rollback(revision) => [Some(number("rollback_to", revision.get())), None],
+                Target::Revert(revision) => [Some(number("revert", revision.get())), None],
+            },
             Self::Configure(settings) => {
                 return alloc::vec![
                     number("value_bytes_max", settings.value_bytes_max),

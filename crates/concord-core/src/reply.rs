@@ -124,6 +124,13 @@ pub enum Reply {
         /// Whether more keys match, beyond the limit of the request.
         more: bool,
     },
+    /// A rollback or a revert was applied.
+    Undone {
+        /// The revision of the writes, or the current one if no key had to change.
+        revision: Revision,
+        /// The numbers of written keys.
+        counts: crate::undo::Counts,
+    },
     /// The lease and its keys were deleted.
     LeaseRevoked {
         /// The revision at which its keys were deleted, or the current one if it had none.
@@ -193,6 +200,7 @@ impl Reply {
             | Self::LeaseGranted { revision, .. }
             | Self::LeaseKept { revision, .. }
             | Self::DeletedWhere { revision, .. }
+            | Self::Undone { revision, .. }
             | Self::LeaseRevoked { revision, .. }
             | Self::PolicyEdited { revision, .. }
             | Self::Restoring { revision, .. }

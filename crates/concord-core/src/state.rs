@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | `live` | user key | its record |
 //! | `tombstones` | user key | its tombstone, while the delete is still in the change log |
-//! | `changes`, a [`ChangeLog`] | position: revision, order within it | kind, user key, the previous version |
+//! | `changes`, a [`ChangeLog`] | position: revision, order within it | kind, user key, time if it is the first of its revision, the previous version |
 //! | `replaced` | position of a change | the previous version, if it is large |
 //! | `sessions` | session; session, first sequence | header; remembered replies |
 //! | `leases` | lease | TTL, deadline |
@@ -221,11 +221,12 @@ impl State {
 
 /// Keys and cells of the change log.
 pub(crate) mod change {
-    use super::{ChangeKind, DecodeError, Place, Reader, Revision, Vec, writer};
+    use super::{ChangeKind, DecodeError, Place, Reader, Revision, Timestamp, Vec, writer};
 
     const KIND_MASK: u8 = 0b11;
     const HERE: u8 = 0x04;
     const APART: u8 = 0x08;
+    const DATED: u8 = 0x10;
 
     /// Encodes the key of a change: its revision, then its order within the revision.
     pub(crate) fn key(place: Place) -> [u8; 12] {
@@ -249,6 +250,8 @@ pub(crate) mod change {
     pub(crate) struct Entry<'a> {
         pub(crate) kind: ChangeKind,
         pub(crate) key: &'a [u8],
+        /// The time of the revision: only in its first change, from machine version 4 on.
+        pub(crate) at: Option<Timestamp>,
         pub(crate) before: Before<'a>,
     }
 
@@ -269,8 +272,11 @@ pub(crate) mod change {
             Before::Here(version) => (HERE, version),
             Before::Apart => (APART, &[]),
         };
-        out.push(entry.kind.code() | flag);
+        out.push(entry.kind.code() | flag | if entry.at.is_some() { DATED } else { 0 });
         writer::bytes(entry.key, out);
+        if let Some(at) = entry.at {
+            writer::number(at.get(), out);
+        }
         out.extend_from_slice(here);
     }
 
@@ -280,14 +286,18 @@ pub(crate) mod change {
         let kind =
             ChangeKind::from_code(flags & KIND_MASK).ok_or_else(|| reader.error("unknown kind of change"))?;
         let key = reader.bytes()?;
-        let before = match flags & !KIND_MASK {
+        let at = match flags & DATED {
+            0 => None,
+            _ => Some(Timestamp::new(reader.number()?)),
+        };
+        let before = match flags & !(KIND_MASK | DATED) {
             0 => Before::Nothing,
             HERE => Before::Here(reader.rest()),
             APART => Before::Apart,
             _ => return Err(reader.error("unknown change flags")),
         };
         reader.end()?;
-        Ok(Entry { kind, key, before })
+        Ok(Entry { kind, key, at, before })
     }
 
     /// Decodes an entry of the store.
@@ -323,6 +333,7 @@ mod tests {
             let entry = change::Entry {
                 kind: ChangeKind::Expire,
                 key: b"k",
+                at: (before != change::Before::Apart).then_some(Timestamp::new(300)),
                 before,
             };
             let mut out = Vec::new();

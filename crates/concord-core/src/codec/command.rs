@@ -11,6 +11,7 @@ mod restore;
 mod subscription;
 pub(crate) mod trace;
 mod txn;
+mod undo;
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -69,6 +70,7 @@ const CONFIGURE_LIMIT: u8 = 74;
 const REPORT_CAPACITY: u8 = 75;
 const WRITE_ID: u8 = 76;
 const KEEP_LIFETIME: u8 = 77;
+const UNDO: u8 = 80;
 
 /// Returns the machine version that introduced a kind of request, if this program supports it. This version
 /// is the first byte of such a request. If a kind gets more fields later, the requests with these fields get
@@ -85,7 +87,7 @@ const fn since(code: u8) -> Option<MachineVersion> {
         | RESTORE_BEGIN..=RESTORE_ABORT
         | TRACED => Some(MachineVersion::BASE),
         RAISE_VERSION => Some(MachineVersion::KEEPS_VERSION),
-        CONFIGURE_LIMIT..=KEEP_LIFETIME => Some(MachineVersion::FOURTH),
+        CONFIGURE_LIMIT..=KEEP_LIFETIME | UNDO => Some(MachineVersion::FOURTH),
         _ => None,
     }
 }
@@ -202,7 +204,7 @@ impl Command {
 
     #[inline]
     fn needs_fourth(&self) -> bool {
-        self.reads_json() || self.needs_wide_limits()
+        self.reads_json() || self.needs_wide_limits() || matches!(self, Self::Undo(_))
     }
 
     /// Returns whether the command itself has an expression or an extractor that reads the variable `json`.
@@ -285,6 +287,7 @@ impl Command {
             Self::LeaseRevoke { lease } => numbers(LEASE_REVOKE, &[lease.get()], out),
             Self::EditPolicy(change) => policy::encode_edit(change, out),
             Self::Restore { restore, step } => restore::encode(*restore, step, out),
+            Self::Undo(command) => undo::encode(command, out),
             Self::Guarded { guard, command } => {
                 policy::encode_guard(guard, out);
                 command.encode(out);
@@ -388,6 +391,7 @@ impl Command {
             EDIT_POLICY => policy::decode_edit(reader, bytes)?,
             GUARDED => policy::decode_guarded(bytes, reader, machine)?,
             RESTORE_BEGIN..=RESTORE_ABORT => restore::decode(code, reader, bytes)?,
+            UNDO => undo::decode(reader, bytes)?,
             // D-RAFT-5: an unknown request is rejected, never treated as a success.
             code => return Err(CommandError::Unsupported { version, code }),
         })

@@ -39,6 +39,7 @@ const POLICY_EDITED: u8 = 56;
 const RESTORING: u8 = 64;
 const RESTORED: u8 = 65;
 const RESTORE_FAILED: u8 = 66;
+const UNDONE: u8 = 80;
 
 /// Set together with the format of a record's value if the value is compressed.
 const PACKED: u8 = 0x40;
@@ -124,6 +125,10 @@ impl Reply {
                 of(DELETED_WHERE, *revision, out);
                 writer::number(*count, out);
                 out.push(u8::from(*more));
+            }
+            Self::Undone { revision, counts } => {
+                of(UNDONE, *revision, out);
+                numbers(&[counts.created, counts.changed, counts.deleted], out);
             }
             Self::LeaseRevoked { revision, keys } => {
                 of(LEASE_REVOKED, *revision, out);
@@ -242,6 +247,14 @@ impl Reply {
                 revision: Revision::new(reader.number()?),
                 count: reader.number()?,
                 more: reader.bool()?,
+            },
+            UNDONE => Self::Undone {
+                revision: Revision::new(reader.number()?),
+                counts: crate::undo::Counts {
+                    created: reader.number()?,
+                    changed: reader.number()?,
+                    deleted: reader.number()?,
+                },
             },
             LEASE_REVOKED => Self::LeaseRevoked {
                 revision: Revision::new(reader.number()?),

@@ -25,6 +25,7 @@ use crate::record::cell::Header;
 use crate::reply::{Rejection, TouchOutcome};
 use crate::state::VersionCell;
 use crate::tree;
+use crate::value::StoredValue;
 use crate::version::MachineVersion;
 use crate::view::ChangeKind;
 
@@ -182,7 +183,17 @@ impl Store {
     pub(super) fn draft_put(&self, draft: &mut Draft, item: &PutItem) -> Result<(), Rejection> {
         let PutItem { key, value, lifetime } = item;
         self.check_value(value.as_ref())?;
-        let (expires_at, lease) = self.lifetime(*lifetime)?;
+        self.draft_record(draft, key, value, self.lifetime(*lifetime)?)
+    }
+
+    /// Drafts a put whose value and lifetime are checked.
+    pub(super) fn draft_record(
+        &self,
+        draft: &mut Draft,
+        key: &Key,
+        value: &StoredValue,
+        (expires_at, lease): Ends,
+    ) -> Result<(), Rejection> {
         let revision = self.state.revision.next();
         let current = self.drafted(draft, key);
         let lease_before = current.and_then(|current| current.lease());

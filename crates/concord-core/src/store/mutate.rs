@@ -13,6 +13,7 @@ use crate::record::cell::{self, Header, Link, Place, StoredCell};
 use crate::state::{State, VersionCell, change};
 use crate::tree::{Cell, OwnedCell, Path};
 use crate::value::StoredRef;
+use crate::version::MachineVersion;
 use crate::view::ChangeKind;
 
 /// Buffers that are reused between mutations, to avoid allocations.
@@ -168,6 +169,7 @@ impl Store {
         let link = self.link(place, Some(&behind.link));
         self.scratch.cell.clear();
         cell::encode(header, &link, value, &mut self.scratch.cell);
+        let at = self.time_for(place);
         let State {
             live,
             changes,
@@ -178,7 +180,7 @@ impl Store {
             if State::is_kept_apart(&old) {
                 apart.set_cell(&change::key(place), old);
             }
-            append(changes, place, ChangeKind::Put, key, Some(&old))
+            append(changes, (place, at), ChangeKind::Put, key, Some(&old))
         };
         let grown = live.replace_at(behind.path, key, &self.scratch.cell, keep);
         debug_assert!(grown.is_some(), "the replaced record is live");
@@ -224,8 +226,15 @@ impl Store {
     /// Appends to the change log, together with the replaced version (I11: kept until compaction). The caller
     /// must put a version that is stored apart into `replaced`.
     fn log_change(&mut self, place: Place, kind: ChangeKind, key: &[u8], before: Option<&[u8]>) {
-        let grown = append(&mut self.state.changes, place, kind, key, before);
+        let at = self.time_for(place);
+        let grown = append(&mut self.state.changes, (place, at), kind, key, before);
         self.grow_history(grown);
+    }
+
+    /// Returns the time that the change at `place` keeps. The changes of an import come from no entry, and have none.
+    fn time_for(&self, place: Place) -> Option<Timestamp> {
+        let keeps_times = self.state.version.version >= MachineVersion::FOURTH && self.proposed_at.get() > 0;
+        (place.order == 0 && keeps_times).then_some(self.state.now)
     }
 
     fn grow_history(&mut self, len: usize) {
@@ -285,7 +294,7 @@ impl Store {
 /// Appends a change. Returns the number of bytes by which the history grows.
 fn append(
     changes: &mut ChangeLog,
-    place: Place,
+    (place, at): (Place, Option<Timestamp>),
     kind: ChangeKind,
     key: &[u8],
     before: Option<&[u8]>,
@@ -297,7 +306,7 @@ fn append(
         }
         Some(version) => (change::Before::Here(version), 0),
     };
-    let entry = change::Entry { kind, key, before };
+    let entry = change::Entry { kind, key, at, before };
     changes.push(place, |out| change::encode(entry, out)) + apart
 }
 

@@ -16,6 +16,7 @@ use super::Store;
 use crate::idempotency::Remembered;
 use crate::ids::Timestamp;
 use crate::namespace::NamespaceCell;
+use crate::state::change;
 use crate::subscription::SubscriptionCell;
 use crate::tree::Tree;
 
@@ -24,6 +25,7 @@ impl Store {
         self.shorten_leases(self.state.now.since(to));
         self.state.now = to;
         self.state.marks = Arc::default();
+        self.date_changes_upto(to);
         self.forget_restore();
         self.forget_all_sessions();
         self.forget_all_writes();
@@ -53,6 +55,16 @@ impl Store {
             (filled != cell).then(|| filled.encode())
         });
         write(&mut self.state.namespaces, namespaces);
+    }
+
+    /// Moves the times of revisions to `to` if they are later, so that new revisions are not older than these.
+    fn date_changes_upto(&mut self, to: Timestamp) {
+        for (place, cell) in core::mem::take(&mut self.state.changes).iter() {
+            let mut entry = change::stored(cell);
+            entry.at = entry.at.map(|at| at.min(to));
+            let len = self.state.changes.push(place, |out| change::encode(entry, out));
+            self.shrink_history((change::key(place).len() + cell.len()).saturating_sub(len));
+        }
     }
 }
 

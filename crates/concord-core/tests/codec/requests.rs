@@ -112,6 +112,41 @@ fn golden_bytes_of_requests_are_written_and_read_as_ever() {
 }
 
 #[test]
+fn golden_bytes_of_an_undo_are_written_and_read_as_ever() {
+    use concord_core::undo::{Counts, Earlier, Target, Undo, UndoWrite};
+    let write = |key, ends: Option<(_, _)>| UndoWrite {
+        key: Key::try_from(key).unwrap(),
+        earlier: ends.map(|(expires_at, lease)| Earlier {
+            value: Value::text("v").into(),
+            expires_at,
+            lease,
+        }),
+    };
+    let undo = |target, range, includes_later| {
+        let writes = vec![
+            write("a1", None),
+            write("a2", Some((None, None))),
+            write("a3", Some((Some(Timestamp::new(300)), None))),
+            write("a4", Some((None, Some(LeaseId::new(7))))),
+        ];
+        let planned_at = Revision::new(9);
+        Command::Undo(Box::new(Undo { target, range, planned_at, includes_later, writes }))
+    };
+    let commands = || {
+        [
+            ("rollback", undo(Target::Rollback(Revision::new(5)), KeyRange::prefix("a"), true)),
+            ("revert", undo(Target::Revert(Revision::new(5)), KeyRange::all(), false)),
+        ]
+    };
+    let counts = Counts { created: 1, changed: 2, deleted: 3 };
+    let replies = || [("undone", Reply::Undone { revision: Revision::new(10), counts })];
+    let written = || golden::messages(commands(), replies());
+    let committed = golden::committed("undo-v4.hex", "# Rollback and revert of machine version 4.", written);
+    assert_eq!(written(), committed);
+    golden::assert_read(&committed, commands(), replies());
+}
+
+#[test]
 fn the_envelope_has_the_bytes_of_the_commands_that_wrap_another() {
     let named = Command::Idempotent {
         key: IdempotencyKey::new("once").unwrap(),

@@ -98,7 +98,7 @@ fn leases(state: &State) -> impl Iterator<Item = (LeaseId, LeaseCell)> {
 
 /// Returns whether a key is a place in the queue of a lock or an election. Such a key ends with the id of its lease: in
 /// 16 hexadecimal digits for the recipes, and after a slash for clients of etcd.
-fn is_holder(key: &[u8], lease: LeaseId) -> bool {
+pub(crate) fn is_holder(key: &[u8], lease: LeaseId) -> bool {
     let id = lease.get();
     key.ends_with(format!("{id:016x}").as_bytes()) || key.ends_with(format!("/{id:x}").as_bytes())
 }

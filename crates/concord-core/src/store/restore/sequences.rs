@@ -7,7 +7,7 @@ use crate::store::Store;
 use crate::store::kv::stored_number;
 
 /// The beginning of the key of a sequence. For a tenant it follows the namespace.
-const SEQUENCE: &[u8] = b"sequence:";
+pub(crate) const SEQUENCE: &[u8] = b"sequence:";
 
 impl Store {
     /// Gives the restored state each sequence of the state `before` that has issued more numbers.

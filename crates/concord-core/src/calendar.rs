@@ -1,34 +1,39 @@
-//! Times in lines and filters, in the format of RFC 3339. Written times are always in UTC.
+//! Times as text, in the format of RFC 3339. Written times are always in UTC.
 //!
-//! Implemented here because every node writes lines, and only the command line depends on a calendar library.
+//! Implemented here because every node writes times, and only the command line depends on a calendar library.
 
-use std::ops::Range;
+use alloc::string::String;
+use core::ops::Range;
+
+use crate::ids::Timestamp;
 
 const MICROS_A_SECOND: u64 = 1_000_000;
 const SECONDS_A_DAY: u64 = 86_400;
 const MICROS_A_DAY: u64 = SECONDS_A_DAY * MICROS_A_SECOND;
 
 /// Returns the number of days since the Unix epoch.
-pub(super) const fn day(micros: u64) -> u64 {
+pub const fn day(micros: u64) -> u64 {
     micros / MICROS_A_DAY
 }
 
 /// Formats times such as `2026-11-22T05:49:09.123456Z`. For consecutive times, only the changed end is
 /// formatted again.
 #[derive(Clone, Debug)]
-pub(super) struct Stamp {
+pub struct Stamp {
     second: u64,
     text: [u8; 27],
 }
 
 impl Stamp {
-    pub(super) const fn new() -> Self {
+    /// Creates a stamp that has formatted nothing yet.
+    pub const fn new() -> Self {
         let text = *b"1970-01-01T00:00:00.000000Z";
         Self { second: 0, text }
     }
 
     /// Returns the text of a time in microseconds since the Unix epoch.
-    pub(super) fn of(&mut self, micros: u64) -> &[u8] {
+    #[inline]
+    pub fn of(&mut self, micros: u64) -> &[u8] {
         let second = micros / MICROS_A_SECOND;
         let text = &mut self.text;
         if second != self.second {
@@ -47,6 +52,20 @@ impl Stamp {
     }
 }
 
+impl Default for Stamp {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// Returns the text of a time of the replicated clock, such as `2026-11-22T05:49:09.123Z`.
+pub fn text_ms(time: Timestamp) -> String {
+    let mut text = text(time.get().saturating_mul(1_000));
+    text.truncate("2026-11-22T05:49:09.123".len());
+    text.push('Z');
+    text
+}
+
 /// Returns the date of a day since the Unix epoch as text.
 pub fn date_of(day: u32) -> String {
     let mut date = text(u64::from(day).saturating_mul(MICROS_A_DAY));
@@ -55,7 +74,7 @@ pub fn date_of(day: u32) -> String {
 }
 
 /// Returns the text of a time in microseconds since the Unix epoch.
-pub(super) fn text(micros: u64) -> String {
+pub fn text(micros: u64) -> String {
     String::from_utf8_lossy(Stamp::new().of(micros)).into_owned()
 }
 
@@ -214,6 +233,7 @@ mod tests {
 
     #[test]
     fn known_times_are_written_as_everybody_writes_them() {
+        assert_eq!(text_ms(Timestamp::new(1_795_326_549_123)), "2026-11-22T05:49:09.123Z");
         assert_eq!(text(0), "1970-01-01T00:00:00.000000Z");
         assert_eq!(text(951_782_400_000_000), "2000-02-29T00:00:00.000000Z");
         assert_eq!(text(1_795_326_549_123_456), "2026-11-22T05:49:09.123456Z");
