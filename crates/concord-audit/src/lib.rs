@@ -12,6 +12,7 @@
 //! `docs/adr/0019-audit-hash-chain.md`. Authorization is in `concord-auth`, and each interface
 //! presents the log in its own way.
 
+mod authors;
 mod body;
 mod chain;
 mod config;
@@ -35,10 +36,12 @@ mod retention;
 mod status;
 #[cfg(test)]
 mod tests;
-mod time;
 mod verify;
 mod writer;
 
+use concord_core::calendar as time;
+
+pub use self::authors::{Author, Written};
 pub use self::config::{AuditConfig, AuditFailure, AuditKeyMode, AuditSync};
 pub use self::event::{AdminRequest, Audited, Facts, PolicyRequest, revision_of};
 pub use self::filter::Filter;

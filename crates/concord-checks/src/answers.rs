@@ -305,6 +305,7 @@ pub fn revision_of(reply: &Reply) -> u64 {
         | Reply::LeaseGranted { revision, .. }
         | Reply::LeaseKept { revision, .. }
         | Reply::DeletedWhere { revision, .. }
+        | Reply::Undone { revision, .. }
         | Reply::LeaseRevoked { revision, .. }
         | Reply::Restoring { revision, .. }
         | Reply::RestoreFailed { revision }

@@ -89,6 +89,7 @@ pub fn outcome(reply: &Reply) -> (Outcome, Option<u64>) {
         | Reply::LeaseGranted { .. }
         | Reply::LeaseKept { .. }
         | Reply::DeletedWhere { .. }
+        | Reply::Undone { .. }
         | Reply::LeaseRevoked { .. } => {
             panic!("the answer belongs to another request: {reply:?}")
         }

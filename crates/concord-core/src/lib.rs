@@ -74,6 +74,7 @@ extern crate alloc;
 extern crate self as concord_core;
 
 pub mod batch;
+pub mod calendar;
 mod changelog;
 mod check;
 pub mod codec;
@@ -114,6 +115,7 @@ pub mod subscription;
 pub mod trace;
 pub mod tree;
 pub mod txn;
+pub mod undo;
 pub mod value;
 pub mod version;
 pub mod view;

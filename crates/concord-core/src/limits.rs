@@ -133,6 +133,27 @@ pub const DELETE_WHERE_KEYS_MAX: usize = 10_000;
 /// and 16 for each visited record.
 pub const DELETE_WHERE_STEPS_MAX: u64 = 1 << 24;
 
+/// The maximum number of keys that a rollback or a revert plans to write at one revision.
+pub const UNDO_KEYS_MAX: usize = 200_000;
+
+/// The maximum bytes of these keys and their stored values. A single record may exceed it.
+pub const UNDO_BYTES_MAX: usize = 32 << 20;
+
+/// The maximum number of changes between the plan of an undo and its command. Beyond it, the plan is outdated.
+pub const UNDO_LATER_CHANGES_MAX: usize = 1_000_000;
+
+/// The maximum number of keys in each list of an undo's report.
+pub const UNDO_LISTED_MAX: usize = 200_000;
+
+/// Each list of an undo's report ends when its keys reach this many bytes.
+pub const UNDO_LISTED_BYTES_MAX: usize = 8 << 20;
+
+/// The maximum number of revisions, or of removed keys, on one page.
+pub const RECENT_PAGE_MAX: usize = 1_000;
+
+/// The number of keys that the summary of a revision names.
+pub const RECENT_KEYS_SHOWN: usize = 5;
+
 /// The maximum number of index accesses that a plan considers.
 pub const PLAN_ACCESSES_MAX: usize = 64;
 

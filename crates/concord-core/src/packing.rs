@@ -101,6 +101,7 @@ fn each_record(reply: &mut Reply, visit: &mut dyn FnMut(&mut StoredRecord)) {
         | Reply::LeaseGranted { .. }
         | Reply::LeaseKept { .. }
         | Reply::DeletedWhere { .. }
+        | Reply::Undone { .. }
         | Reply::LeaseRevoked { .. }
         | Reply::PolicyEdited { .. }
         | Reply::Restoring { .. }

@@ -179,6 +179,15 @@ impl Caller {
         tenant: None,
     };
 
+    /// Returns the caller of a request with this guard.
+    pub(crate) fn of(guard: &Guard) -> Self {
+        Self {
+            principal: guard.principal,
+            is_confined: guard.is_confined,
+            tenant: guard.tenant.clone(),
+        }
+    }
+
     /// Returns whether this caller may use a lease of this owner.
     pub(crate) fn may_use(&self, owner: PrincipalId) -> bool {
         self.may_revoke(owner) || owner == PrincipalId::SHARED && self.tenant.is_none()

@@ -31,6 +31,7 @@ mod size;
 mod subscriptions;
 mod turn_back;
 mod txn;
+mod undo;
 mod usage;
 mod write_ids;
 
@@ -60,8 +61,11 @@ pub(crate) use expiry::ExpiryQueue;
 pub(crate) use idempotency::{IdempotencyTable, age_key};
 pub(crate) use index::derive_entries;
 use index::index_entries;
+pub(crate) use kv::stored_number;
 use mutate::Scratch;
 pub(crate) use restore::Staging;
+pub(crate) use restore::holders::is_holder;
+pub(crate) use restore::sequences::SEQUENCE;
 pub use restore::import::{Import, InvalidChange};
 pub(crate) use sessions::{SessionHeader, SessionTable, decode_replies, session_key_parts};
 use usage::UsageDelta;
@@ -281,6 +285,7 @@ impl Store {
             Command::LeaseRevoke { lease } => self.lease_revoke(lease),
             Command::EditPolicy(change) => self.edit_policy(&change),
             Command::Restore { restore, step } => self.restore_within_memory(restore, step),
+            Command::Undo(undo) => self.undo(&undo),
             // Decoding rejects requests that nest one of these in another.
             Command::Idempotent { .. } | Command::Guarded { .. } => Err(Rejection::InvalidRequest {
                 reason: InvalidRequestReason::Malformed,

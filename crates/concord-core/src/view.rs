@@ -11,10 +11,12 @@ mod index;
 mod leases;
 pub(crate) mod past;
 mod policy;
+mod recent;
 mod restore;
 mod scan;
 mod size;
 mod subscriptions;
+mod times;
 
 use alloc::sync::Arc;
 use core::fmt;
@@ -35,6 +37,7 @@ pub use history::{HistoryPage, HistoryRequest, Version};
 pub(crate) use index::walk as walk_entries;
 pub use index::{IndexPage, IndexPosition, IndexRequest};
 pub(crate) use past::Step;
+pub use recent::{RemovedKey, RemovedPage, RevisionSummary, RevisionsPage};
 pub use scan::{Direction, Records, ScanOutput, ScanPage, ScanPosition, ScanRequest};
 pub use size::StoreSize;
 

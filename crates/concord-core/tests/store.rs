@@ -70,6 +70,9 @@ mod traps;
 #[path = "store/txns.rs"]
 mod txns;
 #[cfg(test)]
+#[path = "store/undo.rs"]
+mod undo;
+#[cfg(test)]
 #[path = "store/versions.rs"]
 mod versions;
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! This crate turns text into requests that a view of the store can answer:
 //!
-//! - lengths of time ([`duration`])
+//! - lengths of time ([`duration`]) and points in the past ([`when`])
 //! - key patterns ([`Glob`]) and regular expressions ([`pattern`])
 //! - expressions ([`expression`]) and the extractors of indexes ([`extractor`])
 //! - queries ([`query`]) and the filters of watches ([`watch`])
@@ -19,6 +19,7 @@ pub mod limits;
 pub mod pattern;
 pub mod query;
 pub mod watch;
+pub mod when;
 mod wire;
 
 mod cursor;

@@ -251,7 +251,7 @@ impl Store {
 pub(super) type Ends = (Option<Timestamp>, Option<LeaseId>);
 
 /// Returns the number in a record, or a rejection if its value is not a number.
-pub(super) fn stored_number(record: &RecordRef<'_>) -> Result<i64, Rejection> {
+pub(crate) fn stored_number(record: &RecordRef<'_>) -> Result<i64, Rejection> {
     let content = record.value().ok();
     let number = content.and_then(|content| match record.format() {
         ValueFormat::Text => core::str::from_utf8(&content).ok()?.parse().ok(),

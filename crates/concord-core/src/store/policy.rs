@@ -26,11 +26,7 @@ impl Store {
         {
             return Reply::Rejected(rejection);
         }
-        self.caller = Caller {
-            principal: guard.principal,
-            is_confined: guard.is_confined,
-            tenant: guard.tenant.clone(),
-        };
+        self.caller = Caller::of(guard);
         let reply = self.plain_request(request);
         self.caller = Caller::NOBODY;
         reply

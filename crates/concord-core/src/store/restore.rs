@@ -1,8 +1,8 @@
 //! Restores a backup: receives it in pieces, then replaces the current data with it.
 
-mod holders;
+pub(super) mod holders;
 pub(super) mod import;
-mod sequences;
+pub(super) mod sequences;
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;

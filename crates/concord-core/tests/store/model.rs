@@ -231,6 +231,7 @@ impl Model {
             | Command::Reindex { .. }
             | Command::EditPolicy(_)
             | Command::Restore { .. }
+            | Command::Undo(_)
             | Command::Guarded { .. }
             | Command::DeleteWhere { .. } => unreachable!("{command:?} has a property of its own"),
             Command::Idempotent { .. } => panic!("a key within a key"),

@@ -345,6 +345,9 @@ impl StoreRestorer {
         if place.revision > self.state.revision {
             return Err(malformed("change is newer than the snapshot"));
         }
+        if entry.at.is_some() && self.state.version.version < MachineVersion::FOURTH {
+            return Err(malformed("unknown change flags"));
+        }
         match entry.before {
             change::Before::Nothing => {}
             change::Before::Apart => self.versions_apart += usize::from(self.state.keeps_replaced(place)),
