@@ -41,7 +41,7 @@ mod writer;
 
 use concord_core::calendar as time;
 
-pub use self::authors::{Author, Written};
+pub use self::authors::Authors;
 pub use self::config::{AuditConfig, AuditFailure, AuditKeyMode, AuditSync};
 pub use self::event::{AdminRequest, Audited, Facts, PolicyRequest, revision_of};
 pub use self::filter::Filter;

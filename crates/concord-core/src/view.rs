@@ -37,7 +37,7 @@ pub use history::{HistoryPage, HistoryRequest, Version};
 pub(crate) use index::walk as walk_entries;
 pub use index::{IndexPage, IndexPosition, IndexRequest};
 pub(crate) use past::Step;
-pub use recent::{RemovedKey, RemovedPage, RevisionSummary, RevisionsPage};
+pub use recent::{Author, RemovedKey, RemovedPage, RevisionSummary, RevisionsPage};
 pub use scan::{Direction, Records, ScanOutput, ScanPage, ScanPosition, ScanRequest};
 pub use size::StoreSize;
 
