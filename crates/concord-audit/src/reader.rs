@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use concord_auth::HiddenText as Secret;
 
+use super::authors;
 use super::chain::Keys;
 use super::filter::Filter;
 use super::read::{self, Lines, Place};
@@ -68,6 +69,15 @@ impl LogFiles {
         after: Option<Place>,
     ) -> io::Result<Lines> {
         read::page(&self.dir, filter, self.keys.first(), !oldest_first, limit, after)
+    }
+
+    /// Returns the first lines of the writes that were answered with these revisions, for [`Authors`](crate::Authors).
+    ///
+    /// # Errors
+    ///
+    /// If a file cannot be read.
+    pub fn writes(&self, revisions: &[u64]) -> io::Result<Vec<String>> {
+        authors::lines(&self.dir, revisions)
     }
 
     /// Passes all matching lines to `take`, in chunks of whole lines, until `take` returns `false`.

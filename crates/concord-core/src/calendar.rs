@@ -233,7 +233,10 @@ mod tests {
 
     #[test]
     fn known_times_are_written_as_everybody_writes_them() {
-        assert_eq!(text_ms(Timestamp::new(1_795_326_549_123)), "2026-11-22T05:49:09.123Z");
+        assert_eq!(
+            text_ms(Timestamp::new(1_795_326_549_123)),
+            "2026-11-22T05:49:09.123Z"
+        );
         assert_eq!(text(0), "1970-01-01T00:00:00.000000Z");
         assert_eq!(text(951_782_400_000_000), "2000-02-29T00:00:00.000000Z");
         assert_eq!(text(1_795_326_549_123_456), "2026-11-22T05:49:09.123456Z");

@@ -297,7 +297,12 @@ pub(crate) mod change {
             _ => return Err(reader.error("unknown change flags")),
         };
         reader.end()?;
-        Ok(Entry { kind, key, at, before })
+        Ok(Entry {
+            kind,
+            key,
+            at,
+            before,
+        })
     }
 
     /// Decodes an entry of the store.

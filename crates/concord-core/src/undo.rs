@@ -179,7 +179,9 @@ impl Counts {
     /// Returns the number of all written keys.
     #[must_use]
     pub const fn total(self) -> u64 {
-        self.created.saturating_add(self.changed).saturating_add(self.deleted)
+        self.created
+            .saturating_add(self.changed)
+            .saturating_add(self.deleted)
     }
 }
 

@@ -116,7 +116,11 @@ mod tests {
         ] {
             assert_eq!(resolved(text).as_deref(), Ok(time));
         }
-        assert!(resolved("2026-11-22T07:40:00Z").unwrap_err().contains("in the future"));
+        assert!(
+            resolved("2026-11-22T07:40:00Z")
+                .unwrap_err()
+                .contains("in the future")
+        );
     }
 
     #[test]
@@ -131,7 +135,10 @@ mod tests {
             ("", "is not a time"),
         ] {
             let message = resolved(text).unwrap_err();
-            assert!(message.contains(problem) && message.contains("2026-11-22T05:49:09Z"), "{message}");
+            assert!(
+                message.contains(problem) && message.contains("2026-11-22T05:49:09Z"),
+                "{message}"
+            );
         }
     }
 }

@@ -306,7 +306,12 @@ fn append(
         }
         Some(version) => (change::Before::Here(version), 0),
     };
-    let entry = change::Entry { kind, key, at, before };
+    let entry = change::Entry {
+        kind,
+        key,
+        at,
+        before,
+    };
     changes.push(place, |out| change::encode(entry, out)) + apart
 }
 

@@ -22,7 +22,10 @@ impl Store {
     pub(super) fn undo(&mut self, undo: &Undo) -> Result<Reply, Rejection> {
         let (mut draft, mut counts) = (Draft::default(), Counts::default());
         for key in self.changed_since_plan(undo)? {
-            let is_planned = undo.writes.binary_search_by(|write| write.key.as_bytes().cmp(key)).is_ok();
+            let is_planned = undo
+                .writes
+                .binary_search_by(|write| write.key.as_bytes().cmp(key))
+                .is_ok();
             if is_planned && !undo.includes_later {
                 return Err(OUTDATED);
             }
@@ -33,7 +36,9 @@ impl Store {
             let version = self.state.in_force(self.state.newest(key), undo.planned_at);
             let earlier = version.and_then(|version| RecordRef::new(key, version));
             let key = Key::trusted(Bytes::copy_from_slice(key));
-            if let Some(action) = self.draft_earlier(&mut draft, &key, earlier.as_ref().map(Earlier::of).as_ref())? {
+            if let Some(action) =
+                self.draft_earlier(&mut draft, &key, earlier.as_ref().map(Earlier::of).as_ref())?
+            {
                 if !undo.includes_later {
                     return Err(OUTDATED);
                 }
@@ -56,7 +61,10 @@ impl Store {
             return Err(OUTDATED);
         }
         let mut keys = BTreeSet::new();
-        let later = self.state.changes.after(Place { revision, order: u32::MAX });
+        let later = self.state.changes.after(Place {
+            revision,
+            order: u32::MAX,
+        });
         for (visited, (_, cell)) in later.enumerate() {
             let key = change::stored(cell).key;
             if undo.range.contains(key) {
@@ -86,7 +94,12 @@ impl Store {
         let Ok(Some(action)) = present.decide(key.as_bytes(), self.live(key), then) else {
             return Ok(None);
         };
-        if let Some(Earlier { value, expires_at, lease }) = earlier {
+        if let Some(Earlier {
+            value,
+            expires_at,
+            lease,
+        }) = earlier
+        {
             self.check_value(value.as_ref())?;
             self.draft_record(draft, key, value, self.placed((*expires_at, *lease)))?;
         } else {

@@ -70,24 +70,40 @@ impl Planner<'_> {
     fn rollback(&self, revision: Revision, draft: &mut Draft<'_>) {
         let mut live = self.now.records(self.range, Direction::Ascending).peekable();
         let bounds = self.range.bounds();
-        past::walk(self.then.state(), bounds, Direction::Ascending, revision, |step| {
-            let Step::Record(then) = step else {
-                return ControlFlow::Continue(());
-            };
-            while let Some(now) = live.next_if(|now| now.key() < then.key()) {
-                draft.visit(now.key(), Some(now), None)?;
-            }
-            draft.visit(then.key(), live.next_if(|now| now.key() == then.key()), Some(then))
-        });
+        past::walk(
+            self.then.state(),
+            bounds,
+            Direction::Ascending,
+            revision,
+            |step| {
+                let Step::Record(then) = step else {
+                    return ControlFlow::Continue(());
+                };
+                while let Some(now) = live.next_if(|now| now.key() < then.key()) {
+                    draft.visit(now.key(), Some(now), None)?;
+                }
+                draft.visit(
+                    then.key(),
+                    live.next_if(|now| now.key() == then.key()),
+                    Some(then),
+                )
+            },
+        );
         let _ = live.try_for_each(|now| draft.visit(now.key(), Some(now), None));
     }
 
     fn revert(&self, revision: Revision, draft: &mut Draft<'_>) -> Result<(), Error> {
         let changes = self.then.changes(self.target.restored())?;
         let changes = changes.take_while(|change| change.revision() == revision);
-        let mut changes: Vec<_> = changes.filter(|change| self.range.contains(change.key())).collect();
-        if changes.iter().any(|change| self.filter.is_some_and(|filter| !filter.shows(change.key()))) {
-            let message = format!("revision {revision} has changed keys that you may not read: name a prefix");
+        let mut changes: Vec<_> = changes
+            .filter(|change| self.range.contains(change.key()))
+            .collect();
+        if changes
+            .iter()
+            .any(|change| self.filter.is_some_and(|filter| !filter.shows(change.key())))
+        {
+            let message =
+                format!("revision {revision} has changed keys that you may not read: name a prefix");
             return Err(Error::new(ErrorKind::Forbidden, message));
         }
         changes.sort_unstable_by_key(|change| change.key());
@@ -149,7 +165,12 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn visit(&mut self, key: &[u8], now: Option<RecordRef<'_>>, then: Option<RecordRef<'_>>) -> ControlFlow<()> {
+    fn visit(
+        &mut self,
+        key: &[u8],
+        now: Option<RecordRef<'_>>,
+        then: Option<RecordRef<'_>>,
+    ) -> ControlFlow<()> {
         if self.report.next.is_some() {
             return ControlFlow::Break(());
         }
@@ -170,7 +191,8 @@ impl<'a> Draft<'a> {
         let value_bytes = then.map_or(0, |then| then.stored().bytes().len());
         self.write_bytes = self.write_bytes.saturating_add(key.len() + value_bytes);
         // One write always fits: a request has carried it before.
-        let is_full = self.writes.len() >= UNDO_KEYS_MAX || self.write_bytes > UNDO_BYTES_MAX && !self.writes.is_empty();
+        let is_full = self.writes.len() >= UNDO_KEYS_MAX
+            || self.write_bytes > UNDO_BYTES_MAX && !self.writes.is_empty();
         if is_full && self.planner.is_batch {
             self.report.next = Some(owned(key));
             return ControlFlow::Break(());
@@ -179,7 +201,10 @@ impl<'a> Draft<'a> {
             (self.report.is_too_large, self.writes) = (true, Vec::new());
         } else if !self.report.is_too_large {
             let earlier = then.as_ref().map(Earlier::of);
-            self.writes.push(UndoWrite { key: owned(key), earlier });
+            self.writes.push(UndoWrite {
+                key: owned(key),
+                earlier,
+            });
         }
         self.report.counts.add(action);
         let revisions = [now, then].map(|record| record.map_or(0, |record| record.mod_revision().get()));
@@ -192,7 +217,13 @@ impl<'a> Draft<'a> {
     fn skip(&mut self, key: &[u8], reason: Skip) -> ControlFlow<()> {
         self.report.skipped = self.report.skipped.saturating_add(1);
         let [_, bytes] = &mut self.listed_bytes;
-        list(&mut self.report.skipped_keys, bytes, self.planner.listed_max, key, reason);
+        list(
+            &mut self.report.skipped_keys,
+            bytes,
+            self.planner.listed_max,
+            key,
+            reason,
+        );
         ControlFlow::Continue(())
     }
 
@@ -211,7 +242,10 @@ impl<'a> Draft<'a> {
             includes_later: false,
             writes: self.writes,
         });
-        Planned { report: self.report, command }
+        Planned {
+            report: self.report,
+            command,
+        }
     }
 }
 
@@ -235,6 +269,8 @@ impl PlanId {
         let length = u64::try_from(key.len()).unwrap_or(u64::MAX);
         let numbers = [length, now, then].map(u64::to_le_bytes);
         let bytes = numbers.as_flattened().iter().chain(key);
-        Self(bytes.fold(self.0, |sum, byte| (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)))
+        Self(bytes.fold(self.0, |sum, byte| {
+            (sum ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
+        }))
     }
 }

@@ -43,7 +43,10 @@ impl Present<'_> {
             Err(Skip::Leased)
         } else if lease_then.is_some_and(|lease| !self.may_use(lease)) {
             Err(Skip::LeaseEnded)
-        } else if then.and_then(|then| then.expires_at()).is_some_and(|end| end <= self.time) {
+        } else if then
+            .and_then(|then| then.expires_at())
+            .is_some_and(|end| end <= self.time)
+        {
             Err(Skip::Expired)
         } else if is_sequence(key) && issued(now) > issued(then) {
             Err(Skip::Sequence)
@@ -59,7 +62,14 @@ impl Present<'_> {
 }
 
 fn is_same(one: &RecordRef<'_>, other: &RecordRef<'_>) -> bool {
-    let facts = |record: &RecordRef<'_>| (record.format(), record.value_len(), record.expires_at(), record.lease());
+    let facts = |record: &RecordRef<'_>| {
+        (
+            record.format(),
+            record.value_len(),
+            record.expires_at(),
+            record.lease(),
+        )
+    };
     facts(one) == facts(other) && has_same_content(one.stored(), other.stored())
 }
 

@@ -1,11 +1,12 @@
 //! What has happened to a range of keys: its revisions, newest first, and its removed keys.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::{Change, ChangeKind, Direction, KeyFilter, ReadView, ViewError, check_page_limit, pieces};
-use crate::ids::{Revision, Timestamp};
+use crate::ids::{NodeId, Revision, Timestamp};
 use crate::key::{Key, KeyRange};
 use crate::limits::{RECENT_KEYS_SHOWN, RECENT_PAGE_MAX, SCAN_PAGE_BYTES, SCAN_PAGE_VISITS_MAX};
 use crate::record::cell::{StoredCell, stored};
@@ -15,6 +16,42 @@ use crate::wire_structs;
 /// The number of revisions that are read together. The change log can only be read forwards.
 const WINDOW: u64 = 64;
 
+/// Who made a write, according to an audit log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Author {
+    /// The name or the id of the token, or the kind of a caller without one, such as `anonymous`.
+    pub name: String,
+    /// The name of the request, such as `put`.
+    pub operation: String,
+    /// The address of the client, if it was outside the process.
+    pub source: Option<String>,
+    /// The node that received the request.
+    pub node: NodeId,
+    /// When that node answered, by its own clock.
+    pub time: Timestamp,
+}
+
+impl Author {
+    /// Creates an author from its fields.
+    #[must_use]
+    pub const fn new(
+        name: String,
+        operation: String,
+        source: Option<String>,
+        node: NodeId,
+        time: Timestamp,
+    ) -> Self {
+        Self {
+            name,
+            operation,
+            source,
+            node,
+            time,
+        }
+    }
+}
+
 /// What one revision did to a range of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -23,6 +60,8 @@ pub struct RevisionSummary {
     pub revision: Revision,
     /// When it was written, if that is known.
     pub time: Option<Timestamp>,
+    /// Who wrote it, if that was asked for and is known. A view leaves it empty.
+    pub author: Option<Author>,
     /// The numbers of keys that a request wrote.
     pub counts: Counts,
     /// The number of keys that expired.
@@ -87,7 +126,10 @@ impl ReadView {
             let after = Revision::new(upto.get().saturating_sub(WINDOW)).max(oldest);
             let mut window = Vec::new();
             visits += 1;
-            for change in self.changes(after)?.take_while(|change| change.revision() <= upto) {
+            for change in self
+                .changes(after)?
+                .take_while(|change| change.revision() <= upto)
+            {
                 visits += 1;
                 if range.contains(change.key()) && filter.is_none_or(|filter| filter.shows(change.key())) {
                     self.summarize(&change, &mut window);
@@ -96,7 +138,11 @@ impl ReadView {
             for summary in window.into_iter().rev() {
                 if revisions.len() >= limit || bytes >= SCAN_PAGE_BYTES {
                     let next = Some(summary.revision.next());
-                    return Ok(RevisionsPage { revisions, next, oldest });
+                    return Ok(RevisionsPage {
+                        revisions,
+                        next,
+                        oldest,
+                    });
                 }
                 bytes += summary.keys.iter().map(|key| key.as_bytes().len()).sum::<usize>();
                 revisions.push(summary);
@@ -104,7 +150,11 @@ impl ReadView {
             upto = after;
         }
         let next = (upto > oldest).then(|| upto.next());
-        Ok(RevisionsPage { revisions, next, oldest })
+        Ok(RevisionsPage {
+            revisions,
+            next,
+            oldest,
+        })
     }
 
     /// Adds a change to the summary of its revision, which is the last or a new one.
@@ -114,6 +164,7 @@ impl ReadView {
         let mut summary = last.unwrap_or_else(|| RevisionSummary {
             revision,
             time: self.time_of(revision),
+            author: None,
             counts: Counts::default(),
             expired: 0,
             keys: Vec::new(),
@@ -143,7 +194,9 @@ impl ReadView {
         limit: usize,
     ) -> Result<RemovedPage, ViewError> {
         check_page_limit(limit, RECENT_PAGE_MAX)?;
-        let rest = after.map_or_else(KeyRange::all, |after| KeyRange::from([after.as_bytes(), &[0]].concat()));
+        let rest = after.map_or_else(KeyRange::all, |after| {
+            KeyRange::from([after.as_bytes(), &[0]].concat())
+        });
         let (mut keys, mut bytes) = (Vec::<RemovedKey>::new(), 0_usize);
         let pieces = pieces(&range.intersection(&rest), filter, Direction::Ascending);
         for piece in pieces.iter().filter(|piece| !piece.is_empty()) {
@@ -161,7 +214,12 @@ impl ReadView {
                 }
                 bytes += key.len();
                 let (key, time) = (Key::trusted(Bytes::copy_from_slice(key)), self.time_of(revision));
-                keys.push(RemovedKey { key, kind, revision, time });
+                keys.push(RemovedKey {
+                    key,
+                    kind,
+                    revision,
+                    time,
+                });
             }
         }
         Ok(RemovedPage { keys, next: None })
@@ -169,7 +227,8 @@ impl ReadView {
 }
 
 wire_structs! {
-    RevisionSummary { revision, time, counts, expired, keys }
+    Author { name, operation, source, node, time }
+    RevisionSummary { revision, time, author, counts, expired, keys }
     RevisionsPage { revisions, next, oldest }
     RemovedKey { key, kind, revision, time }
     RemovedPage { keys, next }

@@ -22,7 +22,11 @@ impl ReadView {
         let undated = self.last_revision(|at| at.is_none());
         // A mark proves that its revision existed at its time.
         let marked = self.state.marks.iter().find(|mark| mark.revision >= undated);
-        let known = [marked.map(|mark| mark.at), self.time_of(undated), self.time_of(undated.next())];
+        let known = [
+            marked.map(|mark| mark.at),
+            self.time_of(undated),
+            self.time_of(undated.next()),
+        ];
         let oldest = known.into_iter().flatten().min().unwrap_or(self.now());
         if time < oldest {
             return Err(oldest);

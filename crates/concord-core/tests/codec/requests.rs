@@ -130,18 +130,46 @@ fn golden_bytes_of_an_undo_are_written_and_read_as_ever() {
             write("a4", Some((None, Some(LeaseId::new(7))))),
         ];
         let planned_at = Revision::new(9);
-        Command::Undo(Box::new(Undo { target, range, planned_at, includes_later, writes }))
+        Command::Undo(Box::new(Undo {
+            target,
+            range,
+            planned_at,
+            includes_later,
+            writes,
+        }))
     };
     let commands = || {
         [
-            ("rollback", undo(Target::Rollback(Revision::new(5)), KeyRange::prefix("a"), true)),
-            ("revert", undo(Target::Revert(Revision::new(5)), KeyRange::all(), false)),
+            (
+                "rollback",
+                undo(Target::Rollback(Revision::new(5)), KeyRange::prefix("a"), true),
+            ),
+            (
+                "revert",
+                undo(Target::Revert(Revision::new(5)), KeyRange::all(), false),
+            ),
         ]
     };
-    let counts = Counts { created: 1, changed: 2, deleted: 3 };
-    let replies = || [("undone", Reply::Undone { revision: Revision::new(10), counts })];
+    let counts = Counts {
+        created: 1,
+        changed: 2,
+        deleted: 3,
+    };
+    let replies = || {
+        [(
+            "undone",
+            Reply::Undone {
+                revision: Revision::new(10),
+                counts,
+            },
+        )]
+    };
     let written = || golden::messages(commands(), replies());
-    let committed = golden::committed("undo-v4.hex", "# Rollback and revert of machine version 4.", written);
+    let committed = golden::committed(
+        "undo-v4.hex",
+        "# Rollback and revert of machine version 4.",
+        written,
+    );
     assert_eq!(written(), committed);
     golden::assert_read(&committed, commands(), replies());
 }

@@ -8,7 +8,9 @@ use crate::support::*;
 
 fn log() -> Log {
     let mut log = Log::new();
-    log.bytes(vec![ClusterVersion::known(MachineVersion::FOURTH).unwrap().raise()]);
+    log.bytes(vec![
+        ClusterVersion::known(MachineVersion::FOURTH).unwrap().raise(),
+    ]);
     log
 }
 
@@ -36,16 +38,23 @@ fn run(log: &mut Log, undo: Undo) -> Reply {
     log.run(Command::Undo(undo.into()))
 }
 
-fn content(view: &ReadView, prefix: &'static str, revision: Revision) -> Vec<(Key, Value, Option<Timestamp>)> {
+fn content(
+    view: &ReadView,
+    prefix: &'static str,
+    revision: Revision,
+) -> Vec<(Key, Value, Option<Timestamp>)> {
     let mut request = ScanRequest::new(KeyRange::prefix(prefix));
     request.revision = Some(revision);
     let records = view.scan(&request).unwrap().records.into_iter();
-    records.map(|record| (record.key, record.value, record.expires_at)).collect()
+    records
+        .map(|record| (record.key, record.value, record.expires_at))
+        .collect()
 }
 
 fn skipped(planned: &Planned) -> Vec<(&str, Skip)> {
     let keys = planned.report.skipped_keys.iter();
-    keys.map(|(key, reason)| (key.as_str().unwrap(), *reason)).collect()
+    keys.map(|(key, reason)| (key.as_str().unwrap(), *reason))
+        .collect()
 }
 
 fn put_on(log: &mut Log, name: &str, value: &str, lease: u64) {
@@ -56,7 +65,10 @@ fn put_on(log: &mut Log, name: &str, value: &str, lease: u64) {
         value: Value::text(value).into(),
         lifetime: Lifetime::Lease(lease),
     }];
-    assert!(matches!(log.run(Command::PutMany { items }), Reply::WrittenMany { .. }));
+    assert!(matches!(
+        log.run(Command::PutMany { items }),
+        Reply::WrittenMany { .. }
+    ));
 }
 
 fn delete_prefix() -> Command {
@@ -72,7 +84,11 @@ fn any_write() -> impl Strategy<Value = Command> {
             value.pack(1);
         }
         let lifetime = has_ttl.then_some(Millis::new(600_000)).into();
-        PutItem { key: key(name), value, lifetime }
+        PutItem {
+            key: key(name),
+            value,
+            lifetime,
+        }
     });
     prop_oneof![
         5 => prop::collection::vec(put, 1..3).prop_map(|items| Command::PutMany { items }),
@@ -141,7 +157,9 @@ fn a_rollback_leaves_locks_leases_deadlines_and_sequences_alone() {
     log.put("p/t:sequence:ids", "5");
     let to = log.view().revision();
     log.run(delete_prefix());
-    log.run(Command::LeaseRevoke { lease: LeaseId::new(2) });
+    log.run(Command::LeaseRevoke {
+        lease: LeaseId::new(2),
+    });
     put_on(&mut log, "p/lock/3", "", 3);
     put_on(&mut log, "p/new", "1", 3);
     log.put("p/t:sequence:ids", "9");
@@ -162,9 +180,14 @@ fn a_rollback_leaves_locks_leases_deadlines_and_sequences_alone() {
     assert_eq!(log.view().len(), 4);
 
     // The lease ends between the plan and its command.
-    log.run(Command::LeaseRevoke { lease: LeaseId::new(1) });
+    log.run(Command::LeaseRevoke {
+        lease: LeaseId::new(1),
+    });
     let (revision, counts) = (log.view().revision(), Counts::default());
-    let undo = Undo { planned_at: revision, ..undo };
+    let undo = Undo {
+        planned_at: revision,
+        ..undo
+    };
     assert_eq!(run(&mut log, undo), Reply::Undone { revision, counts });
 }
 
@@ -179,12 +202,21 @@ fn a_revert_names_the_keys_that_changed_later_and_keeps_them() {
     log.put("p/a", "repaired");
     log.put("p/b", "repaired");
     log.delete("p/b");
-    assert!(matches!(run(&mut log, outdated.command.unwrap()), Reply::Rejected(_)));
+    assert!(matches!(
+        run(&mut log, outdated.command.unwrap()),
+        Reply::Rejected(_)
+    ));
     let planned = plan(&log, Target::Revert(mistake));
     assert_ne!(planned.report.plan, outdated.report.plan);
-    assert_eq!(skipped(&planned), [("p/a", Skip::ChangedLater), ("p/b", Skip::ChangedLater)]);
+    assert_eq!(
+        skipped(&planned),
+        [("p/a", Skip::ChangedLater), ("p/b", Skip::ChangedLater)]
+    );
     log.put("p/d", "unrelated");
-    assert_eq!(plan(&log, Target::Revert(mistake)).report.plan, planned.report.plan);
+    assert_eq!(
+        plan(&log, Target::Revert(mistake)).report.plan,
+        planned.report.plan
+    );
     run(&mut log, planned.command.unwrap());
     let values = ["p/a", "p/b", "p/c", "p/d"].map(|name| text(&log.view(), name).unwrap_or_default());
     assert_eq!(values, ["repaired", "", "old", "unrelated"]);
@@ -211,17 +243,28 @@ fn a_rollback_above_the_limit_is_counted_and_runs_in_batches() {
 fn a_time_names_the_revision_that_was_current_while_history_keeps_it() {
     let mut log = Log::new();
     log.put("before the upgrade", "");
-    log.bytes(vec![ClusterVersion::known(MachineVersion::FOURTH).unwrap().raise()]);
+    log.bytes(vec![
+        ClusterVersion::known(MachineVersion::FOURTH).unwrap().raise(),
+    ]);
     for clock in [2_000, 2_000, 3_000, 4_000] {
         log.clock = clock;
         log.put("k", "");
     }
     let view = restored(&log.view()).view();
-    assert_eq!([2, 3, 6].map(|it| view.time_of(rev(it))), [None, Some(at(2_000)), Some(at(4_000))]);
+    assert_eq!(
+        [2, 3, 6].map(|it| view.time_of(rev(it))),
+        [None, Some(at(2_000)), Some(at(4_000))]
+    );
     let found = [1_999, 2_000, 2_999, 3_000, 9_000].map(|ms| view.revision_at(at(ms)));
-    assert_eq!(found, [Err(at(2_000)), Ok(rev(4)), Ok(rev(4)), Ok(rev(5)), Ok(rev(6))]);
+    assert_eq!(
+        found,
+        [Err(at(2_000)), Ok(rev(4)), Ok(rev(4)), Ok(rev(5)), Ok(rev(6))]
+    );
     log.run(Command::Compact { revision: rev(5) });
-    assert_eq!([2_999, 3_000].map(|ms| log.view().revision_at(at(ms))), [Err(at(3_000)), Ok(rev(5))]);
+    assert_eq!(
+        [2_999, 3_000].map(|ms| log.view().revision_at(at(ms))),
+        [Err(at(3_000)), Ok(rev(5))]
+    );
     log.store.turn_back(at(100));
     assert_eq!(log.view().time_of(rev(6)), Some(at(100)));
     assert_eq!(restored(&log.view()).view().statistics(), log.view().statistics());
@@ -237,12 +280,20 @@ fn the_revisions_and_removed_keys_of_a_range_come_in_pages() {
     log.run(delete_prefix());
     let view = log.view();
     let first = view.revisions(&range, None, view.revision(), 3).unwrap();
-    let counts = first.revisions.iter().map(|it| (it.counts.created, it.counts.changed, it.counts.deleted));
+    let counts = first
+        .revisions
+        .iter()
+        .map(|it| (it.counts.created, it.counts.changed, it.counts.deleted));
     assert!(counts.eq([(0, 0, 2), (1, 0, 0), (0, 1, 0)]));
-    let rest = view.revisions(&range, None, rev(first.next.unwrap().get() - 1), 3).unwrap();
+    let rest = view
+        .revisions(&range, None, rev(first.next.unwrap().get() - 1), 3)
+        .unwrap();
     assert!(rest.revisions.iter().map(|it| it.revision.get()).eq([102, 52, 2]));
     assert_eq!(rest.next, None);
     let first = view.removed(&range, None, None, 1).unwrap();
     let rest = view.removed(&range, None, first.next.as_ref(), 1).unwrap();
-    assert_eq!((&first.keys[0].key, &rest.keys[0].key, rest.next), (&key("p/a"), &key("p/b"), None));
+    assert_eq!(
+        (&first.keys[0].key, &rest.keys[0].key, rest.next),
+        (&key("p/a"), &key("p/b"), None)
+    );
 }

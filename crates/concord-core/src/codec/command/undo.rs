@@ -45,8 +45,17 @@ pub(super) fn encode(undo: &Undo, out: &mut Vec<u8>) {
             value_flags(&earlier.value) | ends
         }));
         writer::bytes(key.as_bytes(), out);
-        if let Some(Earlier { value, expires_at, lease }) = earlier {
-            for number in expires_at.map(Timestamp::get).into_iter().chain(lease.map(LeaseId::get)) {
+        if let Some(Earlier {
+            value,
+            expires_at,
+            lease,
+        }) = earlier
+        {
+            for number in expires_at
+                .map(Timestamp::get)
+                .into_iter()
+                .chain(lease.map(LeaseId::get))
+            {
                 writer::number(number, out);
             }
             writer::bytes(value.bytes(), out);
@@ -101,6 +110,10 @@ fn decode_write(reader: &mut Reader<'_>, whole: &Bytes) -> Result<UndoWrite, Com
     };
     let bytes = reader.shared(whole)?;
     let value = decode_stored(flags, bytes, reader)?;
-    let earlier = Some(Earlier { value, expires_at, lease });
+    let earlier = Some(Earlier {
+        value,
+        expires_at,
+        lease,
+    });
     Ok(UndoWrite { key, earlier })
 }
