@@ -7,6 +7,8 @@
 //! The leader removes a voter only if three other voters remain and most of them respond. Otherwise a learner that has
 //! caught up becomes a voter in its place, so a cluster of three waits for such a new node. The change of the
 //! membership checks again that the rest has a quorum.
+//!
+//! A read replica never takes the place of a voter. Dead replicas are removed together, and delay no other removal.
 
 use std::time::Duration;
 
@@ -53,6 +55,14 @@ async fn run(node: WeakNode, mut stopped: watch::Receiver<Option<StopReason>>, a
             continue;
         }
         if listening.since(status.term, Instant::now()).elapsed() < after {
+            continue;
+        }
+        for replica in status.replicas().filter(|replica| is_silent(replica, after)) {
+            take(&concord, WayOut::Remove(replica.node_id), after).await;
+        }
+        // The removals have taken time.
+        let status = concord.service().node().status();
+        if status.leader != Some(status.node_id) || listening.since(status.term, Instant::now()).elapsed() < after {
             continue;
         }
         match way_out(&status.members, status.node_id, after) {
@@ -108,16 +118,23 @@ enum WayOut {
     },
 }
 
-/// Returns which member to remove, and how. Never returns this node itself.
-fn way_out(members: &[MemberStatus], own: NodeId, after: Duration) -> Option<WayOut> {
-    let after = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
-    // A member that never answered this leader has been silent for its whole leadership, which is long enough.
-    let silence = |member: &MemberStatus| member.silent_ms.unwrap_or(u64::MAX);
+/// Returns the silence of a member in milliseconds. One that never answered this leader has been silent for its whole
+/// leadership, which is long enough.
+fn silence(member: &MemberStatus) -> u64 {
+    member.silent_ms.unwrap_or(u64::MAX)
+}
+
+fn is_silent(member: &MemberStatus, after: Duration) -> bool {
     // A member behind a slow network answers heartbeats too late, but it states its version.
-    let is_silent = |member: &&MemberStatus| silence(member) >= after && member.machine.is_none();
-    let is_dead = |member: &&MemberStatus| member.node_id != own && is_silent(member);
+    u128::from(silence(member)) >= after.as_millis() && member.machine.is_none()
+}
+
+/// Returns which member to remove, and how. Never returns this node itself, or a replica.
+fn way_out(members: &[MemberStatus], own: NodeId, after: Duration) -> Option<WayOut> {
+    let members = members.iter().filter(|member| !member.replica);
+    let is_dead = |member: &&MemberStatus| member.node_id != own && is_silent(member, after);
     let has_caught_up = |member: &&MemberStatus| member.lag_entries.is_none_or(|lag| lag <= PROMOTE_LAG_MAX);
-    let learners = members.iter().filter(|member| !member.voter && !is_dead(member));
+    let learners = members.clone().filter(|member| !member.voter && !is_dead(member));
     let successor = learners
         .filter(has_caught_up)
         .min_by_key(|member| silence(member));
@@ -127,7 +144,7 @@ fn way_out(members: &[MemberStatus], own: NodeId, after: Duration) -> Option<Way
             return Some(WayOut::Remove(dead));
         }
         let voters = members
-            .iter()
+            .clone()
             .filter(|other| other.voter && other.node_id != dead);
         let (others, alive) = (
             voters.clone().count(),
@@ -139,7 +156,7 @@ fn way_out(members: &[MemberStatus], own: NodeId, after: Duration) -> Option<Way
         let by = successor.filter(|_| (alive + 1) * 2 > others + 1)?.node_id;
         Some(WayOut::Replace { dead, by })
     };
-    let dead = members.iter().filter(is_dead);
+    let dead = members.clone().filter(is_dead);
     let ways_out = dead.filter_map(|member| Some((silence(member), way_out_of(member)?)));
     ways_out
         .max_by_key(|(silence, _)| *silence)
@@ -248,6 +265,17 @@ mod tests {
             (true, Some(0)),
         ];
         assert_eq!(dead(&most_dead), None);
+    }
+
+    #[test]
+    fn a_replica_neither_takes_the_place_of_a_voter_nor_delays_its_removal() {
+        let seats = [(true, None), (true, Some(99)), (true, Some(0)), (false, Some(0)), (false, Some(999))];
+        let mut members = members(&seats);
+        members[4].replica = true;
+        let [own, dead, by] = [1, 2, 4].map(NodeId::new);
+        assert_eq!(way_out(&members, own, AFTER), Some(WayOut::Replace { dead, by }));
+        members[3].replica = true;
+        assert_eq!(way_out(&members, own, AFTER), None);
     }
 
     #[test]

@@ -33,8 +33,9 @@ use crate::config::StartMode;
 use crate::engine::Engine;
 use crate::error::{MembershipError, StartError};
 use crate::identity::{self, DataDirectory, Identity, Stored};
+use crate::membership::REPLICAS_SINCE;
 use crate::message::admin::{
-    Acquaintance, Describe, Description, Join, Joined, MembershipAnswer, PromiseRequest, Seat,
+    Acquaintance, Describe, Description, Join, Joined, MembershipAnswer, PromiseRequest, Seat, VersionsKnown,
 };
 use crate::message::{self, Body, Kind, Refusal};
 use crate::ports::{Entropy, Lane, PeerAddress, PeerIdentity, Transport};
@@ -50,6 +51,11 @@ const RETRY: Duration = Duration::from_millis(200);
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// A part of the refusal that every release gives to a new directory with the id of a member.
 const WIPED: &str = "with another data directory";
+
+/// Why a replica is none of the first members of a cluster, which all vote.
+const REPLICA_JOINS: &str =
+    "a read replica forms no cluster, and joins one by itself: give it the address of a member, and do not list it \
+     among the seeds";
 
 /// Makes a node part of a cluster, once.
 pub(crate) struct Formation<M: Machine> {
@@ -184,13 +190,18 @@ impl<M: Machine> Formation<M> {
         }
     }
 
+    /// Returns whether this node is a read replica.
+    fn is_replica(&self) -> bool {
+        identity::generation::is_replica(self.identity().store_id)
+    }
+
     /// Returns whether the node was started to form or join a cluster with other nodes. It then asks for a vote once
     /// it has caught up. So does a node that has returned in place of a voter.
     pub(crate) fn wants_to_vote(&self) -> bool {
         let comeback = self.stored().and_then(|stored| stored.comeback);
         let was_voter = comeback.is_some_and(|comeback| comeback.was_voter);
         let has_joined = !matches!(*self.mode.read(), Some(StartMode::Alone) | None);
-        was_voter || (has_joined && !self.stays_learner.load(Ordering::Acquire))
+        !self.is_replica() && (was_voter || (has_joined && !self.stays_learner.load(Ordering::Acquire)))
     }
 
     /// Returns further addresses at which members may be, from the node's start options.
@@ -321,12 +332,30 @@ impl<M: Machine> Formation<M> {
                 held.cluster_id
             )));
         }
+        if self.is_replica() {
+            self.check_knows_replicas(address, member).await?;
+        }
         let _joining = Joining::begin(&self.joining);
         let join = Join { joiner: self.seat() };
         let joined: Joined = self
             .ask(address, member, message::encode(Kind::Join, &join))
             .await?;
         self.accept(joined).await
+    }
+
+    /// Waits while the member at an address has a release that would take a replica for an ordinary learner. A later release
+    /// checks the other members.
+    async fn check_knows_replicas(&self, address: &str, member: Option<NodeId>) -> Result<(), Setback> {
+        let own = self.engine.versions.own();
+        let asked = self.ask::<VersionsKnown>(address, member, message::encode(Kind::Versions, own));
+        match asked.await {
+            Ok(known) if known.machine >= REPLICAS_SINCE.min(own.machine) => Ok(()),
+            Err(Setback::Refused(reason)) if !reason.contains(message::UNKNOWN_KIND) => Err(Setback::Refused(reason)),
+            Ok(_) | Err(Setback::Refused(_)) => Err(Setback::Wait(format!(
+                "{address} has a release before 0.3.0, which knows no read replicas. Upgrade it"
+            ))),
+            Err(wait) => Err(wait),
+        }
     }
 
     /// Records the cluster that has added this node.
@@ -425,6 +454,9 @@ impl<M: Machine> Formation<M> {
 
     /// Answers a request for a promise.
     pub(crate) async fn promise(&self, asked: PromiseRequest) -> Result<(), Refusal> {
+        if self.is_replica() {
+            return Err(Refusal::for_good(REPLICA_JOINS));
+        }
         if self.returns_to().is_some() {
             return Err(Refusal::for_now(
                 "it has lost its data, and returns to its cluster",
@@ -453,6 +485,9 @@ impl<M: Machine> Formation<M> {
         }
         if let Some(other) = current {
             return Err(Refusal::for_good(format!("it belongs to cluster {other:032x}")));
+        }
+        if self.is_replica() {
+            return Err(Refusal::for_good(REPLICA_JOINS));
         }
         // I14: while a node forms a cluster, it must not become part of another one.
         let Ok(_turn) = self.turn.try_lock() else {

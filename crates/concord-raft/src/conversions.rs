@@ -64,7 +64,7 @@ impl From<ReadError> for Error {
     fn from(error: ReadError) -> Self {
         let kind = match &error {
             ReadError::NoQuorum { .. } => ErrorKind::NoQuorum,
-            ReadError::NotReady { .. } => ErrorKind::NotReady,
+            ReadError::NotReady { .. } | ReadError::Stale { .. } => ErrorKind::NotReady,
             ReadError::Overloaded { .. } => ErrorKind::Overloaded,
             ReadError::ShuttingDown => ErrorKind::ShuttingDown,
             ReadError::Timeout { .. } => ErrorKind::Timeout,

@@ -129,6 +129,28 @@ impl DataDirectory {
         Self { may_return, ..self }
     }
 
+    /// Makes a new directory that of a read replica, durably and permanently. Its node never votes. Call it before the
+    /// node starts.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StorageError::NoReplica`] if a node that is no replica has already used the directory.
+    pub fn for_replica(self) -> Result<Self, StorageError> {
+        self.change(|stored| {
+            if generation::is_replica(stored.identity.store_id) {
+                return Ok(());
+            }
+            // The files of the log carry the id, and a node opens its log before it talks to peers.
+            if stored.identity.cluster_id.is_some() || has_files(&*self.disk, &self.log())? {
+                let directory = self.root.clone();
+                return Err(StorageError::NoReplica { directory });
+            }
+            stored.identity.store_id = generation::of_replica(stored.identity.store_id);
+            Ok(())
+        })?;
+        Ok(self)
+    }
+
     /// Returns the identity that this directory belongs to.
     pub fn identity(&self) -> Arc<Identity> {
         Arc::clone(&self.identity)

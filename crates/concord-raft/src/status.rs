@@ -48,6 +48,8 @@ pub struct MemberStatus {
     pub store_id: u128,
     /// Whether it has a vote.
     pub voter: bool,
+    /// Whether it is a read replica, which never gets a vote.
+    pub replica: bool,
     /// The last log index that the member is known to hold. Only the leader knows this, and only for other members.
     pub matched: Option<LogIndex>,
     /// How many entries the member is behind the leader's log. Only the leader knows this, and only for members that
@@ -76,6 +78,7 @@ impl MemberStatus {
             address: String::new(),
             store_id: 0,
             voter,
+            replica: false,
             matched: None,
             lag_entries: None,
             silent_ms,
@@ -159,9 +162,28 @@ impl NodeStatus {
         self.members.iter().filter(|member| member.voter)
     }
 
-    /// Returns the members that only receive the log.
+    /// Returns the members that only receive the log, and can be promoted.
     pub fn learners(&self) -> impl Iterator<Item = &MemberStatus> {
-        self.members.iter().filter(|member| !member.voter)
+        self.members.iter().filter(|member| !member.voter && !member.replica)
+    }
+
+    /// Returns the read replicas.
+    pub fn replicas(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.members.iter().filter(|member| member.replica)
+    }
+
+    /// Whether this node is a read replica. Its Raft role is then [`Role::Learner`].
+    pub const fn is_replica(&self) -> bool {
+        crate::identity::generation::is_replica(self.store_id)
+    }
+
+    /// Returns the name of the role, or `replica` for a learner that is one.
+    pub const fn role_name(&self) -> &'static str {
+        if matches!(self.role, Role::Learner) && self.is_replica() {
+            "replica"
+        } else {
+            self.role.name()
+        }
     }
 
     /// Whether this node is in its own list of members. A joining node knows its leader shortly before it has

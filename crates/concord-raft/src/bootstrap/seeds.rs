@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use concord_core::machine::Machine;
 use openraft::errors::{InitializeError, RaftError};
 
-use super::{Formation, Setback, promise, removed, wiped};
+use super::{Formation, REPLICA_JOINS, Setback, promise, removed, wiped};
 use crate::message::admin::{Acquaintance, Describe, Description, PromiseRequest, Seat};
 use crate::message::{self, Empty, Kind};
 use crate::types::Peer;
@@ -96,6 +96,9 @@ impl<M: Machine> Formation<M> {
 
     /// Forms the cluster with these members, which include this node, unless it has already done so.
     pub(super) async fn initiate(&self, members: Vec<Seat>) -> Result<(), Setback> {
+        if self.is_replica() {
+            return Err(Setback::Refused(REPLICA_JOINS.to_owned()));
+        }
         let storage = |reason: String| Setback::Refused(reason);
         if self
             .engine

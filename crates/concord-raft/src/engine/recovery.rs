@@ -96,6 +96,7 @@ pub(crate) async fn start<M: Machine>(
         identity,
         metrics: raft.metrics(),
         server: raft.server_metrics(),
+        confirmer: super::Confirmer::new(&raft, &ports.transport, &book, &tasks),
         raft,
         book,
         roster,

@@ -19,9 +19,9 @@ use futures::future::join_all;
 use openraft::raft::{Precondition, VoteRequest};
 use openraft::{ChangeMembers, Instant};
 
-use super::Members;
 use super::leader::invalid;
 use super::vote::TAKE_OVER_AFTER;
+use super::{Members, replica};
 use crate::error::MembershipError;
 use crate::identity::generation;
 use crate::message::admin::{MembershipAnswer, Return};
@@ -72,6 +72,7 @@ impl<M: Machine> Members<M> {
         match membership.membership().get_node(&seat.node_id.get()) {
             Some(known) if known.store_id != seat.peer.store_id => {
                 self.check_has_ended(request, known).await?;
+                replica::check_same_kind(seat, known)?;
                 self.exchange(request, &membership, term).await?;
             }
             Some(_) | None => self.admit(seat.clone()).await?,

@@ -13,7 +13,7 @@ use openraft::metrics::RaftMetrics;
 use openraft::raft::{ClientWriteResponse, Precondition};
 use openraft::{ChangeMembers, Instant};
 
-use super::Members;
+use super::{Members, replica};
 use crate::bootstrap::{self, ANSWER_TIMEOUT, Formation};
 use crate::error::MembershipError;
 use crate::limits;
@@ -231,13 +231,14 @@ impl<M: Machine> Members<M> {
     }
 
     /// Rejects an id that was removed before this leader could know. The leader may have received its state as a
-    /// snapshot, which does not contain the removed ids. It therefore asks the other reachable members.
+    /// snapshot, which does not contain the removed ids. It therefore asks the other members, except
+    /// replicas.
     async fn check_never_removed(&self, seat: &Seat) -> MembershipAnswer {
         let (own, ours) = (self.engine.node_id.get(), self.formation.identity().cluster_id);
         let membership = self.engine.membership();
         let asked = membership
             .nodes()
-            .filter(|(id, _)| **id != own)
+            .filter(|(id, peer)| **id != own && !peer.is_replica())
             .map(|(_, peer)| async {
                 let answer = bootstrap::describe(&*self.transport, &peer.address, seat.clone());
                 let found = tokio::time::timeout(ANSWER_TIMEOUT, answer).await.ok()?.ok()?;
@@ -267,9 +268,8 @@ impl<M: Machine> Members<M> {
     /// Returns whether a member is a learner that has caught up, or `false` if it is already a voter.
     async fn check_can_vote(&self, node: NodeId) -> Result<bool, MembershipError> {
         let membership = self.engine.membership();
-        if membership.membership().get_node(&node.get()).is_none() {
-            return Err(MembershipError::UnknownNode { node });
-        }
+        let peer = membership.membership().get_node(&node.get());
+        replica::check_may_vote(node, peer.ok_or(MembershipError::UnknownNode { node })?)?;
         if membership.voter_ids().any(|id| id == node.get()) {
             return Ok(false);
         }
@@ -389,16 +389,11 @@ impl<M: Machine> Members<M> {
         let target = match to {
             Some(node) if node == own => return Ok(()),
             Some(node) if metrics.membership_config.voter_ids().any(|id| id == node.get()) => node,
-            Some(node)
-                if metrics
-                    .membership_config
-                    .membership()
-                    .get_node(&node.get())
-                    .is_some() =>
-            {
+            Some(node) => {
+                let peer = metrics.membership_config.membership().get_node(&node.get());
+                replica::check_may_vote(node, peer.ok_or(MembershipError::UnknownNode { node })?)?;
                 return Err(invalid(format!("node {node} is a learner; promote it first")));
             }
-            Some(node) => return Err(MembershipError::UnknownNode { node }),
             None => self
                 .best_successor()
                 .await

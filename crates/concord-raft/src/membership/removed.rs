@@ -12,10 +12,11 @@ use super::Members;
 use crate::bootstrap;
 
 impl<M: Machine> Members<M> {
-    /// Records the removed ids that other members know. Returns whether most of them have answered.
+    /// Records the removed ids that other members know, except replicas. Returns whether most of them have
+    /// answered.
     pub(super) async fn learn_removed(&self) -> bool {
         let (own, membership) = (self.formation.seat(), self.engine.membership());
-        let others = membership.nodes().filter(|(id, _)| **id != own.node_id.get());
+        let others = membership.nodes().filter(|(id, peer)| **id != own.node_id.get() && !peer.is_replica());
         let asked = others.map(|(id, _)| {
             let (member, address) = (NodeId::new(*id), self.engine.book.get(*id));
             let own = own.clone();

@@ -186,10 +186,15 @@ impl<M: Machine> Members<M> {
     async fn ask_around(&self, own: &Seat) -> (Vec<Found>, BTreeMap<String, String>) {
         let cluster_id = self.formation.identity().cluster_id;
         let membership = self.engine.membership();
-        let recorded = membership.nodes().map(|(_, peer)| peer.address.clone());
-        let all = recorded
+        let recorded = |are_replicas: bool| {
+            let peers = membership.nodes().filter(move |(_, peer)| peer.is_replica() == are_replicas);
+            peers.map(|(_, peer)| peer.address.clone())
+        };
+        // Replicas come last, so that the limit does not leave out a voter.
+        let all = recorded(false)
             .chain(self.engine.book.hints())
-            .chain(self.formation.contacts());
+            .chain(self.formation.contacts())
+            .chain(recorded(true));
         let mut seen = BTreeSet::from([own.peer.address.clone(), String::new()]);
         let new = all.filter(|address| seen.insert(address.clone()));
         let asked = new.take(ASKED_MAX).map(|address| async move {

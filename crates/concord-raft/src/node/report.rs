@@ -194,12 +194,7 @@ impl<M: Machine> Inner<M> {
                 .as_ref()
                 .and_then(|all| all.get(id).copied().flatten())
                 .filter(|_| other);
-            let heard = metrics
-                .heartbeat
-                .as_ref()
-                .and_then(|all| all.get(id).cloned().flatten());
-            let silence = heard.map_or_else(|| self.engine.contact.led(*id), |at| at.elapsed());
-            let silence = (other && !is_disk_stalled).then_some(silence);
+            let silence = (other && !is_disk_stalled).then(|| self.silence_of(metrics, *id));
             let versions = &self.engine.versions;
             let known = if *id == self.engine.node_id.get() {
                 Some(versions.stated())
@@ -211,6 +206,7 @@ impl<M: Machine> Inner<M> {
                 address: peer.address.clone(),
                 store_id: peer.store_id,
                 voter: voters.contains(id),
+                replica: peer.is_replica(),
                 matched: matched.map(|id| LogIndex::new(id.index)),
                 lag_entries: matched.map(|_| lag_of(metrics, NodeId::new(*id))),
                 silent_ms: silence.map(super::millis),
@@ -225,6 +221,12 @@ impl<M: Machine> Inner<M> {
 }
 
 impl<M: Machine> Inner<M> {
+    /// Returns for how long a member has not answered this leader. Zero if this node does not lead.
+    pub(super) fn silence_of(&self, metrics: &RaftMetrics<TypeConfig<M>>, id: u64) -> Duration {
+        let heard = metrics.heartbeat.as_ref().and_then(|all| *all.get(&id)?);
+        heard.map_or_else(|| self.engine.contact.led(id), |at| at.elapsed())
+    }
+
     /// Returns whether a member answers this node. Heartbeats show it between the leader and the other members; the
     /// leader must also accept this node's connections. Between two followers, the last answer about supported versions
     /// counts.

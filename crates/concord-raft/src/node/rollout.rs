@@ -3,7 +3,7 @@
 //!
 //! The leader asks again before every raise and blocks membership changes meanwhile, so that no node can join between
 //! the answers and the entry. A node that returns with an older binary, in spite of its answer, stops at that entry
-//! (I24).
+//! (I24). So does a replica that was silent for [`REPLICA_PATIENCE`]: the leader does not wait for it any longer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,6 +29,9 @@ use crate::versions;
 const RAISE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The factor by which a node asks less often when no upgrade is pending.
 const IDLE: u32 = 5;
+
+/// How long a silent replica holds the cluster back. This covers its restart with the new release.
+const REPLICA_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The revision of an empty store.
 const FIRST_REVISION: Revision = Revision::new(1);
@@ -158,14 +161,21 @@ impl<M: Machine> Inner<M> {
         let others = self.others();
         let answers = self.ask(&others).await;
         let ids: BTreeSet<u64> = others.keys().copied().collect();
+        let counts = |(id, peer): &(&u64, &Peer)| answers.contains_key(id) || !self.is_lost_replica(**id, peer);
+        let counted = others.iter().filter(counts).map(|(id, _)| *id).collect();
         let own = self.engine.versions.own().machine;
         let known = if mutant!("cluster-is-raised-too-early") {
             Some(own)
         } else {
-            versions::known_by_all(own, &ids, &answers)
+            versions::known_by_all(own, &counted, &answers)
         };
         self.engine.versions.heard(ids, answers);
         known.filter(|known| *known > self.engine.cluster_version().version)
+    }
+
+    /// Returns whether this node leads, and has not heard from this replica for a long time.
+    fn is_lost_replica(&self, id: u64, peer: &Peer) -> bool {
+        peer.is_replica() && self.silence_of(&self.engine.metrics(), id) >= REPLICA_PATIENCE
     }
 
     fn others(&self) -> BTreeMap<u64, Peer> {

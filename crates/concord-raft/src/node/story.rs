@@ -81,7 +81,7 @@ enum Line {
     Joined {
         member: NodeId,
         address: String,
-        is_voter: bool,
+        kind: &'static str,
     },
     Voter {
         member: NodeId,
@@ -199,7 +199,11 @@ impl Story {
                 (None, is_voter) => Some(Line::Joined {
                     member: id,
                     address: member.address.clone(),
-                    is_voter,
+                    kind: match (is_voter, member.replica) {
+(true, _) => "voter",
+(false, true) => "read replica",
+(false, false) => "learner",
+},
                 }),
                 (Some(false), true) => Some(Line::Voter { member: id }),
                 (Some(true), false) => Some(Line::Learner { member: id }),
@@ -335,9 +339,8 @@ impl fmt::Display for Line {
             Self::Joined {
                 member,
                 address,
-                is_voter,
+                kind,
             } => {
-                let kind = if *is_voter { "voter" } else { "learner" };
                 write!(f, "node {member} at {address} joined the cluster as a {kind}")
             }
             Self::Voter { member } => write!(f, "node {member} is now a voter"),

@@ -2,6 +2,7 @@
 
 use std::mem;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use concord_core::ids::{LogIndex, Revision};
@@ -11,7 +12,8 @@ use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, oneshot, watch};
 use tokio::time::{Instant, timeout};
 
-use super::{ReadError, message};
+use super::age::{Age, Confirmed, Moment};
+use super::{ReadError, message, millis};
 use crate::alarm::Alarm;
 use crate::consensus::{Consensus, LeaderRef, Leadership, Published, ReadIndexError, Views};
 use crate::inbox;
@@ -45,6 +47,8 @@ pub(super) enum Reply<M: Machine> {
     ),
     /// Another node.
     Index(oneshot::Sender<Result<LogIndex, ReadIndexError>>),
+    /// No caller: the round only renews the age of the views.
+    Nobody(#[expect(dead_code, reason = "held until the waiter ends")] OwnedSemaphorePermit),
 }
 
 /// A caller that waits for a view or a read index.
@@ -57,17 +61,28 @@ pub(super) struct Waiter<M: Machine> {
 }
 
 impl<M: Machine> Waiter<M> {
+    /// Returns a waiter that arrives now, for any revision.
+    pub(super) fn new(goal: Goal, deadline: Instant, reply: Reply<M>) -> Self {
+        Self {
+            goal,
+            min_revision: None,
+            arrived_at: Instant::now(),
+            deadline,
+            reply,
+        }
+    }
+
     fn fail(self, now: Instant, error: impl FnOnce(u64) -> ReadError) {
         let waited = now.saturating_duration_since(self.arrived_at);
         // The send fails if the caller has stopped waiting.
         match self.reply {
             Reply::View(reply, _place) => {
-                let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX);
-                let _ = reply.send(Err(error(waited_ms)));
+                let _ = reply.send(Err(error(millis(waited))));
             }
             Reply::Index(reply) => {
                 let _ = reply.send(Err(ReadIndexError::NoQuorum));
             }
+            Reply::Nobody(_) => {}
         }
     }
 
@@ -76,13 +91,15 @@ impl<M: Machine> Waiter<M> {
             || match &self.reply {
                 Reply::View(reply, _) => reply.is_closed(),
                 Reply::Index(reply) => reply.is_closed(),
+                Reply::Nobody(_) => false,
             }
     }
 }
 
-/// The round in progress, and the waiters that it will answer.
+/// A round in progress, and the waiters that it will answer.
 struct Round<M: Machine> {
     index: BoxFuture<'static, Result<LogIndex, ReadIndexError>>,
+    began: Moment,
     waiters: Vec<Waiter<M>>,
 }
 
@@ -90,7 +107,8 @@ struct Round<M: Machine> {
 enum Event {
     Stop,
     LeaderChanged,
-    RoundEnded(Result<LogIndex, ReadIndexError>),
+    /// With the position of the round.
+    RoundEnded(usize, Result<LogIndex, ReadIndexError>),
     Published,
     Waiters,
     Timer,
@@ -105,14 +123,20 @@ pub(super) struct Task<M: Machine, C> {
     leadership: watch::Receiver<Leadership>,
     leader: Leadership,
     views: Views<M::View>,
-    /// Waiters that arrived after the current round began. The next round answers them.
+    /// Waiters that arrived after the newest round began. The next round answers them.
     gathering: Vec<Waiter<M>>,
-    round: Option<Round<M>>,
-    /// The earliest start of the next round.
+    /// The rounds in flight, oldest first.
+    rounds: Vec<Round<M>>,
+    /// From when the next round may begin beside the newest one.
+    overlap_at: Instant,
+    /// When the task next compares `overlap_at` with the time. It does not move with each round, which would reset a timer.
+    look_at: Option<Instant>,
+    age: Arc<Age>,
+    /// The earliest start of the next round after a failure.
     retry_at: Option<Instant>,
     retry_pause: Duration,
     /// Waiters for this node to apply a log index, in the order in which the indexes arrived.
-    settling: Vec<(LogIndex, Vec<Waiter<M>>)>,
+    settling: Vec<(Confirmed, Vec<Waiter<M>>)>,
     /// Waiters that need a revision only.
     early: Vec<Waiter<M>>,
     buffer: Vec<Waiter<M>>,
@@ -124,6 +148,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     pub(super) fn new(
         consensus: Arc<C>,
         transport: Arc<dyn Transport>,
+        age: Arc<Age>,
         queue: inbox::Receiver<Waiter<M>>,
         stop: watch::Receiver<bool>,
     ) -> Self {
@@ -139,7 +164,10 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             leader,
             views,
             gathering: Vec::new(),
-            round: None,
+            rounds: Vec::new(),
+            overlap_at: Instant::now(),
+            look_at: None,
+            age,
             retry_at: None,
             retry_pause: RETRY_PAUSE_FIRST,
             settling: Vec::new(),
@@ -154,15 +182,17 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     pub(super) async fn run(mut self) {
         loop {
             self.take_waiters();
-            self.look_at_the_time();
-            self.begin_round();
-            match self.next_event().await {
+            let now = Instant::now();
+            self.look_at_the_time(now);
+            self.begin_round(now);
+            match self.next_event(now).await {
                 Event::Stop => break,
                 Event::LeaderChanged => self.leader_changed(),
-                Event::RoundEnded(Err(ReadIndexError::Stopped)) => break,
-                Event::RoundEnded(outcome) => {
-                    let was_shared = self.round.as_ref().is_some_and(|round| round.waiters.len() > 1);
-                    self.round_ended(outcome);
+                Event::RoundEnded(_, Err(ReadIndexError::Stopped)) => break,
+                Event::RoundEnded(position, Err(_)) => self.round_failed(position),
+                Event::RoundEnded(position, Ok(index)) => {
+                    let was_shared = self.rounds.get(position).is_some_and(|round| round.waiters.len() > 1);
+                    self.round_ended(position, index);
                     if was_shared {
                         // A round costs as much as many reads. Those that have already arrived share the next one.
                         tokio::task::yield_now().await;
@@ -175,14 +205,14 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         self.shut_down();
     }
 
-    async fn next_event(&mut self) -> Event {
-        let timer = self.next_timer();
+    async fn next_event(&mut self, now: Instant) -> Event {
+        let timer = self.next_timer(now);
         let waits_for_views = !self.settling.is_empty() || !self.early.is_empty();
-        // During a round, new waiters stay in the queue until the round ends or the timer sweeps.
-        let enough = if self.round.is_some() && !mutant!("read-joins-an-earlier-round") {
-            usize::MAX
-        } else {
+        // While no round can begin, new waiters stay in the queue until another event wakes the task.
+        let enough = if self.has_room(now) || mutant!("read-joins-an-earlier-round") {
             1
+        } else {
+            usize::MAX
         };
         tokio::select! {
             // Order of the branches: events that end a wait come before those that add one.
@@ -192,30 +222,25 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 Ok(()) => Event::LeaderChanged,
                 Err(_) => Event::Stop,
             },
-            index = async {
-                match &mut self.round {
-                    Some(round) => (&mut round.index).await,
-                    None => std::future::pending().await,
-                }
-            } => Event::RoundEnded(index),
+            event = std::future::poll_fn(|context| poll_rounds(&mut self.rounds, context)) => event,
             more = self.views.changed(), if waits_for_views => if more { Event::Published } else { Event::Stop },
             is_open = self.queue.wait(enough) => if is_open { Event::Waiters } else { Event::Stop },
             () = self.alarm.at(timer) => Event::Timer,
         }
     }
 
-    fn next_timer(&self) -> Option<Instant> {
-        let waiting = self.round.is_some()
-            || !(self.gathering.is_empty() && self.settling.is_empty() && self.early.is_empty());
+    fn next_timer(&mut self, now: Instant) -> Option<Instant> {
+        let overlap = (!self.rounds.is_empty() && now < self.overlap_at).then_some(self.overlap_at);
+        self.look_at = self.look_at.filter(|at| now < *at).or(overlap);
+        let waiting = !(self.rounds.is_empty() && self.gathering.is_empty() && self.settling.is_empty() && self.early.is_empty());
         let retry = self.retry_at.filter(|_| !self.gathering.is_empty());
-        [waiting.then_some(self.next_sweep_at), retry]
+        [waiting.then_some(self.next_sweep_at), retry, self.look_at]
             .into_iter()
             .flatten()
             .min()
     }
 
-    fn look_at_the_time(&mut self) {
-        let now = Instant::now();
+    fn look_at_the_time(&mut self, now: Instant) {
         if now >= self.next_sweep_at {
             self.sweep(now);
             self.next_sweep_at = now + SWEEP_INTERVAL;
@@ -234,7 +259,9 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         self.retry_at = None;
         self.retry_pause = RETRY_PAUSE_FIRST;
         // An answer of the old leader would still be correct, but it may never arrive.
-        self.abandon_round();
+        // The next round begins later than these, so it is fresh enough for their waiters.
+        let abandoned = self.rounds.drain(..).flat_map(|round| round.waiters);
+        self.gathering.extend(abandoned);
         if self.leader.leader != Some(LeaderRef::Local) {
             self.turn_others_away();
         }
@@ -250,55 +277,53 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         refuse(others, ReadIndexError::NotLeader);
     }
 
-    /// Moves the waiters of the current round to the next one. That round begins later, so it is fresh enough.
-    fn abandon_round(&mut self) {
-        if let Some(round) = self.round.take() {
-            let newer = mem::replace(&mut self.gathering, round.waiters);
-            self.gathering.extend(newer);
-        }
+    /// Returns whether another round may be in flight.
+    fn has_room(&self, now: Instant) -> bool {
+        self.rounds.is_empty() || now >= self.overlap_at && self.rounds.len() < limits::READ_ROUNDS_MAX
     }
 
-    fn begin_round(&mut self) {
-        if self.round.is_some() || self.retry_at.is_some() || self.gathering.is_empty() {
+    fn begin_round(&mut self, now: Instant) {
+        if !self.has_room(now) || self.retry_at.is_some() || self.gathering.is_empty() {
             return;
         }
+        let began = self.age.now();
         let index = match &self.leader.leader {
             None => return,
             Some(LeaderRef::Local) => local_round(self.consensus.read_index()),
             Some(LeaderRef::Remote(peer)) => remote_round(&*self.transport, peer),
         };
-        self.round = Some(Round {
+        self.overlap_at = now + limits::READ_ROUND_GAP;
+        self.rounds.push(Round {
             index,
+            began,
             waiters: mem::take(&mut self.gathering),
         });
     }
 
-    fn round_ended(&mut self, outcome: Result<LogIndex, ReadIndexError>) {
-        match outcome {
-            Ok(index) => {
-                self.retry_pause = RETRY_PAUSE_FIRST;
-                let Some(round) = self.round.take() else { return };
-                let (indexes, views): (Vec<_>, Vec<_>) = round
-                    .waiters
-                    .into_iter()
-                    .partition(|waiter| waiter.goal == Goal::Index);
-                for waiter in indexes {
-                    if let Reply::Index(reply) = waiter.reply {
-                        // The send fails if the caller has stopped waiting.
-                        let _ = reply.send(Ok(index));
-                    }
-                }
-                if !views.is_empty() {
-                    self.settling.push((index, views));
-                    self.published();
-                }
+    /// Ends a round, and those before it: it began after their waiters had arrived (I6).
+    fn round_ended(&mut self, position: usize, index: LogIndex) {
+        self.retry_pause = RETRY_PAUSE_FIRST;
+        let Round { began, mut waiters, .. } = self.rounds.remove(position);
+        waiters.extend(self.rounds.drain(..position).flat_map(|round| round.waiters));
+        for waiter in waiters.extract_if(.., |waiter| waiter.goal == Goal::Index) {
+            if let Reply::Index(reply) = waiter.reply {
+                // The send fails if the caller has stopped waiting.
+                let _ = reply.send(Ok(index));
             }
-            Err(_) => {
-                self.abandon_round();
-                self.turn_others_away();
-                self.retry_at = Some(Instant::now() + self.retry_pause);
-                self.retry_pause = (self.retry_pause * 2).min(RETRY_PAUSE_LAST);
-            }
+        }
+        if !waiters.is_empty() {
+            self.settling.push((Confirmed { began, index }, waiters));
+            self.published();
+        }
+    }
+
+    /// Moves the waiters of a round to the next one that begins.
+    fn round_failed(&mut self, position: usize) {
+        self.gathering.extend(self.rounds.remove(position).waiters);
+        self.turn_others_away();
+        if self.retry_at.is_none() {
+            self.retry_at = Some(Instant::now() + self.retry_pause);
+            self.retry_pause = (self.retry_pause * 2).min(RETRY_PAUSE_LAST);
         }
     }
 
@@ -309,11 +334,12 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             // The node is loading a snapshot. All reads wait for its view.
             return;
         }
-        for (index, waiters) in mem::take(&mut self.settling) {
-            if latest.applied >= index || mutant!("read-does-not-wait-for-apply") {
+        for (round, waiters) in mem::take(&mut self.settling) {
+            if latest.applied >= round.index || mutant!("read-does-not-wait-for-apply") {
+                self.age.applied(round);
                 self.early.extend(waiters);
             } else {
-                self.settling.push((index, waiters));
+                self.settling.push((round, waiters));
             }
         }
         let revision = M::revision_of(&latest.view);
@@ -333,7 +359,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         let mut refused = Vec::new();
         for waiter in self.buffer.drain(..) {
             match waiter.goal {
-                Goal::FreshView => match &mut self.round {
+                Goal::FreshView => match self.rounds.last_mut() {
                     Some(round) if mutant!("read-joins-an-earlier-round") => round.waiters.push(waiter),
                     Some(_) | None => self.gathering.push(waiter),
                 },
@@ -361,7 +387,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 ReadError::NotReady { waited_ms }
             }
         };
-        if let Some(round) = &mut self.round {
+        for round in &mut self.rounds {
             fail_overdue(&mut round.waiters, now, unconfirmed);
         }
         fail_overdue(&mut self.gathering, now, unconfirmed);
@@ -376,7 +402,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         self.queue.close();
         self.queue.take(&mut self.buffer);
         let now = Instant::now();
-        let in_round = self.round.into_iter().flat_map(|round| round.waiters);
+        let in_round = self.rounds.into_iter().flat_map(|round| round.waiters);
         let settling = self.settling.into_iter().flat_map(|(_, waiters)| waiters);
         for waiter in in_round
             .chain(settling)
@@ -387,6 +413,15 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             waiter.fail(now, |_| ReadError::ShuttingDown);
         }
     }
+}
+
+fn poll_rounds<M: Machine>(rounds: &mut [Round<M>], context: &mut Context<'_>) -> Poll<Event> {
+    for (position, round) in rounds.iter_mut().enumerate() {
+        if let Poll::Ready(outcome) = round.index.poll_unpin(context) {
+            return Poll::Ready(Event::RoundEnded(position, outcome));
+        }
+    }
+    Poll::Pending
 }
 
 fn refuse<M: Machine>(waiters: Vec<Waiter<M>>, error: ReadIndexError) {

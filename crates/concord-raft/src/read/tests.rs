@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use concord_core::ids::{LogIndex, Revision, Timestamp};
+use concord_core::options::ReadPlan;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{ReadConsistency, ReadError, ReadRequest, Reads};
+use super::{Demand, ReadConsistency, ReadError, ReadRequest, Reads};
 use crate::consensus::{LeaderRef, Published, ReadIndexError};
 use crate::fake::{FakeConsensus, FakeTransport, ReadRounds, SharedLog, Tally, peer, ports};
 use crate::limits;
@@ -53,7 +54,7 @@ impl TestNode {
         node
     }
 
-    fn read(&self, request: impl Into<ReadRequest>, within: Duration) -> JoinHandle<Answer> {
+    fn read(&self, request: impl Into<Demand>, within: Duration) -> JoinHandle<Answer> {
         let (reads, request) = (self.reads.clone(), request.into());
         tokio::spawn(async move { reads.read(request, Instant::now() + within).await })
     }
@@ -313,4 +314,73 @@ async fn the_number_of_waiting_reads_is_limited() {
     for reader in others.into_iter().chain([late]) {
         assert_eq!(applied(reader.await.unwrap()), 1);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_rounds_overlap_up_to_a_limit_and_a_later_one_answers_the_earlier_ones() {
+    let mut node = TestNode::leading();
+    node.publish(1);
+    let (mut readers, mut rounds) = (Vec::new(), Vec::new());
+    for _ in 0..limits::READ_ROUNDS_MAX + 9 {
+        readers.push(node.read(STRONG, SECOND));
+        sleep(limits::READ_ROUND_GAP + Duration::from_millis(1)).await;
+        rounds.extend(node.rounds.try_recv());
+    }
+    assert_eq!(rounds.len(), limits::READ_ROUNDS_MAX);
+    rounds.remove(2).send(Ok(LogIndex::new(1))).unwrap();
+    settle().await;
+    let answered: Vec<_> = readers.iter().map(JoinHandle::is_finished).collect();
+    assert_eq!(answered[..3], [true; 3]);
+    assert!(!answered[3..].contains(&true), "I6: they arrived after that round began");
+    node.next_round().await.send(Ok(LogIndex::new(1))).unwrap();
+    for reader in readers {
+        assert_eq!(applied(reader.await.unwrap()), 1);
+    }
+}
+
+fn bounded(bound_ms: u64) -> Demand {
+    Demand::from(&ReadPlan {
+        max_staleness: Some(Duration::from_millis(bound_ms)),
+        ..ReadPlan::new(ReadConsistency::Eventual, SECOND)
+    })
+}
+
+/// An answer can be delayed for any time, so it says nothing about the moment of its arrival.
+#[tokio::test(start_paused = true)]
+async fn staleness_counts_from_the_beginning_of_a_round_whose_index_is_applied() {
+    let mut node = TestNode::leading();
+    node.publish(1);
+    let reader = node.read(bounded(900), SECOND);
+    let round = node.next_round().await;
+    sleep(Duration::from_millis(200)).await;
+    round.send(Ok(LogIndex::new(2))).unwrap();
+    sleep(Duration::from_millis(100)).await;
+    assert!(node.reads.read_now(bounded(900)).is_none(), "index 2 is not applied");
+    node.publish(2);
+    assert_eq!(applied(reader.await.unwrap()), 2);
+    assert!(node.reads.read_now(bounded(900)).is_some());
+    assert!(node.reads.read_now(bounded(300)).is_none());
+
+    let refused = node.read(bounded(300), 9 * SECOND).await.unwrap().unwrap_err();
+    let is_stale = matches!(refused, ReadError::Stale { bound_ms: 300, age_ms: Some(1_300..=1_350) });
+    assert!(is_stale, "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn steady_readers_with_a_bound_never_wait_and_cause_few_rounds() {
+    let mut node = TestNode::leading();
+    node.publish(1);
+    let first = node.read(bounded(200), SECOND);
+    node.next_round().await.send(Ok(LogIndex::new(1))).unwrap();
+    first.await.unwrap().unwrap();
+    let mut rounds = 0;
+    for _ in 0..100 {
+        sleep(Duration::from_millis(10)).await;
+        while let Ok(round) = node.rounds.try_recv() {
+            rounds += 1;
+            round.send(Ok(LogIndex::new(1))).unwrap();
+        }
+        assert!((0..5).all(|_| node.reads.read_now(bounded(200)).is_some()));
+    }
+    assert!((8..=10).contains(&rounds), "{rounds} rounds");
 }

@@ -138,8 +138,12 @@ fn successor(found: &Findings<'_>, settings: Settings, entropy: &dyn Entropy) ->
             addresses: others.map(|(_, peer)| peer.address.clone()).collect(),
         }
     });
+    let mut identity = identity::draw(own, entropy);
+    if store_id.is_some_and(generation::is_replica) {
+        identity.store_id = generation::of_replica(identity.store_id);
+    }
     Stored {
-        identity: identity::draw(own, entropy),
+        identity,
         returns_to: Some(cluster_id.unwrap_or(ANY_CLUSTER)),
         comeback,
     }

@@ -64,6 +64,8 @@ pub(crate) struct TestNode {
     pub(crate) clock_ahead_ms: Arc<AtomicU64>,
     /// Whether a new directory takes the place of the member with its id.
     pub(crate) may_return: bool,
+    /// Whether a new directory becomes that of a read replica.
+    pub(crate) is_replica: bool,
     seed: u64,
     node: Option<Node<Store>>,
     /// The transport to the other nodes.
@@ -105,6 +107,7 @@ impl Cluster {
             disk: SimDisk::new(seed),
             clock_ahead_ms: Arc::default(),
             may_return: false,
+            is_replica: false,
             seed,
             node: None,
             transport: None,
@@ -150,7 +153,10 @@ impl Cluster {
         let disk: Arc<dyn Disk> = Arc::new(member.disk.clone());
         let (node_id, root) = (member.config.node_id, Path::new(ROOT));
         let directory = DataDirectory::open(root, node_id, Arc::clone(&disk), &*entropy)?;
-        let directory = directory.returning(member.may_return);
+        let mut directory = directory.returning(member.may_return);
+        if member.is_replica {
+            directory = directory.for_replica()?;
+        }
         let transport = self.network.transport(&member.address, directory.identity());
         member.transport = Some(Arc::clone(&transport));
         let ports = Ports {

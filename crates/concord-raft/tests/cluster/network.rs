@@ -25,6 +25,10 @@ const DELAY: Duration = Duration::from_millis(1);
 struct State {
     /// The delay of a message, if it is not the usual one.
     delay: Option<Duration>,
+    /// Additional delays of the messages from and to these addresses.
+    far: BTreeMap<String, Duration>,
+    /// The number of calls that were sent to each address.
+    calls: BTreeMap<String, usize>,
     nodes: BTreeMap<String, Arc<dyn Inbound>>,
     cut: BTreeSet<(String, String)>,
     /// The addresses from which and to which no connection can be made.
@@ -81,9 +85,23 @@ impl Network {
         self.state.lock().unwrap().delay = Some(delay);
     }
 
-    async fn travel(&self) {
-        let delay = self.state.lock().unwrap().delay;
-        pass(delay.unwrap_or(DELAY)).await;
+    /// Adds a delay to every message from and to an address.
+    pub(crate) fn move_away(&self, address: &str, delay: Duration) {
+        self.state.lock().unwrap().far.insert(address.to_owned(), delay);
+    }
+
+    /// Returns the number of calls that were sent to an address.
+    pub(crate) fn calls_to(&self, address: &str) -> usize {
+        self.state.lock().unwrap().calls.get(address).copied().unwrap_or(0)
+    }
+
+    async fn travel(&self, a: &str, b: &str) {
+        let delay = {
+            let state = self.state.lock().unwrap();
+            let far = [a, b].into_iter().filter_map(|end| state.far.get(end));
+            state.delay.unwrap_or(DELAY) + far.sum::<Duration>()
+        };
+        pass(delay).await;
     }
 
     pub(crate) fn cut(&self, a: &str, b: &str) {
@@ -189,12 +207,13 @@ impl Transport for Wire {
             self.identity.current(),
             peer.address.clone(),
         );
+        *network.state.lock().unwrap().calls.entry(address.clone()).or_default() += 1;
         let timed_out = TransportError::Timeout {
             address: address.clone(),
             waited_ms: u64::try_from(timeout.as_millis()).unwrap(),
         };
         let exchange = async move {
-            network.travel().await;
+            network.travel(&own, &address).await;
             let inbound = reached?;
             let interrupted = || TransportError::Interrupted {
                 address: address.clone(),
@@ -204,7 +223,7 @@ impl Transport for Wire {
             }
             let serving = tokio::spawn(Arc::clone(&inbound).call(identity, lane, request));
             let answer = serving.await.map_err(|_| interrupted())?;
-            network.travel().await;
+            network.travel(&own, &address).await;
             if !network.is_open(&own, &address, &inbound) {
                 return Err(interrupted());
             }
@@ -227,7 +246,7 @@ impl Transport for Wire {
             peer.address.clone(),
         );
         async move {
-            network.travel().await;
+            network.travel(&own, &address).await;
             let inbound = reached?;
             let (near, near_out) = pipe();
             let (far, far_out) = pipe();
@@ -244,7 +263,7 @@ impl Transport for Wire {
     fn is_gone(&self, peer: &PeerAddress) -> BoxFuture<'static, bool> {
         let (network, own, address) = (self.network.clone(), self.address.clone(), peer.address.clone());
         async move {
-            network.travel().await;
+            network.travel(&own, &address).await;
             let state = network.state.lock().unwrap();
             !state.nodes.contains_key(&address) && !state.cut.contains(&link(&own, &address))
         }
@@ -279,7 +298,7 @@ async fn pump(
             return;
         }
         if let Some(message) = message {
-            network.travel().await;
+            network.travel(&own, &address).await;
             if to.send(message).await.is_err() {
                 return;
             }

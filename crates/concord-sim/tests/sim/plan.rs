@@ -23,6 +23,10 @@ const SLOWNESS_AT: u64 = 15;
 /// With this remainder, a run also has crowds of writers.
 const CROWDS_AT: u64 = 3;
 
+/// One of this many seeds has read replicas: the one with the remainder [`REPLICAS_AT`].
+const REPLICAS_EVERY: u64 = 32;
+const REPLICAS_AT: u64 = 27;
+
 /// The shortest maximum pause of a client whose node is alone.
 const SINGLE_NODE_THINK_MS: u64 = 50;
 
@@ -147,6 +151,8 @@ pub(crate) struct Plan {
     pub(crate) nodes: usize,
     /// Nodes that may join later.
     pub(crate) spares: usize,
+    /// Whether they join as read replicas.
+    pub(crate) has_replicas: bool,
     pub(crate) clients_per_node: usize,
     /// How long faults are injected.
     pub(crate) unsafe_for: Duration,
@@ -185,6 +191,7 @@ impl Plan {
             seed,
             nodes,
             spares: random.index(3),
+            has_replicas: false,
             clients_per_node: random.index(3) + 1,
             unsafe_for: random.millis(3_000..10_000),
             faults,
@@ -239,9 +246,21 @@ impl Plan {
             SLOWNESS_AT => plan.slow_down(),
             // The watchers must see all changes of a crowd before they are compacted.
             CROWDS_AT => (plan.workload.crowds, plan.kept_revisions) = (2, 1_000),
+            _ if seed % REPLICAS_EVERY == REPLICAS_AT => plan.add_replicas(),
             _ => {}
         }
         plan
+    }
+
+    /// Lets two read replicas join three voters at the start. They have clients, and meet all faults except removals.
+    fn add_replicas(&mut self) {
+        (self.nodes, self.spares, self.has_replicas) = (3, 2, true);
+        self.faults.retain(|fault| *fault != Fault::Remove);
+    }
+
+    /// Returns whether the node of a seat is a read replica.
+    pub(crate) const fn is_replica(&self, seat: usize) -> bool {
+        self.has_replicas && seat >= self.nodes
     }
 
     /// Restricts the plan to one kind of slowness. The writes of the clients need a small part of a slow link.

@@ -203,10 +203,12 @@ impl World {
         self.now_ms
     }
 
-    /// Starts the nodes that form the cluster.
+    /// Starts the nodes that form the cluster, and the read replicas.
     pub(crate) fn start_founders(&mut self) {
-        for number in 0..self.plan.nodes {
-            self.start(number);
+        for number in 0..self.seats.len() {
+            if number < self.plan.nodes || self.plan.is_replica(number) {
+                self.start(number);
+            }
         }
     }
 
@@ -318,6 +320,9 @@ impl World {
                     status.term
                 ));
             }
+            if self.plan.is_replica(number) && status.voters().any(|voter| voter.node_id == status.node_id) {
+                return Err(format!("node {number} is a read replica, but has a vote"));
+            }
             if status.purged_index > LogIndex::new(0) {
                 self.trace.mark("look: log purged");
             }
@@ -419,7 +424,8 @@ impl World {
         let Some(leader) = leader.max_by_key(|status| status.term) else {
             return false;
         };
-        let voters: BTreeSet<_> = leader.voters().map(|member| member.node_id).collect();
+        let settled = leader.voters().chain(leader.replicas());
+        let settled: BTreeSet<_> = settled.map(|member| member.node_id).collect();
         let is_changing = leader.changing_members || leader.learners().next().is_some();
         if is_changing {
             return false;
@@ -427,7 +433,7 @@ impl World {
         let out = |seat: &Seat| {
             seat.removal_requested
                 && seat.runtime.is_some()
-                && seat.node_id.is_none_or(|id| !voters.contains(&id))
+                && seat.node_id.is_none_or(|id| !settled.contains(&id))
         };
         let out: Vec<_> = (0..self.seats.len())
             .filter(|number| out(&self.seats[*number]))
@@ -438,7 +444,7 @@ impl World {
         let taking_part = |seat: &&Seat| seat.incarnation > 0 && !seat.retired;
         self.seats.iter().filter(taking_part).all(|seat| {
             seat.is_formed()
-                && seat.node_id.is_some_and(|id| voters.contains(&id))
+                && seat.node_id.is_some_and(|id| settled.contains(&id))
                 && statuses
                     .iter()
                     .any(|status| Some(status.node_id) == seat.node_id && status.is_ready())

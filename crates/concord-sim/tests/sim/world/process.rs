@@ -58,6 +58,7 @@ impl World {
     fn config_of(&self, number: usize, start: Start) -> Config {
         let mut peers = PeerConfig::new(address_of(number), Secret::new("no socket uses this secret"));
         peers.start = start;
+        peers.replica = self.plan.is_replica(number);
         let mut config = Config::at(ROOT).peers(peers);
         config.node_id = self.seats[number].node_id;
         config.request_timeout = self.plan.workload.patience;

@@ -34,6 +34,7 @@ pub(super) struct Cluster {
     pub(super) history_bytes: u64,
     pub(super) voters: usize,
     pub(super) learners: usize,
+    pub(super) replicas: usize,
     pub(super) changing_members: bool,
     pub(super) writes_per_second: Option<f64>,
     pub(super) reads_per_second: Option<f64>,
@@ -90,6 +91,7 @@ pub(super) struct Other {
     pub(super) node_id: u64,
     pub(super) peer_address: String,
     pub(super) voter: bool,
+    pub(super) replica: bool,
     pub(super) lag_entries: Option<u64>,
     pub(super) silent_ms: Option<u64>,
 }
@@ -217,6 +219,7 @@ impl Other {
             node_id: member.node_id,
             peer_address: cell(&member.address),
             voter: member.voter,
+            replica: member.replica,
             lag_entries: member.lag_entries,
             silent_ms: member.silent_ms,
         }
@@ -230,6 +233,7 @@ impl Cluster {
             rates.reduce(|sum, rate| sum + rate)
         };
         let voters = newest.members.iter().filter(|member| member.voter).count();
+        let replicas = newest.members.iter().filter(|member| member.replica).count();
         Self {
             cluster_id: newest.cluster_id.as_deref().map(cell),
             leader: newest.leader,
@@ -239,7 +243,8 @@ impl Cluster {
             stored_bytes: newest.storage.bytes,
             history_bytes: newest.storage.history_bytes,
             voters,
-            learners: newest.members.len() - voters,
+            learners: newest.members.len().saturating_sub(voters + replicas),
+            replicas,
             changing_members: newest.changing_members,
             writes_per_second: total(|rates| rates.writes_per_second),
             reads_per_second: total(|rates| rates.reads_per_second),

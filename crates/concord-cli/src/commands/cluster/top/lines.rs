@@ -112,10 +112,11 @@ fn head(cluster: &Cluster, width: usize) -> Vec<Line> {
         Some(leader) => (format!("leader {leader}"), Style::Good),
         None => ("NO LEADER".to_owned(), Style::Bad),
     };
-    let learners = match cluster.learners {
+    let others = |count, kind| match count {
         0 => String::new(),
-        learners => format!(" + {learners} learners"),
+        count => format!(" + {count} {kind}"),
     };
+    let learners = others(cluster.learners, "learners") + &others(cluster.replicas, "replicas");
     let changing = if cluster.changing_members {
         ", changing"
     } else {
@@ -215,7 +216,11 @@ fn style_of(node: &Node) -> Style {
 }
 
 fn absent(other: &Other, width: usize) -> Line {
-    let role = if other.voter { "voter" } else { "learner" };
+    let role = match (other.voter, other.replica) {
+        (true, _) => "voter",
+        (false, true) => "replica",
+        (false, false) => "learner",
+    };
     let text = format!(
         "{:>4}  {role}  not among the endpoints that answer; address {}, {} entries behind, silent for {}",
         other.node_id,

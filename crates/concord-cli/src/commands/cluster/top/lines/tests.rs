@@ -53,6 +53,7 @@ pub(in crate::commands::cluster::top) fn three_nodes() -> Frame {
             keys: 1_000_000,
             voters: 3,
             learners: 1,
+            replicas: 2,
             ..Cluster::default()
         },
         nodes: vec![
@@ -64,6 +65,7 @@ pub(in crate::commands::cluster::top) fn three_nodes() -> Frame {
             node_id: 3,
             peer_address: "127.0.0.1:5002".to_owned(),
             voter: true,
+            replica: false,
             lag_entries: Some(5),
             silent_ms: None,
         }],
@@ -84,7 +86,7 @@ fn a_wide_picture_shows_everything() {
     let text = text(&three_nodes(), 200);
     for part in [
         "cluster c0ffee   leader 1",
-        "3 voters + 1 learners",
+        "3 voters + 1 learners + 2 replicas",
         "1,000,000 keys",
         "12,345",
         "20 s",
