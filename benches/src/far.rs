@@ -71,7 +71,9 @@ pub async fn far(options: &FarOptions) -> Result<String, String> {
     let beside = || Some(env::current_exe().ok()?.with_file_name("concord"));
     let on_path = || {
         let path = env::var_os("PATH")?;
-        env::split_paths(&path).map(|directory| directory.join("etcd")).find(|path| path.is_file())
+        env::split_paths(&path)
+            .map(|directory| directory.join("etcd"))
+            .find(|path| path.is_file())
     };
     let stores: [(&str, Option<PathBuf>, Start); 2] = [
         ("Concord", options.concord.clone().or_else(beside), concord),
@@ -126,7 +128,10 @@ async fn measure(program: &Path, start: Start, options: &FarOptions) -> Result<R
             Err(_) if Instant::now() < deadline => sleep(Duration::from_millis(100)).await,
             Err(error) => {
                 let log = concord_launch::end_of_log(&directory.path().join("log"), 10);
-                return Err(format!("not ready after {} s: {error}\n{log}", READY_WITHIN.as_secs()));
+                return Err(format!(
+                    "not ready after {} s: {error}\n{log}",
+                    READY_WITHIN.as_secs()
+                ));
             }
         }
     };
@@ -167,19 +172,35 @@ async fn start_nodes(
 
 fn concord(command: Command, own: &Place, _all: &[Place]) -> Command {
     let mut command = own.seat.start(command);
-    command.args(["--advertise", &own.proxy.to_string(), "--etcd", &own.client.to_string()]);
+    command.args([
+        "--advertise",
+        &own.proxy.to_string(),
+        "--etcd",
+        &own.client.to_string(),
+    ]);
     command
 }
 
 fn etcd(mut command: Command, own: &Place, all: &[Place]) -> Command {
-    let [client, peer, proxy] = [own.client, own.seat.peer, own.proxy].map(|address| format!("http://{address}"));
+    let [client, peer, proxy] =
+        [own.client, own.seat.peer, own.proxy].map(|address| format!("http://{address}"));
     let member = |place: &Place| format!("node{}=http://{}", place.seat.id, place.proxy);
     let members: Vec<String> = all.iter().map(member).collect();
     command
         .args(["--name", &format!("node{}", own.seat.id), "--data-dir"])
         .arg(own.seat.dir())
-        .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-        .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &proxy])
+        .args([
+            "--listen-client-urls",
+            &client,
+            "--advertise-client-urls",
+            &client,
+        ])
+        .args([
+            "--listen-peer-urls",
+            &peer,
+            "--initial-advertise-peer-urls",
+            &proxy,
+        ])
         .args(["--initial-cluster", &members.join(","), "--log-level", "warn"]);
     command
 }

@@ -1,6 +1,7 @@
 //! Benchmarks and the load generator.
 
 pub mod compare;
+pub mod far;
 pub mod fixture;
 pub mod load;
 pub mod million;

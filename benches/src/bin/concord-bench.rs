@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use clap::Parser;
 use concord_benches::compare::{CompareOptions, compare};
+use concord_benches::far::{FarOptions, far};
 use concord_benches::load::constant::Constant;
 use concord_benches::load::driver::{Driver, Nothing, Watch};
 use concord_benches::load::embedded::Embedded;
@@ -32,6 +33,12 @@ fn main() -> ExitCode {
     let is_clean = if words.get(1).is_some_and(|word| word == "compare") {
         words.remove(1);
         compare_stores(&CompareOptions::parse_from(words))
+    } else if words.get(1).is_some_and(|word| word == "far") {
+        words.remove(1);
+        block_on(0, far(&FarOptions::parse_from(words))).map(|table| {
+            print!("{table}");
+            true
+        })
     } else {
         load_store(&Options::parse_from(words))
     };

@@ -230,7 +230,8 @@ pub(crate) enum UnderCluster {
     Status(ClientArgs),
     /// List the members of the cluster.
     Members(ClientArgs),
-    /// Remove all members permanently, except those at these peer addresses. Run it before you stop their nodes.
+    /// Remove all members permanently, except read replicas and those at these peer addresses. Run it before you stop
+    /// their nodes.
     Keep {
         /// The peer addresses of the members that stay, as `concord members` shows them.
         #[arg(required = true)]
@@ -352,6 +353,9 @@ pub(crate) struct ReadArgs {
     /// Wait until the node has applied this revision.
     #[arg(long)]
     pub(crate) min_revision: Option<u64>,
+    /// Read the state of the node if it is not staler than this, for example 2s. Otherwise the read fails.
+    #[arg(long, value_parser = any_duration)]
+    pub(crate) max_staleness: Option<std::time::Duration>,
 }
 
 #[derive(Debug, Args)]

@@ -41,6 +41,8 @@ pub struct ReadPlan {
     pub consistency: ReadConsistency,
     /// The lowest revision that the node must have applied before it answers.
     pub min_revision: Option<Revision>,
+    /// For an `Eventual` read: it shows every write that was acknowledged longer than this before it began, or fails.
+    pub max_staleness: Option<Duration>,
     /// The timeout of the read.
     pub timeout: Duration,
 }
@@ -51,6 +53,7 @@ impl ReadPlan {
         Self {
             consistency,
             min_revision: None,
+            max_staleness: None,
             timeout,
         }
     }

@@ -322,8 +322,14 @@ async fn open_directory(config: &Config, around: &Arc<dyn Surroundings>) -> Resu
     loop {
         let (root, node_id) = (config.data_dir.clone(), config.node_id);
         let (disk, entropy) = (around.disk(), around.entropy());
+        let is_replica = config.peers.as_ref().is_some_and(|peers| peers.replica);
         match blocking(around, move || {
-            DataDirectory::open(&root, node_id, disk, &*entropy)
+            let directory = DataDirectory::open(&root, node_id, disk, &*entropy)?;
+            if is_replica {
+                directory.for_replica()
+            } else {
+                Ok(directory)
+            }
         })
         .await?
         {

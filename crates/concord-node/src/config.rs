@@ -176,6 +176,8 @@ pub struct PeerConfig {
     pub secret_required: bool,
     /// Whether a node that joins stays a learner until it is promoted.
     pub learner: bool,
+    /// Whether a new node is a read replica: see [`PeerConfig::replica()`].
+    pub replica: bool,
 }
 
 impl CompressionConfig {
@@ -425,6 +427,7 @@ impl PeerConfig {
             tls_rules: concord_net::tls::TlsRules::STANDARD,
             secret_required: true,
             learner: false,
+            replica: false,
         }
     }
 
@@ -446,6 +449,14 @@ impl PeerConfig {
     #[must_use]
     pub fn join(mut self, address: impl Into<String>) -> Self {
         self.start = Start::Join(address.into());
+        self
+    }
+
+    /// Makes a new node a read replica. It serves reads and watches and forwards writes, but never votes. It joins the
+    /// cluster that `join`, `seeds` or `discover` names. Its data directory stays that of a replica.
+    #[must_use]
+    pub fn replica(mut self) -> Self {
+        self.replica = true;
         self
     }
 

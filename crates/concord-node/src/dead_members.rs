@@ -62,7 +62,9 @@ async fn run(node: WeakNode, mut stopped: watch::Receiver<Option<StopReason>>, a
         }
         // The removals have taken time.
         let status = concord.service().node().status();
-        if status.leader != Some(status.node_id) || listening.since(status.term, Instant::now()).elapsed() < after {
+        if status.leader != Some(status.node_id)
+            || listening.since(status.term, Instant::now()).elapsed() < after
+        {
             continue;
         }
         match way_out(&status.members, status.node_id, after) {
@@ -269,7 +271,13 @@ mod tests {
 
     #[test]
     fn a_replica_neither_takes_the_place_of_a_voter_nor_delays_its_removal() {
-        let seats = [(true, None), (true, Some(99)), (true, Some(0)), (false, Some(0)), (false, Some(999))];
+        let seats = [
+            (true, None),
+            (true, Some(99)),
+            (true, Some(0)),
+            (false, Some(0)),
+            (false, Some(999)),
+        ];
         let mut members = members(&seats);
         members[4].replica = true;
         let [own, dead, by] = [1, 2, 4].map(NodeId::new);

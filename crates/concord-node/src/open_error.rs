@@ -122,6 +122,7 @@ fn storage_kind(error: &StorageError) -> OpenErrorKind {
         StorageError::Corrupt { .. } => OpenErrorKind::Corrupt,
         StorageError::Foreign { .. }
         | StorageError::OtherNode { .. }
+        | StorageError::NoReplica { .. }
         | StorageError::OtherCluster { .. }
         | StorageError::HalfRecovered { .. }
         | StorageError::OfEtcd { .. }

@@ -53,8 +53,7 @@ pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 const WIPED: &str = "with another data directory";
 
 /// Why a replica is none of the first members of a cluster, which all vote.
-const REPLICA_JOINS: &str =
-    "a read replica forms no cluster, and joins one by itself: give it the address of a member, and do not list it \
+const REPLICA_JOINS: &str = "a read replica forms no cluster, and joins one by itself: give it the address of a member, and do not list it \
      among the seeds";
 
 /// Makes a node part of a cluster, once.
@@ -350,7 +349,9 @@ impl<M: Machine> Formation<M> {
         let asked = self.ask::<VersionsKnown>(address, member, message::encode(Kind::Versions, own));
         match asked.await {
             Ok(known) if known.machine >= REPLICAS_SINCE.min(own.machine) => Ok(()),
-            Err(Setback::Refused(reason)) if !reason.contains(message::UNKNOWN_KIND) => Err(Setback::Refused(reason)),
+            Err(Setback::Refused(reason)) if !reason.contains(message::UNKNOWN_KIND) => {
+                Err(Setback::Refused(reason))
+            }
             Ok(_) | Err(Setback::Refused(_)) => Err(Setback::Wait(format!(
                 "{address} has a release before 0.3.0, which knows no read replicas. Upgrade it"
             ))),

@@ -7,6 +7,7 @@
 //!                                         └──▶ leadership, views, address book, stop reason
 //! ```
 
+mod confirm;
 mod reconcile;
 pub(crate) mod recovery;
 mod seat;
@@ -23,14 +24,14 @@ use concord_core::version::ClusterVersion;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
+use openraft::errors::ClientWriteError;
 use openraft::impls::OneshotResponder;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
-use openraft::raft::ReadPolicy;
 use openraft::type_config::alias::{OneshotReceiverOf, WatchReceiverOf};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use self::confirm::Confirmer;
 use crate::adapter::backlog::Backlog;
 use crate::adapter::commit_pace::News;
 use crate::adapter::history::History;
@@ -67,6 +68,7 @@ pub(crate) struct Engine<M: Machine> {
     pub(crate) sole_voter: Arc<SoleVoter>,
     pub(crate) contact: Contact,
     pub(crate) history: Arc<History>,
+    confirmer: Arc<Confirmer<M>>,
     views: Views<M::View>,
     deadline: Arc<Deadline>,
     pub(crate) stats: Arc<NodeStats>,
@@ -241,33 +243,11 @@ impl<M: Machine> Consensus<M> for Engine<M> {
     }
 
     fn read_index(&self) -> BoxFuture<'static, Result<LogIndex, ReadIndexError>> {
-        let raft = self.raft.clone();
         if mutant!("leader-confirms-itself") {
-            let index = raft
-                .metrics()
-                .borrow_watched()
-                .last_applied
-                .map_or(0, |id| id.index);
+            let index = self.metrics().last_applied.map_or(0, |id| id.index);
             return async move { Ok(LogIndex::new(index)) }.boxed();
         }
-        self.tasks
-            .scope(async move {
-                match raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-                    Ok(_) if mutant!("read-index-is-what-is-applied") => {
-                        let applied = raft.metrics().borrow_watched().last_applied;
-                        Ok(LogIndex::new(applied.map_or(0, |id| id.index)))
-                    }
-                    Ok(linearizer) => Ok(LogIndex::new(linearizer.read_log_id().index())),
-                    Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => {
-                        Err(ReadIndexError::NotLeader)
-                    }
-                    Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                        Err(ReadIndexError::NoQuorum)
-                    }
-                    Err(RaftError::Fatal(_)) => Err(ReadIndexError::Stopped),
-                }
-            })
-            .boxed()
+        self.tasks.scope(Arc::clone(&self.confirmer).read_index()).boxed()
     }
 
     fn inherited(&self, term: Term) -> BoxFuture<'_, Duration> {

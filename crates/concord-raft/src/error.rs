@@ -250,6 +250,7 @@ impl From<crate::storage_error::StorageError> for StartError {
             E::Corrupt { .. } | E::Foreign { .. } => Self::Corrupt { reason },
             E::Locked { .. }
             | E::OtherNode { .. }
+            | E::NoReplica { .. }
             | E::OtherCluster { .. }
             | E::HalfRecovered { .. }
             | E::OfEtcd { .. }

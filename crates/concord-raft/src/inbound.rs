@@ -238,6 +238,9 @@ impl<M: Machine> Server<M> {
         if self.formation.identity().cluster_id.is_none() {
             return Err(Refusal::for_now("this node belongs to no cluster yet"));
         }
+        if join.joiner.peer.is_replica() {
+            self.members.check_all_know_replicas().map_err(Refusal::for_now)?;
+        }
         match self.members.change(MembershipChange::Admit(join.joiner)).await {
             Ok(()) => Ok(invitation(&self.formation, &self.engine.roster.removed())),
             Err(MembershipError::Conflict { reason } | MembershipError::Invalid { reason }) => {

@@ -87,6 +87,13 @@ pub const READS_WAITING_MAX: usize = 65_536;
 /// The longest time for one read round. After it the round is repeated.
 pub const READ_ROUND_MAX: Duration = Duration::from_secs(1);
 
+/// How long a read round may take before the next one begins beside it. On a near network, rounds end earlier.
+pub const READ_ROUND_GAP: Duration = Duration::from_millis(4);
+
+/// The number of read rounds in flight on one node, and of their unanswered heartbeats to one voter. They cover the
+/// longest round trip that the default timing allows.
+pub const READ_ROUNDS_MAX: usize = 64;
+
 /// The largest size of a reason that a peer sends as text.
 pub const REASON_BYTES_MAX: usize = 1_000;
 

@@ -7,7 +7,7 @@
 //!
 //! - The id of a removed member is never used again.
 //! - The data directory of a member changes only while it is a learner.
-//! - A learner must have caught up before it becomes a voter.
+//! - A learner must have caught up before it becomes a voter. A read replica never becomes one.
 //! - A member is not removed if the remaining members would have no quorum.
 //! - A node asks for a vote only while all voters answer.
 //! - Only one change runs at a time.
@@ -16,10 +16,12 @@ pub(crate) mod addressed;
 mod comeback;
 mod leader;
 mod removed;
+mod replica;
 mod vote;
 mod whereabouts;
 
 pub(crate) use leader::{invitation, lag_of};
+pub(crate) use replica::REPLICAS_SINCE;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -50,7 +50,7 @@ use crate::membership::Members;
 use crate::message::admin::MembershipChange;
 use crate::ports::{Inbound, Ports};
 use crate::proposer::{ProposeError, Proposer};
-use crate::read::{ReadError, ReadRequest, Reads};
+use crate::read::{Demand, ReadError, Reads};
 use crate::stats::{LogStats, NodeStats};
 use crate::status::NodeStatus;
 use crate::stop::Stop;
@@ -231,17 +231,17 @@ impl<M: Machine> Node<M> {
     /// Returns a [`ReadError`]. A read never writes anything.
     pub async fn read(
         &self,
-        request: impl Into<ReadRequest>,
+        request: impl Into<Demand>,
         deadline: Instant,
     ) -> Result<Arc<Published<M::View>>, ReadError> {
-        self.inner.server.reads.read(request.into(), deadline).await
+        self.inner.server.reads.read(request, deadline).await
     }
 
     /// Returns the result of [`Node::read`] if it is available without waiting, else `None`.
     ///
     /// This is the case for `Eventual` reads, and for all reads while this node is the leader and the only voter.
     /// Takes no lock and does not await.
-    pub fn read_now(&self, request: impl Into<ReadRequest>) -> Option<Arc<Published<M::View>>> {
+    pub fn read_now(&self, request: impl Into<Demand>) -> Option<Arc<Published<M::View>>> {
         self.inner.server.reads.read_now(request.into())
     }
 
@@ -250,7 +250,7 @@ impl<M: Machine> Node<M> {
     #[inline]
     pub fn peek_now<T>(
         &self,
-        request: impl Into<ReadRequest>,
+        request: impl Into<Demand>,
         look: impl FnOnce(&M::View) -> Option<T>,
     ) -> Option<T> {
         self.inner.server.reads.peek_now(request.into(), look)

@@ -140,7 +140,9 @@ impl ReadError {
     /// Returns what the caller can do about the error. The kind is stable; the message text is not.
     pub const fn kind(&self) -> ErrorKind {
         match self {
-            Self::NoQuorum { .. } | Self::NotReady { .. } | Self::Stale { .. } | Self::Overloaded { .. } => ErrorKind::Retry,
+            Self::NoQuorum { .. } | Self::NotReady { .. } | Self::Stale { .. } | Self::Overloaded { .. } => {
+                ErrorKind::Retry
+            }
             Self::Timeout { .. } => ErrorKind::Timeout,
             Self::ShuttingDown => ErrorKind::ShuttingDown,
         }
@@ -189,7 +191,13 @@ impl<M: Machine> Reads<M> {
         let (waiters, queue) = inbox::inbox();
         let (views, sole_voter) = (consensus.views(), consensus.sole_voter());
         let age = Arc::new(Age::new(Arc::clone(&ports.clock)));
-        let task = task::Task::new(consensus, Arc::clone(&ports.transport), Arc::clone(&age), queue, stop);
+        let task = task::Task::new(
+            consensus,
+            Arc::clone(&ports.transport),
+            Arc::clone(&age),
+            queue,
+            stop,
+        );
         let reads = Self {
             waiters,
             places: Arc::new(Semaphore::new(limits::READS_WAITING_MAX)),
@@ -214,11 +222,7 @@ impl<M: Machine> Reads<M> {
 
     /// Does the same as [`Reads::read_now`], but lends the view to `look`.
     #[inline]
-    pub(crate) fn peek_now<T>(
-        &self,
-        demand: Demand,
-        look: impl FnOnce(&M::View) -> Option<T>,
-    ) -> Option<T> {
+    pub(crate) fn peek_now<T>(&self, demand: Demand, look: impl FnOnce(&M::View) -> Option<T>) -> Option<T> {
         self.views.peek(|published| {
             if self.satisfies(published, demand) {
                 look(&published.view)
@@ -233,7 +237,9 @@ impl<M: Machine> Reads<M> {
     fn satisfies(&self, published: &Published<M::View>, demand: Demand) -> bool {
         let request = demand.request;
         let is_fresh = match request.consistency {
-            ReadConsistency::Eventual => demand.max_staleness.is_none_or(|bound| self.is_within(published, bound)),
+            ReadConsistency::Eventual => demand
+                .max_staleness
+                .is_none_or(|bound| self.is_within(published, bound)),
             // Load the view before checking that this node decides alone: any other node could only have decided
             // later (I6).
             ReadConsistency::Strong | ReadConsistency::Leader => self.sole_voter.decides(),

@@ -164,7 +164,9 @@ impl NodeStatus {
 
     /// Returns the members that only receive the log, and can be promoted.
     pub fn learners(&self) -> impl Iterator<Item = &MemberStatus> {
-        self.members.iter().filter(|member| !member.voter && !member.replica)
+        self.members
+            .iter()
+            .filter(|member| !member.voter && !member.replica)
     }
 
     /// Returns the read replicas.

@@ -105,6 +105,16 @@ pub enum StorageError {
         /// The configured node id.
         configured: u64,
     },
+    /// The node is configured as a read replica, but its data directory is not that of one. Nothing was changed.
+    #[error(
+        "{} belongs to a node that is no read replica: start it without `peers.replica`, or remove the member and \
+         start a replica with an empty directory and another id",
+        directory.display()
+    )]
+    NoReplica {
+        /// The directory.
+        directory: PathBuf,
+    },
     /// The node already belongs to another cluster. Nothing was changed.
     #[error("{} belongs to cluster {found:032x}, not to {wanted:032x}", directory.display())]
     OtherCluster {
@@ -232,6 +242,7 @@ impl StorageError {
             | Self::Foreign { .. }
             | Self::Locked { .. }
             | Self::OtherNode { .. }
+            | Self::NoReplica { .. }
             | Self::OtherCluster { .. }
             | Self::OfEtcd { .. }
             | Self::HalfRecovered { .. }
@@ -279,9 +290,9 @@ impl From<StorageError> for io::Error {
             StorageError::Full { .. } => io::ErrorKind::StorageFull,
             StorageError::Io { source, .. } => source.kind(),
             StorageError::Locked { .. } => io::ErrorKind::WouldBlock,
-            StorageError::OtherNode { .. } | StorageError::OtherCluster { .. } => {
-                io::ErrorKind::PermissionDenied
-            }
+            StorageError::OtherNode { .. }
+            | StorageError::NoReplica { .. }
+            | StorageError::OtherCluster { .. } => io::ErrorKind::PermissionDenied,
             StorageError::TooLarge { .. } | StorageError::Misuse { .. } => io::ErrorKind::InvalidInput,
             StorageError::Closed => io::ErrorKind::BrokenPipe,
         };

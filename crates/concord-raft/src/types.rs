@@ -81,6 +81,13 @@ pub struct Peer {
     pub store_id: u128,
 }
 
+impl Peer {
+    /// Returns whether the member is a read replica, which never votes.
+    pub const fn is_replica(&self) -> bool {
+        crate::identity::generation::is_replica(self.store_id)
+    }
+}
+
 impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (store {:032x})", self.address, self.store_id)

@@ -69,6 +69,9 @@ pub struct StartArgs {
     /// Join the cluster of a member that gossip finds.
     #[arg(long, conflicts_with_all = ["join", "seeds"])]
     pub discover: bool,
+    /// Join as a read replica, which serves clients but never votes.
+    #[arg(long)]
+    pub replica: bool,
     /// Find other nodes by multicast. N new nodes form a cluster, and later ones join it.
     #[arg(long, value_name = "N", conflicts_with_all = ["join", "seeds", "discover"])]
     pub expect: Option<String>,

@@ -65,8 +65,12 @@ impl From<Consistency> for ReadConsistency {
 
 impl ReadArgs {
     pub(super) fn plan(&self, db: &Concord) -> Result<ReadPlan, Error> {
+        let default = self
+            .max_staleness
+            .map_or(Consistency::Leader, |_| Consistency::Eventual);
         Ok(ReadPlan {
-            consistency: self.consistency.unwrap_or(Consistency::Leader).into(),
+            consistency: self.consistency.unwrap_or(default).into(),
+            max_staleness: self.max_staleness,
             min_revision: revision("--min-revision", self.min_revision)?,
             timeout: db.request_timeout(),
         })

@@ -33,6 +33,7 @@ pub(super) fn plan(is_serializable: bool, timeout: Duration) -> ReadPlan {
             ReadConsistency::Leader
         },
         min_revision: None,
+        max_staleness: None,
         timeout,
     }
 }

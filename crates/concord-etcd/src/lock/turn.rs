@@ -132,6 +132,7 @@ pub(crate) async fn look(concord: &Concord, keys: &KeyRange) -> Result<Authorize
     let plan = ReadPlan {
         consistency: ReadConsistency::Leader,
         min_revision: None,
+        max_staleness: None,
         timeout: concord.request_timeout(),
     };
     concord.view(keys, |keys| Read::WatchAll(keys), &plan).await
@@ -185,6 +186,7 @@ pub(crate) async fn permit(concord: &Concord, key: &Key) -> Result<(), Error> {
     let plan = ReadPlan {
         consistency: ReadConsistency::Leader,
         min_revision: None,
+        max_staleness: None,
         timeout: concord.request_timeout(),
     };
     let seen = concord.view(key, |key| Read::Get(key.as_bytes()), &plan).await?;

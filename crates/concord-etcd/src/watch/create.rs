@@ -108,6 +108,7 @@ async fn events_at(concord: &Concord, keys: &Keys, revision: Revision) -> Result
     let plan = ReadPlan {
         consistency: ReadConsistency::Eventual,
         min_revision: None,
+        max_staleness: None,
         timeout: concord.request_timeout(),
     };
     let seen = concord.view(&range, |range| Read::WatchAll(range), &plan).await?;

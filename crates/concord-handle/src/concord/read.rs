@@ -120,6 +120,14 @@ macro_rules! read_options {
             self.consistency(ReadConsistency::Eventual)
         }
 
+        /// Reads the state of this node like `eventual`, but only if it has every write that was acknowledged longer than
+        /// `bound` ago. Otherwise the node asks the leader, and the read fails with `not_ready` after a second. For a
+        /// watch, the bound applies to its start.
+        pub fn max_staleness(mut self, bound: Duration) -> Self {
+            self.$($plan)+.max_staleness = Some(bound);
+            self.eventual()
+        }
+
         /// Sets the consistency level.
         pub fn consistency(mut self, consistency: ReadConsistency) -> Self {
             self.$($plan)+.consistency = consistency;

@@ -42,8 +42,14 @@ pub(crate) struct App {
 impl App {
     /// Returns how to perform a read with these parameters.
     pub(crate) fn plan(&self, params: &ReadParams) -> ApiResult<ReadPlan> {
+        let max_staleness = params.max_staleness.as_deref().map(max_staleness).transpose()?;
         Ok(ReadPlan {
-            consistency: consistency(params.consistency),
+            consistency: consistency(
+                params
+                    .consistency
+                    .or(max_staleness.map(|_| Consistency::Eventual)),
+            ),
+            max_staleness,
             min_revision: revision("min_revision", params.min_revision)?,
             timeout: timeout(self, params.timeout.as_deref())?,
         })
@@ -173,6 +179,14 @@ fn timeout(app: &App, written: Option<&str>) -> ApiResult<Duration> {
         ))
         .with("parameter", "timeout".to_owned())),
     }
+}
+
+fn max_staleness(text: &str) -> ApiResult<Duration> {
+    duration::parse(text).ok_or_else(|| {
+        let message =
+            format!("query parameter `max_staleness` must be a duration such as \"2s\", not `{text:.40}`");
+        ApiError::invalid_request(message).with("parameter", "max_staleness".to_owned())
+    })
 }
 
 /// Returns a revision from the query. 0 is rejected, because no state has it.

@@ -24,7 +24,7 @@ pub(crate) struct StatusAnswer {
     node_id: u64,
     /// The id of the cluster, 32 hexadecimal digits. Null: the node has not joined a cluster.
     cluster_id: Option<String>,
-    /// The Raft role: `leader`, `follower`, `learner`, `candidate`, `outside` or `stopped`.
+    /// The Raft role: `leader`, `follower`, `learner`, `replica`, `candidate`, `outside` or `stopped`.
     role: &'static str,
     /// The current term.
     term: u64,
@@ -115,6 +115,8 @@ pub(crate) struct MemberBody {
     address: String,
     /// Whether the member is a voter.
     voter: bool,
+    /// Whether the member is a read replica, which never votes.
+    replica: bool,
     /// Whether the member is the leader.
     leader: bool,
     /// The number of log entries that the member is behind. Only the leader knows it, for members that have
@@ -137,6 +139,7 @@ impl MemberBody {
             node_id: member.node_id.get(),
             address: member.address.clone(),
             voter: member.voter,
+            replica: member.replica,
             leader: leader == Some(member.node_id),
             lag_entries: member.lag_entries,
             silent_ms: member.silent_ms,
@@ -170,7 +173,7 @@ fn status_answer(app: &App) -> ApiResult<StatusAnswer> {
         version: env!("CARGO_PKG_VERSION"),
         node_id: status.node_id.get(),
         cluster_id: status.cluster_id.map(|id| format!("{id:032x}")),
-        role: status.role.name(),
+        role: status.role_name(),
         term: status.term.get(),
         leader: status.leader.map(NodeId::get),
         ready: reason.is_none(),

@@ -88,7 +88,12 @@ fn readiness(app: &App, uri: &Uri) -> ApiResult {
         .members
         .iter()
         .any(|member| member.node_id == status.node_id && member.voter);
-    let is_learner = (must_vote && !votes).then(|| "this node is not a voter yet".to_owned());
+    let why = if status.is_replica() {
+        "this node is a read replica"
+    } else {
+        "this node is not a voter yet"
+    };
+    let is_learner = (must_vote && !votes).then(|| why.to_owned());
     match app.concord.readiness_of(&status).reason().or(is_learner) {
         None => ok(ReadyAnswer { ready: true }, app.concord.revision()),
         Some(reason) => {

@@ -160,6 +160,7 @@ fn check_peers(profile: Profile, peers: &PeerConfig) -> Result<(), ConfigError> 
         Start::Join(member) => check_reachable("peers.join", member)?,
         Start::Seeds(seeds) => check_seeds(seeds)?,
     }
+    check_replica(peers)?;
     tls::check_peers(peers)?;
     super::gossip::check(peers)?;
     let is_plain = peers.tls.is_none() && !peers.plaintext;
@@ -197,12 +198,29 @@ fn check_seeds(seeds: &[String]) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// A replica joins by itself, and is none of the first members, which all vote.
+fn check_replica(peers: &PeerConfig) -> Result<(), ConfigError> {
+    let own = peers.advertise.as_ref().unwrap_or(&peers.listen);
+    let joins = match &peers.start {
+        Start::Seeds(seeds) => !seeds.contains(own),
+        Start::Join(_) => true,
+        Start::Discover => peers.expected_members().is_none(),
+        Start::Alone | Start::Wait => false,
+    };
+    if peers.replica && !joins {
+        let reason = "needs `peers.join`, `peers.discover`, or `peers.seeds` without the address of this node: a \
+                      replica forms no cluster";
+        return Err(ConfigError::invalid("peers.replica", reason));
+    }
+    Ok(())
+}
+
 /// Warns if the seeds do not include this node's own address. The node may have moved, may join the cluster of its
 /// seeds, or has a wrong list.
 fn missing_seed(peers: &PeerConfig) -> Option<String> {
     let own = peers.advertise.as_ref().unwrap_or(&peers.listen);
     match &peers.start {
-        Start::Seeds(seeds) if !seeds.contains(own) => Some(format!(
+        Start::Seeds(seeds) if !seeds.contains(own) && !peers.replica => Some(format!(
             "`peers.seeds` does not list {own}, the address of this node: if the node is new, it joins the \
              cluster of its seeds and does not form one with them"
         )),

@@ -133,7 +133,9 @@ impl<M: Machine> Confirmer<M> {
     /// Waits until a majority of each set of voters has accepted a heartbeat.
     async fn confirm(&self, questions: Questions) -> Result<(), ReadIndexError> {
         let (membership, heartbeats) = (questions.membership.membership(), questions.heartbeats);
-        self.places.lock().retain(|voter, _| heartbeats.contains_key(voter));
+        self.places
+            .lock()
+            .retain(|voter, _| heartbeats.contains_key(voter));
         let asked = heartbeats.into_iter().map(|(voter, heartbeat)| async move {
             let store_id = membership.get_node(&voter)?.store_id;
             self.ask(voter, store_id, heartbeat).await.map(|()| voter)

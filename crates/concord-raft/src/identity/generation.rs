@@ -23,7 +23,11 @@ pub(crate) fn store_id(directory_id: u128, generation: u32) -> u128 {
     if generation == 0 {
         return directory_id;
     }
-    let mark = if is_replica(directory_id) { REPLICA_MARK } else { MARK };
+    let mark = if is_replica(directory_id) {
+        REPLICA_MARK
+    } else {
+        MARK
+    };
     marked(mark, generation, directory_id)
 }
 
@@ -70,7 +74,10 @@ mod tests {
         for directory_id in [0, 7, u128::MAX, 0x1234 << 100 | 99, of_replica(7)] {
             for generation in [0, 1, 2, 70_000, GENERATION_MAX] {
                 assert_eq!(of(store_id(directory_id, generation)), generation);
-                assert_eq!(is_replica(store_id(directory_id, generation)), directory_id == of_replica(7));
+                assert_eq!(
+                    is_replica(store_id(directory_id, generation)),
+                    directory_id == of_replica(7)
+                );
                 assert!(is_of_directory(store_id(directory_id, generation), directory_id));
                 assert!(!is_of_directory(
                     store_id(directory_id ^ 1, generation),
@@ -81,6 +88,9 @@ mod tests {
             assert_eq!(after(store_id(directory_id, 4)), 5);
         }
         assert_ne!(store_id(1, 3), store_id(2, 3));
-        assert_eq!(store_id(of_replica(9), 3), 0xC04C_04D0_4EAD_0000_0300_0000_0000_0009);
+        assert_eq!(
+            store_id(of_replica(9), 3),
+            0xC04C_04D0_4EAD_0000_0300_0000_0000_0009
+        );
     }
 }

@@ -16,7 +16,9 @@ impl<M: Machine> Members<M> {
     /// answered.
     pub(super) async fn learn_removed(&self) -> bool {
         let (own, membership) = (self.formation.seat(), self.engine.membership());
-        let others = membership.nodes().filter(|(id, peer)| **id != own.node_id.get() && !peer.is_replica());
+        let others = membership
+            .nodes()
+            .filter(|(id, peer)| **id != own.node_id.get() && !peer.is_replica());
         let asked = others.map(|(id, _)| {
             let (member, address) = (NodeId::new(*id), self.engine.book.get(*id));
             let own = own.clone();

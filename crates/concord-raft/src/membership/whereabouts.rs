@@ -187,7 +187,9 @@ impl<M: Machine> Members<M> {
         let cluster_id = self.formation.identity().cluster_id;
         let membership = self.engine.membership();
         let recorded = |are_replicas: bool| {
-            let peers = membership.nodes().filter(move |(_, peer)| peer.is_replica() == are_replicas);
+            let peers = membership
+                .nodes()
+                .filter(move |(_, peer)| peer.is_replica() == are_replicas);
             peers.map(|(_, peer)| peer.address.clone())
         };
         // Replicas come last, so that the limit does not leave out a voter.

@@ -38,7 +38,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
             continue;
         }
         let asked_at = Instant::now();
-        let read = ReadConsistency::Strong.into();
+        let read = ReadConsistency::Strong;
         match inner.server.reads.read(read, asked_at + inner.patience()).await {
             Ok(_) => inner.keep_up(asked_at).await,
             Err(ReadError::ShuttingDown) => return,

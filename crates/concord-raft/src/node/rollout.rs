@@ -161,7 +161,8 @@ impl<M: Machine> Inner<M> {
         let others = self.others();
         let answers = self.ask(&others).await;
         let ids: BTreeSet<u64> = others.keys().copied().collect();
-        let counts = |(id, peer): &(&u64, &Peer)| answers.contains_key(id) || !self.is_lost_replica(**id, peer);
+        let counts =
+            |(id, peer): &(&u64, &Peer)| answers.contains_key(id) || !self.is_lost_replica(**id, peer);
         let counted = others.iter().filter(counts).map(|(id, _)| *id).collect();
         let own = self.engine.versions.own().machine;
         let known = if mutant!("cluster-is-raised-too-early") {

@@ -191,7 +191,10 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 Event::RoundEnded(_, Err(ReadIndexError::Stopped)) => break,
                 Event::RoundEnded(position, Err(_)) => self.round_failed(position),
                 Event::RoundEnded(position, Ok(index)) => {
-                    let was_shared = self.rounds.get(position).is_some_and(|round| round.waiters.len() > 1);
+                    let was_shared = self
+                        .rounds
+                        .get(position)
+                        .is_some_and(|round| round.waiters.len() > 1);
                     self.round_ended(position, index);
                     if was_shared {
                         // A round costs as much as many reads. Those that have already arrived share the next one.
@@ -232,7 +235,10 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     fn next_timer(&mut self, now: Instant) -> Option<Instant> {
         let overlap = (!self.rounds.is_empty() && now < self.overlap_at).then_some(self.overlap_at);
         self.look_at = self.look_at.filter(|at| now < *at).or(overlap);
-        let waiting = !(self.rounds.is_empty() && self.gathering.is_empty() && self.settling.is_empty() && self.early.is_empty());
+        let waiting = !(self.rounds.is_empty()
+            && self.gathering.is_empty()
+            && self.settling.is_empty()
+            && self.early.is_empty());
         let retry = self.retry_at.filter(|_| !self.gathering.is_empty());
         [waiting.then_some(self.next_sweep_at), retry, self.look_at]
             .into_iter()
@@ -303,7 +309,9 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     /// Ends a round, and those before it: it began after their waiters had arrived (I6).
     fn round_ended(&mut self, position: usize, index: LogIndex) {
         self.retry_pause = RETRY_PAUSE_FIRST;
-        let Round { began, mut waiters, .. } = self.rounds.remove(position);
+        let Round {
+            began, mut waiters, ..
+        } = self.rounds.remove(position);
         waiters.extend(self.rounds.drain(..position).flat_map(|round| round.waiters));
         for waiter in waiters.extract_if(.., |waiter| waiter.goal == Goal::Index) {
             if let Reply::Index(reply) = waiter.reply {

@@ -331,7 +331,10 @@ async fn slow_rounds_overlap_up_to_a_limit_and_a_later_one_answers_the_earlier_o
     settle().await;
     let answered: Vec<_> = readers.iter().map(JoinHandle::is_finished).collect();
     assert_eq!(answered[..3], [true; 3]);
-    assert!(!answered[3..].contains(&true), "I6: they arrived after that round began");
+    assert!(
+        !answered[3..].contains(&true),
+        "I6: they arrived after that round began"
+    );
     node.next_round().await.send(Ok(LogIndex::new(1))).unwrap();
     for reader in readers {
         assert_eq!(applied(reader.await.unwrap()), 1);
@@ -355,14 +358,23 @@ async fn staleness_counts_from_the_beginning_of_a_round_whose_index_is_applied()
     sleep(Duration::from_millis(200)).await;
     round.send(Ok(LogIndex::new(2))).unwrap();
     sleep(Duration::from_millis(100)).await;
-    assert!(node.reads.read_now(bounded(900)).is_none(), "index 2 is not applied");
+    assert!(
+        node.reads.read_now(bounded(900)).is_none(),
+        "index 2 is not applied"
+    );
     node.publish(2);
     assert_eq!(applied(reader.await.unwrap()), 2);
     assert!(node.reads.read_now(bounded(900)).is_some());
     assert!(node.reads.read_now(bounded(300)).is_none());
 
     let refused = node.read(bounded(300), 9 * SECOND).await.unwrap().unwrap_err();
-    let is_stale = matches!(refused, ReadError::Stale { bound_ms: 300, age_ms: Some(1_300..=1_350) });
+    let is_stale = matches!(
+        refused,
+        ReadError::Stale {
+            bound_ms: 300,
+            age_ms: Some(1_300..=1_350)
+        }
+    );
     assert!(is_stale, "{refused}");
 }
 

@@ -47,7 +47,10 @@ async fn rounds_do_not_overlap_on_a_near_network() {
     let calls = cluster.network.calls_to(follower) - before;
     // A round trip takes 2 ms. The other calls are regular heartbeats, and requests for the version.
     let round_trips = usize::try_from(began.elapsed().as_millis() / 2).unwrap();
-    assert!(calls <= round_trips + 4, "{calls} calls in {round_trips} round trips");
+    assert!(
+        calls <= round_trips + 4,
+        "{calls} calls in {round_trips} round trips"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -63,5 +66,8 @@ async fn a_far_voter_neither_delays_reads_nor_gets_a_heartbeat_for_each_round() 
     }
     assert_eq!(began.elapsed(), Duration::from_millis(500));
     let calls = cluster.network.calls_to(far) - before;
-    assert!(calls <= concord_raft::limits::READ_ROUNDS_MAX + 6, "{calls} calls");
+    assert!(
+        calls <= concord_raft::limits::READ_ROUNDS_MAX + 6,
+        "{calls} calls"
+    );
 }

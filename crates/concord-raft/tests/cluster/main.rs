@@ -11,6 +11,7 @@
 
 mod cluster;
 mod discovery;
+mod far;
 mod formation;
 mod full_disk;
 mod images;
@@ -20,6 +21,7 @@ mod moved;
 mod network;
 mod newer_wire;
 mod quotas;
+mod replicas;
 mod replication;
 mod restarts;
 mod returns;

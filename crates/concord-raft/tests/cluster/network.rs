@@ -92,7 +92,13 @@ impl Network {
 
     /// Returns the number of calls that were sent to an address.
     pub(crate) fn calls_to(&self, address: &str) -> usize {
-        self.state.lock().unwrap().calls.get(address).copied().unwrap_or(0)
+        self.state
+            .lock()
+            .unwrap()
+            .calls
+            .get(address)
+            .copied()
+            .unwrap_or(0)
     }
 
     async fn travel(&self, a: &str, b: &str) {
@@ -207,7 +213,13 @@ impl Transport for Wire {
             self.identity.current(),
             peer.address.clone(),
         );
-        *network.state.lock().unwrap().calls.entry(address.clone()).or_default() += 1;
+        *network
+            .state
+            .lock()
+            .unwrap()
+            .calls
+            .entry(address.clone())
+            .or_default() += 1;
         let timed_out = TransportError::Timeout {
             address: address.clone(),
             waited_ms: u64::try_from(timeout.as_millis()).unwrap(),

@@ -47,7 +47,8 @@ async fn stays_replica(cluster: &Cluster, n: usize) {
         node.replace(cluster.id(1), id).await,
         node.transfer_leadership(Some(id)).await,
     ] {
-        let is_clear = matches!(&refused, Err(MembershipError::Invalid { reason }) if reason.contains("read replica"));
+        let is_clear =
+            matches!(&refused, Err(MembershipError::Invalid { reason }) if reason.contains("read replica"));
         assert!(is_clear, "{refused:?}");
     }
     let status = node.status();
@@ -106,7 +107,10 @@ async fn seventeen_replicas_serve_and_count_for_no_quorum() {
     let last = add_replicas(&mut cluster, 17).await;
     join_all((3..=last).map(async |n| cluster.put(n, &format!("k{n}"), "v").await)).await;
     for n in 3..=last {
-        assert_eq!(cluster.get(n, &format!("k{}", last + 3 - n)).await.as_deref(), Some("v"));
+        assert_eq!(
+            cluster.get(n, &format!("k{}", last + 3 - n)).await.as_deref(),
+            Some("v")
+        );
     }
     let leader = cluster.leader().await;
     let calls = || cluster.network.calls_to(&cluster.nodes[last].address);
@@ -119,7 +123,9 @@ async fn seventeen_replicas_serve_and_count_for_no_quorum() {
     for n in (0..3).filter(|n| *n != leader) {
         cluster.crash(n).await;
     }
-    let read = cluster.node(leader).read(ReadConsistency::Strong, Instant::now() + SECOND / 2);
+    let read = cluster
+        .node(leader)
+        .read(ReadConsistency::Strong, Instant::now() + SECOND / 2);
     assert!(read.await.is_err(), "I6: replicas confirm no leader");
 }
 
@@ -129,22 +135,37 @@ async fn slow_and_dead_replicas_delay_neither_commits_nor_the_purge() {
     for node in &mut cluster.nodes {
         node.config.log.segment_bytes = 8 << 10;
         let snapshot = &mut node.config.snapshot;
-        (snapshot.after_entries, snapshot.log_entries_kept, snapshot.log_bytes_kept) = (20, 5, 8 << 10);
+        (
+            snapshot.after_entries,
+            snapshot.log_entries_kept,
+            snapshot.log_bytes_kept,
+        ) = (20, 5, 8 << 10);
     }
     cluster.form_all().await;
     let dead = add_replicas(&mut cluster, 2).await;
     let (leader, slow) = (cluster.leader().await, dead - 1);
     cluster.crash(dead).await;
-    cluster.network.move_away(&cluster.nodes[slow].address, 3 * SECOND);
+    cluster
+        .network
+        .move_away(&cluster.nodes[slow].address, 3 * SECOND);
     let value = "v".repeat(500);
     for _ in 0..200 {
         let began = Instant::now();
         cluster.put(leader, "k", &value).await;
-        assert!(began.elapsed() <= Duration::from_millis(5), "{:?}", began.elapsed());
+        assert!(
+            began.elapsed() <= Duration::from_millis(5),
+            "{:?}",
+            began.elapsed()
+        );
     }
-    let (purged, held) = (cluster.node(leader).status().purged_index, cluster.node(slow).status().last_index);
+    let (purged, held) = (
+        cluster.node(leader).status().purged_index,
+        cluster.node(slow).status().last_index,
+    );
     assert!(purged > held, "purged up to {purged}, the replica has {held}");
-    cluster.network.move_away(&cluster.nodes[slow].address, Duration::ZERO);
+    cluster
+        .network
+        .move_away(&cluster.nodes[slow].address, Duration::ZERO);
     cluster.start(dead).await.unwrap();
     cluster.converge().await;
 }
@@ -165,13 +186,18 @@ async fn a_bound_on_staleness_holds_on_an_idle_cluster_and_fails_behind_a_depose
     let leader = cluster.leader().await;
     for cut_off in [leader, n] {
         for other in (0..3).filter(|other| *other != leader) {
-            cluster.network.cut(&cluster.nodes[cut_off].address, &cluster.nodes[other].address);
+            cluster
+                .network
+                .cut(&cluster.nodes[cut_off].address, &cluster.nodes[other].address);
         }
     }
     read().await.unwrap();
     pass(SECOND / 2).await;
     let refused = read().await.unwrap_err();
-    assert!(matches!(refused, ReadError::Stale { bound_ms: 500, .. }), "{refused}");
+    assert!(
+        matches!(refused, ReadError::Stale { bound_ms: 500, .. }),
+        "{refused}"
+    );
     assert!(cluster.node(n).read_now(ReadConsistency::Eventual).is_some());
 }
 
@@ -193,7 +219,9 @@ async fn a_dead_replica_holds_an_upgrade_back_for_a_minute() {
     pass(10 * SECOND).await;
     assert_eq!(version(&cluster), Store::NEWEST);
     cluster.start(n).await.unwrap();
-    cluster.until(n, "stopped", |status| status.stopped.is_some()).await;
+    cluster
+        .until(n, "stopped", |status| status.stopped.is_some())
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -206,7 +234,11 @@ async fn a_replica_waits_while_a_member_has_an_earlier_release() {
     cluster.start(n).await.unwrap();
     for (through, reason) in [(0, "needs machine version 4"), (2, "knows no read replicas")] {
         let mode = StartMode::Join(cluster.nodes[through].address.clone());
-        assert!(tokio::time::timeout(SECOND, cluster.node(n).form(mode)).await.is_err());
+        assert!(
+            tokio::time::timeout(SECOND, cluster.node(n).form(mode))
+                .await
+                .is_err()
+        );
         let unready = cluster.node(n).status().unready.unwrap();
         assert!(unready.contains(reason), "{unready}");
     }

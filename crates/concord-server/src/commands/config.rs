@@ -101,6 +101,7 @@ fn loader(args: &StartArgs) -> Loader {
     flags.set_list("--gossip-seeds", "peers.gossip.seeds", &args.gossip_seeds);
     flags.set("--expect", "peers.expect", args.expect.as_deref());
     flags.set("--discover", "peers.discover", args.discover.then_some("true"));
+    flags.set("--replica", "peers.replica", args.replica.then_some("true"));
     flags.set(
         "--cluster-secret-file",
         "peers.secret_file",

@@ -600,6 +600,7 @@ fn peers(draft: Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<
     peers.tls_rules = rules;
     put(&mut peers.secret_required, draft.peers_secret_required);
     put(&mut peers.learner, draft.peers_learner);
+    put(&mut peers.replica, draft.peers_replica);
     peers.plaintext = draft.peers_plaintext.unwrap_or(false);
     Ok(Some(peers))
 }

@@ -383,6 +383,12 @@ static SETTINGS: &[Setting] = &[
         show: |config| Some(config.peers.as_ref()?.learner.to_string()),
     },
     Setting {
+        key: "peers.replica",
+        about: "join as a read replica, which serves clients but never votes; a data directory keeps this for life",
+        read: |draft, raw| set(&mut draft.peers_replica, raw.boolean()),
+        show: |config| Some(config.peers.as_ref()?.replica.to_string()),
+    },
+    Setting {
         key: "peers.discover",
         about: "join the cluster of a member that gossip finds",
         read: |draft, raw| set(&mut draft.peers_discover, raw.boolean()),

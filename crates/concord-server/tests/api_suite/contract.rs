@@ -205,6 +205,7 @@ fn the_document_is_complete() {
     let get = [
         "consistency",
         "key",
+        "max_staleness",
         "min_revision",
         "revision",
         "timeout",

@@ -51,6 +51,7 @@ mod refusals;
 mod refused_bodies;
 mod released_requests;
 mod remote;
+mod replicas;
 mod restores;
 mod revisions;
 mod stopping;

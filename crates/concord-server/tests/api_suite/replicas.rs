@@ -22,7 +22,9 @@ async fn a_replica_serves_and_says_when_it_may_be_too_stale() {
     let directories = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let alone = Concord::open(config(&directories[1], PeerConfig::replica)).await;
     assert!(alone.unwrap_err().to_string().contains("peers.replica"));
-    let voter = Concord::open(config(&directories[0], |peers| peers)).await.unwrap();
+    let voter = Concord::open(config(&directories[0], |peers| peers))
+        .await
+        .unwrap();
     let join = |peers: PeerConfig| peers.join(voter.peer_address().unwrap()).replica();
     let replica = Concord::open(config(&directories[1], join)).await.unwrap();
     replica.wait_until_ready(PATIENCE).await.unwrap();
@@ -37,7 +39,11 @@ async fn a_replica_serves_and_says_when_it_may_be_too_stale() {
     let status = get("status").await.json();
     let members = status["data"]["members"].as_array().unwrap();
     assert_eq!(status["data"]["role"], "replica");
-    assert!(members.iter().all(|member| member["replica"] == json!(member["voter"] == false)));
+    assert!(
+        members
+            .iter()
+            .all(|member| member["replica"] == json!(member["voter"] == false))
+    );
 
     let remote = crate::remote::connect([&url]);
     let bounded = async |db: &Concord| db.get("k").max_staleness(BOUND).timeout(10 * BOUND).await;
@@ -52,7 +58,10 @@ async fn a_replica_serves_and_says_when_it_may_be_too_stale() {
         let is_stale = |error: &concord_server::Error| {
             error.kind() == ErrorKind::NotReady && error.message().contains("staler than the bound of 50 ms")
         };
-        eventually("the read is refused", async || bounded(db).await.err().filter(is_stale)).await;
+        eventually("the read is refused", async || {
+            bounded(db).await.err().filter(is_stale)
+        })
+        .await;
     }
     let refused = get("kv/k?max_staleness=50ms&timeout=50ms").await;
     assert_eq!((refused.status, refused.code().as_str()), (503, "not_ready"));

@@ -76,11 +76,13 @@ pub(crate) async fn keep(session: &mut Session, addresses: &[String]) -> Result<
         node_id: u64,
         address: String,
         leader: bool,
+        #[serde(default)]
+        replica: bool,
     }
     let Members { members } = session.client.send(&Request::get(MEMBERS)).await?.data()?;
     let (kept, mut leaving): (Vec<_>, Vec<_>) = members
         .iter()
-        .partition(|member| addresses.contains(&member.address));
+        .partition(|member| member.replica || addresses.contains(&member.address));
     let unknown = addresses
         .iter()
         .find(|address| kept.iter().all(|member| member.address != **address));

@@ -176,6 +176,7 @@ fn role(member: &Value) -> &'static str {
     match (is("voter"), is("leader")) {
         (_, true) => "leader",
         (true, false) => "voter",
+        (false, false) if is("replica") => "replica",
         (false, false) => "learner",
     }
 }

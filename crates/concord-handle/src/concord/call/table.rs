@@ -17,7 +17,7 @@ macro_rules! calls {
                     $local => $run,
                     remote => {
                         let call = remote.encode($number, Kind::$kind, &|_out| {
-                            $(($plan.consistency, $plan.min_revision).write(_out);)?
+                            $(($plan.consistency, ($plan.min_revision, $plan.max_staleness)).write(_out);)?
                             $($argument.write(_out);)*
                         });
                         Operation::waiting(remote.send(call, Kind::$kind, None $(.or(Some($plan.timeout)))?))

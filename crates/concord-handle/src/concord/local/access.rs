@@ -215,6 +215,7 @@ impl Local {
         let plan = ReadPlan {
             consistency: ReadConsistency::Eventual,
             min_revision: None,
+            max_staleness: None,
             timeout: self.request_timeout(),
         };
         let subject = (key.clone(), needs);

@@ -60,7 +60,7 @@ pub async fn answer_call(node: LocalNode, call: Bytes) -> Result<Answered, Error
 impl Local {
     pub(in crate::concord) fn read_plan_from(&self, input: &mut Input<'_>) -> Result<ReadPlan, DecodeError> {
         let mut plan = self.read_plan();
-        (plan.consistency, plan.min_revision) = Wire::read(input)?;
+        (plan.consistency, (plan.min_revision, plan.max_staleness)) = Wire::read(input)?;
         Ok(plan)
     }
 

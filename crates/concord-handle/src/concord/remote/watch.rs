@@ -79,7 +79,10 @@ impl Remote {
 impl Following {
     /// Opens the watch on a server, and returns the position after which it begins.
     async fn open(&mut self) -> Result<Position, Error> {
-        let plan = (self.plan.consistency, self.plan.min_revision);
+        let plan = (
+            self.plan.consistency,
+            (self.plan.min_revision, self.plan.max_staleness),
+        );
         let call = (WATCH, (plan, self.request.clone())).to_wire();
         let (start, answers) = self.calls.open(call, self.plan.timeout).await?;
         let start = decode(&start, Effect::Reads)?;

@@ -115,7 +115,7 @@ pub(super) static FAMILIES: &[Family] = &[
         name: "raft_members",
         kind: Kind::Gauge,
         labels: &["kind"],
-        about: "Members by kind: voter or learner",
+        about: "Members by kind: voter, learner or replica",
         read: |from, out| each_kind(from, out),
     },
     Family {

@@ -78,6 +78,7 @@ pub(super) fn each_role(from: &Reading, out: &mut Vec<Sample>) {
 pub(super) fn each_kind(from: &Reading, out: &mut Vec<Sample>) {
     one(out, &["voter"], count(from.status.voters().count()));
     one(out, &["learner"], count(from.status.learners().count()));
+    one(out, &["replica"], count(from.status.replicas().count()));
 }
 
 pub(super) fn each_peer(from: &Reading, out: &mut Vec<Sample>, of: impl Fn(&MemberStatus) -> Option<f64>) {

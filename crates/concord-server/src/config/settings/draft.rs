@@ -86,6 +86,7 @@ pub(in crate::config) struct Draft {
     pub(in crate::config) etcd_request_bytes_max: Option<u64>,
     pub(in crate::config) etcd_txn_operations_max: Option<u64>,
     pub(in crate::config) peers_learner: Option<bool>,
+    pub(in crate::config) peers_replica: Option<bool>,
     pub(in crate::config) etcd_name: Option<String>,
     pub(in crate::config) etcd_version: Option<String>,
     pub(in crate::config) etcd_members_public: Option<bool>,
