@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use concord_server::{Concord, Config, ErrorKind, PeerConfig};
+use concord_server::{Concord, Config, ErrorKind, PeerConfig, RemoteConfig};
 use futures::StreamExt;
 use serde_json::json;
 
@@ -45,7 +45,7 @@ async fn a_replica_serves_and_says_when_it_may_be_too_stale() {
             .all(|member| member["replica"] == json!(member["voter"] == false))
     );
 
-    let remote = crate::remote::connect([&url]);
+    let remote = Concord::connect_with(RemoteConfig::new([&url])).unwrap();
     let bounded = async |db: &Concord| db.get("k").max_staleness(BOUND).timeout(10 * BOUND).await;
     for db in [&replica, &remote] {
         eventually("the read is fresh enough", async || bounded(db).await.ok()).await;
