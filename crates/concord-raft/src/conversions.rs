@@ -110,6 +110,7 @@ impl From<StorageError> for Error {
             | StorageError::Locked { .. }
             | StorageError::OtherNode { .. }
             | StorageError::OtherCluster { .. }
+            | StorageError::NoReplica { .. }
             | StorageError::Misuse { .. }
             | StorageError::Closed
             | StorageError::OfEtcd { .. }

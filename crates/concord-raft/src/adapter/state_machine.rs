@@ -131,6 +131,7 @@ impl Files {
             | StorageError::Locked { .. }
             | StorageError::OtherNode { .. }
             | StorageError::OtherCluster { .. }
+            | StorageError::NoReplica { .. }
             | StorageError::HalfRecovered { .. }
             | StorageError::OfEtcd { .. }
             | StorageError::HalfRestored { .. }

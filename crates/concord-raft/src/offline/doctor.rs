@@ -133,6 +133,7 @@ impl Examination {
             | StorageError::Locked { .. }
             | StorageError::OtherNode { .. }
             | StorageError::OtherCluster { .. }
+            | StorageError::NoReplica { .. }
             | StorageError::TooLarge { .. }
             | StorageError::Misuse { .. }
             | StorageError::Closed => (&PathBuf::new(), None, error.to_string()),
