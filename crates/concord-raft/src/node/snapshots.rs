@@ -57,6 +57,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
     let mut rest_until = Instant::now();
     let retention = engine.backlog.retention();
     let (mut alarm, mut review) = (Alarm::default(), None);
+    let mut arrears = Arrears::default();
     loop {
         tokio::select! {
             biased;
@@ -98,11 +99,37 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         if asked.await.is_err() {
             return;
         }
-        if let Some(upto) = overdue {
+        let purged = engine.metrics().purged.map(|id| id.index);
+        let is_stuck = arrears.is_stuck(taken, overdue, purged);
+        if let Some(upto) = if is_stuck { purgeable } else { overdue } {
             inner.give_up(upto);
         }
         let pause = MAKE_ROOM.max(engine.backlog.last_took() * REST_PART);
         rest_until = began + pause;
+    }
+}
+
+/// Detects a purge that makes no progress.
+///
+/// openraft purges nothing while a follower lacks any entry of the newest request. A follower that is always a little
+/// behind that request lacks no overdue entry, but would let the log grow without a limit.
+#[derive(Debug, Default)]
+struct Arrears {
+    /// The last entry of the newest snapshot.
+    taken: u64,
+    /// The last overdue entry with that snapshot, and with the one before it.
+    overdue: Option<u64>,
+    overdue_before: Option<u64>,
+}
+
+impl Arrears {
+    /// Records the present state. Returns whether the log has entries that were overdue before the newest snapshot.
+    fn is_stuck(&mut self, taken: u64, overdue: Option<u64>, purged: Option<u64>) -> bool {
+        if std::mem::replace(&mut self.taken, taken) != taken {
+            self.overdue_before = self.overdue;
+        }
+        self.overdue = overdue;
+        self.overdue_before > purged
     }
 }
 

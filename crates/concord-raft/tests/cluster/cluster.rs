@@ -115,6 +115,14 @@ impl Cluster {
         n
     }
 
+    /// Adds a read replica. Its draws are far from those of all other nodes, so that many nodes have distinct sessions.
+    pub(crate) fn add_replica(&mut self) -> usize {
+        let n = self.add_node();
+        self.nodes[n].seed <<= 32;
+        self.nodes[n].is_replica = true;
+        n
+    }
+
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|member| member.address.clone()).collect()
     }

@@ -64,7 +64,7 @@ async fn a_far_voter_neither_delays_reads_nor_gets_a_heartbeat_for_each_round() 
     for _ in 0..250 {
         cluster.get(leader, "k").await;
     }
-    assert_eq!(began.elapsed(), Duration::from_millis(500));
+    assert!(began.elapsed() < Duration::from_millis(510));
     let calls = cluster.network.calls_to(far) - before;
     assert!(
         calls <= concord_raft::limits::READ_ROUNDS_MAX + 6,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use concord_core::machine::Machine;
 use concord_core::options::ReadPlan;
 use concord_core::store::Store;
@@ -22,9 +23,8 @@ fn join(cluster: &Cluster) -> StartMode {
 
 /// Lets replicas join at the same time, and returns the number of the last one.
 async fn add_replicas(cluster: &mut Cluster, count: usize) -> usize {
-    let numbers: Vec<usize> = (0..count).map(|_| cluster.add_node()).collect();
+    let numbers: Vec<usize> = (0..count).map(|_| cluster.add_replica()).collect();
     for n in &numbers {
-        cluster.nodes[*n].is_replica = true;
         cluster.nodes[*n].config.machine_upto = cluster.nodes[0].config.machine_upto;
         cluster.start(*n).await.unwrap();
     }
@@ -129,45 +129,36 @@ async fn seventeen_replicas_serve_and_count_for_no_quorum() {
     assert!(read.await.is_err(), "I6: replicas confirm no leader");
 }
 
+/// With the short delay, the slow replica always lacks entries that are due to be purged, but few of them.
 #[tokio::test(start_paused = true)]
-async fn slow_and_dead_replicas_delay_neither_commits_nor_the_purge() {
-    let mut cluster = Cluster::new(3);
-    for node in &mut cluster.nodes {
-        node.config.log.segment_bytes = 8 << 10;
-        let snapshot = &mut node.config.snapshot;
-        (
-            snapshot.after_entries,
-            snapshot.log_entries_kept,
-            snapshot.log_bytes_kept,
-        ) = (20, 5, 8 << 10);
+async fn slow_and_dead_replicas_delay_no_commit_and_do_not_let_the_log_grow() {
+    for delay in [SECOND / 4, 9 * SECOND] {
+        let mut cluster = Cluster::new(1);
+        let config = &mut cluster.nodes[0].config;
+        (config.snapshot.after_entries, config.snapshot.log_entries_kept) = (5, 1);
+        (config.snapshot.log_bytes_kept, config.log.segment_bytes) = (48 << 10, 8 << 10);
+        cluster.form_all().await;
+        let dead = add_replicas(&mut cluster, 2).await;
+        cluster.crash(dead).await;
+        let slow = cluster.nodes[dead - 1].address.clone();
+        cluster.network.move_away(&slow, delay);
+        // Apply rejects this request, so the snapshots stay small. The leader keeps twice their size for a slow member.
+        let request = Bytes::from([1, 250].repeat(250));
+        for _ in 0..300 {
+            let (leader, began) = (cluster.node(0), Instant::now());
+            leader.propose(request.clone(), began + PATIENCE).await.unwrap();
+            assert_eq!(began.elapsed(), Duration::ZERO);
+            assert!(
+                leader.log_bytes() < 96 << 10,
+                "{delay:?}: {} bytes",
+                leader.log_bytes()
+            );
+            pass(SECOND / 10).await;
+        }
+        cluster.network.move_away(&slow, Duration::ZERO);
+        cluster.start(dead).await.unwrap();
+        cluster.converge().await;
     }
-    cluster.form_all().await;
-    let dead = add_replicas(&mut cluster, 2).await;
-    let (leader, slow) = (cluster.leader().await, dead - 1);
-    cluster.crash(dead).await;
-    cluster
-        .network
-        .move_away(&cluster.nodes[slow].address, 3 * SECOND);
-    let value = "v".repeat(500);
-    for _ in 0..200 {
-        let began = Instant::now();
-        cluster.put(leader, "k", &value).await;
-        assert!(
-            began.elapsed() <= Duration::from_millis(5),
-            "{:?}",
-            began.elapsed()
-        );
-    }
-    let (purged, held) = (
-        cluster.node(leader).status().purged_index,
-        cluster.node(slow).status().last_index,
-    );
-    assert!(purged > held, "purged up to {purged}, the replica has {held}");
-    cluster
-        .network
-        .move_away(&cluster.nodes[slow].address, Duration::ZERO);
-    cluster.start(dead).await.unwrap();
-    cluster.converge().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -229,8 +220,7 @@ async fn a_replica_waits_while_a_member_has_an_earlier_release() {
     let mut cluster = Cluster::new(3);
     cluster.nodes[2].config.machine_upto = Some(MachineVersion::BASE);
     cluster.form_all().await;
-    let n = cluster.add_node();
-    cluster.nodes[n].is_replica = true;
+    let n = cluster.add_replica();
     cluster.start(n).await.unwrap();
     for (through, reason) in [(0, "needs machine version 4"), (2, "knows no read replicas")] {
         let mode = StartMode::Join(cluster.nodes[through].address.clone());

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use concord_server::{Concord, Config, ErrorKind, PeerConfig, RemoteConfig};
+use concord_remote::RemoteConfig;
+use concord_server::{Concord, Config, ErrorKind, PeerConfig};
 use futures::StreamExt;
 use serde_json::json;
 
