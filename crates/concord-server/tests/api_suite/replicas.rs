@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use concord_remote::RemoteConfig;
 use concord_server::{Concord, Config, ErrorKind, PeerConfig};
-use futures::StreamExt;
 use serde_json::json;
 
 use crate::cluster::secret;
