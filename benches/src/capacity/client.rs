@@ -1,6 +1,7 @@
 //! Writes and reads the objects over gRPC, and checks each answer.
 
 use std::cell::Cell;
+use std::collections::btree_map::{BTreeMap, Entry};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -70,14 +71,21 @@ impl Client {
 
     /// Writes the objects at these places in the order of writing.
     pub(super) async fn load(&self, objects: &Objects, places: Range<u64>, pace: Pace) -> Result<(), String> {
-        let grant = messages::LeaseGrantRequest { ttl: LEASE_SECONDS };
-        let lease: messages::LeaseGrantResponse =
-            self.write("/etcdserverpb.Lease/LeaseGrant", &grant).await?;
+        let mut leases = BTreeMap::new();
+        for group in (0..objects.count).filter_map(|number| objects.lease_group(number)) {
+            if let Entry::Vacant(entry) = leases.entry(group) {
+                let grant = messages::LeaseGrantRequest { ttl: LEASE_SECONDS };
+                let lease: messages::LeaseGrantResponse =
+                    self.write("/etcdserverpb.Lease/LeaseGrant", &grant).await?;
+                entry.insert(lease.id);
+            }
+        }
+        let lease = |number| leases.get(&objects.lease_group(number)?).copied();
         let operation = |number| Operation {
             put: Some(Put {
                 key: Objects::key(number),
                 value: objects.value(number),
-                lease: if objects.has_lease(number) { lease.id } else { 0 },
+                lease: lease(number).unwrap_or_default(),
             }),
         };
         let send = async |places| {

@@ -19,6 +19,8 @@ const STRIDE_BYTES: u64 = (10 << 10) + 1;
 const SCATTER: u128 = 1_000_000_000_039;
 /// Of each 17 objects of Kubernetes, 6 are Events. The others are ConfigMaps.
 const EVENTS: (u64, u64) = (6, 17);
+/// The API server takes a new lease after so many Events.
+const EVENTS_A_LEASE: u64 = 1_000;
 const EVENT_BYTES: u64 = 600;
 /// 2 KB of data, and the metadata.
 const CONFIG_MAP_BYTES: u64 = 2_300;
@@ -66,14 +68,16 @@ impl Objects {
         format!("{PREFIX}{number:014}").into()
     }
 
-    pub(super) const fn has_lease(&self, number: u64) -> bool {
-        matches!(self.shape, Shape::Kubernetes) && number % EVENTS.1 < EVENTS.0
+    /// Returns a number that the objects with the same lease share. `None`: the object has no lease.
+    pub(super) fn lease_group(&self, number: u64) -> Option<u64> {
+        let is_event = self.shape == Shape::Kubernetes && number % EVENTS.1 < EVENTS.0;
+        is_event.then_some(number * EVENTS.0 / EVENTS.1 / EVENTS_A_LEASE)
     }
 
     fn value_bytes(&self, number: u64) -> u64 {
         match self.shape {
             Shape::Large => (2 << 10) + Random::new(number).next_bits() % ((8 << 10) + 1),
-            Shape::Kubernetes if self.has_lease(number) => EVENT_BYTES,
+            Shape::Kubernetes if self.lease_group(number).is_some() => EVENT_BYTES,
             Shape::Kubernetes => CONFIG_MAP_BYTES,
         }
     }
