@@ -86,7 +86,9 @@ impl Command {
                 );
                 is_valid.then_some(()).ok_or(Rejection::InvalidRequest { reason })
             }
-            Self::Delete { .. }
+            // The values of an undo were stored before. Apply checks them against the limit of the cluster.
+            Self::Undo(_)
+            | Self::Delete { .. }
             | Self::Compact { .. }
             | Self::Configure(_)
             | Self::Restore { .. }

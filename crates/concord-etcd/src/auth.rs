@@ -24,8 +24,6 @@ use concord_audit::PolicyRequest;
 use concord_auth::{BuiltinRole, HiddenText, NAME_BYTES_MAX, Permissions, Read, without_secrets};
 use concord_core::{Command, PolicyChange, Revision};
 use concord_kv::access::{Insists, TokenInfo};
-use concord_kv::interface::ReadPlan;
-use concord_kv::read::ReadConsistency;
 use concord_kv::{Concord, Error, ErrorKind};
 use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
@@ -73,11 +71,7 @@ impl Service {
     /// change in words.
     async fn manager(&self, extensions: &Extensions, change: String) -> Result<Concord, Status> {
         let concord = self.node.of(extensions);
-        let plan = ReadPlan {
-            consistency: ReadConsistency::Leader,
-            min_revision: None,
-            timeout: concord.request_timeout(),
-        };
+        let plan = crate::kv::plan(false, concord.request_timeout());
         let seen = concord.view((), |()| Read::Whoami, &plan).await;
         let seen = seen.map_err(|error| status(&error))?;
         let command = &Command::EditPolicy(PolicyChange::unjudged(Vec::new()));

@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status};
 
 pub(crate) use self::direct::Direct;
 use self::large::Large;
+pub(crate) use self::range::plan;
 pub(crate) use self::value::{key_value, value_of};
 pub(crate) use self::write::{submit, unexpected};
 use crate::node::Node;

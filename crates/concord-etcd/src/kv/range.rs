@@ -25,7 +25,7 @@ use crate::pb::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 const KVS: u32 = 2;
 
 /// Returns the requirements of a read. A serializable read answers from the state that this node has applied.
-pub(super) fn plan(is_serializable: bool, timeout: Duration) -> ReadPlan {
+pub(crate) fn plan(is_serializable: bool, timeout: Duration) -> ReadPlan {
     ReadPlan {
         consistency: if is_serializable {
             ReadConsistency::Eventual
@@ -33,6 +33,7 @@ pub(super) fn plan(is_serializable: bool, timeout: Duration) -> ReadPlan {
             ReadConsistency::Leader
         },
         min_revision: None,
+        max_staleness: None,
         timeout,
     }
 }
