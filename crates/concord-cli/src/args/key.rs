@@ -230,6 +230,12 @@ pub(crate) struct HistoryArgs {
     /// The maximum number of versions.
     #[arg(long)]
     pub(crate) limit: Option<u32>,
+    /// Only versions before this revision.
+    #[arg(long, value_name = "REVISION")]
+    pub(crate) before: Option<u64>,
+    /// Show when and by whom each version was written, also if the output is not a terminal.
+    #[arg(long, short)]
+    pub(crate) long: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }

@@ -6,11 +6,14 @@ use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use concord_kv::interface::{ReadPlan, random};
 use concord_kv::lease::LeaseId;
 use concord_kv::read::ReadConsistency;
+use concord_kv::undo::When;
 use concord_kv::write::Write;
 use concord_kv::{Concord, Error, Revision};
 use concord_value::JsonDocument;
 
-use crate::args::{Consistency, IdempotencyArgs, ParamArgs, ReadArgs};
+use crate::args::{
+    Command, Consistency, GetArgs, IdempotencyArgs, IndexCommand, LookupArgs, ParamArgs, ReadArgs, ScanArgs,
+};
 use crate::error::CliError;
 use crate::output::Out;
 
@@ -89,6 +92,36 @@ pub(super) fn revision(flag: &str, number: Option<u64>) -> Result<Option<Revisio
     number
         .map(|number| positive(flag, number).map(Revision::new))
         .transpose()
+}
+
+/// Returns the revision that `--revision` or `--at` names.
+pub(crate) async fn revision_at(
+    db: &Concord,
+    number: Option<u64>,
+    at: Option<When>,
+) -> Result<Option<Revision>, Error> {
+    match at {
+        Some(when) => db.revision_at(when).await.map(Some),
+        None => revision("--revision", number),
+    }
+}
+
+/// Replaces the `--at` of a read by its revision, once for all pages.
+pub(crate) async fn resolve_time(db: &Concord, command: &mut Command) -> Result<(), Error> {
+    let read = if let Command::Get(GetArgs { read, .. })
+    | Command::Scan(ScanArgs { read, .. })
+    | Command::Index(IndexCommand::Lookup(LookupArgs { read, .. })) = command
+    {
+        read
+    } else if let Command::Query(args) = command {
+        &mut args.read
+    } else {
+        return Ok(());
+    };
+    if let Some(when) = read.at {
+        read.revision = Some(db.revision_at(when).plan(read.plan(db)?).await?.get());
+    }
+    Ok(())
 }
 
 pub(super) fn lease_id(id: u64) -> Result<LeaseId, Error> {

@@ -5,12 +5,12 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_core::ids::Revision;
+use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::Key;
 use concord_core::limits;
 use concord_core::options::ReadConsistency;
 use concord_core::settings::Settings;
-use concord_core::view::{Direction, HistoryRequest, Version};
+use concord_core::view::{Author, Direction, HistoryRequest, Version};
 use concord_value::read_document;
 use serde::de::DeserializeOwned;
 
@@ -90,6 +90,7 @@ impl Concord {
             direction: Direction::Descending,
             limit: limits::HISTORY_PAGE_MAX,
             after: None,
+            with_authors: false,
             plan: self.read_plan(),
         }
     }
@@ -187,6 +188,9 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Get<'a, K> {
             revision,
             plan,
         } = self;
+        if revision.is_some() {
+            return call::checked(key_of(key), |key| call::get(concord, plan, key, revision));
+        }
         by_backend! { concord,
             local => local.get(plan, key, revision),
             _ => call::checked(key_of(key), |key| call::get(concord, plan, key, revision)),
@@ -254,6 +258,9 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Exists<'a, K> {
             revision,
             plan,
         } = self.0;
+        if revision.is_some() {
+            return call::checked(key_of(key), |key| call::exists(concord, plan, key, revision));
+        }
         by_backend! { concord,
             local => local.exists(plan, key, revision),
             _ => call::checked(key_of(key), |key| call::exists(concord, plan, key, revision)),
@@ -297,6 +304,7 @@ pub struct History<'a> {
     direction: Direction,
     limit: usize,
     after: Option<Revision>,
+    with_authors: bool,
     plan: ReadPlan,
 }
 
@@ -306,10 +314,14 @@ pub struct History<'a> {
 pub struct HistoryEntries {
     /// The versions, in the requested order.
     pub versions: Vec<Version>,
+    /// For each version: when it was written, if the history, the archive or its author shows that.
+    pub times: Vec<Option<Timestamp>>,
+    /// For each version: who wrote it, if [`History::with_authors`] has asked for that and an audit log knows it.
+    pub authors: Vec<Option<Author>>,
     /// The revision to continue from with [`History::after`], if there are more versions.
     pub next: Option<Revision>,
     /// The revision up to which history is compacted. Earlier versions are deleted, except the one that was current
-    /// at this revision.
+    /// at this revision, and those in the archive.
     pub compact_revision: Revision,
 }
 
@@ -326,6 +338,12 @@ impl History<'_> {
     /// Returns at most this many versions.
     pub fn limit(mut self, limit: usize) -> Self {
         self.limit = limit;
+        self
+    }
+
+    /// Adds the authors of the first 1,000 versions, if the caller may read the audit logs of the cluster.
+    pub fn with_authors(mut self) -> Self {
+        self.with_authors = true;
         self
     }
 
@@ -348,7 +366,7 @@ impl<'a> IntoFuture for History<'a> {
                 limit: self.limit,
                 after: self.after,
             };
-            call::history(self.concord, self.plan, request)
+            call::history(self.concord, self.plan, request, self.with_authors)
         })
     }
 }
@@ -376,5 +394,5 @@ impl<'a> IntoFuture for GetSettings<'a> {
 }
 
 concord_core::wire_structs! {
-    HistoryEntries { versions, next, compact_revision }
+    HistoryEntries { versions, times, authors, next, compact_revision }
 }

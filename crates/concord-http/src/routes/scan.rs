@@ -4,11 +4,12 @@ use concord_api::{Order, ReadParams, ScanAnswer, ScanParams};
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use concord_query::Cursor;
 
-use crate::extract::app::{App, revision};
+use crate::extract::app::App;
 use crate::extract::params::Query;
 use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::record::in_page;
+use crate::routes::changes::past;
 use crate::routes::docs::ReadRefusals;
 use concord_kv::Error;
 use concord_kv::limits::SCAN_PAGE_DEFAULT;
@@ -48,8 +49,8 @@ pub(crate) async fn scan(app: App, Query(params, common, _): Query<ScanParams, R
     if let Some(cursor) = &params.cursor {
         scan = scan.cursor(cursor.parse::<Cursor>().map_err(Error::from)?);
     }
-    if let Some(past) = revision("revision", params.revision)? {
-        scan = scan.revision(past);
+    if let Some(revision) = past(&app, params.revision, params.at.as_deref(), &common).await? {
+        scan = scan.revision(revision);
     }
     let page = scan.await?;
     let items = page

@@ -3,7 +3,7 @@
 use concord_api::{
     IncrementAnswer, IncrementBody, Order, ReadParams, RecordBody, TouchAnswer, TouchBody, TtlBody,
 };
-use concord_core::ids::Revision;
+use concord_core::ids::{Revision, Timestamp};
 use concord_core::limits::HISTORY_PAGE_MAX;
 use concord_core::view::{ChangeKind, Version};
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,7 @@ use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
 use crate::extract::params::{Nothing, Query};
 use crate::respond::answer::{momentary, ok, tagged};
 use crate::respond::error::{ApiError, ApiResult};
+use crate::routes::changes::AuthorBody;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use concord_kv::interface::key_not_found;
 use concord_kv::read::HistoryEntries;
@@ -51,7 +52,7 @@ pub(crate) async fn touch(
     let touched = common.shape(&app, idempotency, touch)?.await?;
     let answer = TouchAnswer {
         revision: touched.revision.get(),
-        expires_at: touched.expires_at.map(concord_core::Timestamp::get),
+        expires_at: touched.expires_at.map(Timestamp::get),
     };
     ok(answer, touched.revision)
 }
@@ -127,13 +128,15 @@ pub(crate) struct HistoryParams {
     /// `desc` (default): the newest version first. `asc`: the oldest first.
     #[param(inline)]
     order: Option<Order>,
+    /// Add who wrote each version, as far as the audit logs know. Without `admin`, no author is added.
+    with_authors: bool,
 }
 
 /// The versions of a key.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct HistoryAnswer<'a> {
     /// The versions, in the requested order.
-    versions: Vec<VersionBody<'a>>,
+    versions: Vec<DatedVersion<'a>>,
     /// The `after` of the next page. Null on the last page.
     next: Option<u64>,
     /// Compaction has removed the versions before this revision, except the one that was current at this revision. 0:
@@ -146,13 +149,38 @@ pub struct HistoryAnswer<'a> {
 impl<'a> HistoryAnswer<'a> {
     /// Converts the answer of the handle.
     pub fn new(found: &'a Answer<HistoryEntries>) -> Self {
+        let origins = found.times.iter().zip(&found.authors);
+        let versions = found
+            .versions
+            .iter()
+            .zip(origins)
+            .map(|(version, (time, author))| DatedVersion {
+                version: VersionBody::new(version),
+                time: time.map(Timestamp::get),
+                author: author.as_ref().map(AuthorBody::new),
+            });
         Self {
-            versions: found.versions.iter().map(VersionBody::new).collect(),
+            versions: versions.collect(),
             next: found.next.map(Revision::get),
             compact_revision: found.compact_revision.get(),
             revision: found.revision.get(),
         }
     }
+}
+
+/// One version of a key, with its time and its author.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct DatedVersion<'a> {
+    #[serde(flatten)]
+    version: VersionBody<'a>,
+    /// When it was written, in milliseconds since 1970. Missing if that is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    time: Option<u64>,
+    /// Who wrote it. Missing if that is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    author: Option<AuthorBody<'a>>,
 }
 
 /// One version of a key.
@@ -188,7 +216,7 @@ impl<'a> VersionBody<'a> {
     }
 }
 
-/// Lists the versions of a key that compaction has kept. The list is empty if there are none.
+/// Lists the versions of a key that compaction or the archive has kept. The list is empty if there are none.
 #[utoipa::path(
     get, path = "/api/v1/kv/{key}/history", tag = "kv",
     params(("key" = String, Path, description = "The key, percent-encoded"), HistoryParams, ReadParams),
@@ -204,6 +232,9 @@ pub(crate) async fn history(
     let mut history = app.concord.history(&key).limit(limit).plan(app.plan(&common)?);
     if params.order == Some(Order::Asc) {
         history = history.ascending();
+    }
+    if params.with_authors {
+        history = history.with_authors();
     }
     if let Some(after) = revision("after", params.after)? {
         history = history.after(after);

@@ -1,11 +1,18 @@
 //! The difference between this node's wall clock and the replicated clock.
 
+use concord_core::{ReadView, Timestamp};
+
 use super::Service;
 
 /// The difference from which Concord warns, in milliseconds.
 const FAR_MS: i64 = 1_000;
 
 impl Service {
+    /// Returns the current time by the cluster's clock. A view has the time of its last entry, which can be old.
+    pub fn present(&self, view: &ReadView) -> Timestamp {
+        self.authorizer.present(view)
+    }
+
     fn clock_ahead_ms(&self) -> i64 {
         let view = &self.views.load().view;
         let (present, wall) = (self.authorizer.present(view), self.authorizer.wall_clock());

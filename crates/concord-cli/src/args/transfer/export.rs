@@ -1,6 +1,7 @@
 //! The arguments of `concord export`.
 
 use clap::Args;
+use concord_kv::undo::When;
 
 use crate::args::ClientArgs;
 
@@ -11,6 +12,9 @@ pub(crate) struct ExportArgs {
     /// Read the state at this revision.
     #[arg(long)]
     pub(crate) revision: Option<u64>,
+    /// Read the state at this time: 10m (ago), or 2026-11-22T05:49:09Z.
+    #[arg(long, value_name = "TIME", conflicts_with = "revision")]
+    pub(crate) at: Option<When>,
     /// Include keys that are attached to a lease, such as locks and registrations. They can be imported only
     /// while the lease exists.
     #[arg(long)]

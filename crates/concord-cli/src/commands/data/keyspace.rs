@@ -1,14 +1,13 @@
-//! Commands for many keys or many versions.
+//! `concord scan`: keys in order, page by page.
 
-use concord_http::json::{HISTORY_PAGE_DEFAULT, HistoryAnswer};
 use concord_kv::Error;
 use concord_kv::limits::SCAN_PAGE_DEFAULT;
-use concord_kv::read::{Scan, Version};
+use concord_kv::read::Scan;
 
-use crate::args::{HistoryArgs, ScanArgs};
+use crate::args::ScanArgs;
 use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
-use crate::output::records::{Listing, value_cell};
+use crate::output::records::Listing;
 use crate::session::Session;
 
 /// `concord scan`
@@ -34,31 +33,4 @@ pub(crate) async fn scan(Session { db, out, .. }: &mut Session, args: &ScanArgs)
         listing.page(out, &page.records, next, page.revision, page.now)
     })
     .await
-}
-
-/// `concord history`
-pub(crate) async fn history(
-    Session { db, out, .. }: &mut Session,
-    args: &HistoryArgs,
-) -> Result<(), CliError> {
-    let limit = options::limit(args.limit, HISTORY_PAGE_DEFAULT.try_into().unwrap_or(1))?;
-    let found = db.history(&args.key).limit(limit).await?;
-    if out.is_json() {
-        return out.body(&HistoryAnswer::new(&found));
-    }
-    let rows = found.versions.iter().map(|version| match version {
-        Version::Record(record) => {
-            let (revision, version) = (record.mod_revision.to_string(), record.version.to_string());
-            vec![revision, version, "put".to_owned(), value_cell(&record.value)]
-        }
-        Version::Removed { revision, kind } => {
-            vec![
-                revision.to_string(),
-                String::new(),
-                kind.name().to_owned(),
-                String::new(),
-            ]
-        }
-    });
-    out.table(&["REVISION", "VERSION", "CHANGE", "VALUE"], rows)
 }

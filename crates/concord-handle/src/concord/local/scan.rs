@@ -2,10 +2,11 @@
 
 use concord_auth::Read;
 use concord_core::options::ReadPlan;
-use concord_core::view::{ScanOutput, ScanRequest};
+use concord_core::view::{ReadView, ScanOutput, ScanPosition, ScanRequest};
 use concord_node::room;
 use concord_node::service::AuthorizedView;
 use concord_query::Cursor;
+use tokio::time::Instant;
 
 use super::Local;
 use crate::concord::Page;
@@ -34,6 +35,7 @@ impl Local {
             || request.limit > limits::SCAN_PAGE_DEFAULT
             || request.revision.is_some()
             || cursor.is_some();
+        let deadline = Instant::now() + plan.timeout;
         let seen = self
             .view(&request.range, |range| Read::Scan(range), &plan)
             .await?;
@@ -50,16 +52,32 @@ impl Local {
                 .ok_or_else(|| Error::invalid_request("cursor belongs to another scan"))?;
             request.after = Some(position.clone());
         }
+        let past = request
+            .after
+            .as_ref()
+            .map(ScanPosition::revision)
+            .or(request.revision);
+        if let Some(revision) =
+            past.filter(|past| *past < seen.view().compact_revision() && self.past().is_some())
+        {
+            let then = self.view_of(&seen, revision, revision, deadline).await?;
+            return self
+                .running()
+                .blocking(move || page(&seen, &then, &request))
+                .await?;
+        }
         let unpacks = request.output == ScanOutput::Records && seen.view().statistics().packed.values > 0;
         if !is_long && !unpacks && seen.filter().is_none() {
-            return page(&seen, &request);
+            return page(&seen, seen.view(), &request);
         }
-        self.running().blocking(move || page(&seen, &request)).await?
+        self.running()
+            .blocking(move || page(&seen, seen.view(), &request))
+            .await?
     }
 }
 
-fn page(seen: &AuthorizedView, request: &ScanRequest) -> Result<Page, Error> {
-    let page = seen.view().scan_shown(request, seen.filter())?;
+fn page(seen: &AuthorizedView, view: &ReadView, request: &ScanRequest) -> Result<Page, Error> {
+    let page = view.scan_shown(request, seen.filter())?;
     let next = page
         .next
         .map(|position| Cursor::new(&request.range, request.direction, position));

@@ -29,7 +29,10 @@ struct Exported<'a> {
 /// `concord export`
 pub(crate) async fn export(Session { db, out, .. }: &mut Session, args: &ExportArgs) -> Result<(), CliError> {
     let scan = db.scan().given(args.prefix.as_ref(), Scan::prefix);
-    let scan = scan.given(options::revision("--revision", args.revision)?, Scan::revision);
+    let scan = scan.given(
+        options::revision_at(db, args.revision, args.at).await?,
+        Scan::revision,
+    );
     let (mut pages, mut left_out) = (pin!(scan.pages()), 0_u64);
     while let Some(page) = pages.try_next().await? {
         for record in &page.records {

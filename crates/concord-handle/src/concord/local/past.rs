@@ -1,0 +1,339 @@
+//! Reads of the past: from the history in memory, or from the archive if that history is compacted.
+//!
+//! The archive does not authorize. Every function here has a view that was authorized by the current policy.
+
+use concord_audit::{Authors, Filter};
+use concord_auth::{Read, authorize};
+use concord_core::calendar::text_ms;
+use concord_core::error::COMPACT_REVISION;
+use concord_core::ids::{Revision, Timestamp};
+use concord_core::key::{Key, KeyRange};
+use concord_core::limits::{RECENT_PAGE_MAX, SCAN_PAGE_BYTES};
+use concord_core::options::ReadPlan;
+use concord_core::view::{
+    ChangeKind, Direction, HistoryRequest, ReadView, RemovedPage, RevisionsPage, Version,
+};
+use concord_node::room;
+use concord_node::service::AuthorizedView;
+use concord_query::when::When;
+use tokio::time::{Instant, timeout_at};
+
+use super::{Local, Reading};
+use crate::answer::{Answer, Entry};
+use crate::concord::{HistoryEntries, Operation, Point};
+use crate::error::{Error, ErrorKind};
+use crate::limits::{PAGE_ROOM_BYTES, UNPACKED_BYTES_MAX};
+
+/// A version with the time of its write.
+type Dated = (Version, Option<Timestamp>);
+
+impl Local {
+    /// Returns a view that can read the revisions from `oldest` to `newest`.
+    pub(super) async fn view_of(
+        &self,
+        seen: &AuthorizedView,
+        oldest: Revision,
+        newest: Revision,
+        deadline: Instant,
+    ) -> Result<ReadView, Error> {
+        let view = seen.view();
+        if oldest >= view.compact_revision() {
+            return Ok(view.clone());
+        }
+        let time = view.revision_at(Timestamp::new(0)).err();
+        let lost = not_kept(&format!("revision {oldest}"), view, time);
+        let Some(past) = self.past() else { return Err(lost) };
+        from_archive(past.view_at(newest), deadline)
+            .await
+            .map_err(|error| older(error, lost))
+    }
+
+    /// Returns the revision of a point.
+    pub(super) async fn revision_of(
+        &self,
+        seen: &AuthorizedView,
+        point: Point,
+        deadline: Instant,
+    ) -> Result<Revision, Error> {
+        let view = seen.view();
+        let time = match point {
+            Point::Revision(revision) => return Ok(revision),
+            Point::Time(when) => when.resolve(self.service().present(view))?,
+        };
+        let lost = match view.revision_at(time) {
+            Ok(revision) => return Ok(revision),
+            Err(oldest) => not_kept(&format!("the state at {}", text_ms(time)), view, Some(oldest)),
+        };
+        let Some(past) = self.past() else { return Err(lost) };
+        from_archive(past.revision_at(time), deadline)
+            .await
+            .map_err(|error| older(error, lost))
+    }
+
+    pub(in crate::concord) async fn revision_at(
+        &self,
+        plan: ReadPlan,
+        when: When,
+    ) -> Result<Revision, Error> {
+        let deadline = Instant::now() + plan.timeout;
+        let seen = self.view(KeyRange::all(), |all| Read::Scan(all), &plan).await?;
+        self.revision_of(&seen, when.into(), deadline).await
+    }
+
+    /// Continues a read of keys in the archive, if it has failed because its revision is compacted.
+    pub(in crate::concord) fn or_archived<'a, T: Send + 'a>(
+        &'a self,
+        (plan, keys, revision): (ReadPlan, impl Into<Vec<Key>> + Send + 'a, Option<Revision>),
+        reading: Reading<'a, T>,
+        answer: fn(Vec<Option<Entry>>) -> T,
+    ) -> Reading<'a, T> {
+        let Some(revision) = revision.filter(|_| self.past().is_some()) else {
+            return reading;
+        };
+        Operation::waiting(async move {
+            let deadline = Instant::now() + plan.timeout;
+            match reading.await {
+                Err(error) if error.kind() == ErrorKind::Compacted => {}
+                found => return found,
+            }
+            let keys: Vec<Key> = keys.into();
+            let seen = self.view(&keys, |keys| Read::GetMany(keys), &plan).await?;
+            let then = self.view_of(&seen, revision, revision, deadline).await?;
+            room::enter(PAGE_ROOM_BYTES).await?;
+            let entries = self
+                .running()
+                .blocking(move || entries(&then, &keys, revision))
+                .await??;
+            Ok(Answer::new(answer(entries), revision, seen.view().now()))
+        })
+    }
+
+    pub(in crate::concord) async fn history(
+        &self,
+        plan: ReadPlan,
+        request: HistoryRequest,
+        with_authors: bool,
+    ) -> Result<Answer<HistoryEntries>, Error> {
+        let began = Instant::now();
+        let seen = self
+            .view(&request.key, |key| Read::History(key.as_bytes()), &plan)
+            .await?;
+        room::enter(PAGE_ROOM_BYTES).await?;
+        let (view, asked) = (seen.view().clone(), request.clone());
+        // Any of the versions may be compressed.
+        let page = self.running().blocking(move || view.history(&asked)).await?;
+        let view = seen.view();
+        let page = page.map_err(|error| Error::from(error).at_revision(view.revision()))?;
+        let times: Vec<_> = page
+            .versions
+            .iter()
+            .map(|version| view.time_of(version.revision()))
+            .collect();
+        let mut versions: Vec<Dated> = page.versions.into_iter().zip(times).collect();
+        let mut next = page.next;
+        let is_descending = request.direction == Direction::Descending;
+        let needs_older = match is_descending {
+            true => next.is_none(),
+            false => request.after.unwrap_or_default() < view.compact_revision(),
+        };
+        if let Some(past) = self
+            .past()
+            .filter(|_| needs_older && view.compact_revision() > Revision::EMPTY)
+        {
+            // If the archive is slow or damaged, the newer versions do not wait for it. The next page reports why.
+            let can_wait = is_descending && !versions.is_empty();
+            let deadline = began + plan.timeout / if can_wait { 2 } else { 1 };
+            match from_archive(past.versions(&request, view.compact_revision().next()), deadline).await {
+                Ok(older) => next = merge(&mut versions, older, &request, next),
+                Err(error) if error.kind() == ErrorKind::Compacted => {}
+                Err(_) if can_wait => next = versions.last().map(|(version, _)| version.revision()),
+                Err(error) => return Err(error),
+            }
+        }
+        let revisions = versions.iter().map(|(version, _)| version.revision());
+        let known = self
+            .authors(&seen, revisions.filter(|_| with_authors).collect())
+            .await;
+        let author = |(version, time): &Dated| match version {
+            Version::Removed {
+                kind: ChangeKind::Expire,
+                ..
+            } => None,
+            Version::Removed { .. } | Version::Record(_) => known.of(version.revision(), &request.key, *time),
+        };
+        let authors: Vec<_> = versions.iter().map(author).collect();
+        let times = versions.iter().zip(&authors);
+        let times = times
+            .map(|((_, time), author)| time.or(author.as_ref().map(|author| author.time)))
+            .collect();
+        let entries = HistoryEntries {
+            versions: versions.into_iter().map(|(version, _)| version).collect(),
+            times,
+            authors,
+            next,
+            compact_revision: view.compact_revision(),
+        };
+        Ok(Answer::new(entries, view.revision(), view.now()))
+    }
+
+    pub(in crate::concord) async fn changes(
+        &self,
+        plan: ReadPlan,
+        range: KeyRange,
+        upto: Option<Point>,
+        limit: usize,
+        with_authors: bool,
+    ) -> Result<Answer<RevisionsPage>, Error> {
+        let deadline = Instant::now() + plan.timeout;
+        let seen = self.view(&range, |range| Read::Scan(range), &plan).await?;
+        let now = seen.view();
+        let upto = self
+            .revision_of(&seen, upto.unwrap_or(now.revision().into()), deadline)
+            .await?;
+        let mut oldest = now.oldest_revision();
+        // A damaged archive must not hide the revisions in memory. Reading it reports the damage.
+        if let Some(past) = self.past() {
+            let archived = from_archive(past.oldest(), Instant::now() + plan.timeout / 4).await;
+            oldest = archived.map_or(Revision::EMPTY, |it| it.map_or(oldest, |(it, _)| it.min(oldest)));
+        }
+        let view = match upto > oldest {
+            true => {
+                self.view_of(&seen, Revision::new(upto.get() - 1), upto, deadline)
+                    .await?
+            }
+            false => now.clone(),
+        };
+        room::enter(PAGE_ROOM_BYTES).await?;
+        let sight = seen.sight().clone();
+        let listing = move || view.revisions(&range, sight.filter(), upto, limit);
+        let mut page = self.running().blocking(listing).await??;
+        let rest = page.oldest.next().min(upto);
+        (page.next, page.oldest) = (page.next.or((rest > oldest.next()).then_some(rest)), oldest);
+        let revisions = page.revisions.iter().map(|summary| summary.revision);
+        let known = self
+            .authors(&seen, revisions.filter(|_| with_authors).collect())
+            .await;
+        for summary in page.revisions.iter_mut().filter(|summary| summary.expired == 0) {
+            summary.author = summary
+                .keys
+                .first()
+                .and_then(|key| known.of(summary.revision, key, summary.time));
+        }
+        Ok(Answer::new(page, now.revision(), now.now()))
+    }
+
+    pub(in crate::concord) async fn removed(
+        &self,
+        plan: ReadPlan,
+        range: KeyRange,
+        after: Option<Key>,
+        limit: usize,
+    ) -> Result<Answer<RemovedPage>, Error> {
+        let seen = self.view(&range, |range| Read::Scan(range), &plan).await?;
+        let (revision, now) = (seen.view().revision(), seen.view().now());
+        room::enter(PAGE_ROOM_BYTES).await?;
+        let listing = move || seen.view().removed(&range, seen.filter(), after.as_ref(), limit);
+        Ok(Answer::new(
+            self.running().blocking(listing).await??,
+            revision,
+            now,
+        ))
+    }
+
+    /// Asks the audit logs about the first of these revisions, if the caller may read them. Authors only add to an
+    /// answer, so a log that cannot be read leaves them unknown.
+    async fn authors(&self, seen: &AuthorizedView, revisions: Vec<Revision>) -> Authors {
+        if revisions.is_empty() || authorize(seen.principal(), Read::Audit).is_err() {
+            return Authors::default();
+        }
+        let filter = Filter {
+            revisions: revisions
+                .iter()
+                .take(RECENT_PAGE_MAX)
+                .map(|it| it.get())
+                .collect(),
+            ..Filter::default()
+        };
+        AUTHORS_QUERY
+    }
+}
+
+/// Waits for the archive, which continues to read after the deadline.
+async fn from_archive<T>(
+    read: impl Future<Output = Result<T, Error>>,
+    deadline: Instant,
+) -> Result<T, Error> {
+    let message = "the archive is still being read, and nothing was written: try again, or allow more time";
+    timeout_at(deadline, read)
+        .await
+        .unwrap_or_else(|_| Err(Error::new(ErrorKind::Timeout, message)))
+}
+
+/// Returns the error for something older than the history of a view, which begins at `time`.
+fn not_kept(what: &str, view: &ReadView, time: Option<Timestamp>) -> Error {
+    let oldest = view.oldest_revision();
+    let time = time.map_or_else(String::new, |time| {
+        format!(", and the oldest time is {}", text_ms(time))
+    });
+    let message = format!("{what} is not kept: the oldest revision is {oldest}{time}");
+    let error =
+        Error::new(ErrorKind::Compacted, message).with(COMPACT_REVISION, view.compact_revision().get());
+    error.at_revision(view.revision())
+}
+
+/// Returns the error of the archive, unless the history in memory begins earlier than the archive.
+fn older(archive: Error, memory: Error) -> Error {
+    match archive.compact_revision() > memory.compact_revision() {
+        true => memory,
+        false => archive,
+    }
+}
+
+fn entries(view: &ReadView, keys: &[Key], revision: Revision) -> Result<Vec<Option<Entry>>, Error> {
+    let mut bytes = 0_usize;
+    let entry = |key: &Key| {
+        let Some(record) = view.get_at(key.as_bytes(), revision)? else {
+            return Ok(None);
+        };
+        bytes = bytes.saturating_add(record.value_len());
+        if bytes > UNPACKED_BYTES_MAX {
+            let message = format!("the values have more than {UNPACKED_BYTES_MAX} bytes: request fewer");
+            return Err(Error::new(ErrorKind::BatchTooLarge, message));
+        }
+        Ok(Some(Entry::owned(record.to_record()?.into())))
+    };
+    keys.iter().map(entry).collect()
+}
+
+/// Adds the archived versions to a page from memory, whose next page is `next`. Returns the new next page.
+fn merge(
+    versions: &mut Vec<Dated>,
+    archived: Vec<Dated>,
+    request: &HistoryRequest,
+    next: Option<Revision>,
+) -> Option<Revision> {
+    let value_bytes = |(version, _): &Dated| match version {
+        Version::Record(record) => record.bytes().len(),
+        Version::Removed { .. } => 0,
+    };
+    let is_cut =
+        archived.len() >= request.limit || archived.iter().map(value_bytes).sum::<usize>() >= SCAN_PAGE_BYTES;
+    let is_ascending = request.direction == Direction::Ascending;
+    if is_cut && is_ascending {
+        versions.clear();
+    }
+    // Both have the version that was current at the compaction. The archive knows its time, so it goes first.
+    let newer = std::mem::replace(versions, archived);
+    versions.extend(newer);
+    versions.sort_by_key(|(version, _)| version.revision());
+    versions.dedup_by_key(|(version, _)| version.revision());
+    if !is_ascending {
+        versions.reverse();
+    }
+    let has_more = is_cut || next.is_some() || versions.len() > request.limit;
+    versions.truncate(request.limit);
+    versions
+        .last()
+        .map(|(version, _)| version.revision())
+        .filter(|_| has_more)
+}
