@@ -33,6 +33,7 @@ mod tenant;
 mod tls;
 mod top;
 mod transfer;
+mod undo;
 mod watch;
 
 pub(crate) use self::access::{AclCommand, CanIArgs, ExplainAccessArgs, RoleCommand, TakeArgs, TokenCommand};
@@ -65,6 +66,7 @@ pub(crate) use self::tenant::{CreateTenantArgs, ExportFormat, QuotaName, TenantC
 pub(crate) use self::tls::{TlsArgs, TlsBeforeArgs};
 pub(crate) use self::top::TopArgs;
 pub(crate) use self::transfer::{ExportArgs, ImportArgs};
+pub(crate) use self::undo::{ChangesArgs, RevertArgs, RollbackArgs, UndoArgs};
 pub(crate) use self::watch::{SelectionArgs, WatchArgs};
 
 /// A strongly consistent key-value store: the server, and a client for running clusters.
@@ -142,6 +144,12 @@ pub(crate) enum Command {
     Ttl(KeyArgs),
     /// List the versions of a key that history still contains.
     History(HistoryArgs),
+    /// List the recent revisions of keys, with their times and authors.
+    Changes(ChangesArgs),
+    /// Return keys to their state at a revision or a time, as one new revision.
+    Rollback(Box<RollbackArgs>),
+    /// Undo the request of one revision. Keys that have changed since stay as they are.
+    Revert(Box<RevertArgs>),
     /// Print changes of keys as they happen, until stopped.
     Watch(Box<WatchArgs>),
     /// Manage leases. When a lease expires, its keys are deleted.
@@ -349,6 +357,9 @@ pub(crate) struct ReadArgs {
     /// Read the state at this revision instead of the current one.
     #[arg(long)]
     pub(crate) revision: Option<u64>,
+    /// Read the state at this time: 10m (ago), or 2026-11-22T05:49:09Z.
+    #[arg(long, value_name = "TIME", conflicts_with = "revision")]
+    pub(crate) at: Option<concord_kv::undo::When>,
     /// Wait until the node has applied this revision.
     #[arg(long)]
     pub(crate) min_revision: Option<u64>,

@@ -6,4 +6,4 @@ pub(crate) mod data;
 pub(crate) mod files;
 pub(crate) mod recipes;
 
-mod options;
+pub(crate) mod options;

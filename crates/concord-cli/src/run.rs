@@ -10,8 +10,9 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use crate::args::{self, BeforeArgs, Cli, ClientArgs, Command, Output, PolicyCommand, UnderCluster};
 use crate::commands::access::{self, AclOrder, tenant};
 use crate::commands::cluster::{audit, backup, change, status, top};
-use crate::commands::data::{bench, bulk, index, key, keyspace, query, subscription, transfer, watch};
+use crate::commands::data::{bench, bulk, changes, index, key, keyspace, query, subscription, transfer, undo, watch};
 use crate::commands::files::{cert, context, doctor, manual, recover};
+use crate::commands::options;
 use crate::commands::recipes::{election, hold, lease, registry};
 use crate::error::CliError;
 use crate::node::{self, NodeCommands};
@@ -149,6 +150,9 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
         | Command::Scan(_)
         | Command::Ttl(_)
         | Command::History(_)
+        | Command::Changes(_)
+        | Command::Rollback(_)
+        | Command::Revert(_)
         | Command::Watch(_)
         | Command::Lease(_)
         | Command::Index(_)
@@ -173,11 +177,12 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
     }
 }
 
-async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
+async fn ask(mut command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
     let Some(client) = client else {
         return Ok(());
     };
     let mut session = Session::new(&client)?;
+    options::resolve_time(&session.db, &mut command).await?;
     let s = &mut session;
     match command {
         Command::Status(_) | Command::Cluster(UnderCluster::Status(_)) => status::status(s).await,
@@ -196,7 +201,10 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
         Command::Incr(args) => key::incr(s, &args).await,
         Command::Ttl(args) => key::ttl(s, &args).await,
         Command::Scan(args) => keyspace::scan(s, &args).await,
-        Command::History(args) => keyspace::history(s, &args).await,
+        Command::History(args) => changes::history(s, &args).await,
+        Command::Changes(args) => changes::changes(s, &args).await,
+        Command::Rollback(args) => undo::rollback(s, &args).await,
+        Command::Revert(args) => undo::revert(s, &args).await,
         Command::Watch(args) => watch::watch(s, &args).await,
         Command::Lease(command) => lease::run(s, &command).await,
         Command::Query(args) => query::query(s, &args).await,
@@ -282,6 +290,9 @@ impl Command {
             Self::Ttl(args) => Some(&args.client),
             Self::Scan(args) => Some(&args.client),
             Self::History(args) => Some(&args.client),
+            Self::Changes(args) => Some(&args.client),
+            Self::Rollback(args) => Some(&args.client),
+            Self::Revert(args) => Some(&args.client),
             Self::Watch(args) => Some(&args.client),
             Self::Lease(command) => Some(command.client_args()),
             Self::Query(args) => Some(&args.client),

@@ -88,7 +88,7 @@ pub struct Facts<'a> {
     pub subject: Option<Subject<'a>>,
     /// What events report about it.
     pub shape: Shape,
-    /// Whether only a node may make it. Such a command takes no idempotency key.
+    /// Whether only a node may make it. Of these commands, only an undo takes an idempotency key.
     pub is_internal: bool,
 }
 

@@ -26,6 +26,7 @@
 pub mod access;
 mod bulk;
 mod call;
+mod changes;
 mod cluster;
 mod condition;
 mod convert;
@@ -45,6 +46,7 @@ mod scan;
 mod subscription;
 pub mod tenants;
 pub mod txn;
+mod undo;
 mod watch;
 mod watcher;
 mod write;
@@ -55,6 +57,7 @@ use std::time::Duration;
 use concord_core::ids::Revision;
 
 pub use self::bulk::{DeleteMany, GetMany, Item, PutMany, TouchMany};
+pub use self::changes::{Changes, Removed, RevisionAt};
 pub use self::condition::predicate;
 pub use self::condition::{Conditional, Only};
 pub use self::convert::IntoValue;
@@ -76,6 +79,7 @@ pub use self::subscription::{
     AckSubscription, Acked, Consume, CreateSubscription, DeleteSubscription, GetSubscription,
     ListSubscriptions, ResetSubscription, SubscriptionInfo,
 };
+pub use self::undo::{Point, Undo};
 pub use self::watch::Watch;
 pub use self::watcher::Watcher;
 pub use self::write::{Compact, Configure, Delete, Increment, Put, Stores, Touch, Write, WriteKind};

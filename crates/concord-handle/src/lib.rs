@@ -23,6 +23,7 @@ pub mod lease;
 pub mod query;
 pub mod read;
 pub mod subscription;
+pub mod undo;
 pub mod watch;
 pub mod write;
 

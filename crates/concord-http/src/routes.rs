@@ -5,6 +5,7 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod bulk;
 pub(crate) mod calls;
+pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod console;
 pub(crate) mod docs;
@@ -25,6 +26,7 @@ pub(crate) mod settings;
 pub(crate) mod tenants;
 pub(crate) mod ttl;
 pub(crate) mod txn;
+pub(crate) mod undo;
 pub(crate) mod watch;
 pub(crate) mod welcome;
 
@@ -107,10 +109,21 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(cluster::compact))
         .routes(routes!(settings::settings, settings::configure))
         .routes(routes!(settings::limit, settings::set_limit))
+        .merge(past())
         .merge(administration())
         .split_for_parts();
     docs::complete(&mut document);
     (router, document)
+}
+
+/// Returns the routes that show and undo changes.
+fn past() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(changes::revision_at))
+        .routes(routes!(changes::changes))
+        .routes(routes!(changes::deleted))
+        .routes(routes!(undo::rollback))
+        .routes(routes!(undo::revert))
 }
 
 /// Returns the administrative routes: audit log, backups, access and tenants.

@@ -44,6 +44,8 @@ mod top;
 #[cfg(target_os = "linux")]
 #[path = "cli/unit_file.rs"]
 mod unit_file;
+#[path = "cli/undo.rs"]
+mod undo;
 #[path = "cli/usage.rs"]
 mod usage;
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod bench;
 pub(crate) mod bulk;
+pub(crate) mod changes;
 pub(crate) mod index;
 pub(crate) mod key;
 pub(crate) mod keyspace;
@@ -9,4 +10,5 @@ mod lines;
 pub(crate) mod query;
 pub(crate) mod subscription;
 pub(crate) mod transfer;
+pub(crate) mod undo;
 pub(crate) mod watch;

@@ -13,20 +13,23 @@ use concord_auth::policy::RoleInfo;
 use concord_auth::{Permission, Permissions, TokenId};
 use concord_core::ids::{LeaseId, LogIndex, NodeId, Revision};
 use concord_core::index::{IndexName, IndexStatus};
-use concord_core::key::Key;
+use concord_core::key::{Key, KeyRange};
 use concord_core::namespace::SharedQuota;
 use concord_core::options::ReadPlan;
 use concord_core::settings::Settings;
 use concord_core::subscription::SubscriptionName;
-use concord_core::view::{HistoryRequest, IndexRequest, ScanRequest, StoreSize};
+use concord_core::undo::Report;
+use concord_core::view::{HistoryRequest, IndexRequest, RemovedPage, RevisionsPage, ScanRequest, StoreSize};
 use concord_core::wire::Wire;
 use concord_query::query::{Explanation, Found, Output, QueryCursor};
+use concord_query::when::When;
 use concord_query::{Cursor, IndexCursor};
 
 use self::table::calls;
 use super::access::{self, Insists, IssuedToken, Narrowed, TokenDetails, TokenRequest, Whoami};
 use super::query::Step;
 use super::tenants::{Quota, QuotaChange, Tenant};
+use super::undo::{Point, UndoRequest};
 use super::{
     Concord, HistoryEntries, LeaseInfo, Leased, LookupPage, Operation, Page, SubscriptionInfo, by_backend,
 };
@@ -45,7 +48,7 @@ pub(super) enum Kind {
     Reads,
     /// It changes the policy, once for the idempotency key in front of its arguments.
     Keyed,
-    /// It changes the cluster. It may take long, and is not sent again if its outcome is unknown.
+    /// It changes the cluster, or many keys. It may take long, and is not sent again if its outcome is unknown.
     Change,
 }
 
@@ -66,19 +69,22 @@ macro_rules! later {
 }
 
 calls! { local:
-    #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a local read borrows its key"))]
     2 Reads get[plan](key: Key, revision: Option<Revision>) -> Answer<Option<Entry>>
-        = local.get(plan, key, revision);
-    #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a local read borrows its key"))]
+        = local.or_archived((plan, [key.clone()], revision), local.get(plan, key, revision), |mut one| one.pop()?);
     3 Reads exists[plan](key: Key, revision: Option<Revision>) -> Answer<bool>
-        = local.exists(plan, key, revision);
+        = local.or_archived((plan, [key.clone()], revision), local.exists(plan, key, revision), |one| {
+            one.iter().any(Option::is_some)
+        });
     #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a local read borrows its key"))]
     4 Reads ttl[plan](key: Key, revision: Option<Revision>) -> Answer<Option<Remaining>>
         = local.ttl(plan, key, revision);
     5 Reads get_many[plan](keys: Vec<Key>, revision: Option<Revision>) -> Answer<Vec<Option<Entry>>>
-        = local.get_many(plan, keys, revision);
-    6 Reads history[plan](request: HistoryRequest) -> Answer<HistoryEntries>
-        = local.history(plan, request);
+        = {
+            let again = revision.map(|_| keys.clone()).unwrap_or_default();
+            local.or_archived((plan, again, revision), local.get_many(plan, keys, revision), |all| all)
+        };
+    6 Reads history[plan](request: HistoryRequest, with_authors: bool) -> Answer<HistoryEntries>
+        = later!(local.history(plan, request, with_authors));
     7 Reads settings[plan]() -> Answer<Settings>
         = local.settings(plan);
     8 Reads scan[plan](request: ScanRequest, cursor: Option<Cursor>) -> Page
@@ -172,4 +178,15 @@ calls! { local:
         = later!(local.snapshot());
     67 Change set_store_limit(bytes: Option<u64>) -> StoreSize
         = later!(local.set_store_limit(bytes));
+
+    80 Reads revision_at[plan](when: When) -> Revision
+        = later!(local.revision_at(plan, when));
+    81 Reads changes[plan](range: KeyRange, upto: Option<Point>, limit: usize, authors: bool) -> Answer<RevisionsPage>
+        = later!(local.changes(plan, range, upto, limit, authors));
+    82 Reads removed[plan](range: KeyRange, after: Option<Key>, limit: usize) -> Answer<RemovedPage>
+        = later!(local.removed(plan, range, after, limit));
+    83 Reads preview_undo[plan](request: UndoRequest) -> Report
+        = later!(local.undo(plan, request, false));
+    84 Change undo[plan](request: UndoRequest) -> Report
+        = later!(local.undo(plan, request, true));
 }

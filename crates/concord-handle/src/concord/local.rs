@@ -5,10 +5,12 @@ mod index;
 mod keys;
 mod lease;
 mod once;
+mod past;
 mod query;
 mod scan;
 pub(super) mod serve;
 pub(super) mod tenants;
+mod undo;
 pub(super) mod users;
 mod watch;
 

@@ -137,6 +137,11 @@ pub(crate) struct WriteParams {
 }
 
 impl WriteParams {
+    /// Returns the timeout of the request.
+    pub(crate) fn timeout(&self, app: &App) -> ApiResult<Duration> {
+        timeout(app, self.timeout.as_deref())
+    }
+
     /// Adds the timeout and the idempotency key of the request to a write.
     pub(crate) fn shape<'a, K>(
         &self,
@@ -144,7 +149,7 @@ impl WriteParams {
         idempotency: IdempotencyHeader,
         write: Write<'a, K>,
     ) -> ApiResult<Write<'a, K>> {
-        let write = write.timeout(timeout(app, self.timeout.as_deref())?);
+        let write = write.timeout(self.timeout(app)?);
         Ok(match idempotency.0 {
             Some(name) => write.idempotency_key(name),
             None => write,

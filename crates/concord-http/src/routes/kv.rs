@@ -14,7 +14,7 @@ use concord_api::{
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::value::{Value, ValueFormat};
 
-use crate::extract::app::{App, PathKey, WriteParams, revision};
+use crate::extract::app::{App, PathKey, WriteParams};
 use crate::extract::body::{self, Declared, MediaType};
 use crate::extract::condition::{ConditionHeaders, Conditions, expected};
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
@@ -24,6 +24,7 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::record::of_entry;
 use crate::respond::tag::{Known, Representation};
 use crate::respond::value::{text, value_of};
+use crate::routes::changes::past;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use concord_kv::ErrorKind;
 use concord_kv::document::document_to_json;
@@ -138,8 +139,8 @@ pub(crate) async fn get(
     wanted: Wanted,
 ) -> ApiResult {
     let mut get = app.concord.get(&key).plan(app.plan(&common)?);
-    if let Some(past) = revision("revision", params.revision)? {
-        get = get.revision(past);
+    if let Some(revision) = past(&app, params.revision, params.at.as_deref(), &common).await? {
+        get = get.revision(revision);
     }
     let found = get.await?;
     let Some(entry) = &found.data else {

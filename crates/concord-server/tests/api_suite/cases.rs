@@ -49,6 +49,10 @@ cases! {
         pages_of_a_scan_show_one_revision,
         history_can_be_read_until_it_is_compacted,
     ]
+    undo: [
+        a_rollback_is_previewed_confirmed_and_watched,
+        a_rollback_is_atomic_beside_a_busy_writer,
+    ]
     data_plane: [
         conditions_decide_whether_a_write_happens,
         expired_keys_are_absent_to_conditions,

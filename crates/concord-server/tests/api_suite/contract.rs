@@ -100,6 +100,11 @@ const PROMISED: &[&str] = &[
     "get /api/v1/kv/{key}",
     "get /api/v1/kv/{key}/history",
     "get /api/v1/kv/{key}/ttl",
+    "get /api/v1/changes",
+    "get /api/v1/deleted",
+    "get /api/v1/revision",
+    "post /api/v1/rollback",
+    "post /api/v1/revert",
     "get /api/v1/ready",
     "get /api/v1/status",
     "get /api/v1/watch",
@@ -203,6 +208,7 @@ fn the_document_is_complete() {
             .collect()
     };
     let get = [
+        "at",
         "consistency",
         "key",
         "min_revision",

@@ -60,6 +60,7 @@ mod tenants;
 mod tls;
 mod traces;
 mod txns;
+mod undo;
 mod watches;
 mod wire;
 

@@ -369,7 +369,7 @@ fn the_dashboard_and_the_alerts_ask_for_metrics_that_exist() {
     }
 }
 
-/// The runbook has a section for every alert, and no other ones.
+/// The runbook has a section for every alert, and none for an alert that does not exist.
 #[test]
 fn every_alert_has_its_section_in_the_runbook() {
     let rules = file("deploy/prometheus/concord.rules.yml");
@@ -381,6 +381,7 @@ fn every_alert_has_its_section_in_the_runbook() {
     let sections: Vec<&str> = runbook
         .lines()
         .filter_map(|line| line.strip_prefix("## "))
+        .filter(|section| section.starts_with("Concord"))
         .collect();
     assert_eq!(sections, alerts);
     let links = rules

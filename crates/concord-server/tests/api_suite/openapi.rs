@@ -189,6 +189,18 @@ fn exchanges_of_keys() -> Vec<Exchange> {
     ]
 }
 
+/// Requests about the past, after those about keys.
+fn exchanges_of_the_past() -> Vec<Exchange> {
+    let preview = json!({"prefix": "b", "to_revision": 2, "dry_run": true});
+    vec![
+        ("get", "/api/v1/revision", "/revision?at=0s", Json::Null),
+        ("get", "/api/v1/changes", "/changes?with_authors", Json::Null),
+        ("get", "/api/v1/deleted", "/deleted", Json::Null),
+        ("post", "/api/v1/rollback", "/rollback", preview),
+        ("post", "/api/v1/revert", "/revert", json!({"revision": 3})),
+    ]
+}
+
 /// Requests about everything else, in order.
 fn exchanges_of_others() -> Vec<Exchange> {
     vec![
@@ -282,7 +294,7 @@ async fn requests_and_answers_fit_the_document() {
     let (url, document) = (cluster.url(0), document());
     let exchanges = [
         exchanges_of_keys(),
-        exchanges_of_others(),
+        exchanges_of_the_past().into_iter().chain(exchanges_of_others()).collect::<Vec<_>>(),
         exchanges_of_administrators(),
     ];
     for (method, path, target, body) in exchanges.into_iter().flatten() {

@@ -124,7 +124,7 @@ async fn a_verified_backup_shows_the_machine_version_of_its_cluster() {
 }
 
 /// Runs a command on a terminal, and types a line. Returns the exit code and the text on the terminal.
-fn on_terminal(node: &Node, words: &[&str], typed: &str) -> (Option<i32>, String) {
+pub(super) fn on_terminal(node: &Node, words: &[&str], typed: &str) -> (Option<i32>, String) {
     let (mut ours, theirs) = terminal();
     ours.write_all(typed.as_bytes()).unwrap();
     let reader = std::thread::spawn(move || {

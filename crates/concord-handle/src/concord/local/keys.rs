@@ -5,16 +5,16 @@ use concord_core::ids::Revision;
 use concord_core::key::{Key, check_key};
 use concord_core::options::ReadPlan;
 use concord_core::settings::Settings;
-use concord_core::view::{HistoryRequest, ReadView};
+use concord_core::view::ReadView;
 use concord_node::compression::blocking;
 use concord_node::room;
 use concord_node::service::AuthorizedView;
 
 use super::{Local, Reading};
 use crate::answer::{Answer, Entry, Remaining};
-use crate::concord::{HistoryEntries, Operation};
+use crate::concord::Operation;
 use crate::error::{Error, ErrorKind};
-use crate::limits::{ANSWER_SMALL_BYTES, PACK_INLINE_BYTES, PAGE_ROOM_BYTES, UNPACKED_BYTES_MAX};
+use crate::limits::{ANSWER_SMALL_BYTES, PACK_INLINE_BYTES, UNPACKED_BYTES_MAX};
 
 impl Local {
     pub(in crate::concord) fn get<'a, K: AsRef<[u8]> + Send + 'a>(
@@ -99,23 +99,6 @@ impl Local {
         })
     }
 
-    pub(in crate::concord) fn history(
-        &self,
-        plan: ReadPlan,
-        request: HistoryRequest,
-    ) -> Reading<'_, HistoryEntries> {
-        // Any of the versions may be compressed.
-        self.read_on_thread(request, history_of, plan, |request, seen| {
-            let view = seen.view();
-            let page = view.history(&request)?;
-            Ok(HistoryEntries {
-                versions: page.versions,
-                next: page.next,
-                compact_revision: view.compact_revision(),
-            })
-        })
-    }
-
     pub(in crate::concord) fn settings(&self, plan: ReadPlan) -> Reading<'_, Settings> {
         self.read(
             (),
@@ -148,32 +131,6 @@ impl Local {
         })
     }
 
-    /// Does the same as [`Local::read`], on a thread for long computations.
-    fn read_on_thread<'a, S: Send + 'static, T: Send + 'static>(
-        &'a self,
-        subject: S,
-        request: fn(&S) -> Read<'_>,
-        plan: ReadPlan,
-        answer: impl FnOnce(S, &AuthorizedView) -> Result<T, Error> + Send + 'static,
-    ) -> Operation<'a, Result<Answer<T>, Error>> {
-        Operation::waiting(async move {
-            let now = self
-                .service()
-                .view_if_ready(self.caller(), &request(&subject), &plan);
-            let (subject, seen) = match now {
-                Some(seen) => (subject, seen?),
-                None => {
-                    self.service()
-                        .view(self.caller(), subject, request, &plan)
-                        .await?
-                }
-            };
-            room::enter(PAGE_ROOM_BYTES).await?;
-            self.running()
-                .blocking(move || finish(subject, &seen, answer))
-                .await?
-        })
-    }
 }
 
 #[expect(clippy::ptr_arg, reason = "it is asked about what it is given")]
@@ -183,10 +140,6 @@ fn of_keys(keys: &Vec<Key>) -> Read<'_> {
 
 fn of_key<K: AsRef<[u8]>>(key: &K) -> Read<'_> {
     Read::Get(key.as_ref())
-}
-
-fn history_of(request: &HistoryRequest) -> Read<'_> {
-    Read::History(request.key.as_bytes())
 }
 
 fn finish<S, T>(

@@ -18,6 +18,8 @@ fn body_of(route: &str) -> &'static str {
         "post /api/v1/kv/{key}/touch" => r#"{"ttl":9}"#,
         "post /api/v1/kv/{key}/increment" => r#"{"delta":1}"#,
         "post /api/v1/txn" => r#"{"success":[{"put":{"key":"k","value":1}}]}"#,
+        "post /api/v1/rollback" => r#"{"prefix":"k","to_revision":1}"#,
+        "post /api/v1/revert" => r#"{"revision":1}"#,
         "post /api/v1/query" => r#"{"prefix":"k"}"#,
         "post /api/v1/indexes" => r#"{"name":"i","extractor":"$.n"}"#,
         "post /api/v1/leases" => r#"{"ttl":9}"#,
