@@ -2,7 +2,7 @@
 //!
 //! The archive does not authorize. Every function here has a view that was authorized by the current policy.
 
-use concord_audit::{Authors, Filter};
+use concord_audit::Authors;
 use concord_auth::{Read, authorize};
 use concord_core::calendar::text_ms;
 use concord_core::error::COMPACT_REVISION;
@@ -246,15 +246,16 @@ impl Local {
         if revisions.is_empty() || authorize(seen.principal(), Read::Audit).is_err() {
             return Authors::default();
         }
-        let filter = Filter {
-            revisions: revisions
-                .iter()
-                .take(RECENT_PAGE_MAX)
-                .map(|it| it.get())
-                .collect(),
-            ..Filter::default()
+        let revisions: Vec<u64> = revisions
+            .iter()
+            .take(RECENT_PAGE_MAX)
+            .map(|it| it.get())
+            .collect();
+        let Some(files) = self.service().audit().files() else {
+            return Authors::default();
         };
-        AUTHORS_QUERY
+        let lines = self.running().blocking(move || files.writes(&revisions)).await;
+        Authors::new(lines.into_iter().flatten().flatten())
     }
 }
 
