@@ -211,6 +211,7 @@ fn the_document_is_complete() {
         "at",
         "consistency",
         "key",
+        "max_staleness",
         "min_revision",
         "revision",
         "timeout",
