@@ -204,7 +204,7 @@ impl Local {
             false => now.clone(),
         };
         room::enter(PAGE_ROOM_BYTES).await?;
-        let sight = seen.sight().clone();
+        let sight = seen.clone();
         let listing = move || view.revisions(&range, sight.filter(), upto, limit);
         let mut page = self.running().blocking(listing).await??;
         let rest = page.oldest.next().min(upto);
