@@ -35,6 +35,8 @@ pub struct Filter {
     pub prefix: Option<Vec<u8>>,
     /// The tenant of the principal.
     pub tenant: Option<String>,
+    /// Only writes that were answered with one of these revisions, at most 1,000. Empty: all lines.
+    pub revisions: Vec<u64>,
 }
 
 /// The fields of a line that filters read.

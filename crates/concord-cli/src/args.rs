@@ -19,6 +19,7 @@ mod bench;
 mod cert;
 mod cluster;
 mod context;
+mod diff;
 mod fitted;
 mod given;
 mod hold;
@@ -46,6 +47,7 @@ pub(crate) use self::cert::{
 };
 pub(crate) use self::cluster::{Bound, ClusterCommand, SettingsArgs, SettingsCommand};
 pub(crate) use self::context::ContextCommand;
+pub(crate) use self::diff::DiffArgs;
 pub(crate) use self::fitted::fitted;
 pub(crate) use self::given::{check_values, has_variable, without_empty_variables};
 pub(crate) use self::hold::{
@@ -111,6 +113,9 @@ pub(crate) enum Command {
     Status(ClientArgs),
     /// Whether a node can serve: it has a leader and has caught up. Exits with 7 if not.
     Ready(ReadyArgs),
+    /// Check quorum, members, lag, memory, disks, certificates and backups, and say what to do. Exits with 1 if the
+    /// cluster is degraded, and with 7 if it is unavailable.
+    Health(ClientArgs),
     /// List the members of the cluster.
     Members(ClientArgs),
     /// Show a live picture of the cluster: leader, lag, throughput and latency.
@@ -128,6 +133,8 @@ pub(crate) enum Command {
     Export(ExportArgs),
     /// Write any number of records from lines of JSON.
     Import(ImportArgs),
+    /// Compare keys between two revisions, times, clusters or export files.
+    Diff(DiffArgs),
     /// Compare, then run one of two lists of steps, all at one revision.
     Txn(TxnArgs),
     /// Delete one key, or several at one revision.
@@ -152,7 +159,7 @@ pub(crate) enum Command {
     /// Manage secondary indexes, and find records by their values.
     #[command(subcommand)]
     Index(IndexCommand),
-    /// Run a command while holding a lock, and stop it if the lock is lost.
+    /// Run a command while holding a lock, and stop it if the lock is lost. `lock list` shows holders and waiters.
     Lock(Box<LockArgs>),
     /// Campaign in an election, or show its leader.
     #[command(subcommand)]

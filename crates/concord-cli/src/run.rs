@@ -9,8 +9,8 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
 use crate::args::{self, BeforeArgs, Cli, ClientArgs, Command, Output, PolicyCommand, UnderCluster};
 use crate::commands::access::{self, AclOrder, tenant};
-use crate::commands::cluster::{audit, backup, change, status, top};
-use crate::commands::data::{bench, bulk, index, key, keyspace, query, subscription, transfer, watch};
+use crate::commands::cluster::{audit, backup, change, health, status, top};
+use crate::commands::data::{bench, bulk, diff, index, key, keyspace, query, subscription, transfer, watch};
 use crate::commands::files::{cert, context, doctor, manual, recover};
 use crate::commands::recipes::{election, hold, lease, registry};
 use crate::error::CliError;
@@ -29,6 +29,13 @@ pub fn main(node: NodeCommands) -> ExitCode {
         .unwrap_or_else(|error| exit(&error));
     args::check_values(&mut shape, &matches, std::env::args_os()).unwrap_or_else(|error| exit(&error));
     let Cli { before, command } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit(&error));
+    // For `diff`, the code 1 means that there are differences.
+    let is_diff = matches!(command, Command::Diff(_));
+    let print_error = |error: &CliError, as_json| {
+        let code = print_error(error, as_json);
+        let is_taken = is_diff && code == ExitCode::FAILURE && !matches!(error, CliError::Exited(_));
+        if is_taken { ExitCode::from(2) } else { code }
+    };
     let client = match client_args(&before, &command, &matches) {
         Ok(client) => client,
         Err(error) => return print_error(&error, false),
@@ -134,6 +141,7 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
         Command::Doctor(args) => doctor::run(&args),
         Command::Status(_)
         | Command::Ready(_)
+        | Command::Health(_)
         | Command::Members(_)
         | Command::Top(_)
         | Command::Bench(_)
@@ -142,6 +150,7 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
         | Command::PutMany(_)
         | Command::Export(_)
         | Command::Import(_)
+        | Command::Diff(_)
         | Command::Txn(_)
         | Command::Delete(_)
         | Command::Touch(_)
@@ -183,6 +192,7 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
         Command::Status(_) | Command::Cluster(UnderCluster::Status(_)) => status::status(s).await,
         Command::Ready(args) => status::ready(s, args.wait).await,
         Command::Members(_) | Command::Cluster(UnderCluster::Members(_)) => status::members(s).await,
+        Command::Health(_) => health::health(s).await,
         Command::Top(args) => top::top(s, &args).await,
         Command::Bench(args) => bench::bench(s, &args).await,
         Command::Get(args) => key::get(s, &args).await,
@@ -190,6 +200,7 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
         Command::PutMany(args) => bulk::put(s, &args).await,
         Command::Export(args) => transfer::export(s, &args).await,
         Command::Import(args) => transfer::import(s, &args).await,
+        Command::Diff(args) => diff::diff(s, &args, &client).await,
         Command::Txn(args) => bulk::txn(s, &args).await,
         Command::Delete(args) => key::delete(s, &args).await,
         Command::Touch(args) => key::touch(s, &args).await,
@@ -260,6 +271,7 @@ impl Command {
             Self::Bench(args) => Some(&args.client),
             Self::Status(client)
             | Self::Members(client)
+            | Self::Health(client)
             | Self::Whoami(client)
             | Self::Cluster(UnderCluster::Status(client) | UnderCluster::Members(client)) => Some(client),
             Self::Policy(command) | Self::Cluster(UnderCluster::Policy(command)) => Some(match command {
@@ -275,6 +287,7 @@ impl Command {
             Self::PutMany(args) => Some(&args.client),
             Self::Export(args) => Some(&args.client),
             Self::Import(args) => Some(&args.client),
+            Self::Diff(args) => Some(&args.client),
             Self::Txn(args) => Some(&args.client),
             Self::Delete(args) => Some(&args.client),
             Self::Touch(args) => Some(&args.client),

@@ -10,6 +10,15 @@ use crate::error::CliError;
 use crate::input;
 use crate::output::Out;
 
+/// Returns a handle for a second cluster. It never gets the token in `CONCORD_TOKEN`, which belongs to the first.
+pub(crate) fn other_cluster(args: &ClientArgs) -> Result<Concord, CliError> {
+    let tls = args.tls.client_tls().map_err(CliError::Usage)?;
+    let token = args.token_file.as_deref().map(|file| input::token(Some(file)));
+    let token = token.transpose()?.flatten();
+    let token = token.as_deref().map(String::as_str);
+    Ok(Calls::new(Client::secured(&args.endpoints, args.timeout, &tls, token)?).into())
+}
+
 /// The state of a running client command.
 #[derive(Debug)]
 pub(crate) struct Session {

@@ -8,4 +8,6 @@ pub use concord_node::Readiness;
 #[cfg(feature = "embedded")]
 pub use concord_node::certificates::CertificateStatus;
 #[cfg(feature = "embedded")]
+pub use concord_node::inquiry::health::{Health, HealthFinding, HealthLevel};
+#[cfg(feature = "embedded")]
 pub use concord_raft::{MemberStatus, NodeStatus, Role};

@@ -20,7 +20,7 @@ impl Concord {
     /// | --- | --- |
     /// | remote servers | `ENDPOINTS`; optional: `TOKEN`, `TIMEOUT`, `CA_CERT`, `CLIENT_CERT`, `CLIENT_KEY` |
     /// | embedded node | `DATA_DIR`; optional: `NODE_ID`, `REQUEST_TIMEOUT` |
-    /// | member of a cluster | also `PEERS_LISTEN`, and `PEERS_SECRET` or `PEERS_SECRET_FILE`; optional: `PEERS_SEEDS` or `PEERS_JOIN`, `PEERS_ADVERTISE`, `PEERS_TLS_CERTIFICATE`, `PEERS_TLS_KEY`, `PEERS_TLS_CA` |
+    /// | member of a cluster | also `PEERS_LISTEN`, and `PEERS_SECRET` or `PEERS_SECRET_FILE`; optional: `PEERS_SEEDS` or `PEERS_JOIN`, `PEERS_ADVERTISE`, `PEERS_SECOND_SECRET_FILE`, `PEERS_TLS_CERTIFICATE`, `PEERS_TLS_KEY`, `PEERS_TLS_CA` |
     ///
     /// There is no default: a process that has lost its variables must not start a store of its own. To add settings
     /// in code, use [`Setup`].
@@ -204,6 +204,11 @@ fn peers(variables: &mut Variables) -> Result<Option<crate::PeerConfig>, SetupEr
         return Err(variables::invalid("PEERS_LISTEN", reason));
     };
     let mut peers = PeerConfig::new(listen, Secret::new(secret));
+    if let Some(path) = variables.path("PEERS_SECOND_SECRET_FILE")? {
+        let unreadable = |error| format!("names {}, which cannot be read: {error}", path.display());
+        let read = peers.read_second_secret(&path);
+        read.map_err(|error| variables::invalid("PEERS_SECOND_SECRET_FILE", unreadable(error)))?;
+    }
     peers.advertise = variables.text("PEERS_ADVERTISE");
     peers.start = match (variables.list("PEERS_SEEDS")?, variables.text("PEERS_JOIN")) {
         (Some(_), Some(_)) => return Err(variables::conflict("PEERS_SEEDS", "PEERS_JOIN")),

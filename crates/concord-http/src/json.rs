@@ -8,6 +8,7 @@ pub use crate::respond::error::details_of;
 pub use crate::respond::record::in_page;
 pub use crate::routes::access::bodies::{AccessBody, AclBody, BecauseBody, RoleBody, TokenBody, WhoamiBody};
 pub use crate::routes::access::{names as permission_names, permission, permissions};
+pub use crate::routes::bulk::PutRecord;
 pub use crate::routes::hold::HolderBody;
 pub use crate::routes::index::IndexBody;
 pub use crate::routes::lease::{LeaseInfoBody, ListAnswer, last_key, lease_body};

@@ -98,6 +98,7 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(subscriptions::reset))
         .routes(routes!(subscriptions::consume))
         .routes(routes!(cluster::status))
+        .routes(routes!(health::cluster_health))
         .routes(routes!(cluster::members, cluster::add))
         .routes(routes!(cluster::promote))
         .routes(routes!(cluster::remove))

@@ -243,6 +243,7 @@ async fn finish(
     addresses: Addresses,
 ) -> Result<(), OpenError> {
     crate::backup::schedule(concord, &config.backup);
+    crate::inquiry::serve(concord);
     crate::dead_members::watch(concord, config.remove_dead_after);
     let stopped = concord.service().node().stopped();
     tokio::spawn(uses::run(concord.downgrade(), concord.service().uses(), stopped));

@@ -160,6 +160,8 @@ pub struct PeerConfig {
     pub advertise: Option<String>,
     /// The shared secret of the cluster, 16 bytes or more. All nodes must have the same one.
     pub secret: Option<Secret>,
+    /// A secret that this node accepts too, while the cluster changes its secret.
+    pub second_secret: Option<Secret>,
     /// How a node without data becomes a member of a cluster.
     pub start: Start,
     /// Gossip, by which nodes find a cluster. `None`: no gossip.
@@ -418,6 +420,7 @@ impl PeerConfig {
             listen: listen.into(),
             advertise: None,
             secret: Some(secret),
+            second_secret: None,
             start: Start::Alone,
             gossip: None,
             tls: None,

@@ -34,6 +34,7 @@ mod bootstrap;
 mod compose;
 pub mod config;
 mod dead_members;
+pub mod inquiry;
 pub mod interface;
 mod local;
 #[cfg(feature = "testing")]

@@ -6,6 +6,7 @@
 mod cluster;
 mod engine;
 pub(crate) mod running;
+mod secret;
 
 use std::fmt;
 use std::sync::{Arc, Weak};

@@ -11,7 +11,7 @@
 //! not a later one, or uses this node's own id. It may ask this node for a description, so that it can report the reason to its
 //! operator.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use concord_core::machine::Machine;
@@ -23,6 +23,7 @@ use crate::bootstrap::{self, Formation};
 use crate::engine::Engine;
 use crate::error::{MembershipError, StopReason};
 use crate::identity::generation;
+use crate::inquiry::{self, Responder};
 use crate::membership::{Members, addressed, invitation};
 use crate::message::admin::{Join, Joined, MembershipChange, Return, VersionsKnown};
 use crate::message::{self, Body, Empty, Kind, Refusal};
@@ -40,6 +41,7 @@ pub(crate) struct Server<M: Machine> {
     pub(crate) inbox: Arc<SnapshotInbox>,
     pub(crate) proposer: Proposer<M>,
     pub(crate) reads: Reads<M>,
+    pub(crate) responder: OnceLock<Responder>,
 }
 
 /// The relation of a peer to this node's cluster.
@@ -166,6 +168,10 @@ impl<M: Machine> Server<M> {
                 self.check_member(&peer).await?;
                 Ok(answer(Ok(self.engine.history.answer(read(request)?))))
             }
+            (Lane::Forward, Kind::Inquiry) => {
+                self.check_member(&peer).await?;
+                Ok(answer(inquiry::answer(&self.responder, read(request)?).await))
+            }
             (Lane::Forward, Kind::Client(_)) => {
                 self.check_member(&peer).await?;
                 self.engine.news.follower_reads();
@@ -207,6 +213,7 @@ impl<M: Machine> Server<M> {
             | Kind::Invite
             | Kind::Versions
             | Kind::TermOf
+            | Kind::Inquiry
             | Kind::Addressed
             | Kind::Return
             | Kind::Client(_) => Err(Refusal::for_good(

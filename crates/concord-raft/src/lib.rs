@@ -20,6 +20,7 @@ pub mod error;
 mod fake;
 mod inbound;
 mod inbox;
+pub mod inquiry;
 pub mod limits;
 mod membership;
 mod message;

@@ -11,7 +11,7 @@
 //!   Append                                                 append requests ⇄ append answers
 //!   Snapshot                                               begin, chunks, end ⇄ answer
 //!   Forward   describe, promise, join, invite, membership,         proposals (`proposer`)
-//!             versions, term of an entry, return,
+//!             versions, term of an entry, return, inquiry,
 //!             and those of `proposer` and `read`
 //! ```
 
@@ -62,6 +62,8 @@ pub(crate) enum Kind {
     Addressed,
     /// [`admin::Return`].
     Return,
+    /// [`Inquiry`](crate::inquiry::Inquiry).
+    Inquiry,
     /// A message of `proposer` or `read`, which define their own encoding.
     Client(u8),
 }
@@ -90,6 +92,7 @@ impl Kind {
             Self::TermOf => 22,
             Self::Addressed => 24,
             Self::Return => 25,
+            Self::Inquiry => 30,
             Self::Client(byte) => byte,
         }
     }
@@ -112,6 +115,7 @@ impl Kind {
             22 => Self::TermOf,
             24 => Self::Addressed,
             25 => Self::Return,
+            30 => Self::Inquiry,
             Self::CLIENT_FIRST..=Self::CLIENT_LAST => Self::Client(byte),
             _ => return None,
         })

@@ -12,6 +12,7 @@
 mod file_check;
 mod freshness;
 mod heartbeats;
+mod inquire;
 mod pulse;
 pub(crate) mod report;
 mod rollout;
@@ -147,6 +148,7 @@ impl<M: Machine> Node<M> {
             inbox: started.inbox,
             proposer,
             reads,
+            responder: std::sync::OnceLock::new(),
         });
         let clients = vec![engine.tasks.spawn(proposing), engine.tasks.spawn(reading)];
         let node = Self {

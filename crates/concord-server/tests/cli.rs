@@ -8,6 +8,8 @@ mod access;
 mod backups;
 #[path = "cli/bench.rs"]
 mod bench;
+#[path = "cli/compare.rs"]
+mod compare;
 #[path = "cli/contexts.rs"]
 mod contexts;
 #[path = "cli/etcd_import.rs"]
@@ -17,6 +19,8 @@ mod expressions;
 #[cfg(target_os = "linux")]
 #[path = "cli/huge_pages.rs"]
 mod huge_pages;
+#[path = "cli/jobs.rs"]
+mod jobs;
 #[path = "cli/leases.rs"]
 mod leases;
 #[cfg(target_os = "linux")]

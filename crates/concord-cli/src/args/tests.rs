@@ -21,6 +21,11 @@ const FORMS: &[&str] = &[
     "concord start --join a:1 --profile prod --log-format json --cluster-secret-file s --config c.toml",
     "concord status --endpoints http://a,http://b --timeout 500ms --output json",
     "concord ready --wait 30s",
+    "concord health -o json",
+    "concord lock list --prefix job",
+    "concord lock list -- true",
+    "concord diff 113 prod@now --prefix a/ --to-prefix b/ --keys-only",
+    "concord import f --prefix a/ --to-prefix b/ --if-absent --prune --dry-run",
     "concord members",
     "concord token create --name n --role a --role b --permissions read,write --ttl 30d",
     "concord token rotate n --grace 1h",
@@ -103,15 +108,17 @@ const FORMS: &[&str] = &[
     "concord completions bash",
 ];
 
-/// An import of lines has no dry run. It must not ignore the option.
 #[test]
-fn options_for_snapshots_need_a_snapshot() {
-    for option in ["--dry-run", "--skip-invalid", "--prefix a"] {
-        assert!(
-            parse(&format!("concord import lines.json {option}")).is_err(),
-            "{option}"
-        );
-        assert!(parse(&format!("concord import {option}")).is_err(), "{option}");
+fn an_import_ignores_no_option() {
+    for options in [
+        "lines.json --skip-invalid",
+        "lines.json --prune --from-line 2",
+        "--dry-run",
+        "--etcd-snapshot s.db --if-absent",
+        "--etcd-snapshot s.db --prune",
+        "--etcd-snapshot s.db --to-prefix a",
+    ] {
+        assert!(parse(&format!("concord import {options}")).is_err(), "{options}");
     }
 }
 

@@ -2,6 +2,8 @@
 
 pub(crate) mod bench;
 pub(crate) mod bulk;
+mod compare;
+pub(crate) mod diff;
 pub(crate) mod index;
 pub(crate) mod key;
 pub(crate) mod keyspace;

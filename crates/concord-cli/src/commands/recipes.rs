@@ -3,4 +3,5 @@
 pub(crate) mod election;
 pub(crate) mod hold;
 pub(crate) mod lease;
+mod locks;
 pub(crate) mod registry;

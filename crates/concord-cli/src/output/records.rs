@@ -13,11 +13,16 @@ use crate::escape::shown;
 
 /// Returns a key as text. A key that is not UTF-8 is written in Base64 and marked as such.
 pub(crate) fn key_text(key: &Key) -> String {
-    str::from_utf8(key.as_bytes()).map_or_else(|_| encoded(key), str::to_owned)
+    bytes_text(key.as_bytes())
 }
 
-fn encoded(key: &Key) -> String {
-    format!("base64:{}", BASE64_STANDARD.encode(key.as_bytes()))
+/// Does the same for the bytes of a key.
+pub(crate) fn bytes_text(key: &[u8]) -> String {
+    str::from_utf8(key).map_or_else(|_| encoded(key), str::to_owned)
+}
+
+fn encoded(key: &[u8]) -> String {
+    format!("base64:{}", BASE64_STANDARD.encode(key))
 }
 
 /// Formats a value for a table: text as it is, a document as JSON, and bytes in Base64.
@@ -94,7 +99,7 @@ impl Listing {
             is_split |= !self.with_nul && text.contains('\n');
             let listed = |end| {
                 if text.contains(end) {
-                    encoded(key)
+                    encoded(key.as_bytes())
                 } else {
                     text.clone()
                 }

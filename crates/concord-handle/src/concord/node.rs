@@ -15,7 +15,8 @@ use concord_core::view::Statistics;
 use concord_node::authorizer::Caller;
 use concord_node::backup::Backups;
 use concord_node::certificates::CertificateStatus;
-use concord_node::config::Config;
+use concord_node::config::{Config, Secret};
+use concord_node::inquiry::health::Health;
 use concord_node::interface::Running;
 use concord_node::service::{AuthorizedView, Service};
 use concord_node::{LocalNode, OpenError, Readiness, WeakNode};
@@ -135,6 +136,28 @@ impl Concord {
     /// `forbidden` if the caller has no permission.
     pub fn status(&self) -> Result<NodeStatus, Error> {
         self.node()?.status()
+    }
+
+    /// Asks all members, and checks quorum, lag, memory, disks, certificates and backups. It works without a quorum.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden` if the caller has no permission.
+    pub async fn health(&self) -> Result<Health, Error> {
+        Box::pin(self.node()?.health()).await
+    }
+
+    /// Changes the cluster secrets of this node while it runs. It proves `secret`, and accepts `second` too.
+    ///
+    /// Take three steps, each on all nodes before the next: `(old, Some(new))`, `(new, Some(old))`, `(new, None)`.
+    /// Nothing is stored, so give the next start the same secrets.
+    ///
+    /// # Errors
+    ///
+    /// `invalid_request` for a secret that is too short or too long, or if a step is left out; `unsupported` without a
+    /// peer listener; `forbidden`. The secrets have not changed then.
+    pub async fn change_cluster_secret(&self, secret: &Secret, second: Option<&Secret>) -> Result<(), Error> {
+        Box::pin(self.node()?.change_cluster_secret(secret, second)).await
     }
 
     /// Returns the certificates that this node's listeners use now, and when they expire.

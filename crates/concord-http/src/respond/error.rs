@@ -35,6 +35,10 @@ impl ApiError {
         Self::new(ErrorKind::InvalidRequest, message)
     }
 
+    pub(crate) fn into_error(self) -> Error {
+        self.error
+    }
+
     /// Replaces the status that follows from the error code.
     pub(crate) fn status(mut self, status: StatusCode) -> Self {
         self.status = status;

@@ -168,6 +168,7 @@ fn check_peers(profile: Profile, peers: &PeerConfig) -> Result<(), ConfigError> 
                       loopback address, or set `peers.plaintext = true`";
         return Err(ConfigError::invalid("peers.listen", reason));
     }
+    check_second_secret(peers)?;
     match &peers.secret {
         Some(secret) if secret.expose().len() < limits::SECRET_BYTES_MIN => {
             Err(ConfigError::invalid("peers.secret", "must be 16 bytes or more"))
@@ -182,6 +183,15 @@ fn check_peers(profile: Profile, peers: &PeerConfig) -> Result<(), ConfigError> 
             Err(ConfigError::missing("peers.secret", reason))
         }
     }
+}
+
+fn check_second_secret(peers: &PeerConfig) -> Result<(), ConfigError> {
+    let reason = match &peers.second_secret {
+        Some(_) if peers.secret.is_none() => "needs a first secret: set `peers.secret_file`",
+        Some(second) if second.expose().len() < limits::SECRET_BYTES_MIN => "must have 16 bytes or more",
+        Some(_) | None => return Ok(()),
+    };
+    Err(ConfigError::invalid("peers.second_secret_file", reason))
 }
 
 fn check_seeds(seeds: &[String]) -> Result<(), ConfigError> {

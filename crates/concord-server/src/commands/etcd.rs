@@ -36,7 +36,7 @@ pub(super) fn run(arguments: Vec<OsString>) -> Result<(), CliError> {
     let arguments = arguments.map_err(|_| CliError::Usage("an argument is not UTF-8".to_owned()))?;
     let variables: Vec<(String, String)> = config::environment().collect();
     let text = match given::read(&arguments, &variables).map_err(CliError::Usage)? {
-        Request::Start(given) => return serve(&given, variables),
+        Request::Start(given) => return serve(&given, arguments, variables),
         Request::Help => flags::help(),
         Request::Version => format!(
             "etcd Version: {}\nConcord Version: {}\n",
@@ -84,13 +84,22 @@ impl Plan {
     }
 }
 
-fn serve(given: &Given, variables: Vec<(String, String)>) -> Result<(), CliError> {
-    let plan = Plan::new(given, variables)?;
+/// Reads the settings again, with the file that the arguments name.
+fn reload(arguments: &[String], variables: &[(String, String)]) -> Result<Loaded, CliError> {
+    match given::read(arguments, variables).map_err(CliError::Usage)? {
+        Request::Start(given) => Ok(Plan::new(&given, variables.to_vec())?.loaded),
+        Request::Help | Request::Version => Err(CliError::Usage("the settings start no node".to_owned())),
+    }
+}
+
+fn serve(given: &Given, arguments: Vec<String>, variables: Vec<(String, String)>) -> Result<(), CliError> {
+    let plan = Plan::new(given, variables.clone())?;
+    let load = Box::new(move || reload(&arguments, &variables));
     let data_dir = &plan.loaded.config.data_dir;
     if !has_identity(data_dir) && !data_dir.join("member").exists() {
         plan.first_id.clone().map_err(CliError::Usage)?;
     }
-    start::run_with(plan.loaded, |config| {
+    start::run_with(plan.loaded, load, |config| {
         for note in &plan.notes {
             tracing::warn!("{note}");
         }

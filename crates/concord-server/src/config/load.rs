@@ -194,6 +194,14 @@ impl Loaded {
         &self.warnings
     }
 
+    /// Returns each setting that has a value, with the text of that value. Secrets are hidden.
+    #[cfg(feature = "cli")]
+    pub(crate) fn values(&self) -> BTreeMap<&'static str, String> {
+        let all = settings::all().iter();
+        all.filter_map(|setting| Some((setting.key, (setting.show)(&self.config)?)))
+            .collect()
+    }
+
     /// Returns the whole configuration as TOML, with the source of each line. Secrets are hidden.
     pub fn show(&self) -> String {
         let mut text = String::new();
@@ -316,6 +324,10 @@ fn doubts(config: &Config, places: &BTreeMap<&'static str, Place>) -> Vec<(&'sta
         (
             "peers.secret_file",
             config.peers.as_ref().and_then(|peers| odd(&peers.secret)),
+        ),
+        (
+            "peers.second_secret_file",
+            config.peers.as_ref().and_then(|peers| odd(&peers.second_secret)),
         ),
         (
             "audit.secret_file",
@@ -575,6 +587,10 @@ fn peers(draft: Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<
     let mut peers = PeerConfig::new(listen, Secret::new(""));
     peers.advertise = draft.peers_advertise;
     peers.secret = secret(draft.peers_secret, draft.peers_secret_file.as_deref())?;
+    if let Some(path) = draft.peers_second_secret_file.map(PathBuf::from) {
+        let read = peers.read_second_secret(&path);
+        read.map_err(|source| ConfigError::Unreadable { path, source })?;
+    }
     peers.start = start(
         draft.peers_seeds,
         draft.peers_join,

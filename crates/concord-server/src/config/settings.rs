@@ -437,6 +437,13 @@ static SETTINGS: &[Setting] = &[
         show: |_| None,
     },
     Setting {
+        key: "peers.second_secret_file",
+        about: "file with a secret that is accepted too, while the cluster changes its secret; it may be missing or empty",
+        read: |draft, raw| set(&mut draft.peers_second_secret_file, raw.text()),
+        // The configuration has only the content of this file.
+        show: |_| None,
+    },
+    Setting {
         key: "peers.secret_required",
         about: "false: without a secret, only its certificate proves a peer; without TLS, every program that reaches peers.listen is accepted",
         read: |draft, raw| set(&mut draft.peers_secret_required, raw.boolean()),

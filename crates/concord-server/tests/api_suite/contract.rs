@@ -52,6 +52,7 @@ const PROMISED: &[&str] = &[
     "delete /api/v1/cluster/members/{id}",
     "delete /api/v1/kv/{key}",
     "get /api/v1/cluster/members",
+    "get /api/v1/cluster/health",
     "get /api/v1/cluster/limit",
     "get /api/v1/cluster/settings",
     "get /api/v1/audit",

@@ -52,6 +52,7 @@ pub(in crate::config) struct Draft {
     pub(in crate::config) gossip: GossipDraft,
     pub(in crate::config) peers_secret: Option<Secret>,
     pub(in crate::config) peers_secret_file: Option<String>,
+    pub(in crate::config) peers_second_secret_file: Option<String>,
     pub(in crate::config) peers_plaintext: Option<bool>,
     pub(in crate::config) peers_tls_certificate: Option<String>,
     pub(in crate::config) peers_tls_key: Option<String>,
