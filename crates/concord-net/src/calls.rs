@@ -216,7 +216,7 @@ pub(crate) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
     tokio::select! {
         biased; // an order to stop, then the watch before the writer that it may wake, then answers
         () = wire.cancel.cancelled() => PipeEnd::Closed("shutting down"),
-        end = watch(&progress, patience, each_tick) => end,
+        end = watch(&progress, &patience, each_tick) => end,
         end = read_answers(connection, source) => end,
         end = write_requests(queue, sink, &progress) => end,
     }

@@ -70,6 +70,11 @@ impl TcpTransport {
         }
     }
 
+    /// Returns the secret that it proves.
+    pub fn secret(&self) -> &ClusterSecret {
+        &self.dialer.secret
+    }
+
     /// Returns its current counters.
     pub fn stats(&self) -> NetStats {
         self.dialer.counters.read()

@@ -94,7 +94,8 @@ impl Dialer {
             identity: own,
             expected: peer.node_id,
         };
-        let shaken = handshake::dial(&mut stream, &hello, &self.secret, self.config.handshake_timeout).await;
+        let secret = self.secret.pinned();
+        let shaken = handshake::dial(&mut stream, &hello, &secret, self.config.handshake_timeout).await;
         let shaken = shaken.and_then(|agreed| match proven.check(&agreed.peer) {
             Ok(()) => Ok(agreed),
             Err(detail) => Err(HandshakeError::Refused(Refusal {
@@ -113,6 +114,7 @@ impl Dialer {
                     config: self.config.clone(),
                     counters: Arc::clone(&self.counters),
                     cancel: self.cancel.clone(),
+                    secret,
                     origin: self.created,
                 };
                 Ok(Dialled { own, wire })

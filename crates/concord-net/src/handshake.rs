@@ -158,6 +158,8 @@ pub(crate) struct Admitted<P> {
     pub(crate) version: u16,
     /// The identity that this node stated.
     pub(crate) own: PeerIdentity,
+    /// The secret that the dialer has proven.
+    pub(crate) secret: ClusterSecret,
     pub(crate) place: P,
 }
 
@@ -182,7 +184,8 @@ pub(crate) async fn answer<S: AsyncRead + AsyncWrite + Unpin, P>(
         answering.check_version()?;
         let mut proof = [0; PROOF_BYTES];
         stream.read_exact(&mut proof).await?;
-        let dialer = match answering.handle_proof(&proof, secret) {
+        let secret = answering.secret_of(&proof, secret);
+        let dialer = match answering.handle_proof(&proof, &secret) {
             Ok(dialer) => dialer,
             Err(error) => {
                 stream.write_all(&UNPROVEN_VERDICT).await?;
@@ -196,13 +199,14 @@ pub(crate) async fn answer<S: AsyncRead + AsyncWrite + Unpin, P>(
             Ok(_) => Ok(()),
             Err(refusal) => Err(refusal.words.clone()),
         };
-        stream.write_all(&dialer.verdict(&own, &outcome, secret)).await?;
+        stream.write_all(&dialer.verdict(&own, &outcome, &secret)).await?;
         stream.flush().await?;
         match place {
             Ok(place) => Ok(Admitted {
                 hello,
                 version,
                 own,
+                secret,
                 place,
             }),
             Err(refusal) => Err(HandshakeError::Refused(refusal)),

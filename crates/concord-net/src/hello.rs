@@ -401,6 +401,11 @@ impl Answering {
         self.agreed.as_ref().map(|_| ()).map_err(Clone::clone)
     }
 
+    /// Returns the secret for the rest of this connection: the one that the dialer proves, if this node has it.
+    pub(crate) fn secret_of(&self, proof: &[u8; PROOF_BYTES], secret: &ClusterSecret) -> ClusterSecret {
+        secret.pinned_by(Side::Dialer, &self.transcript, proof)
+    }
+
     /// Verifies the dialer's proof.
     pub(crate) fn handle_proof(
         mut self,

@@ -53,5 +53,5 @@ pub use concord_tls as tls;
 pub use config::NetConfig;
 pub use dialer::IdentitySource;
 pub use listener::{ListenError, Listener, Serving};
-pub use proof::{ClusterSecret, UnfitSecret};
+pub use proof::{ClusterSecret, SecretChangeError, UnfitSecret};
 pub use stats::{NetStats, RefusalReason};

@@ -380,6 +380,7 @@ impl Reception {
             config: self.config.clone(),
             counters: Arc::clone(&self.counters),
             cancel: self.cancel.clone(),
+            secret: admitted.secret.clone(),
             origin: self.created,
         };
         match hello.mode {

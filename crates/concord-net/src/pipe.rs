@@ -23,6 +23,7 @@ use concord_tls::is_peers_end;
 use crate::config::NetConfig;
 use crate::frame::{Frame, FrameDecoder, FrameError, FrameHeader, FrameKind, HEADER_BYTES, Room};
 use crate::limits::{WRITE_BYTES, WRITE_THROUGH_BYTES};
+use crate::proof::ClusterSecret;
 use crate::stats::{Counters, RefusalReason, add};
 
 /// How a connection ended.
@@ -258,12 +259,13 @@ pub(crate) async fn next_item<T>(queue: &mut mpsc::Receiver<T>, progress: &Progr
     .await
 }
 
-/// The timeouts of the watch.
-#[derive(Clone, Copy, Debug)]
+/// What the watch checks.
+#[derive(Debug)]
 pub(crate) struct Patience {
     pub(crate) keepalive: Duration,
     pub(crate) dead_after: Duration,
     pub(crate) stall: Duration,
+    secret: ClusterSecret,
     /// See [`Wire::origin`].
     pub(crate) origin: Instant,
 }
@@ -279,7 +281,7 @@ fn next_tick(origin: Instant, now: Instant, tick: Duration) -> Instant {
 /// requests is sent at once. `each_tick` can end the connection too.
 pub(crate) async fn watch(
     progress: &Progress,
-    patience: Patience,
+    patience: &Patience,
     mut each_tick: impl FnMut(Duration) -> Option<&'static str>,
 ) -> PipeEnd {
     let tick = (patience.keepalive / 2).max(Duration::from_millis(1));
@@ -308,6 +310,9 @@ pub(crate) async fn watch(
         if !stuck && quiet >= patience.keepalive {
             progress.alive_due.store(true, Ordering::Relaxed);
         }
+        if patience.secret.is_withdrawn() {
+            return PipeEnd::Closed("its cluster secret is no longer accepted");
+        }
         if let Some(why) = each_tick(tick) {
             return PipeEnd::Closed(why);
         }
@@ -335,6 +340,8 @@ pub(crate) struct Wire<S> {
     pub(crate) config: NetConfig,
     pub(crate) counters: Arc<Counters>,
     pub(crate) cancel: CancellationToken,
+    /// The secret that both ends have proven.
+    pub(crate) secret: ClusterSecret,
     /// The time from which the ticks of the watch count. All connections of a transport or listener have the same one,
     /// so an idle node wakes once for all of them.
     pub(crate) origin: Instant,
@@ -346,6 +353,7 @@ impl<S> Wire<S> {
             keepalive: self.config.keepalive_interval,
             dead_after: self.config.dead_after,
             stall,
+            secret: self.secret.clone(),
             origin: self.origin,
         }
     }

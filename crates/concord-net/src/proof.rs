@@ -6,8 +6,10 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use hmac::{Hmac, KeyInit, Mac};
+use parking_lot::RwLock;
 use sha2::Sha256;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
@@ -19,10 +21,23 @@ pub(crate) const PROOF_BYTES: usize = 32;
 
 /// The secret that all nodes of a cluster share, and that must be known to no one else.
 ///
-/// It is wiped from memory with its last clone, and `Debug` does not show it. Use 32 random bytes: an attacker to
-/// whom a node connects can test guesses against the proof that the node sends.
+/// While the secret is being replaced, a node also accepts the proofs of a second one: see [`ClusterSecret::change`].
+/// Clones share both. They are wiped from memory with the last clone, and `Debug` does not show them. Use 32 random
+/// bytes: an attacker to whom a node connects can test guesses against the proof that the node sends.
 #[derive(Clone)]
-pub struct ClusterSecret(Arc<Zeroizing<Vec<u8>>>);
+pub struct ClusterSecret(Arc<RwLock<Keys>>);
+
+struct Keys {
+    /// The secret that this node proves when it dials, and in gossip.
+    first: Arc<Key>,
+    second: Option<Arc<Key>>,
+}
+
+struct Key {
+    bytes: Zeroizing<Vec<u8>>,
+    /// Whether the node no longer accepts it. The connections that have proven it then close.
+    is_withdrawn: AtomicBool,
+}
 
 /// The error for a secret that is too short or too long. It does not contain the secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,6 +47,21 @@ pub struct UnfitSecret {
     pub bytes: usize,
 }
 
+/// Why the secrets were not changed. It does not contain a secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SecretChangeError {
+    /// One of the secrets is too short or too long.
+    #[error(transparent)]
+    Unfit(#[from] UnfitSecret),
+    /// The change would cut this node off from the nodes that have not changed yet.
+    #[error(
+        "the other nodes would not accept this change of the cluster secret: first add the new secret as the second \
+         secret on all nodes, then swap the two, and then remove the old one"
+    )]
+    NoSwap,
+}
+
 impl ClusterSecret {
     /// Creates the cluster secret from its bytes.
     ///
@@ -39,12 +69,69 @@ impl ClusterSecret {
     ///
     /// [`UnfitSecret`] unless the secret has 16 to 1,024 bytes. The bytes are then wiped from memory.
     pub fn new(bytes: Vec<u8>) -> Result<Self, UnfitSecret> {
-        let bytes = Zeroizing::new(bytes);
-        if (SECRET_BYTES_MIN..=SECRET_BYTES_MAX).contains(&bytes.len()) {
-            Ok(Self(Arc::new(bytes)))
-        } else {
-            Err(UnfitSecret { bytes: bytes.len() })
+        Key::new(bytes).map(Self::only)
+    }
+
+    fn only(first: Arc<Key>) -> Self {
+        Self(Arc::new(RwLock::new(Keys { first, second: None })))
+    }
+
+    /// Adds, replaces or removes the second secret, or swaps the two. Connections that have proven a secret that is no
+    /// longer one of them close, and their dialers connect again.
+    ///
+    /// # Errors
+    ///
+    /// If a secret is unfit, or `first` is a new one without a swap. Nothing has changed then.
+    pub fn change(&self, first: &[u8], second: Option<&[u8]>) -> Result<(), SecretChangeError> {
+        let mut keys = self.0.write();
+        let key = |bytes: &[u8]| match keys
+            .all()
+            .find(|key| bool::from(key.bytes.as_slice().ct_eq(bytes)))
+        {
+            Some(known) => Ok(Arc::clone(known)),
+            None => Key::new(bytes.to_vec()),
+        };
+        let next = Keys {
+            first: key(first)?,
+            second: second.filter(|second| *second != first).map(key).transpose()?,
+        };
+        if !keys.has(&next.first) || !next.has(&keys.first) {
+            return Err(SecretChangeError::NoSwap);
         }
+        for key in keys.all().filter(|key| !next.has(key)) {
+            key.is_withdrawn.store(true, Ordering::Relaxed);
+        }
+        *keys = next;
+        Ok(())
+    }
+
+    /// Returns a number for the first secret and for the second one, by which members compare their secrets. Guesses can
+    /// be tested against it, so it is for members only.
+    pub fn marks(&self) -> Vec<u64> {
+        let mark = |key: &Arc<Key>| {
+            let sealed = key.seal(b"concord secret mark 1\0", &[]);
+            u64::from_be_bytes(sealed.first_chunk().copied().unwrap_or_default())
+        };
+        self.0.read().all().map(mark).collect()
+    }
+
+    /// Returns the first secret alone, for one connection. A later change does not replace it.
+    pub(crate) fn pinned(&self) -> Self {
+        Self::only(Arc::clone(&self.0.read().first))
+    }
+
+    /// Returns the secret alone with which `side` has made this proof, or else the first one.
+    pub(crate) fn pinned_by(&self, side: Side, transcript: &Transcript, proof: &[u8]) -> Self {
+        let keys = self.0.read();
+        let found = keys
+            .all()
+            .find(|key| key.has_sealed(side.label(), &transcript.0, proof));
+        Self::only(Arc::clone(found.unwrap_or(&keys.first)))
+    }
+
+    /// Whether this pinned secret is no longer accepted.
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.0.read().first.is_withdrawn.load(Ordering::Relaxed)
     }
 
     /// Returns the proof that `side` knows the secret, for the connection with this transcript.
@@ -52,18 +139,52 @@ impl ClusterSecret {
         self.seal(side.label(), &transcript.0)
     }
 
-    /// Returns the HMAC-SHA256 of a label and bytes. Each use has its own label, and no label is the beginning of
-    /// another. So a result for one use is not valid for another.
+    /// Returns the HMAC-SHA256 of a label and bytes, with the first secret. Each use has its own label, and no label is
+    /// the beginning of another. So a result for one use is not valid for another.
     pub(crate) fn seal(&self, label: &[u8], bytes: &[u8]) -> [u8; PROOF_BYTES] {
-        let mut mac = Hmac::<Sha256>::new_from_slice(&self.0).expect("HMAC takes keys of every length");
+        self.0.read().first.seal(label, bytes)
+    }
+
+    /// Whether `proof` is the seal of a label and bytes with one of the secrets. Each comparison takes constant time.
+    pub(crate) fn has_sealed(&self, label: &[u8], bytes: &[u8], proof: &[u8]) -> bool {
+        self.0.read().all().any(|key| key.has_sealed(label, bytes, proof))
+    }
+
+    /// Whether `proof` is a proof that `side` may send.
+    pub(crate) fn accepts(&self, side: Side, transcript: &Transcript, proof: &[u8]) -> bool {
+        self.has_sealed(side.label(), &transcript.0, proof)
+    }
+}
+
+impl Keys {
+    fn all(&self) -> impl Iterator<Item = &Arc<Key>> {
+        std::iter::once(&self.first).chain(&self.second)
+    }
+
+    fn has(&self, key: &Arc<Key>) -> bool {
+        self.all().any(|own| Arc::ptr_eq(own, key))
+    }
+}
+
+impl Key {
+    fn new(bytes: Vec<u8>) -> Result<Arc<Self>, UnfitSecret> {
+        let bytes = Zeroizing::new(bytes);
+        if !(SECRET_BYTES_MIN..=SECRET_BYTES_MAX).contains(&bytes.len()) {
+            return Err(UnfitSecret { bytes: bytes.len() });
+        }
+        let is_withdrawn = AtomicBool::new(false);
+        Ok(Arc::new(Self { bytes, is_withdrawn }))
+    }
+
+    fn seal(&self, label: &[u8], bytes: &[u8]) -> [u8; PROOF_BYTES] {
+        let mut mac = Hmac::<Sha256>::new_from_slice(&self.bytes).expect("HMAC takes keys of every length");
         mac.update(label);
         mac.update(bytes);
         mac.finalize().into_bytes().into()
     }
 
-    /// Whether `proof` is the proof that `side` must send. The comparison takes constant time.
-    pub(crate) fn accepts(&self, side: Side, transcript: &Transcript, proof: &[u8]) -> bool {
-        bool::from(self.prove(side, transcript).as_slice().ct_eq(proof))
+    fn has_sealed(&self, label: &[u8], bytes: &[u8], proof: &[u8]) -> bool {
+        self.seal(label, bytes).as_slice().ct_eq(proof).into()
     }
 }
 
@@ -136,6 +257,34 @@ mod tests {
         assert!(!other.accepts(Side::Dialer, &transcript(b"abc"), &proof));
         assert!(!secret.accepts(Side::Dialer, &transcript(b"abc"), &proof[..31]));
         assert!(!secret.accepts(Side::Dialer, &transcript(b"abc"), &[]));
+    }
+
+    #[test]
+    fn a_change_keeps_the_first_secret_or_swaps_the_two() {
+        let (old, new, other) = (&[1; 32][..], &[2; 32][..], &[3; 32][..]);
+        let secret = ClusterSecret::new(old.to_vec()).unwrap();
+        let (before, connection) = (secret.marks(), secret.pinned());
+        for (first, second) in [(new, None), (new, Some(old))] {
+            assert_eq!(secret.change(first, second), Err(SecretChangeError::NoSwap));
+        }
+        assert!(secret.change(old, Some(b"short")).is_err());
+        secret.change(old, Some(old)).unwrap();
+        assert_eq!(secret.marks(), before);
+
+        secret.change(old, Some(new)).unwrap();
+        let mut both = secret.marks();
+        for second in [None, Some(other)] {
+            assert_eq!(secret.change(new, second), Err(SecretChangeError::NoSwap));
+        }
+        secret.change(new, Some(old)).unwrap();
+        both.reverse();
+        assert_eq!(secret.marks(), both);
+        let by_old = connection.seal(b"label", b"bytes");
+        assert!(secret.has_sealed(b"label", b"bytes", &by_old) && !connection.is_withdrawn());
+        assert_ne!(secret.seal(b"label", b"bytes"), by_old);
+
+        secret.change(new, None).unwrap();
+        assert!(!secret.has_sealed(b"label", b"bytes", &by_old) && connection.is_withdrawn());
     }
 
     #[test]

@@ -81,7 +81,7 @@ pub(crate) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
     tokio::select! {
         biased; // an order to stop, then the watch before the writer that it may wake, then requests
         () = cancel.cancelled() => PipeEnd::Closed("shutting down"),
-        end = watch(&progress, patience, |_| None) => end,
+        end = watch(&progress, &patience, |_| None) => end,
         end = desk.take_requests(source, work) => end,
         end = write_answers(answers, sink, payload_limit, &progress) => end,
     }

@@ -88,7 +88,7 @@ pub(crate) async fn run<S: AsyncRead + AsyncWrite + Send + 'static>(
     tokio::select! {
         biased; // an order to stop, then the watch before the writer that it may wake, then input
         () = wire.cancel.cancelled() => PipeEnd::Closed("shutting down"),
-        end = watch(&progress, patience, each_tick) => end,
+        end = watch(&progress, &patience, each_tick) => end,
         end = read_messages(source, ends.from_peer, &progress, &half, receiving) => end,
         end = write_messages(ends.to_peer, sink, payload_limit, &progress, &half) => end,
     }
@@ -247,6 +247,7 @@ mod tests {
             },
             counters: Arc::default(),
             cancel: CancellationToken::new(),
+            secret: crate::testing::secret(1),
             origin: began,
         };
         let (duplex, ends) = stream_ends();

@@ -8,7 +8,6 @@ use std::net::{IpAddr, SocketAddr};
 
 use bytes::{Buf, BufMut};
 use concord_raft::ports::PeerIdentity;
-use subtle::ConstantTimeEq;
 
 use super::stats::DropReason;
 use crate::hello::{put_identity, take_identity};
@@ -109,7 +108,7 @@ impl Packet {
         if rest.try_get_u16().map_err(short)? != VERSION {
             return Err(DropReason::Version);
         }
-        if !bool::from(secret.seal(LABEL, said).as_slice().ct_eq(proof)) {
+        if !secret.has_sealed(LABEL, said, proof) {
             return Err(DropReason::Proof);
         }
         let kind = rest.try_get_u8().map_err(short)?;
