@@ -26,6 +26,19 @@ pub struct Lines {
     pub lines: Vec<String>,
     /// Where the next page starts. `None`: there are no more lines.
     pub next: Option<Place>,
+    /// For each line, where a page starts that has it as its first line.
+    pub places: Vec<Place>,
+    /// The time of the last line that was read, whether or not it matches. `None`: the log has ended, or that line is
+    /// damaged.
+    pub reached: Option<String>,
+}
+
+impl Lines {
+    /// Returns the time in a line. All times have the same length, so their order is that of their texts.
+    pub fn time_of(line: &str) -> Option<&str> {
+        let (_, rest) = line.split_once("\"time\":\"")?;
+        rest.split_once('"').map(|(time, _)| time)
+    }
 }
 
 /// Returns a page, starting with the newest or the oldest line. The number of scanned lines is limited, so a
@@ -43,7 +56,7 @@ pub(super) fn page(
         keys,
         limit,
         visits: 0,
-        found: Vec::new(),
+        found: Lines::default(),
     };
     let all = files::list(dir)?;
     let next = if newest_first {
@@ -51,10 +64,7 @@ pub(super) fn page(
     } else {
         page.forward(&all, after)?
     };
-    Ok(Lines {
-        lines: page.found,
-        next,
-    })
+    Ok(Lines { next, ..page.found })
 }
 
 struct Paging<'a> {
@@ -62,17 +72,22 @@ struct Paging<'a> {
     keys: Option<&'a Keys>,
     limit: usize,
     visits: usize,
-    found: Vec<String>,
+    found: Lines,
 }
 
 impl Paging<'_> {
-    /// Returns `true` when the page is complete.
-    fn visit(&mut self, line: &[u8]) -> bool {
+    /// Returns `true` when the page is complete. `place` is where the reading of this line began.
+    fn visit(&mut self, line: &[u8], place: Place) -> bool {
         self.visits += 1;
         if self.filter.wants(line, self.keys) {
-            self.found.push(String::from_utf8_lossy(line).into_owned());
+            self.found.lines.push(String::from_utf8_lossy(line).into_owned());
+            self.found.places.push(place);
         }
-        self.found.len() >= self.limit || self.visits >= AUDIT_SCAN_LINES_MAX
+        let is_complete = self.found.lines.len() >= self.limit || self.visits >= AUDIT_SCAN_LINES_MAX;
+        if is_complete {
+            self.found.reached = Lines::time_of(&String::from_utf8_lossy(line)).map(str::to_owned);
+        }
+        is_complete
     }
 
     fn forward(
@@ -94,8 +109,9 @@ impl Paging<'_> {
             let mut reader = BufReader::with_capacity(1 << 18, file);
             let mut line = Vec::new();
             while let Some(whole) = next_line(&mut reader, &mut line)? {
+                let place = Place { file: number, offset };
                 offset += whole.len() as u64 + 1;
-                if self.visit(whole) {
+                if self.visit(whole, place) {
                     return Ok(Some(Place { file: number, offset }));
                 }
             }
@@ -118,7 +134,14 @@ impl Paging<'_> {
             };
             let mut lines = Backward::new(file, end);
             while let Some((offset, line)) = lines.next()? {
-                if self.visit(&line) {
+                let end = offset + line.len() as u64 + 1;
+                if self.visit(
+                    &line,
+                    Place {
+                        file: number,
+                        offset: end,
+                    },
+                ) {
                     return Ok(Some(Place { file: number, offset }));
                 }
             }

@@ -20,7 +20,8 @@ use crate::limits::{AUDIT_PAGE_DEFAULT, AUDIT_PAGE_MAX};
 pub use concord_audit::{AuditFinding, AuditHead, AuditOpenError, AuditReport, AuditStatus};
 use concord_audit::{Filter, Lines, LogFiles, Place};
 use concord_node::compression::blocking;
-use concord_node::room;
+pub use concord_node::inquiry::audit::ClusterAuditPage;
+use concord_node::{inquiry, room};
 
 /// The audit log of this node: see [`Concord::audit`].
 #[derive(Debug)]
@@ -180,6 +181,28 @@ impl AuditQuery<'_> {
     pub fn filter(mut self, filter: Filter) -> Self {
         self.filter = filter;
         self
+    }
+
+    /// Returns a page of the lines of all members, merged by time. `cursor` is that of the page before.
+    ///
+    /// # Errors
+    ///
+    /// `forbidden`; `unsupported` if no member has an audit log. A member that does not answer is named in the page.
+    pub async fn of_all_nodes(self, cursor: Option<&str>) -> Result<ClusterAuditPage, Error> {
+        if self.cursor.is_some() {
+            return Err(Error::invalid_request(
+                "the cursor belongs to a query of one node",
+            ));
+        }
+        let (node, filter) = (self.concord.node()?, self.resolved_filter()?);
+        Box::pin(inquiry::audit::page(
+            node,
+            &filter,
+            self.oldest_first,
+            self.limit,
+            cursor,
+        ))
+        .await
     }
 
     /// Exports all matching lines, oldest first, without a limit (D-AUD-4).

@@ -1,4 +1,4 @@
-//! Requests for the audit log of the node that receives them.
+//! Requests for the audit log of the node that receives them. A query can also search the logs of all members.
 
 use axum::body::Body;
 use axum::http::HeaderValue;
@@ -60,6 +60,7 @@ impl FilterParams {
             key: self.key.map(String::into_bytes),
             prefix: self.prefix.map(String::into_bytes),
             tenant: self.tenant,
+            ..Filter::default()
         })
     }
 }
@@ -88,6 +89,19 @@ pub(crate) struct PageParams {
     limit: Option<u64>,
     /// The `next_cursor` of the page before.
     cursor: Option<String>,
+    /// Whose logs to search: that of `this` node (default), or those of `all` members, merged by time.
+    #[param(inline)]
+    nodes: Option<Nodes>,
+}
+
+/// The logs to search.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum Nodes {
+    /// The log of the node that receives the request.
+    This,
+    /// The logs of all members.
+    All,
 }
 
 /// The order of the lines.
@@ -110,9 +124,22 @@ pub(crate) struct AuditPageBody {
     /// The `cursor` of the next page. Null if there are no more lines. A page can be short without being the last,
     /// because a request reads at most a million lines.
     next_cursor: Option<String>,
+    /// With `nodes=all`: the members whose lines are missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    missing: Option<Vec<MissingLog>>,
 }
 
-/// Finds lines in this node's audit log.
+/// A member whose audit log was not searched.
+#[derive(Debug, Serialize, ToSchema)]
+struct MissingLog {
+    /// The id of the member.
+    node_id: u64,
+    /// Why its log was not searched.
+    reason: String,
+}
+
+/// Finds lines in the audit log of this node, or of all members.
 #[utoipa::path(
     get, path = "/api/v1/audit", tag = "audit",
     params(FilterParams, PageParams),
@@ -129,14 +156,25 @@ pub(crate) async fn query(app: App, Query(filter, page, _): Query<FilterParams, 
     if page.first == Some(First::Oldest) {
         query = query.oldest_first();
     }
-    if let Some(cursor) = page.cursor {
-        query = query.cursor(cursor.parse::<AuditCursor>()?);
-    }
-    let found = query.await?;
-    let lines: Result<Vec<_>, serde_json::Error> = found.lines.into_iter().map(shown).collect();
+    let (lines, next_cursor, missing) = if page.nodes == Some(Nodes::All) {
+        let found = query.of_all_nodes(page.cursor.as_deref()).await?;
+        let missing = found.missing.into_iter().map(|(node, reason)| MissingLog {
+            node_id: node.get(),
+            reason,
+        });
+        (found.lines, found.cursor, Some(missing.collect()))
+    } else {
+        if let Some(cursor) = page.cursor {
+            query = query.cursor(cursor.parse::<AuditCursor>()?);
+        }
+        let found = query.await?;
+        (found.lines, found.cursor.map(|cursor| cursor.to_string()), None)
+    };
+    let lines: Result<Vec<_>, serde_json::Error> = lines.into_iter().map(shown).collect();
     let answer = AuditPageBody {
         lines: lines.unwrap_or_default(),
-        next_cursor: found.cursor.map(|cursor| cursor.to_string()),
+        next_cursor,
+        missing,
     };
     ok(answer, app.concord.revision())
 }

@@ -2,12 +2,16 @@
 //! request.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use concord_api::{DurationBody, Format, ReadParams, RecordBody};
 use concord_core::Timestamp;
 use concord_core::ids::LeaseId;
 use concord_core::limits::BATCH_ITEMS_MAX;
 use concord_core::reply::RequestPart;
+use concord_core::value::Value;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
@@ -18,10 +22,11 @@ use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
 use crate::extract::params::{Nothing, Query};
 use crate::respond::answer::ok;
-use crate::respond::error::ApiResult;
+use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::record::of_entry;
 use crate::respond::value::value_of;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
+use concord_kv::Error;
 use concord_kv::interface::batch_too_large;
 use concord_kv::write::Item;
 
@@ -37,8 +42,14 @@ pub(crate) struct BulkPutBody {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 struct BulkPutItem {
-    /// The key.
-    key: String,
+    /// The key. An item needs either this or `key_base64`.
+    #[serde(default)]
+    #[schema(nullable = false)]
+    key: Option<String>,
+    /// The key in Base64, for one that is not UTF-8. Its result has the name `base64:` and this text.
+    #[serde(default)]
+    #[schema(nullable = false)]
+    key_base64: Option<String>,
     /// The value. A string is stored as text, any other JSON value as a document.
     #[schema(value_type = Value)]
     value: Box<RawValue>,
@@ -52,6 +63,52 @@ struct BulkPutItem {
     /// The format to store the value in, if it differs from the rule for `value`.
     #[serde(default)]
     format: Option<Format>,
+}
+
+/// An item of a bulk put, as the node understands it.
+#[derive(Debug)]
+pub struct PutRecord {
+    /// The bytes of the key. Their length is not checked yet.
+    pub key: Vec<u8>,
+    /// The value.
+    pub value: Value,
+    /// The time to live.
+    pub ttl: Option<Duration>,
+    /// The lease.
+    pub lease: Option<LeaseId>,
+}
+
+impl PutRecord {
+    /// Reads the JSON of one item.
+    ///
+    /// # Errors
+    ///
+    /// The error that the route returns for this item.
+    pub fn parse(json: &str) -> Result<Self, Error> {
+        let item = serde_json::from_str(json).map_err(|error| Error::invalid_request(error.to_string()))?;
+        Self::read(item).map_err(ApiError::into_error)
+    }
+
+    fn read(item: BulkPutItem) -> ApiResult<Self> {
+        let key = match (item.key, item.key_base64) {
+            (Some(text), None) => text.into_bytes(),
+            (None, Some(text)) => BASE64_STANDARD
+                .decode(text)
+                .map_err(|error| ApiError::invalid_request(format!("key_base64 is not Base64: {error}")))?,
+            (None, None) => return Err(ApiError::invalid_request("missing field `key`")),
+            (Some(_), Some(_)) => {
+                return Err(ApiError::invalid_request(
+                    "key cannot be combined with key_base64",
+                ));
+            }
+        };
+        Ok(Self {
+            key,
+            value: value_of(&item.value, item.format)?,
+            ttl: item.ttl.map(|ttl| body::ttl(&ttl)).transpose()?,
+            lease: item.lease.map(LeaseId::new),
+        })
+    }
 }
 
 /// The result of a bulk request.
@@ -92,18 +149,19 @@ pub(crate) async fn put_many(
     idempotency: IdempotencyHeader,
     Json(body): Json<BulkPutBody>,
 ) -> ApiResult {
-    let results = body
-        .operations
-        .iter()
-        .map(|item| (item.key.clone(), "ok"))
-        .collect();
+    let name = |item: &BulkPutItem| match &item.key_base64 {
+        Some(text) => format!("base64:{text}"),
+        None => item.key.clone().unwrap_or_default(),
+    };
+    let results = body.operations.iter().map(|item| (name(item), "ok")).collect();
     let items = each(body.operations, |item| {
-        let mut ready = Item::new(&item.key, value_of(&item.value, item.format)?);
+        let item = PutRecord::read(item)?;
+        let mut ready = Item::new(item.key, item.value);
         if let Some(ttl) = item.ttl {
-            ready = ready.ttl(body::ttl(&ttl)?);
+            ready = ready.ttl(ttl);
         }
-        if let Some(id) = item.lease {
-            ready = ready.lease(LeaseId::new(id));
+        if let Some(lease) = item.lease {
+            ready = ready.lease(lease);
         }
         Ok(ready)
     })?;

@@ -1,4 +1,4 @@
-//! Liveness and readiness, for probes and load balancers.
+//! Liveness and readiness, for probes and load balancers, and the health of the whole cluster, for operators.
 
 use axum::http::header::ACCESS_CONTROL_REQUEST_METHOD;
 use axum::http::{Method, Request, Uri};
@@ -6,9 +6,12 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::extract::app::App;
+use crate::extract::params::NoQuery;
 use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
+use crate::routes::docs::ReadRefusals;
 use concord_kv::ErrorKind;
+use concord_kv::cluster::{HealthLevel, NodeId};
 
 const PROBES: [&str; 4] = ["/health", "/ready", "/api/v1/health", "/api/v1/ready"];
 
@@ -95,4 +98,63 @@ fn readiness(app: &App, uri: &Uri) -> ApiResult {
             Err(ApiError::new(ErrorKind::NotReady, format!("not ready: {reason}")).with("reason", reason))
         }
     }
+}
+
+/// The health of the cluster, as one node sees it.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ClusterHealth {
+    /// The highest level of the findings: `healthy`, `warning`, `degraded` or `unavailable`.
+    state: &'static str,
+    /// The id of the node that has asked the others.
+    node_id: u64,
+    /// The id of its cluster, 32 hexadecimal digits. Null: the node has not joined a cluster.
+    cluster_id: Option<String>,
+    /// The problems of each check, or one finding that says that it has none.
+    findings: Vec<HealthFinding>,
+}
+
+/// One result of a check.
+#[derive(Debug, Serialize, ToSchema)]
+struct HealthFinding {
+    /// The name of the check, such as `quorum` or `disk`.
+    check: &'static str,
+    /// `ok`, `warning`, `degraded` or `unavailable`.
+    level: &'static str,
+    /// The member that it concerns. Null: the whole cluster.
+    node_id: Option<u64>,
+    /// What was found.
+    message: String,
+    /// What to do. Null if the level is `ok`.
+    advice: Option<String>,
+}
+
+/// Checks quorum, members, lag, memory, disks, certificates and backups of the whole cluster.
+///
+/// The node asks all members, and waits up to 4 seconds for them. Do not use this route as a probe.
+#[utoipa::path(
+    get, path = "/api/v1/cluster/health", tag = "cluster",
+    responses(
+        (status = 200, description = "The findings, also without a quorum", body = crate::respond::answer::Ok<ClusterHealth>),
+        ReadRefusals))]
+pub(crate) async fn cluster_health(app: App, _: NoQuery) -> ApiResult {
+    let health = app.concord.health().await?;
+    let findings = health.findings.into_iter().map(|found| HealthFinding {
+        check: found.check,
+        level: found.level.name(),
+        node_id: found.node_id.map(NodeId::get),
+        message: found.message,
+        advice: found.advice,
+    });
+    let is_healthy = health.level == HealthLevel::Ok;
+    let answer = ClusterHealth {
+        state: if is_healthy {
+            "healthy"
+        } else {
+            health.level.name()
+        },
+        node_id: health.node_id.get(),
+        cluster_id: health.cluster_id.map(|id| format!("{id:032x}")),
+        findings: findings.collect(),
+    };
+    ok(answer, app.concord.revision())
 }

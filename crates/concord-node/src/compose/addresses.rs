@@ -63,9 +63,17 @@ impl fmt::Debug for Addresses {
 
 impl PeerSocket {
     async fn take(config: &PeerConfig) -> Result<Self, OpenError> {
-        let secret = config::peer_secret(config);
-        let secret = ClusterSecret::new(secret.expose().as_bytes().to_vec())
-            .map_err(|_| ConfigError::unfit_secret())?;
+        let first = config::peer_secret(config);
+        let first = first.expose().as_bytes();
+        let secret = ClusterSecret::new(first.to_vec()).map_err(|_| ConfigError::unfit_secret())?;
+        let second = config
+            .second_secret
+            .as_ref()
+            .map(|second| second.expose().as_bytes());
+        let added = secret.change(first, second);
+        added.map_err(|error| {
+            ConfigError::invalid("peers.second_secret_file", format!("is unfit: {error}"))
+        })?;
         let listener = Listener::bind(&config.listen, secret.clone(), NetConfig::default()).await;
         let listener = listener.map_err(|error| OpenError::Listen {
             purpose: "peers",
