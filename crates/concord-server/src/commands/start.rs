@@ -8,6 +8,7 @@ mod announce;
 mod declared;
 #[cfg(target_os = "linux")]
 mod huge_pages;
+mod reload;
 mod systemd;
 
 use std::io::IsTerminal;
@@ -19,7 +20,10 @@ use concord_raft::StopReason;
 use concord_raft::os::raise_open_files_max;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
 
+use self::reload::{Load, SetFilter, Settings};
 use self::systemd::Systemd;
 use super::config;
 use crate::config::LoggingConfig;
@@ -33,19 +37,26 @@ const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a node until the process receives a signal to stop, or the node fails.
 pub(super) fn run(args: &StartArgs) -> Result<(), CliError> {
-    run_with(config::load(args)?, |_| Ok(()))
+    let again = args.clone();
+    run_with(
+        config::load(args)?,
+        Box::new(move || config::load(&again)),
+        |_| Ok(()),
+    )
 }
 
-/// Runs a node with these settings. `prepare` runs after the log has started, and before the node opens its data.
+/// Runs a node with these settings. `load` reads them again on SIGHUP.
+/// `prepare` runs after the log has started, and before the node opens its data.
 pub(super) fn run_with(
     loaded: Loaded,
+    load: Load,
     prepare: impl FnOnce(&mut Config) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
-    start_logging(&loaded.config.logging)?;
+    let set_filter = start_logging(&loaded.config.logging)?;
     for warning in loaded.warnings() {
         tracing::warn!("{warning}");
     }
-    let mut config = loaded.config;
+    let mut config = loaded.config.clone();
     let format = config.logging.format;
     prepare(&mut config).map_err(|error| announce::failure(error, format))?;
     if cfg!(debug_assertions) {
@@ -63,13 +74,17 @@ pub(super) fn run_with(
         .map_err(|e| CliError::io("cannot start", e))?;
     #[cfg(target_os = "linux")]
     huge_pages::wait_for_much_data(&runtime, &config.data_dir);
-    let served = runtime.block_on(again::serve(config));
+    let settings = Settings::new(&loaded, config, load, set_filter);
+    // It has the secrets of the start, which a reload may withdraw.
+    drop(loaded);
+    let served = runtime.block_on(again::serve(&settings));
     // All acknowledged writes are on disk. A thread may still wait for a server or a disk that does not respond.
     runtime.shutdown_timeout(END_TIMEOUT);
     served.map_err(|error| announce::failure(error, format))
 }
 
-async fn serve(config: Config, again: &mut again::Again) -> Result<(), CliError> {
+async fn serve(settings: &Arc<Settings>, again: &mut again::Again) -> Result<(), CliError> {
+    let config = settings.in_use().await;
     let mut stop = StopSignals::new()?;
     // Without a listener, SIGHUP ends the process, also while it still reads its log.
     let hangups = signal(SignalKind::hangup()).map_err(|e| CliError::io("cannot listen for signals", e))?;
@@ -90,7 +105,13 @@ async fn serve(config: Config, again: &mut again::Again) -> Result<(), CliError>
         // The node serves without it, for example while the disk with the output is full.
         tracing::error!(%error, "cannot print the addresses of the node");
     }
-    let renewing = tokio::spawn(renew_on_signal(concord.clone(), hangups, Arc::clone(&systemd)));
+    let renewing = renew_on_signal(
+        concord.clone(),
+        Arc::clone(settings),
+        hangups,
+        Arc::clone(&systemd),
+    );
+    let renewing = tokio::spawn(renewing);
     let reporting = tokio::spawn(Arc::clone(&systemd).report(concord.clone()));
     tokio::spawn(Arc::clone(&systemd).prove_life(concord.clone()));
     let declaring = tokio::spawn(declared.keep(concord.clone()));
@@ -150,42 +171,55 @@ fn failure(reason: StopReason) -> CliError {
     Error::from(reason).into()
 }
 
-/// Reloads the certificate files immediately on SIGHUP, in addition to the regular checks.
-async fn renew_on_signal(concord: Concord, mut hangups: Signal, systemd: Arc<Systemd>) {
+/// Reloads the settings on SIGHUP, and the certificate files in addition to their regular checks.
+async fn renew_on_signal(
+    concord: Concord,
+    settings: Arc<Settings>,
+    mut hangups: Signal,
+    systemd: Arc<Systemd>,
+) {
     while hangups.recv().await.is_some() {
         let certificates = Arc::clone(concord.running().certificates());
-        let reload = async move {
+        let reload = async {
             let changed = tokio::task::spawn_blocking(move || certificates.reload()).await;
             tracing::info!(
                 changed = changed.unwrap_or(false),
                 "checked the certificate files"
             );
+            Arc::clone(&settings).reload(&concord).await;
         };
         systemd.reloading(reload).await;
     }
 }
 
 /// Starts logging to standard error, so that standard output contains only the addresses.
-fn start_logging(config: &LoggingConfig) -> Result<(), CliError> {
-    // By default, hides the warnings of rustls about connections from unknown hosts, and the line that openraft's timer
-    // writes if the node stops while it starts.
-    let filter = format!("rustls=error,openraft::core::tick=error,{}", config.filter);
-    let filter = EnvFilter::try_new(crate::config::log_filter::expanded(&filter))
-        .map_err(|e| CliError::Usage(format!("log filter `{}`: {e}", config.filter)))?;
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+fn start_logging(config: &LoggingConfig) -> Result<SetFilter, CliError> {
+    let (filter, handle) = tracing_subscriber::reload::Layer::new(filter_of(&config.filter)?);
+    let lines = tracing_subscriber::fmt::layer()
         // A failed write would be reported on standard error, where it fails again and ends the process. A node must
         // survive a full disk and the end of the program that reads its log.
         .log_internal_errors(false)
         .with_writer(std::io::stderr);
+    let filtered = tracing_subscriber::registry().with(filter);
     match config.format {
         LogFormat::Human => {
             let in_colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-            builder.with_ansi(in_colour).init();
+            filtered.with(lines.with_ansi(in_colour)).init();
         }
-        LogFormat::Json => builder.json().init(),
+        LogFormat::Json => filtered.with(lines.json()).init(),
     }
-    Ok(())
+    Ok(Box::new(move |text| {
+        let changed = handle.reload(filter_of(text)?);
+        changed.map_err(|error| CliError::Usage(error.to_string()))
+    }))
+}
+
+fn filter_of(text: &str) -> Result<EnvFilter, CliError> {
+    // By default, hides the warnings of rustls about connections from unknown hosts, and the line that openraft's timer
+    // writes if the node stops while it starts.
+    let filter = format!("rustls=error,openraft::core::tick=error,{text}");
+    EnvFilter::try_new(crate::config::log_filter::expanded(&filter))
+        .map_err(|e| CliError::Usage(format!("log filter `{text}`: {e}")))
 }
 
 /// Waits for Ctrl-C, or for the service manager's request to stop.

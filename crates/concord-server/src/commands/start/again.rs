@@ -3,20 +3,22 @@
 //! A node repairs its data directory when it starts. So one that finds damage or an outdated directory while it runs needs
 //! another start, also if no supervisor watches the process.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use concord_cli::CliError;
 
+use super::reload::Settings;
 use crate::{Concord, Config};
 
 /// The time after which the process starts its node again a further time. Before, it ends: the disk is probably failing.
 const PAUSE: Duration = Duration::from_secs(10 * 60);
 
 /// Runs the node until it stops for another reason than a repair.
-pub(super) async fn serve(config: Config) -> Result<(), CliError> {
-    let mut again = Again::new(&config);
+pub(super) async fn serve(settings: &Arc<Settings>) -> Result<(), CliError> {
+    let mut again = Again::new(&settings.in_use().await);
     loop {
-        let served = super::serve(config.clone(), &mut again).await;
+        let served = super::serve(settings, &mut again).await;
         if !again.take() {
             return served;
         }
