@@ -8,9 +8,9 @@ use super::ClientArgs;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditCommand {
-    /// Find lines by principal, operation, result or key, the newest first.
+    /// Find lines of all nodes by principal, operation, result or key, the newest first.
     Query(Box<AuditQueryArgs>),
-    /// Print all matching lines in their original text, the oldest first.
+    /// Print all matching lines of one node in their original text, the oldest first.
     Export(Box<AuditExportArgs>),
     /// Verify that no line was edited, added, reordered or removed. Exits with 10 if one was.
     Verify(Box<AuditVerifyArgs>),
@@ -68,6 +68,9 @@ pub(crate) struct AuditQueryArgs {
     /// The maximum number of lines.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=1_000))]
     pub(crate) limit: u64,
+    /// Search only the log of the node at the first endpoint.
+    #[arg(long, conflicts_with = "dir")]
+    pub(crate) this_node: bool,
     /// Continue after an earlier page.
     #[arg(long)]
     pub(crate) cursor: Option<String>,

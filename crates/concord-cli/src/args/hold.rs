@@ -20,8 +20,11 @@ pub(crate) struct HoldArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct LockArgs {
-    /// The name of the lock.
+    /// The name of the lock. The word `list` without a command lists all locks, with their holders and waiters.
     pub(crate) name: String,
+    /// With `list`: only locks whose names start with this prefix. ID# selects those of a tenant.
+    #[arg(long, conflicts_with = "command")]
+    pub(crate) prefix: Option<String>,
     /// A text about the holder that others can read.
     #[arg(long)]
     pub(crate) owner: Option<String>,
@@ -29,7 +32,7 @@ pub(crate) struct LockArgs {
     pub(crate) hold: HoldArgs,
     /// The command with its arguments, after `--`. The variable CONCORD_LOCK_TOKEN contains the fencing
     /// token.
-    #[arg(last = true, required = true)]
+    #[arg(last = true)]
     pub(crate) command: Vec<std::ffi::OsString>,
     #[command(flatten)]
     pub(crate) client: ClientArgs,

@@ -22,19 +22,26 @@ pub(crate) struct ImportArgs {
     /// stopped etcd. An empty cluster also gets the revisions, the history, users and roles. `-` is standard input.
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath, conflicts_with_all = ["file", "from_line"])]
     pub(crate) etcd_snapshot: Option<PathBuf>,
-    /// Only keys of the snapshot with this prefix.
-    #[arg(
-        long,
-        value_name = "TEXT",
-        requires = "etcd_snapshot",
-        conflicts_with = "file"
-    )]
+    /// Only keys with this prefix.
+    #[arg(long, value_name = "TEXT")]
     pub(crate) prefix: Option<String>,
-    /// Leave out keys that HTTP cannot write: those that are not text, or too long.
+    /// Write the keys under this prefix. It replaces that of --prefix, or else goes before each key.
+    #[arg(long, value_name = "TEXT", conflicts_with = "etcd_snapshot")]
+    pub(crate) to_prefix: Option<String>,
+    /// Write only keys that do not exist.
+    #[arg(long, conflicts_with = "etcd_snapshot")]
+    pub(crate) if_absent: bool,
+    /// At the end, delete the keys under the prefix that the file does not have. Keys with a lease stay.
+    #[arg(long, conflicts_with_all = ["etcd_snapshot", "from_line"])]
+    pub(crate) prune: bool,
+    /// With --prune and without a prefix: confirm that it applies to every key.
+    #[arg(long, requires = "prune")]
+    pub(crate) all: bool,
+    /// Leave out keys of the snapshot that are too long for HTTP.
     #[arg(long, requires = "etcd_snapshot", conflicts_with = "file")]
     pub(crate) skip_invalid: bool,
-    /// Only check the snapshot, and count its keys and leases.
-    #[arg(long, requires = "etcd_snapshot", conflicts_with = "file")]
+    /// Write nothing. List the keys that would be created, changed and deleted; of a snapshot, count keys and leases.
+    #[arg(long)]
     pub(crate) dry_run: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,

@@ -1,4 +1,4 @@
-//! Commands for the audit log of a running node, or for its files in a directory.
+//! Commands for the audit logs of running nodes, or for the files in a directory.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -22,8 +22,10 @@ const AUDIT: &str = "/api/v1/audit";
 
 /// `concord audit ...`
 pub(crate) async fn run(session: &mut Session, command: &AuditCommand) -> Result<(), CliError> {
-    // Every node has its own log, so only the first endpoint is used.
-    session.client = session.client.first_only();
+    // Every node has its own log. Only a query can search all of them, through any endpoint.
+    if !matches!(command, AuditCommand::Query(_)) {
+        session.client = session.client.first_only();
+    }
     match command {
         AuditCommand::Query(args) => query(session, args).await,
         AuditCommand::Export(args) => match &args.place.dir {
@@ -76,11 +78,7 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
             (lines.collect(), page.cursor.map(|cursor| cursor.to_string()))
         }
         None => {
-            let request = filtered(Request::get(AUDIT), &args.filter)?
-                .query("first", args.oldest.then_some("oldest"))
-                .query("limit", Some(args.limit))
-                .query("cursor", args.cursor.as_ref());
-            let mut answer: Value = session.client.send(&request).await?.data()?;
+            let mut answer = ask(session, args).await?;
             if session.out.is_json() {
                 return session.out.json(&answer);
             }
@@ -100,12 +98,57 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
             .out
             .json(&json!({ "lines": lines, "next_cursor": cursor }));
     }
-    let head = ["TIME", "WHO", "OPERATION", "ABOUT", "RESULT", "REVISION"];
-    session.out.table(&head, lines.iter().map(row))?;
+    let mut head = vec!["TIME", "WHO", "OPERATION", "ABOUT", "RESULT", "REVISION"];
+    let mut rows: Vec<_> = lines.iter().map(row).collect();
+    if args.place.dir.is_none() && !args.this_node {
+        head.push("NODE");
+        for (row, line) in rows.iter_mut().zip(&lines) {
+            row.push(cell(&plain(line.get("node"))));
+        }
+    }
+    session.out.table(&head, rows)?;
     match cursor {
         Some(cursor) => session.out.hint(&format!("more: --cursor {cursor}")),
         None => Ok(()),
     }
+}
+
+/// Returns a page of running nodes, and warns of each node whose lines it lacks.
+async fn ask(session: &mut Session, args: &AuditQueryArgs) -> Result<Value, CliError> {
+    let request = filtered(Request::get(AUDIT), &args.filter)?
+        .query("first", args.oldest.then_some("oldest"))
+        .query("limit", Some(args.limit))
+        .query("cursor", args.cursor.as_ref());
+    let is_of_one = |cursor: &String| cursor.parse::<AuditCursor>().is_ok();
+    if !args.this_node && !args.cursor.as_ref().is_some_and(is_of_one) {
+        match session
+            .client
+            .send(&request.clone().query("nodes", Some("all")))
+            .await
+        {
+            Err(error) if error.code() == "invalid_request" && error.to_string().contains("`nodes`") => {
+                let warning =
+                    "warning: a node of an older release searches only its own log: ask each endpoint";
+                session.out.hint(warning)?;
+            }
+            answer => {
+                let answer: Value = answer?.data()?;
+                for node in answer
+                    .get("missing")
+                    .and_then(Value::as_array)
+                    .into_iter()
+                    .flatten()
+                {
+                    let (id, reason) = (plain(node.get("node_id")), plain(node.get("reason")));
+                    session
+                        .out
+                        .hint(&format!("warning: the lines of node {id} are missing: {reason}"))?;
+                }
+                return Ok(answer);
+            }
+        }
+    }
+    Ok(session.client.first_only().send(&request).await?.data()?)
 }
 
 /// Formats a line for people.
@@ -351,6 +394,7 @@ fn filter(args: &AuditFilterArgs) -> Result<Filter, CliError> {
         key: args.key.clone().map(String::into_bytes),
         prefix: args.prefix.clone().map(String::into_bytes),
         tenant: args.tenant.clone(),
+        ..Filter::default()
     })
 }
 

@@ -1,6 +1,7 @@
 //! Records as JSON: the input of `put-many` and `import`, and the output of other commands.
 
 mod foreign;
+mod selection;
 mod split;
 #[cfg(test)]
 mod tests;
@@ -12,10 +13,13 @@ use serde_json::value::RawValue;
 
 use self::foreign::Other;
 pub(crate) use self::foreign::record_of;
+pub(crate) use self::selection::Selection;
 use self::split::Found;
 pub(crate) use self::split::Records;
 use crate::error::CliError;
 use concord_client::http::ClientError;
+use concord_http::json::PutRecord;
+use concord_kv::Error;
 
 /// The records of an input file. Values keep their original text, because parsing their numbers here could
 /// round values that the node stores exactly.
@@ -25,6 +29,9 @@ pub(crate) struct Lines {
     records: Vec<String>,
     places: Vec<Place>,
     bytes: usize,
+    selection: Selection,
+    /// The number of records that the selection has left out.
+    left_out: u64,
 }
 
 /// Where a record starts in the input, counted from 1.
@@ -72,8 +79,8 @@ struct Line<'a> {
     lease: Option<&'a RawValue>,
     /// Takes precedence over `ttl`, which is rounded.
     ttl_ms: Option<u64>,
-    /// Keys that are not text cannot be written over HTTP.
-    key_base64: Option<String>,
+    #[serde(borrow)]
+    key_base64: Option<&'a RawValue>,
     #[serde(borrow)]
     create_revision: Option<&'a RawValue>,
     #[serde(borrow)]
@@ -90,17 +97,51 @@ fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de Raw
 }
 
 impl Lines {
+    /// Returns no records yet. Only the selected ones are added.
+    pub(crate) fn of(selection: Selection) -> Self {
+        Self {
+            selection,
+            ..Self::default()
+        }
+    }
+
     /// Adds the next record of the input. Returns `false` at the end.
     pub(crate) fn read(&mut self, records: &mut Records) -> Result<bool, CliError> {
         let Some(found) = records.take()? else {
             return Ok(false);
         };
-        if let Some(record) = record(&found).map_err(invalid)? {
-            self.bytes += record.len();
-            self.records.push(record);
-            self.places.push(found.place);
+        let Some(record) = record(&found).map_err(invalid)? else {
+            return Ok(true);
+        };
+        let selected = self.selection.of_record(record);
+        match selected.map_err(|reason| invalid(format!("{}: {reason}", found.place)))? {
+            Some(record) => {
+                self.bytes += record.len();
+                self.records.push(record);
+                self.places.push(found.place);
+            }
+            None => self.left_out += 1,
         }
         Ok(true)
+    }
+
+    /// Returns the number of records that the selection has left out so far.
+    pub(crate) const fn left_out(&self) -> u64 {
+        self.left_out
+    }
+
+    /// Returns the records as a node would understand them.
+    pub(crate) fn parsed(&self) -> impl Iterator<Item = Result<PutRecord, CliError>> {
+        let records = self.records.iter().enumerate();
+        records.map(|(item, record)| PutRecord::parse(record).map_err(|error| self.about(item, error)))
+    }
+
+    /// Adds the line number of a record to an error.
+    pub(crate) fn about(&self, item: usize, error: Error) -> CliError {
+        match self.places.get(item) {
+            Some(place) => CliError::request(error.code(), format!("{place}: {error}")),
+            None => error.into(),
+        }
     }
 
     /// Returns the number of records.
@@ -160,7 +201,7 @@ fn record(found: &Found) -> Result<Option<String>, String> {
     let placed = |reason: String| format!("{}: {reason}", found.place);
     let fields = || serde_json::from_str(&found.text).map_err(|error| in_input(&error, found.place));
     if found.is_etcd {
-        return foreign::of_etcd(&fields()?).map(Some).map_err(placed);
+        return foreign::of_etcd(&fields()?, true).map(Some).map_err(placed);
     }
     let line: Line<'_> = match serde_json::from_str(&found.text) {
         Ok(line) => line,
@@ -178,19 +219,21 @@ fn record(found: &Found) -> Result<Option<String>, String> {
         && let Ok(fields) = fields()
         && foreign::is_of_etcd(&fields)
     {
-        return foreign::of_etcd(&fields).map(Some).map_err(placed);
+        return foreign::of_etcd(&fields, false).map(Some).map_err(placed);
     }
     own(&line).map(Some).map_err(placed)
 }
 
 /// Converts a record of Concord.
 fn own(line: &Line<'_>) -> Result<String, String> {
-    if line.key_base64.is_some() {
-        return Err("the key is not text, so it cannot be written over HTTP".to_owned());
-    }
-    let key = line.key.ok_or("`key` is missing")?;
+    let (name, key) = match (line.key, line.key_base64) {
+        (Some(key), None) => ("key", key),
+        (None, Some(key)) => ("key_base64", key),
+        (None, None) => return Err("`key` is missing".to_owned()),
+        (Some(_), Some(_)) => return Err("`key` cannot be combined with `key_base64`".to_owned()),
+    };
     let value = line.value.ok_or("`value` is missing")?;
-    let mut record = format!("{{\"key\":{key},\"value\":{value}");
+    let mut record = format!("{{\"{name}\":{key},\"value\":{value}");
     let mut add = |name: &str, value: &str| {
         // Writing to a string cannot fail.
         let _ = write!(record, ",\"{name}\":{value}");

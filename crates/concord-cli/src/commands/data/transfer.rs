@@ -6,16 +6,23 @@
 
 mod etcd;
 mod export;
+mod plan;
+mod prune;
 mod revisions;
 
 use std::path::Path;
 
-use concord_core::limits::BATCH_ITEMS_MAX;
+use concord_core::limits::{BATCH_ITEMS_MAX, TXN_OPERATIONS_MAX};
+use concord_http::json::details_of;
+use concord_kv::txn::{StepResult, Transaction, key};
+use serde_json::json;
 
 pub(crate) use self::export::export;
+use self::prune::Prune;
 use crate::args::ImportArgs;
 use crate::commands::data::bulk::BULK;
-use crate::commands::data::lines::{Lines, Records, operations};
+use crate::commands::data::lines::{Lines, Records, Selection, operations};
+use crate::commands::options::{Given as _, once};
 use crate::error::CliError;
 use crate::output::progress::Progress;
 use crate::session::Session;
@@ -30,27 +37,138 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
         return etcd::import(session, snapshot, args).await;
     }
     let path = args.file.as_deref().unwrap_or(Path::new("-"));
+    let selection = Selection::new(args.prefix.as_deref(), args.to_prefix.as_deref());
+    if args.prune && selection.to.is_empty() && !args.all {
+        let message = "--prune would delete every key that the file does not have: give --prefix, or confirm with --all";
+        return Err(CliError::Usage(message.to_owned()));
+    }
+    if args.dry_run {
+        return plan::show(session, path, selection, args).await;
+    }
+    let mut prune = match args.prune {
+        true => Some(Prune::begin(&session.db, &selection.to).await?),
+        false => None,
+    };
+    let done = write_all(session, path, Lines::of(selection), args, prune.as_mut()).await?;
+    let Done { written, existing } = done;
+    let mut line = format!("wrote {written} records");
+    if args.if_absent {
+        line += &format!(", skipped {existing} that exist");
+    }
+    let deleted = match prune {
+        Some(prune) => prune.finish(session, &line).await?,
+        None if args.if_absent => 0,
+        // Release 0.2 prints this line in every output format.
+        None => return session.out.line(line),
+    };
+    if args.prune {
+        line += &format!(", deleted {deleted} keys");
+    }
+    session.out.answer(
+        &json!({ "written": written, "skipped": existing, "deleted": deleted }),
+        line,
+    )
+}
+
+/// The numbers of records so far.
+#[derive(Clone, Copy, Debug, Default)]
+struct Done {
+    written: usize,
+    /// Those that `--if-absent` has skipped.
+    existing: usize,
+}
+
+async fn write_all(
+    session: &mut Session,
+    path: &Path,
+    mut batch: Lines,
+    args: &ImportArgs,
+    mut prune: Option<&mut Prune>,
+) -> Result<Done, CliError> {
     let (mut records, total) = Records::open(path, args.from_line)?;
     let mut progress = Progress::new("importing", total);
-    let (mut batch, mut sender, mut written) = (Lines::default(), Sender::new(), 0_usize);
+    let (mut sender, mut done) = (Sender::new(), Done::default());
+    // Adds to an error what is already written, and where to continue.
+    let at = |error, written: usize, line: usize| match args.prune {
+        true => stopped(
+            error,
+            format!("wrote {written} records and deleted none; run the whole import again"),
+        ),
+        false => stopped(
+            error,
+            format!("wrote {written} records; continue with --from-line {line}"),
+        ),
+    };
     loop {
-        let is_end = !batch.read(&mut records).map_err(|error| match written {
+        let is_end = !batch.read(&mut records).map_err(|error| match done.written {
             0 => stopped(error, "wrote 0 records".to_owned()),
-            _ => at(error, written, batch.first().unwrap_or(records.start())),
+            written => at(error, written, batch.first().unwrap_or(records.start())),
         })?;
         while sender.is_full(batch.count(), batch.bytes()) || (is_end && batch.count() > 0) {
             let first = batch.first().unwrap_or(records.start());
-            let sent = sender.send(session, batch.records()).await;
-            let count = sent.map_err(|error| at(batch.placed(error).into(), written, first))?;
+            let sent = match args.if_absent {
+                true => send_absent(session, &batch).await,
+                false => match sender.send(session, batch.records()).await {
+                    Ok(written) => Ok(Done { written, existing: 0 }),
+                    Err(error) => Err(batch.placed(error).into()),
+                },
+            };
+            let sent = sent.map_err(|error| at(error, done.written, first))?;
+            let count = sent.written + sent.existing;
+            done.written += sent.written;
+            done.existing += sent.existing;
+            if let Some(prune) = &mut prune {
+                let kept = batch
+                    .parsed()
+                    .take(count)
+                    .try_for_each(|record| prune.keep(record?.key));
+                kept.map_err(|error| at(error, done.written, first))?;
+            }
             batch.remove(count);
-            written += count;
             progress.show(records.bytes_read());
         }
         if is_end {
             progress.end();
-            return session.out.line(format!("wrote {written} records"));
+            note_left_out(session, batch.left_out())?;
+            return Ok(done);
         }
     }
+}
+
+fn note_left_out(session: &mut Session, count: u64) -> Result<(), CliError> {
+    if count == 0 {
+        return Ok(());
+    }
+    let hint = format!(
+        "left out {count} records whose keys lack --prefix; --to-prefix writes keys under another one"
+    );
+    session.out.hint(&hint)
+}
+
+/// Writes those of the first records whose keys do not exist, in one transaction.
+async fn send_absent(session: &Session, batch: &Lines) -> Result<Done, CliError> {
+    let mut txn = session.db.txn();
+    for record in batch.parsed().take(TXN_OPERATIONS_MAX) {
+        let record = record?;
+        let put = key(&record.key).put(record.value);
+        let put = put.given(record.ttl, |put, ttl| put.ttl(ttl));
+        let put = put.given(record.lease, |put, lease| put.lease(lease));
+        txn = txn.then(Transaction::new().when(key(&record.key).is_absent()).then(put));
+    }
+    let results = once(txn).await.map_err(|error| {
+        let item = details_of(error.clone())
+            .get("success")
+            .and_then(serde_json::Value::as_u64);
+        match item.and_then(|item| usize::try_from(item).ok()) {
+            Some(item) => batch.about(item, error),
+            None => error.into(),
+        }
+    });
+    let results = results?.results;
+    let is_written = |result: &&StepResult| matches!(result, StepResult::Transacted(one) if one.succeeded);
+    let written = results.iter().filter(is_written).count();
+    let existing = batch.count().min(TXN_OPERATIONS_MAX).saturating_sub(written);
+    Ok(Done { written, existing })
 }
 
 /// Sends batches, and makes them smaller if a gateway or a node limits the size of requests.
@@ -94,14 +212,6 @@ impl Sender {
 /// Returns whether a request was rejected for its own size, not for that of one record.
 fn is_too_large(error: &ClientError) -> bool {
     matches!(error, ClientError::Refused { status: 413, .. }) && error.details().get("item").is_none()
-}
-
-/// Adds to an error what is already written and where to continue.
-fn at(error: CliError, written: usize, line: usize) -> CliError {
-    stopped(
-        error,
-        format!("wrote {written} records; continue with --from-line {line}"),
-    )
 }
 
 fn stopped(error: CliError, hint: String) -> CliError {

@@ -21,7 +21,16 @@ use crate::error::CliError;
 use crate::session::Session;
 
 /// `concord lock`
-pub(crate) async fn lock(session: &Session, args: &LockArgs) -> Result<(), CliError> {
+pub(crate) async fn lock(session: &mut Session, args: &LockArgs) -> Result<(), CliError> {
+    // With a command, `list` is the name of a lock like any other.
+    if args.command.is_empty() {
+        let usage =
+            "a lock needs a command: `concord lock NAME -- COMMAND`. `concord lock list` lists the locks";
+        return match args.name.as_str() {
+            "list" => super::locks::list(session, args.prefix.as_deref()).await,
+            _ => Err(CliError::Usage(usage.to_owned())),
+        };
+    }
     let owner = args.owner.as_deref().unwrap_or_default();
     let run = async |held: Held<'_>| held.run(&args.command, "LOCK", args.hold.grace).await;
     hold(&session.db, (Kind::Lock, &args.name), owner, &args.hold, run).await

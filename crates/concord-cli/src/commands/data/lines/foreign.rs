@@ -18,11 +18,20 @@ const TO_RECORDS: &str = "jq -c 'to_entries[]'";
 
 type Fields = Map<String, Value>;
 
-/// Returns the record for a key and the bytes of its value. The value is text if it can be.
-pub(crate) fn record_of(key: &str, value: &[u8], lease: Option<i64>) -> String {
+/// Returns the name and the text of the field for a key.
+pub(super) fn key_field(key: &[u8]) -> (&'static str, String) {
+    match str::from_utf8(key) {
+        Ok(text) => ("key", text.to_owned()),
+        Err(_) => ("key_base64", BASE64_STANDARD.encode(key)),
+    }
+}
+
+/// Returns the record for the bytes of a key and of its value. Each is text if it can be.
+pub(crate) fn record_of(key: &[u8], value: &[u8], lease: Option<i64>) -> String {
+    let (name, key) = key_field(key);
     let mut record = match std::str::from_utf8(value) {
-        Ok(text) => json!({ "key": key, "value": text, "format": "text" }),
-        Err(_) => json!({ "key": key, "value": BASE64_STANDARD.encode(value), "format": "binary" }),
+        Ok(text) => json!({ name: key, "value": text, "format": "text" }),
+        Err(_) => json!({ name: key, "value": BASE64_STANDARD.encode(value), "format": "binary" }),
     };
     if let (Some(lease), Some(record)) = (lease, record.as_object_mut()) {
         record.insert("lease".to_owned(), json!(lease));
@@ -50,12 +59,15 @@ pub(super) fn is_of_etcd(fields: &Fields) -> bool {
     fields.keys().all(|name| ETCD.contains(&name.as_str())) && (is_whole || str::from_utf8(&key).is_ok())
 }
 
-/// Converts a record of `etcdctl get -w json`, or of the JSON gateway.
-pub(super) fn of_etcd(fields: &Fields) -> Result<String, String> {
-    let key = String::from_utf8(decoded(fields, "key")?).map_err(|_| {
-        "this is a record of etcd whose key is not text, so it cannot be written over HTTP; a record of Concord needs \
-         `format` beside its revisions"
-    })?;
+/// Converts a record of `etcdctl get -w json`, or of the JSON gateway. Outside of an answer of etcd, a key that is not
+/// text is more likely a word that is Base64 by chance.
+pub(super) fn of_etcd(fields: &Fields, is_in_answer: bool) -> Result<String, String> {
+    let key = decoded(fields, "key")?;
+    if !is_in_answer && str::from_utf8(&key).is_err() {
+        return Err("this looks like a record of etcd whose key is not text: import the whole answer of etcd; a record \
+                    of Concord needs `format` beside its revisions"
+            .to_owned());
+    }
     let lease = match fields.get("lease") {
         None | Some(Value::Null) => Some(0),
         // The gateway writes numbers as strings.
@@ -87,7 +99,11 @@ pub(super) fn of_other(fields: &Fields) -> Result<Other, String> {
         if let Some(Value::String(key)) = fields.get(key)
             && fields.get(flags).is_some_and(Value::is_number)
         {
-            return Ok(Other::Record(record_of(key, &decoded(fields, value)?, None)));
+            return Ok(Other::Record(record_of(
+                key.as_bytes(),
+                &decoded(fields, value)?,
+                None,
+            )));
         }
     }
     if fields.len() == 1

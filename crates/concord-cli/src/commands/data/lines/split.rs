@@ -187,7 +187,7 @@ impl Records {
                     }
                     name = start..bytes.len();
                 }
-                b':' => has_key |= named(b"\"key\""),
+                b':' => has_key |= named(b"\"key\"") || named(b"\"key_base64\""),
                 b'[' if is_page && named(b"\"items\"") => return Ok(End::Opens(Within::Page)),
                 b'[' if is_page && named(b"\"kvs\"") => return Ok(End::Opens(Within::EtcdPage)),
                 b'{' | b'[' => depth += 1,

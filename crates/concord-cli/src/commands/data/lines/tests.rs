@@ -61,8 +61,8 @@ fn what_is_wrong_is_said_with_its_line() {
         ("{\"key\":\"a\",", "line 1: column 11: EOF"),
         ("[\"a\",1,5]", "line 1: must be an object"),
         (
-            "{\"key_base64\":\"/w==\",\"value\":1}",
-            "line 1: the key is not text",
+            "{\"key\":\"a\",\"key_base64\":\"/w==\",\"value\":1}",
+            "line 1: `key` cannot be combined with `key_base64`",
         ),
     ] {
         let error = operations(text).unwrap_err();
@@ -205,4 +205,20 @@ fn lines_before_the_first_wanted_one_may_have_anything() {
     }
     let array = b"[\n{\n\"key\":\"a\",\"value\":1\n},\n{\n\"key\":\"b\",\"value\":2\n}\n]";
     assert_eq!(values(array, 5), json!([{"key": "b", "value": 2}]));
+}
+
+#[test]
+fn another_prefix_keeps_the_digits_of_values_and_the_bytes_of_keys() {
+    let text = r#"{"key":"a/x","value":12345678901234567890123} {"key":"b","value":1}
+        {"key_base64":"YS//","value":1.50} {"kvs":[{"key":"YS/+","value":"eA=="}]}"#;
+    let mut records = Records::of(text.as_bytes(), 1).unwrap();
+    let mut lines = Lines::of(Selection::new(Some("a/"), Some("new/")));
+    while lines.read(&mut records).unwrap() {}
+    let expected = [
+        r#"{"key":"new/x","value":12345678901234567890123}"#,
+        r#"{"key_base64":"bmV3L/8=","value":1.50}"#,
+        r#"{"format":"text","key_base64":"bmV3L/4=","value":"x"}"#,
+    ];
+    assert_eq!(lines.records(), expected);
+    assert_eq!(lines.left_out(), 1);
 }

@@ -154,7 +154,7 @@ fn count(
 
 /// Returns whether a key can be written over HTTP.
 fn is_valid(key: &[u8]) -> bool {
-    (1..=KEY_BYTES_MAX).contains(&key.len()) && std::str::from_utf8(key).is_ok()
+    (1..=KEY_BYTES_MAX).contains(&key.len())
 }
 
 fn size(key: &SnapshotKey) -> u64 {
@@ -166,7 +166,7 @@ fn invalid(key: &Bytes, count: u64) -> CliError {
     CliError::Request {
         code: "invalid_key",
         message: format!(
-            "HTTP cannot write {count} keys, because they are not text or longer than {KEY_BYTES_MAX} bytes, such as \
+            "HTTP cannot write {count} keys, because they are longer than {KEY_BYTES_MAX} bytes, such as \
              `{shown}`: leave them out with --skip-invalid. An import of all keys into an empty cluster keeps them"
         ),
     }
@@ -228,10 +228,9 @@ impl Import<'_> {
 
     /// Adds a key to the batch. Returns whether the batch is full.
     fn add(&mut self, found: &SnapshotKey) -> bool {
-        let key = String::from_utf8_lossy(&found.key);
         // After a restore, etcd keeps a key whose lease does not exist. It then lives as if it had none.
         let lease = self.leases.contains_key(&found.lease).then_some(found.lease);
-        let record = record_of(&key, &found.value, lease);
+        let record = record_of(&found.key, &found.value, lease);
         self.bytes += record.len();
         self.batch.push(record);
         self.batch_leases.extend(lease);

@@ -1,0 +1,165 @@
+//! `concord health`: prints the findings of a node that has asked all members, and fails if the cluster is degraded.
+//!
+//! Every endpoint is asked, because one node may be cut off from a cluster that works.
+
+use concord_client::http::{Client, ClientError, Request};
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use crate::error::CliError;
+use crate::escape::shown;
+use crate::output::Out;
+use crate::session::Session;
+
+#[derive(Debug, Deserialize, Serialize)]
+struct Health {
+    state: String,
+    node_id: u64,
+    cluster_id: Option<String>,
+    findings: Vec<Finding>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+struct Finding {
+    check: String,
+    level: String,
+    node_id: Option<u64>,
+    message: String,
+    advice: Option<String>,
+}
+
+/// `concord health`
+pub(crate) async fn health(session: &mut Session) -> Result<(), CliError> {
+    let nodes = session.client.each();
+    let answers = join_all(nodes.iter().map(ask)).await;
+    let health = combined(session.client.endpoints().iter().zip(answers).collect())?;
+    let printed = print(&mut session.out, &health);
+    let failing = health.findings.iter().filter(|found| found.level == health.state);
+    let mut checks: Vec<&str> = failing.map(|found| found.check.as_str()).collect();
+    checks.dedup();
+    let code = match health.state.as_str() {
+        "healthy" | "warning" => return printed,
+        "unavailable" => "no_quorum",
+        _ => "degraded",
+    };
+    let message = format!("the cluster is {}: see {}", health.state, checks.join(", "));
+    Err(CliError::request(code, message))
+}
+
+async fn ask(node: &Client) -> Result<Health, CliError> {
+    match node.send(&Request::get("/api/v1/cluster/health")).await {
+        Err(ClientError::Refused { status: 404, .. }) => {
+            let message =
+                "this server has no health check, which needs release 0.3: use `concord top --once`";
+            Err(CliError::request("unsupported", message))
+        }
+        answer => Ok(answer?.data()?),
+    }
+}
+
+/// Returns the first answer with a quorum, or else the first answer, with findings about the other endpoints.
+fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Health, CliError> {
+    answers.sort_by_key(|(_, answer)| {
+        answer
+            .as_ref()
+            .map_or(2, |health| u8::from(health.state == "unavailable"))
+    });
+    let mut answers = answers.into_iter();
+    let (first, health) = answers
+        .next()
+        .ok_or_else(|| CliError::Usage("there is no endpoint".to_owned()))?;
+    let mut health = health?;
+    for (endpoint, answer) in answers {
+        let (level, message, advice) = match answer {
+            // The check of the members shows whether its node is down, and whether that node votes.
+            Err(error) => (
+                "warning",
+                format!("{endpoint} gave no result: {error}"),
+                "if its node runs, check this address and the node's http.listen",
+            ),
+            Ok(other) if other.cluster_id.is_some() && other.cluster_id != health.cluster_id => (
+                "degraded",
+                format!("{endpoint} belongs to another cluster than {first}"),
+                "correct the endpoints; if they are right, two clusters have formed and do not share their data",
+            ),
+            Ok(_) => continue,
+        };
+        if health.state == "healthy" || health.state == "warning" {
+            level.clone_into(&mut health.state);
+        }
+        health.findings.push(Finding {
+            check: "endpoints".to_owned(),
+            level: level.to_owned(),
+            node_id: None,
+            message,
+            advice: Some(advice.to_owned()),
+        });
+    }
+    Ok(health)
+}
+
+fn print(out: &mut Out, health: &Health) -> Result<(), CliError> {
+    if out.is_json() {
+        out.body(health)?;
+        return out.flush();
+    }
+    // A table would cut long messages.
+    for found in &health.findings {
+        out.line(shown(&format!(
+            "{:<12} {:<13} {}",
+            found.level, found.check, found.message
+        )))?;
+        if let Some(advice) = &found.advice {
+            out.line(shown(&format!("{:<26} to do: {advice}", "")))?;
+        }
+    }
+    let state = match health.state.as_str() {
+        "warning" => "healthy, with warnings",
+        state => state,
+    };
+    out.line(format!("the cluster is {state}"))?;
+    out.flush()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_with_a_quorum_decides_and_other_endpoints_add_findings() {
+        let endpoint = "a:1".to_owned();
+        let of = |answers: &[Option<(&str, &str)>]| {
+            let answer = |(node_id, answer): (u64, &Option<(&str, &str)>)| {
+                let health = answer.map(|(state, cluster)| Health {
+                    state: state.to_owned(),
+                    node_id,
+                    cluster_id: Some(cluster.to_owned()),
+                    findings: Vec::new(),
+                });
+                (
+                    &endpoint,
+                    health.ok_or_else(|| CliError::request("unreachable", "refused")),
+                )
+            };
+            let health = combined((1..).zip(answers).map(answer).collect()).ok()?;
+            Some(format!(
+                "{} by {}, {}",
+                health.state,
+                health.node_id,
+                health.findings.len()
+            ))
+        };
+        let (healthy, cut_off) = (Some(("healthy", "c")), Some(("unavailable", "c")));
+        assert_eq!(
+            of(&[cut_off, Some(("degraded", "c"))]).unwrap(),
+            "degraded by 2, 0"
+        );
+        assert_eq!(of(&[None, healthy]).unwrap(), "warning by 2, 1");
+        assert_eq!(of(&[None, cut_off]).unwrap(), "unavailable by 2, 1");
+        assert_eq!(
+            of(&[healthy, Some(("healthy", "d")), None]).unwrap(),
+            "degraded by 1, 2"
+        );
+        assert_eq!(of(&[None, None]), None);
+    }
+}

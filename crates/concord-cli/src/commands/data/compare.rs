@@ -1,0 +1,142 @@
+//! Walks through two sets of records in the order of their keys, for `diff` and for `import`.
+//!
+//! ```text
+//!   cluster ── pages of a scan ──────────────────┐
+//!   file ── records in any order ──▶ [`Sorter`] ─┴─▶ [`Pairs`]: each key once, with its record on either side
+//! ```
+//!
+//! Memory is bounded: one page of each cluster, and one run of each file.
+
+mod sort;
+
+use std::cmp::Ordering;
+use std::path::Path;
+
+use bytes::Bytes;
+use concord_api::ValueBody;
+use concord_core::wire_structs;
+use concord_http::json::PutRecord;
+use concord_kv::lease::LeaseId;
+use concord_kv::read::Scan;
+use concord_kv::{Record, Value};
+use futures::stream::LocalBoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
+
+pub(super) use self::sort::Sorter;
+use super::lines::{Lines, Records, Selection};
+use crate::error::CliError;
+
+/// What is compared of a record.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Entry {
+    pub(super) key: Bytes,
+    pub(super) value: Value,
+    /// Whether it has a TTL of its own. The remaining time changes by itself, so it is not compared.
+    pub(super) expires: bool,
+    pub(super) lease: Option<u64>,
+}
+
+wire_structs! {
+    Entry { key, value, expires, lease }
+}
+
+/// Records in the order of their keys.
+pub(super) type Entries<'a> = LocalBoxStream<'a, Result<Entry, CliError>>;
+
+impl Entry {
+    /// Returns whether two records have the same content.
+    pub(super) fn is_like(&self, other: &Self) -> bool {
+        // JSON cannot tell all documents apart, and a document must be equal to its export.
+        let json = |entry: &Self| serde_json::to_value(ValueBody::new(&entry.value)).ok();
+        (self.expires, self.lease, self.value.format()) == (other.expires, other.lease, other.value.format())
+            && (self.value == other.value || json(self).is_some_and(|own| Some(own) == json(other)))
+    }
+}
+
+impl From<PutRecord> for Entry {
+    fn from(record: PutRecord) -> Self {
+        Self {
+            key: record.key.into(),
+            value: record.value,
+            expires: record.ttl.is_some(),
+            lease: record.lease.map(LeaseId::get),
+        }
+    }
+}
+
+/// Returns the records of a scan of `selection.from`, with their new prefix.
+pub(super) fn of_scan(scan: Scan<'_>, selection: Selection) -> Entries<'_> {
+    let entry = move |record: Record| Entry {
+        key: selection.of_key(record.key.as_bytes()).unwrap_or_default().into(),
+        expires: record.expires_at.is_some() && record.lease.is_none(),
+        lease: record.lease.map(LeaseId::get),
+        value: record.value,
+    };
+    scan.records().map_ok(entry).err_into().boxed_local()
+}
+
+/// Reads the selected records of a file, and lets `check` reject each. Also returns how many were not selected.
+pub(super) fn of_file(
+    (path, from_line): (&Path, usize),
+    selection: Selection,
+    check: impl Fn(&PutRecord) -> Result<(), concord_kv::Error>,
+) -> Result<(Sorter, u64), CliError> {
+    let (mut records, _) = Records::open(path, from_line)?;
+    let (mut lines, mut sorter) = (Lines::of(selection), Sorter::default());
+    while lines.read(&mut records)? {
+        for record in lines.parsed() {
+            let record = record?;
+            check(&record).map_err(|error| lines.about(0, error))?;
+            sorter.add(record.into())?;
+        }
+        lines.remove(lines.count());
+    }
+    Ok((sorter, lines.left_out()))
+}
+
+/// The records of one key.
+#[derive(Debug)]
+pub(super) enum Pair {
+    Old(Entry),
+    New(Entry),
+    Both(Entry, Entry),
+}
+
+/// Joins two sets of records by their keys.
+pub(super) struct Pairs<'a> {
+    old: Entries<'a>,
+    new: Entries<'a>,
+    /// The records that were read, and are not yet part of a pair.
+    heads: (Option<Entry>, Option<Entry>),
+}
+
+impl<'a> Pairs<'a> {
+    pub(super) fn new(old: Entries<'a>, new: Entries<'a>) -> Self {
+        Self {
+            old: old.fuse().boxed_local(),
+            new: new.fuse().boxed_local(),
+            heads: (None, None),
+        }
+    }
+
+    /// Returns the pair with the next key.
+    pub(super) async fn take(&mut self) -> Result<Option<Pair>, CliError> {
+        if self.heads.0.is_none() {
+            self.heads.0 = self.old.try_next().await?;
+        }
+        if self.heads.1.is_none() {
+            self.heads.1 = self.new.try_next().await?;
+        }
+        let (old, new) = &mut self.heads;
+        let order = match (&*old, &*new) {
+            (Some(old), Some(new)) => old.key.cmp(&new.key),
+            (Some(_), None) => Ordering::Less,
+            (None, _) => Ordering::Greater,
+        };
+        Ok(match order {
+            Ordering::Less => old.take().map(Pair::Old),
+            Ordering::Greater => new.take().map(Pair::New),
+            Ordering::Equal => old.take().zip(new.take()).map(|(old, new)| Pair::Both(old, new)),
+        })
+    }
+}

@@ -1,0 +1,210 @@
+//! `concord diff`: prints the keys that differ between two revisions, clusters or files.
+//!
+//! A cluster is read at one revision. Keys are escaped and values are JSON, so a record is always one line.
+
+use std::future::ready;
+use std::path::{Path, PathBuf};
+
+use concord_api::{Format, KeyBody, ValueBody};
+use concord_kv::Concord;
+use concord_kv::read::Scan;
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde::Serialize;
+
+use super::compare::{self, Entries, Entry, Pair, Pairs};
+use super::lines::Selection;
+use crate::args::{ClientArgs, DiffArgs, TlsArgs};
+use crate::commands::files::context;
+use crate::commands::options::{self, Given as _};
+use crate::error::CliError;
+use crate::escape::{shown, shown_in_json};
+use crate::input::name_of;
+use crate::output::Out;
+use crate::output::records::bytes_text;
+use crate::session::{self, Session};
+
+/// One side of a comparison.
+#[derive(Debug, PartialEq)]
+enum Side<'a> {
+    File(PathBuf),
+    Cluster {
+        /// The name of a context, or a URL. `None`: the cluster of the command.
+        name: Option<&'a str>,
+        revision: Option<u64>,
+    },
+}
+
+/// `concord diff`. `client` has the options of the session.
+pub(crate) async fn diff(
+    session: &mut Session,
+    args: &DiffArgs,
+    client: &ClientArgs,
+) -> Result<(), CliError> {
+    if args.old == "-" && args.new == "-" {
+        return Err(CliError::Usage("only one side can be standard input".to_owned()));
+    }
+    let (old, new) = (Side::parse(&args.old)?, Side::parse(&args.new)?);
+    let (old_db, new_db) = (old.handle(&session.db, client)?, new.handle(&session.db, client)?);
+    let of_old = Selection::new(args.prefix.as_deref(), args.to_prefix.as_deref());
+    let of_new = Selection::new(Some(&of_old.to), None);
+    let old = old.entries(&old_db, of_old, args.with_leases).await?;
+    let new = new.entries(&new_db, of_new, args.with_leases).await?;
+    match print_all(&mut session.out, Pairs::new(old, new), args.keys_only).await {
+        Ok(0) => Ok(()),
+        // Only differences are printed, so there was one.
+        Ok(_) | Err(CliError::ReaderGone) => Err(CliError::Exited(1)),
+        Err(error) => Err(error),
+    }
+}
+
+impl<'a> Side<'a> {
+    fn parse(text: &'a str) -> Result<Self, CliError> {
+        let is_url = |text: &str| text.starts_with("http://") || text.starts_with("https://");
+        let (name, point) = match text.rsplit_once('@') {
+            Some((name, point)) if is_url(name) || !name.contains('/') => (Some(name), point),
+            None if is_url(text) => (Some(text), "now"),
+            Some(_) | None => (None, text),
+        };
+        let cluster = |revision| Self::Cluster { name, revision };
+        let cluster = match (point, point.parse()) {
+            ("now", _) => Ok(cluster(None)),
+            (_, Ok(revision)) => Ok(cluster(Some(revision))),
+            (_, Err(error)) => Err(error),
+        };
+        let is_file = text == "-" || Path::new(text).exists();
+        match (cluster, is_file) {
+            (Ok(cluster), false) => Ok(cluster),
+            (Err(_), true) => Ok(Self::File(text.into())),
+            (Ok(_), true) => Err(CliError::Usage(format!(
+                "`{text}` names a state of a cluster and also a file: write ./{text} for the file, or change the directory"
+            ))),
+            (Err(error), false) if point.starts_with(|c: char| c.is_ascii_digit()) => Err(CliError::Usage(
+                format!("`{text}` is neither a file nor a revision, and as a time: {error}"),
+            )),
+            (Err(_), false) => Err(CliError::Usage(format!(
+                "there is no file `{text}`. A side is a file, `now`, a revision, a time such as 10m, or CONTEXT@now; a \
+                 prefix needs --prefix"
+            ))),
+        }
+    }
+
+    /// Returns the handle for this side. Another cluster does not get the credentials of the command's cluster.
+    fn handle(&self, own: &Concord, client: &ClientArgs) -> Result<Concord, CliError> {
+        let Self::Cluster { name: Some(name), .. } = self else {
+            return Ok(own.clone());
+        };
+        let mut other = ClientArgs {
+            endpoints: vec![(*name).to_owned()],
+            tls: TlsArgs::default(),
+            token_file: None,
+            ..client.clone()
+        };
+        if name.starts_with("https://") {
+            other.tls.ca_cert.clone_from(&client.tls.ca_cert);
+        } else if !name.starts_with("http://") {
+            context::fill(&mut other, Some(name), |_| false)?;
+        }
+        session::other_cluster(&other)
+    }
+
+    async fn entries<'d>(
+        self,
+        db: &'d Concord,
+        keys: Selection,
+        with_leases: bool,
+    ) -> Result<Entries<'d>, CliError> {
+        let all = match self {
+            Self::File(path) => {
+                let read = compare::of_file((&path, 1), keys, |_| Ok(()));
+                let in_file = |error| CliError::Stopped {
+                    error: Box::new(error),
+                    hint: format!("in {}", name_of(&path)),
+                };
+                read.map_err(in_file)?.0.sorted()
+            }
+            Self::Cluster { revision, .. } => {
+                let revision = options::revision("a revision", revision)?;
+                compare::of_scan(db.scan().prefix(&keys.from).given(revision, Scan::revision), keys)
+            }
+        };
+        Ok(all
+            .try_filter(move |entry| ready(with_leases || entry.lease.is_none()))
+            .boxed_local())
+    }
+}
+
+/// Prints the differences, and returns their number.
+async fn print_all(out: &mut Out, mut pairs: Pairs<'_>, keys_only: bool) -> Result<u64, CliError> {
+    let (mut added, mut changed, mut removed) = (0_u64, 0_u64, 0_u64);
+    while let Some(pair) = pairs.take().await? {
+        let (count, change, mark, key, old, new) = match &pair {
+            Pair::Both(old, new) if old.is_like(new) => continue,
+            Pair::Both(old, new) => (&mut changed, "changed", '~', &new.key, Some(old), Some(new)),
+            Pair::Old(old) => (&mut removed, "removed", '-', &old.key, Some(old), None),
+            Pair::New(new) => (&mut added, "added", '+', &new.key, None, Some(new)),
+        };
+        *count += 1;
+        if out.is_json() {
+            let [old, new] = [old, new].map(|entry| entry.filter(|_| !keys_only).map(Content::new));
+            out.body(&Difference {
+                change,
+                key: KeyBody::new(key),
+                old,
+                new,
+            })?;
+        } else if keys_only {
+            out.line(format!("{mark} {}", shown(&bytes_text(key))))?;
+        } else {
+            old.map(|old| out.line(line('-', old))).transpose()?;
+            new.map(|new| out.line(line('+', new))).transpose()?;
+        }
+    }
+    let count = added + changed + removed;
+    if count > 0 && !out.is_json() {
+        out.hint(&format!("{added} added, {changed} changed, {removed} removed"))?;
+    }
+    out.flush().map(|()| count)
+}
+
+/// Returns the mark and the key, the value as JSON, and what else is compared. Tabs separate these three.
+fn line(mark: char, entry: &Entry) -> String {
+    let value = serde_json::to_string(&ValueBody::new(&entry.value)).unwrap_or_default();
+    let lifetime = match (entry.lease, entry.expires) {
+        (Some(lease), _) => format!(", lease {lease}"),
+        (None, true) => ", expires".to_owned(),
+        (None, false) => String::new(),
+    };
+    let (key, format) = (shown(&bytes_text(&entry.key)), entry.value.format().name());
+    format!("{mark} {key}\t{}\t{format}{lifetime}", shown_in_json(&value))
+}
+
+#[derive(Serialize)]
+struct Difference<'a> {
+    change: &'static str,
+    #[serde(flatten)]
+    key: KeyBody<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old: Option<Content<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    new: Option<Content<'a>>,
+}
+
+#[derive(Serialize)]
+struct Content<'a> {
+    value: ValueBody<'a>,
+    format: Format,
+    expires: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<u64>,
+}
+
+impl<'a> Content<'a> {
+    fn new(entry: &'a Entry) -> Self {
+        Self {
+            value: ValueBody::new(&entry.value),
+            format: entry.value.format().into(),
+            expires: entry.expires,
+            lease: entry.lease,
+        }
+    }
+}

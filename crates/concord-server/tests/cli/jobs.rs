@@ -1,0 +1,217 @@
+//! Daily jobs of an operator: health, the audit log of all nodes, locks, and settings that change on SIGHUP.
+
+use std::fs;
+
+use concord_launch::{SECRET_FILE, Signal};
+use concord_server::client::Request;
+use serde_json::{Value, json};
+
+use crate::process::{Cluster, Node, eventually, retry, run};
+use crate::{fails, ok, stderr, stdout};
+
+const NEW_SECRET: &str = "the next secret for tests";
+
+/// Waits until `concord health` exits with this code and prints this text.
+async fn health(node: &Node, code: i32, text: &str) {
+    retry(text, async || {
+        let output = run(node, &["health"]);
+        let is_found = output.status.code() == Some(code) && stdout(&output).contains(text);
+        is_found.then_some(()).ok_or(output)
+    })
+    .await;
+}
+
+/// Sends SIGHUP, and waits until the node logs this text.
+async fn reload(node: &Node, text: &str) {
+    let before = node.log().matches(text).count();
+    node.signal(Signal::HUP);
+    eventually(text, async || {
+        (node.log().matches(text).count() > before).then_some(())
+    })
+    .await;
+}
+
+/// Writes a key through this node. An election on a busy machine only delays it.
+async fn put(node: &Node, key: &str) {
+    retry("a write", async || {
+        crate::process::succeeded(run(node, &["put", key, "v"]))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn one_node_reports_the_health_and_the_audit_log_of_all() {
+    let mut cluster = Cluster::of(3);
+    for node in &cluster.nodes {
+        node.settings("[audit]\nenabled = true\n");
+    }
+    cluster.start_all();
+    cluster.ready().await;
+    let keys = ["k2", "k3", "k1", "l3", "l2"];
+    for key in keys {
+        put(cluster.node(key[1..].parse().unwrap()), key).await;
+    }
+    let node = &cluster.nodes[0];
+    health(node, 0, "3 of 3 voters answer").await;
+    ok(node, &["backup", "create"]);
+    health(
+        &cluster.nodes[1],
+        0,
+        "ok           backups       the newest backup is",
+    )
+    .await;
+
+    let query = [
+        "audit",
+        "query",
+        "--operation",
+        "put",
+        "--result",
+        "ok",
+        "--limit",
+        "2",
+        "-o",
+        "json",
+    ];
+    let (mut found, mut cursor) = (Vec::new(), None::<String>);
+    loop {
+        let more: Vec<&str> = cursor.iter().flat_map(|cursor| ["--cursor", cursor]).collect();
+        let page: Value = serde_json::from_str(&ok(node, &[&query, &more[..]].concat())).unwrap();
+        assert_eq!(page["missing"], json!([]));
+        found.extend(
+            page["lines"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|line| line["key"].clone()),
+        );
+        cursor = page["next_cursor"].as_str().map(str::to_owned);
+        if cursor.is_none() {
+            break;
+        }
+    }
+    found.reverse();
+    assert_eq!(found, keys);
+    assert!(!ok(node, &["audit", "query", "--this-node"]).contains("k2"));
+    fails(node, &["audit", "query", "--cursor", "N1.2"], 4, "cursor");
+
+    cluster.node(3).kill();
+    let node = &cluster.nodes[0];
+    health(node, 1, "degraded     members       node 3 does not answer").await;
+    let partial = run(node, &["audit", "query", "--operation", "put"]);
+    assert!(stdout(&partial).contains("k2") && stderr(&partial).contains("lines of node 3 are missing"));
+    cluster.node(2).kill();
+    health(&cluster.nodes[0], 7, "1 of 3 voters answer").await;
+}
+
+#[tokio::test]
+async fn the_secret_and_the_log_filter_change_on_sighup() {
+    // Each write needs both nodes.
+    let mut cluster = Cluster::of(2);
+    let root = cluster.nodes[0].data_dir().parent().unwrap().to_owned();
+    let (first, second) = (root.join(SECRET_FILE), root.join("second"));
+    let old = fs::read_to_string(&first).unwrap();
+    let settings = format!("[peers]\nsecond_secret_file = {:?}\n", second.to_str().unwrap());
+    for node in &cluster.nodes {
+        node.settings(&settings);
+    }
+    cluster.start_all();
+    cluster.ready().await;
+    let [one, two] = &cluster.nodes[..] else {
+        unreachable!()
+    };
+    let write = |files: [&str; 2]| {
+        fs::write(&first, files[0]).unwrap();
+        fs::write(&second, files[1]).unwrap();
+    };
+
+    write([NEW_SECRET, ""]);
+    reload(one, "first add the new secret as the second").await;
+    write([&old, "too short"]);
+    reload(one, "must have 16 bytes or more").await;
+    for (files, logged, halfway) in [
+        (
+            [&old, NEW_SECRET],
+            "accepting a second",
+            "node 2 does not have the second secret of node 1",
+        ),
+        (
+            [NEW_SECRET, &old],
+            "swapped",
+            "node 2 has the two secrets in another order",
+        ),
+        (
+            [NEW_SECRET, ""],
+            "no longer accepting",
+            "node 1 does not have the second secret of node 2",
+        ),
+    ] {
+        write(files);
+        reload(one, logged).await;
+        put(two, "halfway").await;
+        health(one, 0, halfway).await;
+        reload(two, logged).await;
+        put(one, "done").await;
+    }
+    one.settings(&format!(
+        "{settings}[logging]\nfilter = \"info,concord_net=debug\"\nformat = \"json\"\n"
+    ));
+    assert!(!one.log().contains("DEBUG"));
+    reload(one, "logging.format").await;
+    one.settings("[logging]\nfilter = \"loud\"\n");
+    reload(one, "cannot reload the settings").await;
+    cluster.node(2).kill();
+    cluster.node(2).start();
+    put(&cluster.nodes[1], "restarted").await;
+    for node in &cluster.nodes {
+        let log = node.log();
+        assert_eq!(log.contains("DEBUG"), node.id == 1);
+        assert!(!log.contains(&old) && !log.contains(NEW_SECRET) && !log.contains("secrets differ"));
+    }
+}
+
+#[tokio::test]
+async fn locks_are_listed_with_their_holders_and_waiters() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let client = node.client();
+    let take = |name: &str, body: Value| Request::post(format!("/api/v1/locks/{name}")).json(&body);
+    for (name, owner) in [("job%2F1", "ann\n"), ("list", "bob")] {
+        client
+            .send(&take(name, json!({"ttl": "1h", "owner": owner})))
+            .await
+            .unwrap();
+    }
+    let wait = take("job%2F1", json!({"ttl": "1h", "owner": "cy", "wait": "5m"}));
+    let waiter = client.with_timeout(crate::process::PATIENCE);
+    let waiting = tokio::spawn(async move { waiter.send(&wait).await.is_ok() });
+    let listed = eventually("a waiter", async || {
+        Some(ok(node, &["lock", "list"])).filter(|text| text.contains("waits"))
+    })
+    .await;
+    let short = |line: &str| {
+        let cells: Vec<&str> = line.split_whitespace().collect();
+        [cells[0], cells[1], cells[4]].join(" ")
+    };
+    let rows: Vec<String> = listed.lines().map(short).collect();
+    assert_eq!(
+        rows,
+        [
+            "LOCK STATE OWNER",
+            "job/1 holds ann\\n",
+            "job/1 waits cy",
+            "list holds bob"
+        ]
+    );
+    let some: Value =
+        serde_json::from_str(&ok(node, &["lock", "list", "--prefix", "l", "-o", "json"])).unwrap();
+    assert_eq!(some["locks"][0]["holder"]["value"], "bob");
+    fails(
+        node,
+        &["lock", "list", "--wait", "0s", "--", "true"],
+        5,
+        "condition_failed",
+    );
+    fails(node, &["lock", "job"], 2, "needs a command");
+    waiting.abort();
+}
