@@ -2,6 +2,7 @@
 
 pub mod capacity;
 pub mod compare;
+pub mod far;
 pub mod fixture;
 pub mod load;
 pub mod million;

@@ -31,6 +31,7 @@ mod size;
 mod subscriptions;
 mod turn_back;
 mod txn;
+mod undo;
 mod usage;
 mod write_ids;
 
@@ -60,8 +61,11 @@ pub(crate) use expiry::ExpiryQueue;
 pub(crate) use idempotency::{IdempotencyTable, age_key};
 pub(crate) use index::derive_entries;
 use index::index_entries;
+pub(crate) use kv::stored_number;
 use mutate::Scratch;
 pub(crate) use restore::Staging;
+pub(crate) use restore::holders::is_holder;
+pub(crate) use restore::sequences::SEQUENCE;
 pub use restore::import::{Import, InvalidChange};
 pub(crate) use sessions::{SessionHeader, SessionTable, decode_replies, session_key_parts};
 use usage::UsageDelta;
@@ -141,6 +145,13 @@ impl Store {
         );
         copy.state.now = copy.state.now.max(now);
         copy.request(request)
+    }
+
+    /// Returns whether the latest revision has changed this key. Unlike a view, this costs only one search.
+    #[must_use]
+    pub fn has_just_changed(&self, key: &[u8]) -> bool {
+        let newest = self.state.newest(key);
+        newest.is_some_and(|newest| crate::record::cell::stored(newest.bytes).revision() == self.state.revision)
     }
 
     pub(crate) fn state(&self) -> &State {
@@ -281,6 +292,7 @@ impl Store {
             Command::LeaseRevoke { lease } => self.lease_revoke(lease),
             Command::EditPolicy(change) => self.edit_policy(&change),
             Command::Restore { restore, step } => self.restore_within_memory(restore, step),
+            Command::Undo(undo) => self.undo(&undo),
             // Decoding rejects requests that nest one of these in another.
             Command::Idempotent { .. } | Command::Guarded { .. } => Err(Rejection::InvalidRequest {
                 reason: InvalidRequestReason::Malformed,
@@ -363,6 +375,15 @@ impl Machine for Store {
     /// If `meta.index` is not after the last applied one (I1). The log reader is then faulty, and continuing
     /// would make this replica differ from the others.
     fn apply(&mut self, meta: Meta, batch: &Batch) -> Vec<Reply> {
+        self.apply_while(meta, batch, |_, _| true)
+    }
+
+    fn apply_while(
+        &mut self,
+        meta: Meta,
+        batch: &Batch,
+        mut proceed: impl FnMut(&Self, Revision) -> bool,
+    ) -> Vec<Reply> {
         assert!(meta.index > self.state.applied, "I1: entries apply in log order");
         self.state.applied = meta.index;
         self.batch_changes = 0;
@@ -382,14 +403,18 @@ impl Machine for Store {
         self.forget_idle_restore();
         let mut replies = Vec::with_capacity(batch.groups.iter().map(|group| group.requests.len()).sum());
         for group in &batch.groups {
-            self.apply_group(group, &mut replies);
+            self.apply_group(group, &mut replies, &mut proceed);
         }
         if expires_last {
             self.advance_clock(batch.proposed_at);
         }
         self.fill_some_indexes();
-        self.empty_some_namespaces();
-        self.compact_some();
+        if proceed(self, self.state.revision) {
+            self.empty_some_namespaces();
+        }
+        if proceed(self, self.state.revision) {
+            self.compact_some();
+        }
         self.flush_usage();
         self.state.session_usage = self.sessions.usage();
         self.state.expiry_bytes = self.expiry.counted_bytes();

@@ -45,6 +45,11 @@ impl BackupName {
         Self(format!("{time}-r{revision}-n{node}{EXTENSION}"))
     }
 
+    /// Returns the name of a file of an archive. Only this name has a `/`, after the folder.
+    pub(crate) fn in_folder(folder: &str, name: &impl fmt::Display) -> Self {
+        Self(format!("{folder}/{name}"))
+    }
+
     /// Returns how the names of backups from this time begin.
     pub fn time(created_at: Timestamp) -> String {
         let created = created_at.get();

@@ -363,6 +363,8 @@ fn backup(draft: &Draft, places: &BTreeMap<&'static str, Place>) -> Result<Backu
     backup.interval = draft.backup_interval;
     backup.keep_count = count.transpose()?;
     backup.keep_days = draft.backup_keep_days;
+    backup.continuous = draft.backup_continuous.unwrap_or_default();
+    backup.archive_keep = draft.backup_archive_keep;
     Ok(backup)
 }
 
@@ -616,6 +618,7 @@ fn peers(draft: Draft, places: &BTreeMap<&'static str, Place>) -> Result<Option<
     peers.tls_rules = rules;
     put(&mut peers.secret_required, draft.peers_secret_required);
     put(&mut peers.learner, draft.peers_learner);
+    put(&mut peers.replica, draft.peers_replica);
     peers.plaintext = draft.peers_plaintext.unwrap_or(false);
     Ok(Some(peers))
 }
