@@ -13,6 +13,7 @@ use concord_raft::os::{OsClock, usable_memory_bytes};
 use concord_raft::ports::Clock as _;
 
 use super::{Question, ask_each, with_own};
+use crate::archive::Past;
 use crate::error::Error;
 use crate::local::LocalNode;
 use crate::metrics::Process;
@@ -96,6 +97,9 @@ pub(super) struct Vitals {
     backup_age_ms: Option<u64>,
     backup_interval_ms: Option<u64>,
     backups_failed: u64,
+    /// The lag of the continuous archive, if the node has one.
+    archive_lag_ms: Option<u64>,
+    archive_warning: Option<String>,
     audit_failure: Option<String>,
     /// See [`concord_net::ClusterSecret::marks`].
     secret_marks: Vec<u64>,
@@ -104,7 +108,8 @@ pub(super) struct Vitals {
 wire_structs! {
     Vitals {
         unready, lags, memory, is_disk_full, disk_free_bytes, snapshot_bytes, certificate_days, has_expired_certificate,
-        certificate_warnings, backup_age_ms, backup_interval_ms, backups_failed, audit_failure, secret_marks,
+        certificate_warnings, backup_age_ms, backup_interval_ms, backups_failed, archive_lag_ms, archive_warning,
+        audit_failure, secret_marks,
     }
 }
 
@@ -170,8 +175,10 @@ pub(super) async fn vitals(node: &LocalNode) -> Vitals {
         backup_age_ms: newest.map(|made_at| OsClock.now().since(made_at).get()),
         backup_interval_ms: backups.interval().map(millis),
         backups_failed: backups.counts().failed.load(Ordering::Relaxed),
+        archive_lag_ms: backups.archive().map(|archive| millis(archive.lag())),
+        archive_warning: backups.archive().and_then(Past::warning),
         audit_failure: service.audit().status().failure,
-        secret_marks: secret.map(|secret| secret.marks()).unwrap_or_default(),
+        secret_marks: secret.map(concord_net::ClusterSecret::marks).unwrap_or_default(),
     }
 }
 

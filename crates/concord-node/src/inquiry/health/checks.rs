@@ -16,6 +16,7 @@ const WARNING_PERCENT: u64 = 80;
 const MEMORY_DEGRADED_PERCENT: u64 = 90;
 /// The free space that a disk should have in addition to two snapshots.
 const DISK_RESERVE_BYTES: u64 = 500_000_000;
+const ARCHIVE_LAG_MS_MAX: u64 = 60_000;
 /// The age at which the newest backup is too old, if there is no schedule.
 const UNSCHEDULED_AGE_MS_MAX: u64 = 7 * 24 * 3_600_000;
 
@@ -52,7 +53,11 @@ impl Check {
             member.node_id,
             if member.voter { level } else { level.min(Warning) },
         );
-        let role = if member.voter { "" } else { " (no vote)" };
+        let role = match (member.voter, member.replica) {
+            (true, _) => "",
+            (false, true) => " (read replica)",
+            (false, false) => " (learner)",
+        };
         self.add(level, format!("node {id}{role} {message}"), advice);
         if let Some(added) = self.found.last_mut() {
             added.node_id = Some(id);
@@ -69,7 +74,7 @@ impl Check {
 
 type Judge = fn(&Cluster, &mut Check);
 
-const CHECKS: [(&str, Judge); 10] = [
+const CHECKS: [(&str, Judge); 11] = [
     ("quorum", Cluster::quorum),
     ("members", Cluster::members),
     ("lag", Cluster::lag),
@@ -78,6 +83,7 @@ const CHECKS: [(&str, Judge); 10] = [
     ("disk", Cluster::disk),
     ("certificates", Cluster::certificates),
     ("backups", Cluster::backups),
+    ("archive", Cluster::archive),
     ("audit", Cluster::audit),
     ("secret", Cluster::secret),
 ];
@@ -286,6 +292,9 @@ impl Cluster {
             None => "the members that answer know no backup".to_owned(),
         };
         let Some(interval) = interval else {
+            if all().any(|vitals| vitals.archive_lag_ms.is_some()) {
+                return check.or_ok(format!("{newest}; the continuous archive is on"));
+            }
             if age.is_none_or(|age| age > UNSCHEDULED_AGE_MS_MAX) {
                 check.add(
                     Warning,
@@ -308,6 +317,25 @@ impl Cluster {
             );
         }
         check.or_ok(message);
+    }
+
+    fn archive(&self, check: &mut Check) {
+        for (member, vitals) in self.answered() {
+            if let Some(warning) = &vitals.archive_warning {
+                let is_late = vitals.archive_lag_ms.is_some_and(|lag| lag > ARCHIVE_LAG_MS_MAX);
+                let level = if is_late { Degraded } else { Warning };
+                let advice = "check the directory or bucket of the backups, and run `concord backup verify`";
+                check.add_of(member, level, &format!("reports: {warning}"), advice);
+            }
+        }
+        // A follower learns of the progress later than the leader.
+        if let Some(lag) = self
+            .answered()
+            .filter_map(|(_, vitals)| vitals.archive_lag_ms)
+            .min()
+        {
+            check.or_ok(format!("the archive lags by {lag} ms"));
+        }
     }
 
     fn audit(&self, check: &mut Check) {

@@ -151,6 +151,21 @@ fn the_newest_backup_of_any_node_counts() {
 }
 
 #[test]
+fn an_archive_stands_in_for_backups_and_must_keep_up() {
+    for (lag, has_warning, level) in [
+        (5, false, None),
+        (5, true, Some(Warning)),
+        (60_001, true, Some(Degraded)),
+    ] {
+        let found = of_all(|id, node| {
+            (node.backup_age_ms, node.backup_interval_ms, node.archive_lag_ms) = (None, None, Some(lag));
+            node.archive_warning = (has_warning && id == 1).then(String::new);
+        });
+        assert_eq!(found, Vec::from_iter(level.map(|level| ("archive", level, 1))));
+    }
+}
+
+#[test]
 fn a_node_that_is_behind_in_a_change_of_the_secret_is_named() {
     for (others, third, found) in [
         (vec![1, 2], vec![1, 2], (Warning, 0)),
