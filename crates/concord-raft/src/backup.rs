@@ -80,7 +80,7 @@ impl BackupEncoder {
 }
 
 /// Writes the backup of a view to a draft. The draft becomes a backup when it is finished.
-fn write<M: Machine>(
+pub(crate) fn write<M: Machine>(
     draft: &mut dyn BackupDraft,
     path: &Path,
     header: &BackupHeader,
