@@ -3,6 +3,8 @@
 pub(crate) mod bench;
 pub(crate) mod bulk;
 pub(crate) mod changes;
+mod compare;
+pub(crate) mod diff;
 pub(crate) mod index;
 pub(crate) mod key;
 pub(crate) mod keyspace;
