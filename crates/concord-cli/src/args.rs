@@ -19,6 +19,7 @@ mod bench;
 mod cert;
 mod cluster;
 mod context;
+mod diff;
 mod fitted;
 mod given;
 mod hold;
@@ -33,6 +34,7 @@ mod tenant;
 mod tls;
 mod top;
 mod transfer;
+mod undo;
 mod watch;
 
 pub(crate) use self::access::{AclCommand, CanIArgs, ExplainAccessArgs, RoleCommand, TakeArgs, TokenCommand};
@@ -46,6 +48,7 @@ pub(crate) use self::cert::{
 };
 pub(crate) use self::cluster::{Bound, ClusterCommand, SettingsArgs, SettingsCommand};
 pub(crate) use self::context::ContextCommand;
+pub(crate) use self::diff::DiffArgs;
 pub(crate) use self::fitted::fitted;
 pub(crate) use self::given::{check_values, has_variable, without_empty_variables};
 pub(crate) use self::hold::{
@@ -65,6 +68,7 @@ pub(crate) use self::tenant::{CreateTenantArgs, ExportFormat, QuotaName, TenantC
 pub(crate) use self::tls::{TlsArgs, TlsBeforeArgs};
 pub(crate) use self::top::TopArgs;
 pub(crate) use self::transfer::{ExportArgs, ImportArgs};
+pub(crate) use self::undo::{ChangesArgs, RevertArgs, RollbackArgs, UndoArgs};
 pub(crate) use self::watch::{SelectionArgs, WatchArgs};
 
 /// A strongly consistent key-value store: the server, and a client for running clusters.
@@ -113,6 +117,9 @@ pub(crate) enum Command {
     Status(ClientArgs),
     /// Whether a node can serve: it has a leader and has caught up. Exits with 7 if not.
     Ready(ReadyArgs),
+    /// Check quorum, members, lag, memory, disks, certificates and backups, and say what to do. Exits with 1 if the
+    /// cluster is degraded, and with 7 if it is unavailable.
+    Health(ClientArgs),
     /// List the members of the cluster.
     Members(ClientArgs),
     /// Show a live picture of the cluster: leader, lag, throughput and latency.
@@ -130,6 +137,8 @@ pub(crate) enum Command {
     Export(ExportArgs),
     /// Write any number of records from lines of JSON.
     Import(ImportArgs),
+    /// Compare keys between two revisions, times, clusters or export files.
+    Diff(DiffArgs),
     /// Compare, then run one of two lists of steps, all at one revision.
     Txn(TxnArgs),
     /// Delete one key, or several at one revision.
@@ -144,6 +153,12 @@ pub(crate) enum Command {
     Ttl(KeyArgs),
     /// List the versions of a key that history still contains.
     History(HistoryArgs),
+    /// List the recent revisions of keys, with their times and authors.
+    Changes(ChangesArgs),
+    /// Return keys to their state at a revision or a time, as one new revision.
+    Rollback(Box<RollbackArgs>),
+    /// Undo the request of one revision. Keys that have changed since stay as they are.
+    Revert(Box<RevertArgs>),
     /// Print changes of keys as they happen, until stopped.
     Watch(Box<WatchArgs>),
     /// Manage leases. When a lease expires, its keys are deleted.
@@ -154,7 +169,7 @@ pub(crate) enum Command {
     /// Manage secondary indexes, and find records by their values.
     #[command(subcommand)]
     Index(IndexCommand),
-    /// Run a command while holding a lock, and stop it if the lock is lost.
+    /// Run a command while holding a lock, and stop it if the lock is lost. `lock list` shows holders and waiters.
     Lock(Box<LockArgs>),
     /// Campaign in an election, or show its leader.
     #[command(subcommand)]
@@ -352,6 +367,9 @@ pub(crate) struct ReadArgs {
     /// Read the state at this revision instead of the current one.
     #[arg(long)]
     pub(crate) revision: Option<u64>,
+    /// Read the state at this time: 10m (ago), or 2026-11-22T05:49:09Z.
+    #[arg(long, value_name = "TIME", conflicts_with = "revision")]
+    pub(crate) at: Option<concord_kv::undo::When>,
     /// Wait until the node has applied this revision.
     #[arg(long)]
     pub(crate) min_revision: Option<u64>,
