@@ -14,7 +14,7 @@ mod keys;
 mod options;
 mod report;
 mod usage;
-mod wire;
+pub(crate) mod wire;
 
 pub mod constant;
 pub mod driver;

@@ -12,6 +12,7 @@
 //! `docs/adr/0019-audit-hash-chain.md`. Authorization is in `concord-auth`, and each interface
 //! presents the log in its own way.
 
+mod authors;
 mod body;
 mod chain;
 mod config;
@@ -31,14 +32,17 @@ mod reader;
 mod recorder;
 mod recover;
 mod refusals;
+mod reply;
 mod retention;
 mod status;
 #[cfg(test)]
 mod tests;
-mod time;
 mod verify;
 mod writer;
 
+use concord_core::calendar as time;
+
+pub use self::authors::Authors;
 pub use self::config::{AuditConfig, AuditFailure, AuditKeyMode, AuditSync};
 pub use self::event::{AdminRequest, Audited, Facts, PolicyRequest, revision_of};
 pub use self::filter::Filter;
@@ -48,6 +52,7 @@ pub use self::outcome::{RequestError, Unrecorded};
 pub use self::read::{Lines, Place};
 pub use self::reader::LogFiles;
 pub use self::recorder::{AuditOpenError, Line, Recorder};
+pub use self::reply::with_branch;
 pub use self::status::AuditStatus;
 pub use self::time::{Moment, date_of};
 pub use self::verify::{AuditFinding, AuditHead, AuditReport, UNKNOWN_SECRET};

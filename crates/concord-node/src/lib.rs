@@ -10,6 +10,8 @@ mod open_error;
 mod settings;
 pub mod surroundings;
 
+pub mod archive;
+mod backup_header;
 mod backup_place;
 pub mod certificates;
 pub mod compression;
@@ -34,6 +36,7 @@ mod bootstrap;
 mod compose;
 pub mod config;
 mod dead_members;
+pub mod inquiry;
 pub mod interface;
 mod local;
 #[cfg(feature = "testing")]

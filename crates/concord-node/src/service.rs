@@ -60,6 +60,7 @@ pub(crate) type Snapshot = Arc<Published<ReadView>>;
 #[derive(Debug)]
 pub(crate) struct ServiceConfig {
     pub(crate) auth: AuthMode,
+    pub(crate) shared_leases: bool,
     pub(crate) value_bytes_max: usize,
     pub(crate) watches_max: usize,
     pub(crate) compression: CompressionConfig,
@@ -122,6 +123,7 @@ impl Service {
             authorizer: Arc::new(Authorizer::new(
                 views.clone(),
                 config.auth,
+                config.shared_leases,
                 config.surroundings.clock(),
             )),
             entropy: config.surroundings.entropy(),
@@ -344,7 +346,7 @@ impl Service {
         packing: CompressionMode,
         timeout: Duration,
     ) -> Result<Reply, Error> {
-        let observed;
+        let mut observed;
         // In a block, so that the future of this function reuses the memory of the write for the report.
         let outcome = {
             // Boxed, because each future on its way would have room for a copy.
@@ -353,6 +355,7 @@ impl Service {
             let writing = pin!(self.write(caller, request, packing, observed.began + timeout));
             trace::within(observed.span.as_ref(), writing).await
         };
+        observed.note(&outcome);
         observed.finish(outcome, revision_of).await
     }
 
@@ -535,6 +538,8 @@ impl Service {
         let mut status = self.node.status();
         status.warnings.extend(size::warnings(seen.view()));
         status.warnings.extend(self.audit.warning());
+        let archive = self.backups.archive();
+        status.warnings.extend(archive.and_then(|archive| archive.warning()));
         status.warnings.extend(self.openness(seen.view()));
         Ok((status, seen))
     }

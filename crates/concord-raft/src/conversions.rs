@@ -64,7 +64,7 @@ impl From<ReadError> for Error {
     fn from(error: ReadError) -> Self {
         let kind = match &error {
             ReadError::NoQuorum { .. } => ErrorKind::NoQuorum,
-            ReadError::NotReady { .. } => ErrorKind::NotReady,
+            ReadError::NotReady { .. } | ReadError::Stale { .. } => ErrorKind::NotReady,
             ReadError::Overloaded { .. } => ErrorKind::Overloaded,
             ReadError::ShuttingDown => ErrorKind::ShuttingDown,
             ReadError::Timeout { .. } => ErrorKind::Timeout,
@@ -110,6 +110,7 @@ impl From<StorageError> for Error {
             | StorageError::Locked { .. }
             | StorageError::OtherNode { .. }
             | StorageError::OtherCluster { .. }
+            | StorageError::NoReplica { .. }
             | StorageError::Misuse { .. }
             | StorageError::Closed
             | StorageError::OfEtcd { .. }

@@ -7,6 +7,7 @@
 
 mod adapter;
 mod alarm;
+pub mod archive;
 pub mod backup;
 pub mod blocking;
 mod bootstrap;
@@ -20,6 +21,7 @@ pub mod error;
 mod fake;
 mod inbound;
 mod inbox;
+pub mod inquiry;
 pub mod limits;
 mod membership;
 mod message;

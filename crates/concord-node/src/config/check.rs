@@ -92,6 +92,9 @@ fn check_backup(config: &Config) -> Result<(), ConfigError> {
             "must be at least one second",
         ));
     }
+    if backup.archive_keep.is_some_and(|keep| keep < limits::BACKUP_INTERVAL_MIN) {
+        return Err(ConfigError::invalid("backup.archive_keep", "must be at least one second"));
+    }
     for (setting, is_zero) in [
         ("backup.keep_count", backup.keep_count == Some(0)),
         ("backup.keep_days", backup.keep_days == Some(0)),
@@ -160,6 +163,7 @@ fn check_peers(profile: Profile, peers: &PeerConfig) -> Result<(), ConfigError> 
         Start::Join(member) => check_reachable("peers.join", member)?,
         Start::Seeds(seeds) => check_seeds(seeds)?,
     }
+    check_replica(peers)?;
     tls::check_peers(peers)?;
     super::gossip::check(peers)?;
     let is_plain = peers.tls.is_none() && !peers.plaintext;
@@ -168,6 +172,7 @@ fn check_peers(profile: Profile, peers: &PeerConfig) -> Result<(), ConfigError> 
                       loopback address, or set `peers.plaintext = true`";
         return Err(ConfigError::invalid("peers.listen", reason));
     }
+    check_second_secret(peers)?;
     match &peers.secret {
         Some(secret) if secret.expose().len() < limits::SECRET_BYTES_MIN => {
             Err(ConfigError::invalid("peers.secret", "must be 16 bytes or more"))
@@ -184,6 +189,15 @@ fn check_peers(profile: Profile, peers: &PeerConfig) -> Result<(), ConfigError> 
     }
 }
 
+fn check_second_secret(peers: &PeerConfig) -> Result<(), ConfigError> {
+    let reason = match &peers.second_secret {
+        Some(_) if peers.secret.is_none() => "needs a first secret: set `peers.secret_file`",
+        Some(second) if second.expose().len() < limits::SECRET_BYTES_MIN => "must have 16 bytes or more",
+        Some(_) | None => return Ok(()),
+    };
+    Err(ConfigError::invalid("peers.second_secret_file", reason))
+}
+
 fn check_seeds(seeds: &[String]) -> Result<(), ConfigError> {
     if seeds.is_empty() || seeds.len() > limits::SEEDS_MAX {
         return Err(ConfigError::invalid("peers.seeds", "must list 1 to 16 addresses"));
@@ -197,12 +211,29 @@ fn check_seeds(seeds: &[String]) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// A replica joins by itself, and is none of the first members, which all vote.
+fn check_replica(peers: &PeerConfig) -> Result<(), ConfigError> {
+    let own = peers.advertise.as_ref().unwrap_or(&peers.listen);
+    let joins = match &peers.start {
+        Start::Seeds(seeds) => !seeds.contains(own),
+        Start::Join(_) => true,
+        Start::Discover => peers.expected_members().is_none(),
+        Start::Alone | Start::Wait => false,
+    };
+    if peers.replica && !joins {
+        let reason = "needs `peers.join`, `peers.discover`, or `peers.seeds` without the address of this node: a \
+                      replica forms no cluster";
+        return Err(ConfigError::invalid("peers.replica", reason));
+    }
+    Ok(())
+}
+
 /// Warns if the seeds do not include this node's own address. The node may have moved, may join the cluster of its
 /// seeds, or has a wrong list.
 fn missing_seed(peers: &PeerConfig) -> Option<String> {
     let own = peers.advertise.as_ref().unwrap_or(&peers.listen);
     match &peers.start {
-        Start::Seeds(seeds) if !seeds.contains(own) => Some(format!(
+        Start::Seeds(seeds) if !seeds.contains(own) && !peers.replica => Some(format!(
             "`peers.seeds` does not list {own}, the address of this node: if the node is new, it joins the \
              cluster of its seeds and does not form one with them"
         )),

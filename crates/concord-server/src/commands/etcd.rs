@@ -36,7 +36,7 @@ pub(super) fn run(arguments: Vec<OsString>) -> Result<(), CliError> {
     let arguments = arguments.map_err(|_| CliError::Usage("an argument is not UTF-8".to_owned()))?;
     let variables: Vec<(String, String)> = config::environment().collect();
     let text = match given::read(&arguments, &variables).map_err(CliError::Usage)? {
-        Request::Start(given) => return serve(&given, variables),
+        Request::Start(given) => return serve(&given, arguments, variables),
         Request::Help => flags::help(),
         Request::Version => format!(
             "etcd Version: {}\nConcord Version: {}\n",
@@ -59,18 +59,16 @@ struct Plan {
 }
 
 impl Plan {
-    fn new(given: &Given, variables: Vec<(String, String)>) -> Result<Self, CliError> {
-        let mut translation = translate::translate(given).map_err(CliError::Usage)?;
-        let variable = |name: &str| {
-            variables
-                .iter()
-                .find(|(key, value)| key == name && !value.is_empty())
-        };
-        if variable("CONCORD_HTTP_LISTEN").is_none() {
-            translation.imply("http.enabled", "false");
-        }
+    fn new(given: &Given, mut variables: Vec<(String, String)>) -> Result<Self, CliError> {
+        let translation = translate::translate(given).map_err(CliError::Usage)?;
+        // The image sets these two. They would lead to an empty store beside the data of etcd, and to a port that the
+        // flags of etcd do not open.
+        let has_http = variables.iter().any(|(name, _)| name == "CONCORD_HTTP_ENABLED");
+        variables
+            .retain(|(name, _)| name != "CONCORD_DATA_DIR" && (has_http || name != "CONCORD_HTTP_LISTEN"));
         let mut loader = Loader::new().defaults(translation.defaults);
-        if let Some((_, path)) = variable("CONCORD_CONFIG") {
+        let is_file = |(name, path): &&(String, String)| name == "CONCORD_CONFIG" && !path.is_empty();
+        if let Some((_, path)) = variables.iter().find(is_file) {
             loader = loader.file(path);
         }
         Ok(Self {
@@ -84,13 +82,22 @@ impl Plan {
     }
 }
 
-fn serve(given: &Given, variables: Vec<(String, String)>) -> Result<(), CliError> {
-    let plan = Plan::new(given, variables)?;
+/// Reads the settings again, with the file that the arguments name.
+fn reload(arguments: &[String], variables: &[(String, String)]) -> Result<Loaded, CliError> {
+    match given::read(arguments, variables).map_err(CliError::Usage)? {
+        Request::Start(given) => Ok(Plan::new(&given, variables.to_vec())?.loaded),
+        Request::Help | Request::Version => Err(CliError::Usage("the settings start no node".to_owned())),
+    }
+}
+
+fn serve(given: &Given, arguments: Vec<String>, variables: Vec<(String, String)>) -> Result<(), CliError> {
+    let plan = Plan::new(given, variables.clone())?;
+    let load = Box::new(move || reload(&arguments, &variables));
     let data_dir = &plan.loaded.config.data_dir;
     if !has_identity(data_dir) && !data_dir.join("member").exists() {
         plan.first_id.clone().map_err(CliError::Usage)?;
     }
-    start::run_with(plan.loaded, |config| {
+    start::run_with(plan.loaded, load, |config| {
         for note in &plan.notes {
             tracing::warn!("{note}");
         }

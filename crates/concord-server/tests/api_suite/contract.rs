@@ -52,6 +52,7 @@ const PROMISED: &[&str] = &[
     "delete /api/v1/cluster/members/{id}",
     "delete /api/v1/kv/{key}",
     "get /api/v1/cluster/members",
+    "get /api/v1/cluster/health",
     "get /api/v1/cluster/limit",
     "get /api/v1/cluster/settings",
     "get /api/v1/audit",
@@ -100,6 +101,11 @@ const PROMISED: &[&str] = &[
     "get /api/v1/kv/{key}",
     "get /api/v1/kv/{key}/history",
     "get /api/v1/kv/{key}/ttl",
+    "get /api/v1/changes",
+    "get /api/v1/deleted",
+    "get /api/v1/revision",
+    "post /api/v1/rollback",
+    "post /api/v1/revert",
     "get /api/v1/ready",
     "get /api/v1/status",
     "get /api/v1/watch",
@@ -203,8 +209,10 @@ fn the_document_is_complete() {
             .collect()
     };
     let get = [
+        "at",
         "consistency",
         "key",
+        "max_staleness",
         "min_revision",
         "revision",
         "timeout",
