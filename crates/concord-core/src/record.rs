@@ -290,18 +290,20 @@ impl<'a> RecordRef<'a> {
 pub struct PinnedRecord {
     cell: PinnedCell,
     header: Header,
-    value_bytes: usize,
+    /// The position of the value in the cell.
+    value_start: usize,
 }
 
 impl PinnedRecord {
+    #[inline]
     pub(crate) fn new(cell: PinnedCell) -> Option<Self> {
         match cell::stored(&cell) {
             StoredCell::Record { header, value, .. } => {
-                let value_bytes = value.len();
+                let value_start = cell.len().saturating_sub(value.len());
                 Some(Self {
                     cell,
                     header,
-                    value_bytes,
+                    value_start,
                 })
             }
             StoredCell::Tombstone { .. } => None,
@@ -312,9 +314,9 @@ impl PinnedRecord {
 
     /// Returns the value as it is stored, which may be compressed.
     #[must_use]
+    #[inline]
     pub fn stored(&self) -> StoredRef<'_> {
-        let start = self.cell.len().saturating_sub(self.value_bytes);
-        let bytes = self.cell.get(start..).unwrap_or_default();
+        let bytes = self.cell.get(self.value_start..).unwrap_or_default();
         StoredRef::new(self.header.format, self.header.is_packed, bytes)
     }
 

@@ -4,7 +4,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
-use core::ops::Deref;
+use core::ops::{Deref, Range};
 
 use super::leaf::Leaf;
 use super::patches::Seen;
@@ -166,23 +166,30 @@ pub struct PinnedCell(Pin);
 
 #[derive(Clone)]
 enum Pin {
-    Leaf(Arc<Leaf>, usize, Seen),
+    /// The cell is this part of the page, which does not change while the leaf is shared.
+    Page(Arc<Leaf>, Range<usize>),
+    /// The cell is the newest patch of this slot that the tree has seen.
+    Patch(Arc<Leaf>, usize, Seen),
     Shared(Arc<[u8]>),
 }
 
 impl PinnedCell {
+    #[inline]
     pub(super) fn new(leaf: &Arc<Leaf>, slot: usize, seen: Seen) -> Self {
-        match leaf.large(slot) {
-            None => Self(Pin::Leaf(Arc::clone(leaf), slot, seen)),
-            Some(shared) => Self(Pin::Shared(Arc::clone(shared))),
+        if let Some(shared) = leaf.large(slot) {
+            return Self(Pin::Shared(Arc::clone(shared)));
         }
+        Self(match leaf.locate_in_page(slot, seen) {
+            Some(range) => Pin::Page(Arc::clone(leaf), range),
+            None => Pin::Patch(Arc::clone(leaf), slot, seen),
+        })
     }
 
     /// Returns an owned cell that keeps no other data in memory. Copies a small cell but not a large one.
     #[must_use]
     pub fn to_owned(&self) -> OwnedCell {
         match &self.0 {
-            Pin::Leaf(..) => (**self).into(),
+            Pin::Page(..) | Pin::Patch(..) => (**self).into(),
             Pin::Shared(bytes) => OwnedCell(Repr::Shared(Arc::clone(bytes))),
         }
     }
@@ -191,12 +198,20 @@ impl PinnedCell {
 impl Deref for PinnedCell {
     type Target = [u8];
 
+    #[inline]
     fn deref(&self) -> &[u8] {
         match &self.0 {
-            Pin::Leaf(leaf, slot, seen) => leaf.key_and_cell(*slot, *seen).1.as_bytes(),
+            Pin::Page(leaf, range) => leaf.page().get(range.clone()).unwrap_or_default(),
+            Pin::Patch(leaf, slot, seen) => patched(leaf, *slot, *seen),
             Pin::Shared(bytes) => bytes,
         }
     }
+}
+
+/// Not inlined, so that the read of a cell in a page stays short.
+#[inline(never)]
+fn patched(leaf: &Leaf, slot: usize, seen: Seen) -> &[u8] {
+    leaf.key_and_cell(slot, seen).1.as_bytes()
 }
 
 impl AsRef<[u8]> for PinnedCell {

@@ -136,6 +136,7 @@ impl Leaf {
     }
 
     /// Returns the position of the cell of `slot` in the page.
+    #[inline]
     fn cell_range(&self, slot: usize) -> Range<usize> {
         let end = self.record_range(slot).end;
         end - self.in_page(slot).1.len()..end
@@ -155,6 +156,24 @@ impl Leaf {
             None => Cell::inline(self.patches.newest(slot, seen).unwrap_or(cell)),
         };
         (key, cell)
+    }
+
+    /// Returns the position in [`Leaf::page`] of the small cell of `slot`, unless a patch in `seen` replaces that cell.
+    ///
+    /// Also loads the middle and the end of the record into the processor's cache. These loads overlap with that of
+    /// the key. The reader's own loads could not: they follow a change of the reference count, which waits for the key.
+    #[inline]
+    pub(super) fn locate_in_page(&self, slot: usize, seen: Seen) -> Option<Range<usize>> {
+        let record = &self.page[self.record_range(slot)];
+        core::hint::black_box((record.get(record.len() / 2).copied(), record.last().copied()));
+        let is_patched = self.patches.newest(slot, seen).is_some();
+        (!is_patched).then(|| self.cell_range(slot))
+    }
+
+    /// Returns the bytes of all records.
+    #[inline]
+    pub(super) fn page(&self) -> &[u8] {
+        &self.page
     }
 
     /// Returns the cell of `slot` if it is large.
