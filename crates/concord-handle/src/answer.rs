@@ -89,8 +89,6 @@ impl Remaining {
 #[derive(Clone)]
 pub struct Entry {
     found: Found,
-    /// The decompressed value, if it is stored compressed.
-    unpacked: Option<Value>,
 }
 
 #[derive(Clone)]
@@ -125,10 +123,10 @@ macro_rules! from_record {
 
 impl Entry {
     #[cfg(feature = "embedded")]
+    #[inline]
     pub(crate) fn pinned(record: PinnedRecord) -> Self {
         Self {
             found: Found::Pinned(record),
-            unpacked: None,
         }
     }
 
@@ -144,10 +142,10 @@ impl Entry {
         };
         Self {
             found: Found::Owned(Box::new(copied)),
-            unpacked: None,
         }
     }
 
+    #[inline]
     fn stored(&self) -> StoredRef<'_> {
         match &self.found {
             Found::Pinned(record) => record.stored(),
@@ -157,6 +155,7 @@ impl Entry {
 
     /// Returns the size of the value after decompression, or 0 if it is not compressed.
     #[cfg(feature = "embedded")]
+    #[inline]
     pub(crate) fn packed_raw_len(&self) -> usize {
         let stored = self.stored();
         if stored.is_packed() { stored.raw_len() } else { 0 }
@@ -165,21 +164,27 @@ impl Entry {
     /// Decompresses the value. This happens before a caller receives the entry.
     #[cfg(feature = "embedded")]
     pub(crate) fn unpack(&mut self) -> Result<(), concord_core::CorruptValue> {
-        if self.stored().is_packed() && self.unpacked.is_none() {
-            self.unpacked = Some(match &self.found {
+        if self.stored().is_packed() {
+            let value = match &self.found {
                 Found::Pinned(record) => record.to_value()?,
                 Found::Owned(record) => record.value.clone().unpack()?,
-            });
+            };
+            self.found = Found::Owned(Box::new(Copied {
+                value: value.into(),
+                create_revision: self.create_revision(),
+                mod_revision: self.mod_revision(),
+                version: self.version(),
+                expires_at: self.expires_at(),
+                lease: self.lease(),
+            }));
         }
         Ok(())
     }
 
     /// Returns the bytes of the value: the text, the raw bytes, or the canonical MessagePack of a document.
+    #[inline]
     pub fn bytes(&self) -> &[u8] {
-        match &self.unpacked {
-            Some(value) => value.bytes(),
-            None => self.stored().bytes(),
-        }
+        self.stored().bytes()
     }
 
     /// Returns the format of the value.
@@ -224,14 +229,11 @@ impl Entry {
 
     /// Returns a copy of the value.
     pub fn to_value(&self) -> Value {
-        match &self.unpacked {
-            Some(value) => value.clone(),
-            None => match &self.found {
-                Found::Pinned(record) => record.to_value(),
-                Found::Owned(record) => record.value.clone().unpack(),
-            }
-            .expect("compressed values are decompressed before an entry is returned"),
+        match &self.found {
+            Found::Pinned(record) => record.to_value(),
+            Found::Owned(record) => record.value.clone().unpack(),
         }
+        .expect("compressed values are decompressed before an entry is returned")
     }
 
     /// Returns a copy of the entry as a scan returns it. An entry does not know its key.
@@ -374,7 +376,6 @@ impl Wire for Entry {
         };
         Ok(Self {
             found: Found::Owned(Box::new(copied)),
-            unpacked: None,
         })
     }
 }

@@ -200,8 +200,17 @@ impl Kept {
 /// request counted a reference, all threads would contend for one counter.
 #[derive(Debug)]
 pub(crate) enum Identified<'a> {
-    Fixed(&'a Principal),
+    Fixed(&'a Arc<Principal>),
     Known(Arc<Principal>),
+}
+
+impl Identified<'_> {
+    pub(crate) fn into_shared(self) -> Arc<Principal> {
+        match self {
+            Self::Fixed(principal) => Arc::clone(principal),
+            Self::Known(principal) => principal,
+        }
+    }
 }
 
 impl Deref for Identified<'_> {
@@ -304,12 +313,18 @@ impl Authorizer {
 
     /// Returns the principal of the caller by the policy of a view.
     pub(crate) fn principal(&self, caller: &Caller, view: &ReadView) -> Result<Arc<Principal>, Error> {
+        self.identify(caller, view).map(Identified::into_shared)
+    }
+
+    /// Does the same as [`Authorizer::principal`], for a short time.
+    #[inline]
+    pub(crate) fn identify(&self, caller: &Caller, view: &ReadView) -> Result<Identified<'_>, Error> {
         let shown = match caller {
-            Caller::Embedder => return Ok(Arc::clone(&self.embedder)),
-            Caller::Public => return Ok(Arc::clone(&self.anonymous)),
+            Caller::Embedder => return Ok(Identified::Fixed(&self.embedder)),
+            Caller::Public => return Ok(Identified::Fixed(&self.anonymous)),
             // Without authentication, the name in a certificate needs no token.
             Caller::Anonymous | Caller::Certificate(_) if !self.requires_tokens(view) => {
-                return Ok(Arc::clone(&self.anonymous));
+                return Ok(Identified::Fixed(&self.anonymous));
             }
             Caller::Anonymous | Caller::Nobody => return Err(unauthorized()),
             Caller::Token(hash) => Shown::Secret(hash),
@@ -317,6 +332,11 @@ impl Authorizer {
             Caller::Login(login) => Shown::Login(login),
             Caller::User(login) => Shown::User(login),
         };
+        self.recognize(shown, view).map(Identified::Known)
+    }
+
+    /// Returns the principal of a caller with credentials.
+    fn recognize(&self, shown: Shown<'_>, view: &ReadView) -> Result<Arc<Principal>, Error> {
         let (principal, is_news) = match self.kept(shown, view) {
             Some(kept) => kept,
             None => self.look_up(shown, view)?,

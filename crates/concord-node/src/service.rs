@@ -3,6 +3,7 @@
 //! It accepts only authorized requests, so an interface that omits the authorization does not compile. Not here:
 //! parsing, which each interface does itself.
 
+mod admit;
 mod clock;
 mod login;
 mod observe;
@@ -36,8 +37,8 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use self::login::Passwords;
-use self::observe::{Kind, ObservedRead, READ_SPAN};
-use crate::authorizer::{Authorizer, Caller, Identified, KeyVisibility};
+use self::observe::{Kind, ObservedRead};
+use crate::authorizer::{Authorizer, Caller, Identified};
 use crate::backup_place::BackupPlace;
 use crate::compression::CompressionMode;
 use crate::error::{Error, ErrorKind};
@@ -203,49 +204,10 @@ impl Service {
         (latest.view.get_pinned(key), latest.view.revision())
     }
 
-    fn authorized(
-        &self,
-        caller: &Caller,
-        request: &Read<'_>,
-        snapshot: Snapshot,
-    ) -> Result<AuthorizedView, Error> {
-        let principal = self.authorizer.authorize(caller, request, &snapshot.view)?;
-        let admitted = self.rates.admit(&principal, &snapshot.view);
-        self.count_tenant(&principal, admitted.as_ref().err());
-        admitted?;
-        Ok(AuthorizedView {
-            sight: KeyVisibility::of(principal),
-            snapshot,
-        })
-    }
-
     /// Authorizes a request and returns the latest view of this node, without waiting.
     pub fn view_now(&self, caller: &Caller, request: &Read<'_>) -> Result<AuthorizedView, Error> {
         let authorized = self.authorized(caller, request, self.views.load());
         self.finish_local_read(caller, request, authorized)
-    }
-
-    /// Returns the view for a plan if no wait is necessary, and `None` otherwise.
-    pub fn view_if_ready(
-        &self,
-        caller: &Caller,
-        request: &Read<'_>,
-        plan: &ReadPlan,
-    ) -> Option<Result<AuthorizedView, Error>> {
-        if self.audit.logs_reads() {
-            return None;
-        }
-        let snapshot = self.node.read_now(plan)?;
-        let span = self.traces.child(READ_SPAN);
-        match self.authorized(caller, request, snapshot) {
-            // Another node may already have a policy that permits the request.
-            Err(refused) if caller.is_restricted() && is_refusal(&refused) => None,
-            authorized => {
-                let kind = Kind::Read(request, plan.consistency, None);
-                self.report(caller, kind, Duration::ZERO, span, &authorized);
-                Some(authorized)
-            }
-        }
     }
 
     /// Returns the view for a plan if the caller may make the `request` for the subject. If a possibly stale view

@@ -221,6 +221,7 @@ impl ObservedRead<'_> {
 /// The listeners.
 impl Service {
     /// Reports a request to all listeners except the audit log, which also decides whether the request may proceed.
+    #[inline]
     pub(super) fn report<T>(
         &self,
         caller: &Caller,
