@@ -23,6 +23,15 @@ impl<'a, T> Operation<'a, T> {
         Self(State::Ready(Some(answer)))
     }
 
+    /// Returns the answer if it needed no wait.
+    #[cfg(feature = "embedded")]
+    pub(super) const fn answer(&self) -> Option<&T> {
+        match &self.0 {
+            State::Ready(answer) => answer.as_ref(),
+            State::Waiting(_) => None,
+        }
+    }
+
     /// Continues with `next` once the answer is available: immediately, if neither operation needs a wait.
     pub(super) fn and_then<U: Send + 'a>(
         self,

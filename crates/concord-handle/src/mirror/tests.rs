@@ -152,3 +152,38 @@ async fn a_mirror_is_stale_while_its_node_is_cut_off() {
     assert_eq!(mirror.get("a").unwrap(), Some(1));
     cluster.stop().await.unwrap();
 }
+
+/// A number whose parser holds the task of the mirror at the value 0, until the test releases it.
+#[derive(Clone, Debug, PartialEq, serde::Deserialize)]
+#[serde(from = "u32")]
+struct Holding(u32);
+
+static HOLD: std::sync::Barrier = std::sync::Barrier::new(2);
+
+impl From<u32> for Holding {
+    fn from(number: u32) -> Self {
+        if number == 0 {
+            // The other tasks of this worker continue on another thread.
+            tokio::task::block_in_place(|| (HOLD.wait(), HOLD.wait()));
+        }
+        Self(number)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn reads_do_not_wait_for_a_mirror_in_the_middle_of_a_revision() {
+    let db = open().await;
+    db.put("c:a", 1).await.unwrap();
+    let mirror = db.mirror::<Holding>("c:").await.unwrap();
+    let written = db.put_many([("c:a", 2), ("c:b", 0)]).await.unwrap();
+
+    HOLD.wait();
+    let (value, snapshot, _) = (mirror.get("a"), mirror.snapshot(), mirror.status());
+    HOLD.wait();
+    assert_eq!(value.unwrap(), Some(Holding(1)));
+    assert_eq!(snapshot.iter().count(), 1);
+
+    mirror.reached(written.revision).await.unwrap();
+    assert_eq!(mirror.get("a").unwrap(), Some(Holding(2)));
+    db.shutdown().await.unwrap();
+}

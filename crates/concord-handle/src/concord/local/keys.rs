@@ -17,13 +17,19 @@ use crate::error::{Error, ErrorKind};
 use crate::limits::{ANSWER_SMALL_BYTES, PACK_INLINE_BYTES, UNPACKED_BYTES_MAX};
 
 impl Local {
+    #[inline]
     pub(in crate::concord) fn get<'a, K: AsRef<[u8]> + Send + 'a>(
         &'a self,
         plan: ReadPlan,
         key: K,
         revision: Option<Revision>,
     ) -> Reading<'a, Option<Entry>> {
-        self.look(plan, key, revision, |entry, _| entry).and_then(unpack)
+        let reading = self.look(plan, key, revision, |entry, _| entry);
+        // Checked in place, because each further step would copy the answer.
+        match reading.answer() {
+            Some(Ok(answer)) if answer.data.iter().all(is_plain_and_small) => reading,
+            Some(_) | None => reading.and_then(unpack),
+        }
     }
 
     pub(in crate::concord) fn exists<'a, K: AsRef<[u8]> + Send + 'a>(
@@ -47,26 +53,28 @@ impl Local {
     }
 
     /// Answers with the result of `found` for the entry, whose value may still be compressed.
+    #[inline]
     fn look<'a, K: AsRef<[u8]> + Send + 'a, T: Send + 'a>(
         &'a self,
         plan: ReadPlan,
         key: K,
         revision: Option<Revision>,
-        found: impl FnOnce(Option<Entry>, &ReadView) -> T + Send + 'a,
+        found: impl Fn(Option<Entry>, &ReadView) -> T + Copy + Send + 'a,
     ) -> Reading<'a, T> {
         if let Err(error) = check_key(key.as_ref()) {
             return Operation::ready(Err(error.into()));
         }
-        let reading = self.read(key, of_key, plan, move |key, seen| {
-            let (key, view) = (key.as_ref(), seen.view());
-            let entry = match revision {
-                None => view.get_pinned(key).map(Entry::pinned),
-                Some(revision) => view
-                    .get_at(key, revision)?
-                    .map(|record| Entry::owned(record.to_stored_record())),
-            };
-            Ok(found(entry, view))
-        });
+        let answer = move |key: &[u8], view: &ReadView| Ok(found(entry_of(view, key, revision)?, view));
+        let in_place = |view: &ReadView| finish(view, answer(key.as_ref(), view));
+        let reading = match self
+            .service()
+            .get_if_ready(self.caller(), key.as_ref(), &plan, in_place)
+        {
+            Some(answered) => Operation::ready(answered),
+            None => self.read_later(key, of_key, plan, move |key, seen| {
+                answer(key.as_ref(), seen.view())
+            }),
+        };
         of_past(reading, revision)
     }
 
@@ -81,14 +89,7 @@ impl Local {
         }
         // A view serves this read: it never enters the log (D-RAFT-9).
         let found = self.read(keys, of_keys, plan, move |keys, seen| {
-            let view = seen.view();
-            let entry = |key: &Key| match revision {
-                None => Ok(view.get_pinned(key.as_bytes()).map(Entry::pinned)),
-                Some(revision) => {
-                    let found = view.get_at(key.as_bytes(), revision)?;
-                    Ok(found.map(|record| Entry::owned(record.to_stored_record())))
-                }
-            };
+            let entry = |key: &Key| entry_of(seen.view(), key.as_bytes(), revision);
             keys.iter().map(entry).collect::<Result<Vec<_>, _>>()
         });
         of_past(found, revision).and_then(|found| match found {
@@ -120,17 +121,27 @@ impl Local {
             .service()
             .view_if_ready(self.caller(), &request(&subject), &plan)
         {
-            return Operation::ready(seen.and_then(|seen| finish(subject, &seen, answer)));
+            return Operation::ready(seen.and_then(|seen| finish(seen.view(), answer(subject, &seen))));
         }
+        self.read_later(subject, request, plan, answer)
+    }
+
+    /// Does the same as [`Local::read`] for a read that must wait.
+    fn read_later<'a, S: Send + 'a, T: Send + 'a>(
+        &'a self,
+        subject: S,
+        request: fn(&S) -> Read<'_>,
+        plan: ReadPlan,
+        answer: impl FnOnce(S, &AuthorizedView) -> Result<T, Error> + Send + 'a,
+    ) -> Reading<'a, T> {
         Operation::waiting(async move {
             let (subject, seen) = self
                 .service()
                 .view(self.caller(), subject, request, &plan)
                 .await?;
-            finish(subject, &seen, answer)
+            finish(seen.view(), answer(subject, &seen))
         })
     }
-
 }
 
 #[expect(clippy::ptr_arg, reason = "it is asked about what it is given")]
@@ -142,19 +153,29 @@ fn of_key<K: AsRef<[u8]>>(key: &K) -> Read<'_> {
     Read::Get(key.as_ref())
 }
 
-fn finish<S, T>(
-    subject: S,
-    seen: &AuthorizedView,
-    answer: impl FnOnce(S, &AuthorizedView) -> Result<T, Error>,
-) -> Result<Answer<T>, Error> {
-    let view = seen.view();
-    match answer(subject, seen) {
+/// Returns the entry of a key, now or at a revision. Its value may still be compressed.
+#[inline]
+fn entry_of(view: &ReadView, key: &[u8], revision: Option<Revision>) -> Result<Option<Entry>, Error> {
+    match revision {
+        None => Ok(view.get_pinned(key).map(Entry::pinned)),
+        Some(revision) => {
+            let found = view.get_at(key, revision)?;
+            Ok(found.map(|record| Entry::owned(record.to_stored_record())))
+        }
+    }
+}
+
+/// Adds the revision of the view to what was read from it.
+#[inline]
+fn finish<T>(view: &ReadView, found: Result<T, Error>) -> Result<Answer<T>, Error> {
+    match found {
         Ok(data) => Ok(Answer::new(data, view.revision(), view.now())),
         Err(refused) => Err(refused.at_revision(view.revision())),
     }
 }
 
 /// Sets the revision of the answer to the requested one: an answer about the past does not show the current revision.
+#[inline]
 fn of_past<'a, T: Send + 'a>(
     reading: Operation<'a, Result<Answer<T>, Error>>,
     past: Option<Revision>,
@@ -166,6 +187,12 @@ fn of_past<'a, T: Send + 'a>(
             answer
         }))
     })
+}
+
+/// Returns whether [`unpack`] would do nothing for an entry.
+#[inline]
+fn is_plain_and_small(entry: &Entry) -> bool {
+    entry.packed_raw_len() == 0 && entry.bytes().len() <= ANSWER_SMALL_BYTES
 }
 
 /// Decompresses the value that was found: immediately, unless it is large.
