@@ -25,6 +25,7 @@ use concord_benches::load::grpc::Grpc;
 use concord_benches::load::http::Http;
 use concord_benches::load::redis::Redis;
 use concord_benches::load::{DriverKind, KeySpace, Options, Report, Row, Workload, constant, preload, run};
+use concord_benches::local::{self, LocalOptions};
 
 /// As in the server's binary: the embedded driver is measured with what Concord ships with.
 #[global_allocator]
@@ -38,6 +39,12 @@ fn main() -> ExitCode {
     } else if words.get(1).is_some_and(|word| word == "far") {
         words.remove(1);
         block_on(0, far(&FarOptions::parse_from(words))).map(|table| {
+            print!("{table}");
+            true
+        })
+    } else if words.get(1).is_some_and(|word| word == "local") {
+        words.remove(1);
+        block_on(0, local::measure(&LocalOptions::parse_from(words))).map(|table| {
             print!("{table}");
             true
         })
