@@ -42,7 +42,7 @@ use std::time::Duration;
 
 use concord_core::ids::{LogIndex, NodeId, Revision, Term};
 use concord_raft::{ReadConsistency, Role};
-use crossbeam::channel::{Receiver, Sender, bounded};
+use crossbeam_channel::{Receiver, Sender, bounded};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::timeout;
 

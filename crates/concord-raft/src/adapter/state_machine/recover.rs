@@ -19,7 +19,7 @@ use concord_core::codec::DecodeError;
 use concord_core::ids::Millis;
 use concord_core::machine::{Machine, Restorer};
 use concord_core::version::MachineVersion;
-use crossbeam::channel::{Receiver, bounded};
+use crossbeam_channel::{Receiver, bounded};
 
 use super::{Decoded, Files, StateMachine};
 use crate::blocking::Blocking;
