@@ -2,7 +2,8 @@
 //!
 //! The rules limit which workspace crates may depend on each other, which of them may use certain external
 //! crates, and which crates the pure crates and the embedded build must not contain. For every package in the
-//! lock file, they also check licence, source, pinned versions and duplicates. No crate may get a new cycle of modules.
+//! lock file, they also check licence, source, pinned versions and duplicates. No crate may get a new cycle of modules,
+//! and the embedded build may not grow.
 
 mod cycles;
 mod graph;
@@ -13,6 +14,9 @@ use graph::Graph;
 
 use crate::tidy::source::Tree;
 use crate::{Failure, shell};
+
+/// The most crates that a program compiles for `concord-kv`: see `docs/adr/0056-embedded-footprint.md`.
+const EMBEDDED_CRATES_MAX: usize = 143;
 
 /// The `deps` command.
 pub(crate) fn run() -> Result<(), Failure> {
@@ -46,6 +50,12 @@ fn trees() -> Result<Vec<String>, Failure> {
         let tree = graph::tree(&["--package", embedded, "--no-default-features"])?;
         let what = format!("{embedded} without default features");
         findings.extend(rules::forbidden(&what, &tree, &rules::NOT_EMBEDDED));
+    }
+    let count = graph::compiled_count("concord-kv")?;
+    if count > EMBEDDED_CRATES_MAX {
+        findings.push(format!(
+            "concord-kv compiles {count} crates, the limit is {EMBEDDED_CRATES_MAX}"
+        ));
     }
     for remote in ["concord-handle", "concord-client"] {
         let tree = graph::tree(&["--package", remote])?;

@@ -1,5 +1,7 @@
 //! What `cargo metadata` and `cargo tree` say.
 
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 
 use crate::{Failure, shell};
@@ -51,18 +53,28 @@ impl Graph {
     }
 }
 
-/// The names in a build's dependency tree, without development dependencies.
+/// The names in a build's dependency tree, without development and build dependencies.
 pub(super) fn tree(selection: &[&str]) -> Result<Vec<String>, Failure> {
+    let names = packages("normal", selection)?.into_iter();
+    Ok(names.map(|(name, _)| name).collect())
+}
+
+/// Counts the crates that `cargo build` compiles for a package on Linux: the package, its dependencies, their macros and
+/// their build dependencies. Each version of a crate counts once.
+pub(super) fn compiled_count(package: &str) -> Result<usize, Failure> {
+    let selection = ["--package", package, "--target", "x86_64-unknown-linux-gnu"];
+    Ok(packages("normal,build", &selection)?.len())
+}
+
+/// Returns the names and versions in a dependency tree with these kinds of edges.
+fn packages(edges: &str, selection: &[&str]) -> Result<BTreeSet<(String, String)>, Failure> {
     let mut command = shell::cargo(&[
-        "tree", "--locked", "--edges", "normal", "--prefix", "none", "--format", "{p}",
+        "tree", "--locked", "--edges", edges, "--prefix", "none", "--format", "{p}",
     ]);
     let listing = shell::output(command.args(selection))?;
-    let mut names: Vec<String> = listing
-        .lines()
-        .filter_map(|line| line.split(' ').next())
-        .map(str::to_owned)
-        .collect();
-    names.sort_unstable();
-    names.dedup();
-    Ok(names)
+    let package = |line: &str| {
+        let mut words = line.split(' ').map(str::to_owned);
+        words.next().zip(words.next())
+    };
+    Ok(listing.lines().filter_map(package).collect())
 }
