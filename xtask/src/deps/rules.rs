@@ -311,7 +311,7 @@ const NEVER: [&str; 3] = ["aws-lc-rs", "aws-lc-sys", "openssl-sys"];
 const PINNED: [&str; 4] = ["openraft", "openraft-macros", "openraft-rt", "openraft-rt-tokio"];
 
 /// Crates with two versions in the lock file, and the crates that cause this.
-const TWICE: [(&str, &str); 18] = [
+const TWICE: [(&str, &str); 16] = [
     ("base64", "reqwest and hyper-util, object_store"),
     ("bit-vec", "proptest and rcgen"),
     ("block-buffer", "openraft's sha2"),
@@ -319,8 +319,6 @@ const TWICE: [(&str, &str); 18] = [
     ("crypto-common", "openraft's sha2"),
     ("digest", "openraft's sha2, object_store's crc-fast"),
     ("itertools", "criterion and object_store"),
-    ("rand", "openraft, proptest and object_store"),
-    ("rand_core", "openraft and proptest"),
     ("sha2", "openraft's quorum-set"),
     ("synstructure", "a part of rcgen that is not built"),
     ("windows-sys", "ring, where it is not built"),
