@@ -90,7 +90,9 @@ impl Request {
     pub fn check(&self, value_bytes_max: u64) -> Result<(), Rejection> {
         let command = &self.command;
         if matches!(command, Command::Guarded { .. } | Command::Idempotent { .. })
-            || self.idempotency.is_some() && command.facts().is_internal && !matches!(command, Command::Undo(_))
+            || self.idempotency.is_some()
+                && command.facts().is_internal
+                && !matches!(command, Command::Undo(_))
             || self.keeps_lifetime && !can_keep_lifetime(command)
         {
             let reason = InvalidRequestReason::Malformed;

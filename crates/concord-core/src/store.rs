@@ -65,8 +65,8 @@ pub(crate) use kv::stored_number;
 use mutate::Scratch;
 pub(crate) use restore::Staging;
 pub(crate) use restore::holders::is_holder;
-pub(crate) use restore::sequences::SEQUENCE;
 pub use restore::import::{Import, InvalidChange};
+pub(crate) use restore::sequences::SEQUENCE;
 pub(crate) use sessions::{SessionHeader, SessionTable, decode_replies, session_key_parts};
 use usage::UsageDelta;
 pub(crate) use usage::add as add_usage;
@@ -151,7 +151,8 @@ impl Store {
     #[must_use]
     pub fn has_just_changed(&self, key: &[u8]) -> bool {
         let newest = self.state.newest(key);
-        newest.is_some_and(|newest| crate::record::cell::stored(newest.bytes).revision() == self.state.revision)
+        newest
+            .is_some_and(|newest| crate::record::cell::stored(newest.bytes).revision() == self.state.revision)
     }
 
     pub(crate) fn state(&self) -> &State {

@@ -45,11 +45,11 @@ mod tenants;
 mod tls;
 #[path = "cli/top.rs"]
 mod top;
+#[path = "cli/undo.rs"]
+mod undo;
 #[cfg(target_os = "linux")]
 #[path = "cli/unit_file.rs"]
 mod unit_file;
-#[path = "cli/undo.rs"]
-mod undo;
 #[path = "cli/usage.rs"]
 mod usage;
 

@@ -294,7 +294,10 @@ async fn requests_and_answers_fit_the_document() {
     let (url, document) = (cluster.url(0), document());
     let exchanges = [
         exchanges_of_keys(),
-        exchanges_of_the_past().into_iter().chain(exchanges_of_others()).collect::<Vec<_>>(),
+        exchanges_of_the_past()
+            .into_iter()
+            .chain(exchanges_of_others())
+            .collect::<Vec<_>>(),
         exchanges_of_administrators(),
     ];
     for (method, path, target, body) in exchanges.into_iter().flatten() {

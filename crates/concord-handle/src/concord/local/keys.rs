@@ -130,7 +130,6 @@ impl Local {
             finish(subject, &seen, answer)
         })
     }
-
 }
 
 #[expect(clippy::ptr_arg, reason = "it is asked about what it is given")]
