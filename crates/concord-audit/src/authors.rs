@@ -204,7 +204,7 @@ fn covers(place: &Value, key: &[u8]) -> bool {
 pub struct Authors(BTreeMap<u64, Vec<Line>>);
 
 impl Authors {
-    /// Reads the lines that [`LogFiles::writes`](crate::LogFiles::writes) has found.
+    /// Reads the result of a query with [`Filter::revisions`](crate::Filter::revisions).
     pub fn new(lines: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         let mut all = Self::default();
         for line in lines.into_iter().filter_map(|text| Line::parse(text.as_ref())) {

@@ -68,16 +68,18 @@ impl LogFiles {
         limit: usize,
         after: Option<Place>,
     ) -> io::Result<Lines> {
+        if !filter.revisions.is_empty() {
+            let mut lines = authors::lines(&self.dir, &filter.revisions)?;
+            lines.truncate(limit);
+            // Such a query has one page, so its places lead nowhere.
+            let places = vec![Place { file: 0, offset: 0 }; lines.len()];
+            return Ok(Lines {
+                lines,
+                places,
+                ..Lines::default()
+            });
+        }
         read::page(&self.dir, filter, self.keys.first(), !oldest_first, limit, after)
-    }
-
-    /// Returns the first lines of the writes that were answered with these revisions, for [`Authors`](crate::Authors).
-    ///
-    /// # Errors
-    ///
-    /// If a file cannot be read.
-    pub fn writes(&self, revisions: &[u64]) -> io::Result<Vec<String>> {
-        authors::lines(&self.dir, revisions)
     }
 
     /// Passes all matching lines to `take`, in chunks of whole lines, until `take` returns `false`.

@@ -2,7 +2,9 @@
 //!
 //! The archive does not authorize. Every function here has a view that was authorized by the current policy.
 
-use concord_audit::Authors;
+use std::time::Duration;
+
+use concord_audit::{Authors, Filter};
 use concord_auth::{Read, authorize};
 use concord_core::calendar::text_ms;
 use concord_core::error::COMPACT_REVISION;
@@ -13,8 +15,8 @@ use concord_core::options::ReadPlan;
 use concord_core::view::{
     ChangeKind, Direction, HistoryRequest, ReadView, RemovedPage, RevisionsPage, Version,
 };
-use concord_node::room;
 use concord_node::service::AuthorizedView;
+use concord_node::{inquiry, room};
 use concord_query::when::When;
 use tokio::time::{Instant, timeout_at};
 
@@ -22,7 +24,12 @@ use super::{Local, Reading};
 use crate::answer::{Answer, Entry};
 use crate::concord::{HistoryEntries, Operation, Point};
 use crate::error::{Error, ErrorKind};
-use crate::limits::{PAGE_ROOM_BYTES, UNPACKED_BYTES_MAX};
+use crate::limits::{AUDIT_PAGE_MAX, PAGE_ROOM_BYTES, UNPACKED_BYTES_MAX};
+
+/// How long an answer waits for the audit logs.
+const AUTHORS_TIMEOUT: Duration = Duration::from_secs(3);
+/// The number of revisions in one query of the audit logs. A revision can have several lines.
+const AUTHORS_PER_QUERY: usize = 100;
 
 /// A version with the time of its write.
 type Dated = (Version, Option<Timestamp>);
@@ -246,16 +253,26 @@ impl Local {
         if revisions.is_empty() || authorize(seen.principal(), Read::Audit).is_err() {
             return Authors::default();
         }
-        let revisions: Vec<u64> = revisions
-            .iter()
-            .take(RECENT_PAGE_MAX)
-            .map(|it| it.get())
-            .collect();
-        let Some(files) = self.service().audit().files() else {
-            return Authors::default();
-        };
-        let lines = self.running().blocking(move || files.writes(&revisions)).await;
-        Authors::new(lines.into_iter().flatten().flatten())
+        let (mut lines, deadline) = (Vec::new(), Instant::now() + AUTHORS_TIMEOUT);
+        for part in revisions
+            .chunks(AUTHORS_PER_QUERY)
+            .take(RECENT_PAGE_MAX / AUTHORS_PER_QUERY)
+        {
+            let filter = Filter {
+                revisions: part.iter().map(|revision| revision.get()).collect(),
+                ..Filter::default()
+            };
+            match timeout_at(
+                deadline,
+                inquiry::audit::page(self, &filter, true, AUDIT_PAGE_MAX, None),
+            )
+            .await
+            {
+                Ok(Ok(page)) => lines.extend(page.lines),
+                Ok(Err(_)) | Err(_) => break,
+            }
+        }
+        Authors::new(lines)
     }
 }
 
