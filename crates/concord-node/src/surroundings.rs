@@ -1,7 +1,7 @@
 //! What a node uses of its machine: the disk, the network, the clock, randomness, memory and threads.
 //!
 //! A test or the simulator replaces some of them, and passes the result to [`open_with`](crate::open_with). Not covered:
-//! backups, certificates, the audit log, logins, traces and the compression of large values,
+//! the time of backups, buckets, certificates, the audit log, logins, traces and the compression of large values,
 //! which always use the operating system.
 
 use std::fmt::{Debug, Display};
