@@ -3,6 +3,9 @@
 //! other work on the machine meets both.
 //!
 //! `cargo run --release -p concord-benches --example backup_cost`
+//!
+//! With the argument `archive`, it compares the rate of writes with and without the continuous archive instead, in
+//! alternating runs. A second argument sets the seconds of each run; from 35 on, a run includes a merge.
 
 #![expect(clippy::print_stdout, reason = "the figures are what it is run for")]
 
@@ -18,12 +21,75 @@ const PACE: f64 = 20_000.0;
 /// Until the writers are at their pace, and the node has taken what snapshots it wanted.
 const WARM_UP: Duration = Duration::from_secs(2);
 
+const ARCHIVE_ROUNDS: usize = 5;
+const ARCHIVE_RUN: Duration = Duration::from_secs(4);
+const ARCHIVE_KEYS: usize = 100_000;
+
 /// As in the server's binary.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 async fn main() -> Result<(), Failure> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    match arguments.as_slice() {
+        [] => backups().await,
+        [mode] if mode == "archive" => archive(ARCHIVE_RUN).await,
+        [mode, seconds] if mode == "archive" => archive(Duration::from_secs(seconds.parse()?)).await,
+        _ => Err("usage: backup_cost [archive [SECONDS]]".into()),
+    }
+}
+
+async fn archive(length: Duration) -> Result<(), Failure> {
+    let (mut without, mut with) = (Vec::new(), Vec::new());
+    for round in 0..ARCHIVE_ROUNDS {
+        // The order alternates, so that a machine that gets slower favours neither.
+        for is_on in [round % 2 == 0, round % 2 == 1] {
+            let run = write_for(length, is_on).await?;
+            if is_on { &mut with } else { &mut without }.push(run);
+        }
+    }
+    let ratios = with
+        .iter()
+        .zip(&without)
+        .map(|(with, without)| with.rate() / without.rate());
+    let ratio = median(ratios.collect());
+    println!("{CALLERS} writers as fast as they can: with the archive {ratio:.3} of the rate without it");
+    describe("  without", &without);
+    describe("  with", &with);
+    Ok(())
+}
+
+/// Lets callers write to a new node. Checks that the archive has kept up, and has the last write.
+async fn write_for(length: Duration, has_archive: bool) -> Result<Meanwhile, Failure> {
+    let directory = tempfile::Builder::new().prefix("concord-bench-").tempdir()?;
+    let mut config = Config::at(directory.path());
+    config.backup.continuous = has_archive;
+    let db = Concord::open(config).await?;
+    let mut writers = Writers::start(&db, ARCHIVE_KEYS, CALLERS, None);
+    writers.watch(WARM_UP).await;
+    let run = writers.watch(length).await;
+    let lag = db.backups().archive().await?.map(|archive| archive.lag);
+    writers.end().await?;
+    if let Some(past) = db.node().and_then(|node| node.past()) {
+        let last = db.put("last", "write").await?.revision;
+        let began = Instant::now();
+        assert!(
+            past.view_at(last).await?.contains_key(b"last"),
+            "the archive has every write"
+        );
+        assert_eq!(past.warning(), None);
+        println!(
+            "  lag {:.1?}, replay of {last} revisions in {:.1?}",
+            lag.unwrap_or_default(),
+            began.elapsed()
+        );
+    }
+    db.shutdown().await?;
+    Ok(run)
+}
+
+async fn backups() -> Result<(), Failure> {
     let directory = tempfile::Builder::new().prefix("concord-bench-").tempdir()?;
     // The node's own snapshots take as long as a backup, as often as callers write as fast as they can: whether one falls
     // into a backup, or beside it, would be most of the difference.

@@ -391,3 +391,89 @@ fn the_doctor_finds_the_directory_of_an_older_release_whole() {
     );
     assert_eq!(files(dir.path()), before);
 }
+
+#[tokio::test]
+async fn an_archive_is_verified_and_restored_up_to_a_revision_or_a_time() {
+    let (mut cluster, dir) = (Cluster::of(1), TempDir::new().unwrap());
+    let backups = dir.path().join("backups");
+    let place = text(&backups);
+    cluster
+        .node(1)
+        .settings(&format!("[backup]\ncontinuous = true\ndir = \"{place}\"\n"));
+    cluster.start_all();
+    cluster.ready().await;
+    let node = &cluster.nodes[0];
+    for value in ["first", "second", "third"] {
+        ok(node, &["put", "k", value]);
+    }
+    let has_all = async || {
+        ok(node, &["backup", "list"])
+            .contains("to revision 4 (")
+            .then_some(())
+    };
+    eventually("the archive has all writes", has_all).await;
+    assert!(ok(node, &["backup", "restore", place, "--to-revision", "3"]).contains("backup of revision 3"));
+    assert_eq!(ok(node, &["get", "k"]), "second\n");
+    cluster.node(1).terminate();
+    cluster.node(1).exited().await;
+
+    let (exit, printed, _) = here(&["backup", "verify", place]);
+    assert!(
+        exit == 0 && printed.contains("history 1: revision 1 ("),
+        "{printed}"
+    );
+    let data_dir = dir.path().join("data");
+    let restore = |options: &[&str]| {
+        let (exit, printed, said) = here(
+            &[
+                &["backup", "restore", place, "--data-dir", text(&data_dir)],
+                options,
+            ]
+            .concat(),
+        );
+        assert_eq!(data_dir.exists(), exit == 0, "{said}");
+        drop(std::fs::remove_dir_all(&data_dir));
+        printed + &said
+    };
+    for (options, expected) in [
+        (&["--to", "3d"][..], "the oldest state in the archive"),
+        (&["--to", "2026-11-22"], "is ambiguous"),
+        (&["--to-revision", "99"], "it ends with revision 5"),
+        (&["--history", "2"], "no history 2"),
+        (&["--to", "0s"], "the archive ends with revision 5"),
+        // The restore into the cluster is in the archive too, and can be undone.
+        (
+            &["--to-revision", "4", "--skip-revisions", "0", "-o", "json"],
+            "\"revision\":4",
+        ),
+    ] {
+        let said = restore(options);
+        assert!(
+            said.replace("\": ", "\":").contains(expected),
+            "{options:?}: {said}"
+        );
+    }
+    let restored: Value = serde_json::from_str(&restore(&["-o", "json"])).unwrap();
+    assert!(
+        restored["revision"].as_u64().unwrap() > 1 << 50,
+        "no token is issued twice"
+    );
+
+    let folder = std::fs::read_dir(&backups)
+        .unwrap()
+        .next()
+        .unwrap()
+        .unwrap()
+        .path();
+    let files = std::fs::read_dir(&folder)
+        .unwrap()
+        .map(|file| file.unwrap().path());
+    let last = files
+        .filter(|file| text(file).ends_with(".changes"))
+        .max()
+        .unwrap();
+    std::fs::write(&last, "not a part of an archive").unwrap();
+    let (exit, _, said) = here(&["backup", "verify", text(&folder)]);
+    assert!(exit == 10 && said.contains(text(&last)), "{exit} {said}");
+    assert!(restore(&[]).contains(text(&last)));
+}

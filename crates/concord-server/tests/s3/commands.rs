@@ -193,3 +193,46 @@ async fn keys_can_be_lent_by_the_platform() {
             .any(|asked| asked == "PUT /latest/api/token")
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archive_in_a_bucket_is_read_by_its_node_and_by_commands() {
+    let (server, dir) = (Server::start().await, TempDir::new().unwrap());
+    let mut config = crate::config(
+        &dir.path().join("old"),
+        crate::bucket(&server, URL, crate::keys()),
+    );
+    config.backup.continuous = true;
+    let db = concord_server::Concord::open(config).await.unwrap();
+    let past = db.node().unwrap().past().unwrap();
+    for value in ["a", "b", "c", "d"] {
+        let revision = db.put("k", value).await.unwrap().revision;
+        let read = async || past.view_at(revision).await.ok();
+        let view = eventually("the archive has the write", read).await;
+        assert_eq!(view.get(b"k").unwrap().to_record().unwrap().text(), Some(value));
+    }
+    assert_eq!(
+        db.backups().list().await.unwrap(),
+        [],
+        "bases are not among the backups"
+    );
+    db.shutdown().await.unwrap();
+    let (exit, said) = here(&server, SECRET_KEY, &["backup", "verify", URL]);
+    assert!(exit == 0 && said.contains("to revision 5"), "{said}");
+    let (folder, new) = (said.split(' ').next().unwrap(), dir.path().join("new"));
+    let restore = [
+        "backup",
+        "restore",
+        folder,
+        "--to-revision",
+        "3",
+        "--data-dir",
+        new.to_str().unwrap(),
+    ];
+    let (exit, said) = here(&server, SECRET_KEY, &restore);
+    assert_eq!(exit, 0, "{said}");
+    let db = concord_server::Concord::open(concord_server::Config::at(new))
+        .await
+        .unwrap();
+    assert_eq!(db.get("k").await.unwrap().as_ref().unwrap().text(), Some("b"));
+    db.shutdown().await.unwrap();
+}

@@ -292,7 +292,11 @@ impl State {
 
     fn list(&self, query: &BTreeMap<String, String>) -> Response<Body> {
         let prefix = query.get("prefix").map_or("", String::as_str);
-        let after = query.get("continuation-token").cloned().unwrap_or_default();
+        let after = query.get("continuation-token").or(query.get("start-after"));
+        let after = after.cloned().unwrap_or_default();
+        let folder = |key: &str| Some(key.strip_prefix(prefix)?.split_once('/')?.0.to_owned());
+        let folders = self.objects.keys().filter_map(|key| folder(key));
+        let folders: std::collections::BTreeSet<_> = folders.filter(|_| after.is_empty()).collect();
         let found: Vec<_> = self
             .objects
             .iter()
@@ -311,6 +315,11 @@ impl State {
                 )
             })
             .collect();
+        for folder in folders.iter().filter(|_| query.contains_key("delimiter")) {
+            body.push_str(&format!(
+                "<CommonPrefixes><Prefix>{prefix}{folder}/</Prefix></CommonPrefixes>"
+            ));
+        }
         if let Some((key, _)) = page.last().filter(|_| found.len() > PAGE) {
             body.push_str(&format!("<NextContinuationToken>{key}</NextContinuationToken>"));
         }
