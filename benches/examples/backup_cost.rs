@@ -71,7 +71,7 @@ async fn write_for(length: Duration, has_archive: bool) -> Result<Meanwhile, Fai
     let run = writers.watch(length).await;
     let lag = db.backups().archive().await?.map(|archive| archive.lag);
     writers.end().await?;
-    if let Some(past) = db.node().and_then(|node| node.past()) {
+    if let Some(past) = db.node()?.past() {
         let last = db.put("last", "write").await?.revision;
         let began = Instant::now();
         assert!(

@@ -130,7 +130,7 @@ impl Past {
         }
     }
 
-    /// Returns how often this node has started a new base because of a gap or of damage.
+    /// Returns the number of gaps, and of damaged or missing files, that this node has reported.
     pub fn gaps(&self) -> u64 {
         self.0.gaps.load(Ordering::Relaxed)
     }

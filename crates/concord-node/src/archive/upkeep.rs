@@ -9,7 +9,7 @@ use concord_core::Store;
 use concord_core::ids::{Millis, Timestamp};
 use concord_core::machine::Machine as _;
 use concord_core::view::ReadView;
-use concord_raft::archive::{Archive, Catalog, Mark, Part, Replay, Series, SeriesId};
+use concord_raft::archive::{Archive, Mark, Part, Replay, Series, SeriesId};
 use concord_raft::{Published, StorageError};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
@@ -47,6 +47,7 @@ pub(super) struct Upkeep {
 struct Damaged {
     parts: BTreeSet<Part>,
     base: Option<String>,
+    missing: Vec<String>,
 }
 
 /// One run.
@@ -127,7 +128,15 @@ impl Run {
             return Ok(());
         };
         damaged.parts.retain(|part| series.parts.contains(part));
-        if self.needs_base(&catalog, series, &damaged.parts) {
+        let reported = std::mem::replace(&mut damaged.missing, catalog.missing());
+        for missing in damaged
+            .missing
+            .iter()
+            .filter(|missing| !reported.contains(missing))
+        {
+            self.past.report(missing.clone());
+        }
+        if self.needs_base(series, &damaged.parts) {
             let mut header = header_of(archive.cluster_id(), &status, &self.state, self.mark.at);
             let bytes = Store::size_of(&self.state.view).unwrap_or_default();
             header
@@ -154,23 +163,20 @@ impl Run {
         }
     }
 
-    fn needs_base(&self, catalog: &Catalog, series: &Series, damaged: &BTreeSet<Part>) -> bool {
+    fn needs_base(&self, series: &Series, damaged: &BTreeSet<Part>) -> bool {
         let Some(base) = series.bases.last() else {
             return true;
         };
         if base.mark.index >= self.mark.index {
             return false;
         }
-        if !series.holes_after(base).is_empty() {
-            self.past.report(catalog.missing().pop().unwrap_or_default());
-            return true;
-        }
         let parts = series.parts_after(base.mark.index);
         let bytes = parts
             .iter()
             .fold(0_u64, |sum, part| sum.saturating_add(part.bytes));
         let state_bytes = Store::size_of(&self.state.view).unwrap_or_default();
-        parts.iter().any(|part| damaged.contains(part))
+        !series.holes_after(base).is_empty()
+            || parts.iter().any(|part| damaged.contains(part))
             || bytes >= BASE_AFTER_BYTES.max(state_bytes.saturating_mul(BASE_AFTER_STATES))
             || self.mark.at.since(base.mark.at) >= millis(BASE_AFTER.min(self.keep / 4))
     }

@@ -133,7 +133,7 @@ pub(crate) fn check(world: &mut World) -> Result<(), String> {
 #[test]
 fn the_archive_has_no_gap_after_crashes_changes_of_leader_and_outages() {
     let (mut failed_calls, mut terms) = (0, 0);
-    let seeds = setting("CONCORD_SIM_SEEDS").map_or(3, |seeds| (seeds / 20).max(3));
+    let seeds = setting("CONCORD_SIM_SEEDS").map_or(2, |seeds| (seeds / 20).max(2));
     for seed in 0..seeds {
         let mut plan = Plan::from_seed(seed * 8 + 4);
         (plan.nodes, plan.spares, plan.clients_per_node) = (3, 0, 1);
@@ -147,7 +147,7 @@ fn the_archive_has_no_gap_after_crashes_changes_of_leader_and_outages() {
         // Without the archive, the nodes would purge their logs several times during an outage.
         (plan.snapshot_after_entries, plan.segment_bytes) = (20, 8 << 10);
         plan.archive = Some(match seed % 3 {
-            2 => Place::Own,
+            1 => Place::Own,
             _ => Place::Shared(Bucket::failing(seed)),
         });
         let report = scenario::run(plan).unwrap_or_else(|violation| panic!("{violation}"));

@@ -299,17 +299,17 @@ async fn a_data_directory_that_went_back_begins_another_history() {
 #[tokio::test(start_paused = true)]
 async fn the_archive_reaches_back_as_far_as_configured_with_few_files() {
     let machine = Machine {
-        keep: Some(SECOND * 120),
+        keep: Some(SECOND * 80),
         ..Machine::new()
     };
     let (db, past) = machine.open().await;
     let first = write(&db, "old", 1, SECOND).await;
-    let last = write(&db, "new", 300, SECOND).await;
+    let last = write(&db, "new", 170, SECOND).await;
     let status = past.status().await;
     let (oldest, at) = status.oldest.unwrap();
     let reach = now(&db).now().since(at).get();
     assert!(
-        (120_000..=190_000).contains(&reach) && status.files < 50,
+        (80_000..=150_000).contains(&reach) && status.files < 50,
         "{status:?}"
     );
     let error = past.view_at(first).await.unwrap_err();
@@ -318,7 +318,12 @@ async fn the_archive_reaches_back_as_far_as_configured_with_few_files() {
 
     // A lost file is reported, and a new base makes later states safe.
     let (archive, catalog) = (machine.archive(), machine.archive().catalog().unwrap());
-    let part = catalog.series()[0].parts.last().unwrap();
+    let lost = Revision::new(last.get() - 10);
+    let part = catalog.series()[0]
+        .parts
+        .iter()
+        .find(|part| part.end.revision >= lost)
+        .unwrap();
     assert!(
         machine
             .bucket
@@ -327,6 +332,6 @@ async fn the_archive_reaches_back_as_far_as_configured_with_few_files() {
     );
     let later = write(&db, "later", 40, SECOND).await;
     assert!(past.warning().unwrap().contains("is missing"));
-    assert_eq!(past.view_at(last).await.unwrap_err().kind(), ErrorKind::Corrupt);
+    assert_eq!(past.view_at(lost).await.unwrap_err().kind(), ErrorKind::Corrupt);
     past.view_at(later).await.unwrap();
 }
