@@ -422,19 +422,7 @@ async fn an_archive_is_verified_and_restored_up_to_a_revision_or_a_time() {
         exit == 0 && printed.contains("history 1: revision 1 ("),
         "{printed}"
     );
-    let data_dir = dir.path().join("data");
-    let restore = |options: &[&str]| {
-        let (exit, printed, said) = here(
-            &[
-                &["backup", "restore", place, "--data-dir", text(&data_dir)],
-                options,
-            ]
-            .concat(),
-        );
-        assert_eq!(data_dir.exists(), exit == 0, "{said}");
-        drop(std::fs::remove_dir_all(&data_dir));
-        printed + &said
-    };
+    let restore = |options: &[&str]| restore_archive(place, options);
     for (options, expected) in [
         (&["--to", "3d"][..], "the oldest state in the archive"),
         (&["--to", "2026-11-22"], "is ambiguous"),
@@ -476,4 +464,14 @@ async fn an_archive_is_verified_and_restored_up_to_a_revision_or_a_time() {
     let (exit, _, said) = here(&["backup", "verify", text(&folder)]);
     assert!(exit == 10 && said.contains(text(&last)), "{exit} {said}");
     assert!(restore(&[]).contains(text(&last)));
+}
+
+/// Restores to a new data directory, which must exist only after a success. Returns all output.
+fn restore_archive(place: &str, options: &[&str]) -> String {
+    let dir = TempDir::new().unwrap();
+    let data_dir = dir.path().join("data");
+    let command = ["backup", "restore", place, "--data-dir", text(&data_dir)];
+    let (exit, printed, said) = here(&[&command[..], options].concat());
+    assert_eq!(data_dir.exists(), exit == 0, "{said}");
+    printed + &said
 }
