@@ -6,7 +6,7 @@ use super::ClientArgs;
 
 const SIDES: &str = "\
 OLD and NEW are each one of:
-  now, 113, 10m, 2026-11-22T05:49:09Z    this cluster: now, at a revision, some time ago, or at a time
+  now, 113, 10m, 2026-11-22T05:49:09Z    this cluster: now, at a revision, or at a time
   prod@now, prod@113, prod@10m           the same of the cluster of a context
   http://b:4000, http://b:4000@113       the same of the cluster at a URL, without a token
   export.jsonl, ./113, -                 a file that `import` reads, or standard input

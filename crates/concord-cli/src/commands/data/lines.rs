@@ -78,7 +78,8 @@ struct Line<'a> {
     #[serde(borrow)]
     lease: Option<&'a RawValue>,
     /// Takes precedence over `ttl`, which is rounded.
-    ttl_ms: Option<u64>,
+    #[serde(borrow)]
+    ttl_ms: Option<&'a RawValue>,
     #[serde(borrow)]
     key_base64: Option<&'a RawValue>,
     #[serde(borrow)]
@@ -242,7 +243,7 @@ fn own(line: &Line<'_>) -> Result<String, String> {
         // The key exists as long as its lease, so it needs no TTL.
         (Some(_), _) if line.lease.is_some() => {}
         // A record with no time left gets the shortest possible TTL.
-        (Some(left), _) => add("ttl", &format!("\"{}ms\"", left.max(1))),
+        (Some(left), _) => add("ttl", &format!("\"{}ms\"", millis(left.get())?.max(1))),
         (None, Some(ttl)) => add("ttl", ttl.get()),
         (None, None) => {}
     }
@@ -253,6 +254,12 @@ fn own(line: &Line<'_>) -> Result<String, String> {
     }
     record.push('}');
     Ok(record)
+}
+
+/// Reads `ttl_ms`. A table with empty cells in that column makes 3000.0 of 3000.
+fn millis(text: &str) -> Result<u64, String> {
+    let whole = text.strip_suffix(".0").unwrap_or(text).parse();
+    whole.map_err(|_| format!("`ttl_ms` must be a whole number of milliseconds, not {text:.40}"))
 }
 
 /// Returns the message of the parser with the position in the input, because the parser reads a single record.
