@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod audit;
 pub(crate) mod backup;
+pub(crate) mod browse;
 pub(crate) mod bulk;
 pub(crate) mod calls;
 pub(crate) mod cluster;
@@ -66,6 +67,7 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(txn::txn))
         .routes(routes!(calls::calls))
         .routes(routes!(queries::query))
+        .routes(routes!(browse::browse))
         .routes(routes!(index::create, index::list))
         .routes(routes!(index::show, index::drop_index))
         .routes(routes!(index::reindex))

@@ -6,11 +6,13 @@
 //! - key patterns ([`Glob`]) and regular expressions ([`pattern`])
 //! - expressions ([`expression`]) and the extractors of indexes ([`extractor`])
 //! - queries ([`query`]) and the filters of watches ([`watch`])
+//! - listings in folders, and searches for a text ([`browse`])
 //! - cursors, from which a scan or a lookup continues ([`Cursor`], [`IndexCursor`])
 //!
 //! The crate is pure: it does no I/O and changes no state. The meaning of expressions is defined in
 //! `concord-core`, because the state machine evaluates them when it applies log entries.
 
+pub mod browse;
 mod conversions;
 pub mod duration;
 pub mod expression;

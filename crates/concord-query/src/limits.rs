@@ -12,6 +12,27 @@ pub const QUERY_SCANNED_DEFAULT: u64 = 100_000;
 /// The maximum number of records that one request may scan.
 pub const QUERY_SCANNED_MAX: u64 = 10_000_000;
 
+/// The default number of folders and keys on one page of a listing.
+pub const BROWSE_LIMIT_DEFAULT: u64 = 100;
+
+/// The maximum number of folders and keys on one page of a listing.
+pub const BROWSE_LIMIT_MAX: usize = 1_000;
+
+/// The number of visited keys after which a page of a listing ends.
+pub(crate) const BROWSE_KEYS_MAX: u64 = 100_000;
+
+/// The number of searched bytes after which a page of a listing ends.
+pub(crate) const BROWSE_BYTES_MAX: usize = 16 << 20;
+
+/// The maximum number of keys that a listing counts in one folder.
+pub const FOLDER_KEYS_MAX: u64 = 1_000;
+
+/// The maximum number of separators of a listing.
+pub const SEPARATORS_MAX: usize = 8;
+
+/// The maximum length of a search text.
+pub const SEARCH_BYTES_MAX: usize = 1 << 10;
+
 /// The maximum number of fields in a projection.
 pub const QUERY_FIELDS_MAX: usize = 64;
 

@@ -50,9 +50,10 @@ impl Tree {
         let listing = shell::output(&mut git)?;
         let mut files = Vec::new();
         for path in listing.lines() {
-            // Deleted but not yet staged, or not text: nothing to read. The rules do not apply to generated
-            // code.
-            if let Ok(text) = std::fs::read_to_string(root.join(path))
+            // A file that is deleted but not yet staged cannot be read. An image counts as empty, so that
+            // links to it are valid. The rules do not apply to generated code.
+            if let Ok(text) =
+                std::fs::read(root.join(path)).map(|bytes| String::from_utf8(bytes).unwrap_or_default())
                 && !text
                     .lines()
                     .next()

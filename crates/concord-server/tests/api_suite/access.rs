@@ -1,6 +1,7 @@
 //! Who may do what: every path, every kind of token, and what filtered reads show.
 
 mod advisories;
+mod browse;
 mod holds;
 pub(crate) mod paths;
 mod races;

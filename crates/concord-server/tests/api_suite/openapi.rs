@@ -168,6 +168,7 @@ fn exchanges_of_keys() -> Vec<Exchange> {
             json!({"delta": 2, "ttl": "5m"}),
         ),
         ("get", "/api/v1/kv", "/kv", Json::Null),
+        ("get", "/api/v1/browse", "/browse?separators=a", Json::Null),
         (
             "post",
             "/api/v1/kv/bulk",
