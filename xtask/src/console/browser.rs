@@ -19,6 +19,20 @@ const PATIENCE: Duration = Duration::from_secs(90);
 /// The browser reads from descriptor 3 and writes to 4.
 const WITH_PIPES: &str = r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1"#;
 
+/// The browser resolves no host name and uses no proxy, so it reaches only the node.
+const FLAGS: [&str; 10] = [
+    "--headless=new",
+    "--remote-debugging-pipe",
+    "--disable-gpu",
+    "--disable-quic",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--no-first-run",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+];
+
 /// A browser with one page.
 #[derive(Debug)]
 pub(super) struct Browser {
@@ -36,18 +50,9 @@ impl Browser {
         let mut child = Command::new("sh")
             .args(["-c", WITH_PIPES])
             .arg(program)
-            .args([
-                "--headless=new",
-                "--remote-debugging-pipe",
-                "--no-sandbox",
-                "--disable-gpu",
-            ])
-            .args([
-                "--disable-background-networking",
-                "--disable-component-update",
-                "--disable-sync",
-            ])
-            .args(["--no-first-run", "--window-size=1200,800"])
+            .args(FLAGS)
+            // Chromium does not start as root with its sandbox.
+            .args(rustix::process::geteuid().is_root().then_some("--no-sandbox"))
             .arg(format!("--user-data-dir={}", profile.display()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -77,8 +82,8 @@ impl Browser {
         })
     }
 
-    /// Opens a page and waits until it is loaded.
-    pub(super) fn open(&mut self, url: &str) -> Result<(), Failure> {
+    /// Opens an empty page. `script` runs at the beginning of everything that the page loads.
+    pub(super) fn open(&mut self, script: &str) -> Result<(), Failure> {
         let target = self.call("Target.createTarget", &json!({"url": "about:blank"}))?;
         let wanted = json!({"targetId": at(&target, "/targetId"), "flatten": true});
         let attached = self.call("Target.attachToTarget", &wanted)?;
@@ -86,6 +91,15 @@ impl Browser {
         for domain in ["Page.enable", "Runtime.enable", "Log.enable"] {
             self.call(domain, &json!({}))?;
         }
+        self.call(
+            "Page.addScriptToEvaluateOnNewDocument",
+            &json!({"source": script}),
+        )?;
+        Ok(())
+    }
+
+    /// Loads an address without a fragment, and waits until it is loaded.
+    pub(super) fn load(&mut self, url: &str) -> Result<(), Failure> {
         self.call("Page.navigate", &json!({"url": url}))?;
         while at(&self.message()?, "/method") != "Page.loadEventFired" {}
         Ok(())
@@ -114,7 +128,8 @@ impl Browser {
         &self.complaints
     }
 
-    fn call(&mut self, method: &str, parameters: &Value) -> Result<Value, Failure> {
+    /// Calls a method of the protocol.
+    pub(super) fn call(&mut self, method: &str, parameters: &Value) -> Result<Value, Failure> {
         self.last_id = self.last_id.wrapping_add(1);
         let request = match &self.session {
             None => json!({"id": self.last_id, "method": method, "params": parameters}),
@@ -159,7 +174,7 @@ impl Browser {
 }
 
 /// Returns the value at a JSON pointer, or null.
-fn at<'a>(value: &'a Value, pointer: &str) -> &'a Value {
+pub(super) fn at<'a>(value: &'a Value, pointer: &str) -> &'a Value {
     value.pointer(pointer).unwrap_or(&Value::Null)
 }
 

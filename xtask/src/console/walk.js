@@ -1,164 +1,156 @@
-// The steps of the console test, page by page. A step throws if the page does not show what it expects.
+// The tools of the steps of the console test. A step throws if the page does not show what it expects.
 
-(() => {
-  const PATIENCE_MS = 20_000;
-  const one = (selector) => document.querySelector(selector);
-  const said = () => one("#message").textContent;
+const PATIENCE_MS = 30_000;
+const steps = [];
+const step = (name, run) => steps.push({ name, run });
 
-  function assert(truth, what) {
-    if (!truth) throw new Error(`${what}; the console says ${JSON.stringify(said())}`);
+let [answer, resume] = [];
+globalThis.walk = {
+  get names() {
+    return steps.map(({ name }) => name);
+  },
+  /// Both functions return the next order of the step, or null at its end.
+  begin(number) {
+    return new Promise((resolve, reject) => {
+      answer = { resolve, reject };
+      screen("desktop")
+        .then(steps[number].run)
+        .then(() => answer.resolve(null), (error) => answer.reject(error));
+    });
+  },
+  resume() {
+    return new Promise((resolve, reject) => {
+      answer = { resolve, reject };
+      resume();
+    });
+  },
+};
+
+/// Lets the test program do something: a method of the browser's protocol, or one of its own.
+function order(what, argument) {
+  return new Promise((done) => {
+    resume = done;
+    answer.resolve([what, argument]);
+  });
+}
+
+const one = (selector) => document.querySelector(selector);
+const all = (selector) => [...document.querySelectorAll(selector)];
+const text = (selector = "#page") => all(selector).map((each) => each.textContent).join("\n");
+const having = (selector, part) => all(selector).find((each) => each.textContent.includes(part));
+const row = (part) => having("tbody tr", part);
+
+function assert(truth, what) {
+  if (!truth) throw new Error(`${what}; the page ${location.hash} shows ${JSON.stringify(`${text("#message")} ${text().slice(0, 600)}`)}`);
+}
+
+async function until(what, test) {
+  for (const began = performance.now(); ; ) {
+    const found = await test();
+    if (found) return found;
+    assert(performance.now() - began < PATIENCE_MS, `waited in vain for ${what}`);
+    await new Promise((done) => setTimeout(done, 30));
   }
+}
 
-  async function until(what, test) {
-    for (const began = performance.now(); ; ) {
-      const found = test();
-      if (found) return found;
-      assert(performance.now() - began < PATIENCE_MS, `waited in vain for ${what}`);
-      await new Promise((done) => setTimeout(done, 20));
-    }
+const see = (part, selector = "#page") => until(`“${part}” in ${selector}`, () => having(selector, part));
+const hear = (part) => see(part, "#message");
+
+async function screen(kind) {
+  const [width, height] = kind === "phone" ? [390, 760] : [1280, 760];
+  await order("Emulation.setDeviceMetricsOverride", { width, height, deviceScaleFactor: 1, mobile: false });
+  await order("Emulation.setEmulatedMedia", { features: [{ name: "prefers-color-scheme", value: kind === "dark" ? "dark" : "light" }] });
+}
+
+/// Checks that the page fits a desktop and a phone and has labels, and takes its pictures.
+async function look(name, kinds = ["phone", "desktop"]) {
+  for (const kind of kinds) {
+    await screen(kind);
+    const { scrollWidth, clientWidth } = document.documentElement;
+    await order("picture", `${name}-${kind}`);
+    assert(scrollWidth <= clientWidth, `the page is ${scrollWidth} pixels wide on a ${kind}`);
   }
+  const nameless = all("input, select, textarea, button, a").find((each) => !each.labels?.length && !each.ariaLabel && !each.textContent.trim());
+  assert(!nameless, `a control has no label: ${nameless?.outerHTML}`);
+}
 
-  function fill(selector, text) {
-    assert(one(selector), `there is no ${selector}`);
-    one(selector).value = text;
-  }
+function isInSight(element) {
+  const { left, top, width, height } = element.getBoundingClientRect();
+  return element.contains(document.elementFromPoint(left + width / 2, top + height / 2));
+}
 
-  function press(label, place = document) {
-    const button = [...place.querySelectorAll("button")].find((each) => each.textContent === label);
-    assert(button, `there is no button ${label}`);
-    button.click();
-  }
+async function fill(name, value) {
+  const input = await until(`the field ${name}`, () => one(`#page [name=${name}], #page [type=${name}]`));
+  input[input.type === "checkbox" ? "checked" : "value"] = value;
+  input.dispatchEvent(new Event("input", { bubbles: true }));
+  input.dispatchEvent(new Event("change", { bubbles: true }));
+}
 
-  async function go(page, selector) {
-    location.hash = page;
-    await until(`${selector} of ${page}`, () => one(`#page ${selector}`));
-  }
+/// Clicks a visible button or link. An open dialog hides the rest of the page.
+async function press(label, place) {
+  const controls = () => [...(place ?? one("dialog") ?? document).querySelectorAll("button, a")];
+  (await until(`the control “${label}”`, () => controls().find((each) => each.textContent === label && each.checkVisibility() && !each.ariaBusy))).click();
+}
 
-  const row = (text) => [...document.querySelectorAll("tbody tr")].find((each) => each.textContent.includes(text));
+async function agree(label) {
+  await press(label, await until("the question", () => one("dialog")));
+}
 
-  globalThis.walk = {
-    async "asks for a token"() {
-      await until("the demand", () => said().includes("requires a valid token"));
-      fill("#token", "sk_concord_d3Jvbmctd3Jvbmctd3Jvbmctd3Jvbmctd3Jvbmctd3I");
-      press("Use");
-      await until("the refusal", () => said().includes("requires a valid token"));
-      assert(!one(".tile"), "the console shows data without a valid token");
-    },
+const KEY_CODES = { Enter: 13, Escape: 27, Tab: 9, ArrowDown: 40, ArrowUp: 38 };
 
-    async "shows the cluster"(token) {
-      fill("#token", token);
-      press("Use");
-      await until("the name of the caller", () => one("#who").textContent !== "");
-      assert(one("#token").value === "", "the token stays in its field");
-      await until("the health", () => one(".tile b.good")?.textContent === "ready");
-      assert(row("leader"), "a member that leads");
-      // Rates need two samples, which are some seconds apart.
-      await until("charts", () => one("svg polyline")?.getAttribute("points"));
-    },
+/// Presses a key of the real keyboard.
+async function hit(key, { ctrl = false } = {}) {
+  const typed = key === "Enter" ? "\r" : key.length === 1 && !ctrl ? key : undefined;
+  const event = { key, windowsVirtualKeyCode: KEY_CODES[key], modifiers: ctrl ? 2 : 0 };
+  await order("Input.dispatchKeyEvent", { ...event, type: typed ? "keyDown" : "rawKeyDown", text: typed });
+  await order("Input.dispatchKeyEvent", { ...event, type: "keyUp" });
+}
 
-    async "says when the node does not answer"() {
-      const ask = globalThis.fetch;
-      globalThis.fetch = async () => {
-        throw new TypeError("gone");
-      };
-      await until("the end of the good health", () => one(".tile b.bad")?.textContent === "unknown" && !one(".tile b.good"));
-      assert(said().includes("cannot be reached"), "why");
-      globalThis.fetch = ask;
-      await until("the health", () => one(".tile b.good")?.textContent === "ready");
-    },
+const type = (typed) => order("Input.insertText", { text: typed });
 
-    async "creates, changes and shows keys as they are"() {
-      const name = "user:<b>bold</b>/ä ?#%";
-      const hostile = '{"big":18446744073709551615,"x":"<img src=x onerror=globalThis.injected=1>"}';
-      await go("keys", "#new-key");
-      fill("#new-key", name);
-      fill("#format", "document");
-      fill("textarea", hostile);
-      press("Create");
-      await until("the key", () => one("h2.key")?.textContent === name);
-      assert(one("textarea").value.includes("18446744073709551615"), "an integer has lost digits");
-      assert(!one("#page img") && !one("#page h2 b"), "what a key or a value says became markup");
-      fill("textarea", '{"big":9007199254740993}');
-      press("Store");
-      await until("the change", () => said().includes("is stored"));
-      // The console reads the key again, so it shows the stored value.
-      await until("the second version", () => one("#page").textContent.includes("2 times since"));
-      assert(one("textarea").value.includes("9007199254740993"), "an integer was rounded");
-      press("History");
-      await until("both versions", () => [...document.querySelectorAll("#page h2")].some((each) => each.textContent === "History"));
-      fill("textarea", "{bad");
-      press("Store");
-      await until("the complaint", () => said().includes("not valid JSON"));
-      // Another client writes the key meanwhile.
-      const token = sessionStorage.getItem("concord-token");
-      const path = `/api/v1/kv/${encodeURIComponent(name)}`;
-      const headers = { authorization: `Bearer ${token}`, "content-type": "text/plain" };
-      assert((await fetch(path, { method: "PUT", headers, body: "other" })).ok, "another write");
-      fill("textarea", "{}");
-      press("Store");
-      await until("the conflict", () => said().includes("has changed this key"));
-      await go("keys", "#new-key");
-      await go(`keys/${encodeURIComponent(name)}`, "h2.key");
-      press("Delete");
-      await until("the end of the key", () => said().includes("is deleted"));
-    },
+/// Opens a page, and waits until the one before is gone.
+async function open(address) {
+  await until("the menu", () => one("#pages a"));
+  const before = one("#page").firstChild;
+  if (location.hash === `#${address}`) dispatchEvent(new Event("hashchange"));
+  else location.hash = address;
+  await until("the next page", () => !before.isConnected);
+}
 
-    async "stores what was not edited as it was"(token) {
-      const headers = { authorization: `Bearer ${token}` };
-      const ask = async (method, path, type, body) => {
-        const answer = await fetch(`/api/v1${path}`, { method, body, headers: { ...headers, ...(type && { "content-type": type }) } });
-        assert(answer.ok, `${method} ${path} succeeds`);
-        return (await answer.json()).data;
-      };
-      const value = "\ufeffone\r\ntwo";
-      const { id } = await ask("POST", "/leases", "application/json", '{"ttl":"1h"}');
-      for (const [name, shown, life] of [["kept: a  b ", "kept: a  b\\u{20}", `lease=${id}`], ["kept:\u202ec", "kept:\\u{202e}c", "ttl=1h"]]) {
-        const path = `/kv/${encodeURIComponent(name)}`;
-        await ask("PUT", `${path}?${life}`, "text/plain", value);
-        await go("keys", "#new-key");
-        await go(`keys/${encodeURIComponent(name)}`, "h2.key");
-        assert(one("h2.key").textContent === shown, "the hidden characters of the key");
-        press("Store");
-        await until("the write", () => said().includes("is stored"));
-        const record = await ask("GET", `${path}?with_ttl=true`);
-        assert(record.version === 2 && record.value === value, "the text has changed");
-        assert(life === "ttl=1h" ? record.ttl > 3000 : record.lease === id, "the key has lost its expiry");
-      }
-    },
+const keyPath = (key) => `/kv/${encodeURIComponent(key)}`;
+const openKey = (key) => open(`keys/${encodeURIComponent(key)}`);
 
-    async "follows changes"() {
-      await go("watch", "#watched");
-      fill("#watched", "user:");
-      fill("#from", "1");
-      press("Watch");
-      await until("the past", () => document.querySelectorAll("tbody tr").length === 4);
-      assert(row("delete"), "a delete among the changes");
-      press("Stop");
-    },
+/// Sends a request as another client, and returns its data. A string is sent as a text value.
+async function api(method, path, body, token = ROOT) {
+  const isText = typeof body === "string";
+  const headers = { authorization: `Bearer ${token}`, ...(body !== undefined && { "content-type": isText ? "text/plain" : "application/json" }) };
+  const response = await fetch(`/api/v1${path}`, { method, headers, body: isText ? body : JSON.stringify(body) });
+  const { data, error } = await response.json();
+  assert(response.ok, `${method} ${path} fails: ${error?.message}`);
+  return data;
+}
 
-    async "makes and revokes tokens"() {
-      await go("tokens", "#name");
-      fill("#name", "of-the-walk");
-      fill("#role", "viewer");
-      press("Create");
-      await until("the secret", () => one("#secret")?.textContent.startsWith("sk_concord_"));
-      press("Revoke", await until("the token", () => row("of-the-walk")));
-      await until("its end", () => said().includes("is revoked") && !row("of-the-walk"));
-    },
+const tokenOf = async (name, role) => (await api("POST", "/tokens", { name, roles: [role] })).token;
+const valueOf = async (key) => (await api("GET", keyPath(key))).value;
+const countOf = async (prefix) => (await api("GET", `/kv?count_only&prefix=${prefix}`)).count;
 
-    async "makes and removes tenants"() {
-      await go("tenants", "#id");
-      fill("#id", "acme");
-      fill("#max_keys", "-1");
-      press("Create");
-      await until("the refusal", () => said().includes("max_keys"));
-      fill("#max_keys", "100");
-      press("Create");
-      await until("its quota", () => row("acme")?.textContent.includes("0 of 100"));
-      press("Remove", row("acme"));
-      await until("its end", () => said().includes("is removed") && !row("acme"));
-    },
-  };
-  // Confirms all questions, because there is no user.
-  globalThis.confirm = () => true;
-})();
+async function signIn(token) {
+  await until("the frame", () => one("#who") ?? one(".sign-in"));
+  if (one("#who")) await press("Sign out");
+  await fill("token", token);
+  await press("Sign in");
+  await until("the name of the caller", () => one("#who"));
+}
+
+step("asks for a token", async () => {
+  await see("requires a token");
+  await look("sign-in");
+  await fill("token", "sk_concord_d3Jvbmctd3Jvbmctd3Jvbmctd3Jvbmctd3Jvbmctd3I");
+  await press("Sign in");
+  await see("The token is unknown");
+  assert(!one("#pages a"), "the console shows pages without a valid token");
+  const voters = () => api("GET", "/status").then(({ members }) => members.filter(({ voter }) => voter).length, () => 0);
+  await until("three voters", async () => (await voters()) === 3);
+  await signIn(ROOT);
+  await see("root", "#who");
+});

@@ -26,28 +26,29 @@ struct Page {
 }
 
 macro_rules! pages {
-    ($($path:literal: $file:literal $media_type:literal,)*) => {
-        [$(Page {
+    ($($path:literal: $file:literal $media_type:literal,)* scripts: $($script:literal)*) => {
+        [
+            $(pages!(@one $path, $file, $media_type),)*
+            $(pages!(@one concat!($script, ".js"), concat!($script, ".js"), "text/javascript; charset=utf-8"),)*
+        ]
+    };
+    (@one $path:expr, $file:expr, $media_type:expr) => {
+        Page {
             path: concat!("/console/", $path),
             media_type: HeaderValue::from_static($media_type),
             content: include_bytes!(concat!("console/", $file)),
-        }),*]
+        }
     };
 }
 
-const PAGES: [Page; 12] = pages! {
+const PAGES: [Page; 30] = pages! {
     "": "index.html" "text/html; charset=utf-8",
     "style.css": "style.css" "text/css; charset=utf-8",
     "icon.svg": "icon.svg" "image/svg+xml",
-    "app.js": "app.js" "text/javascript; charset=utf-8",
-    "api.js": "api.js" "text/javascript; charset=utf-8",
-    "dom.js": "dom.js" "text/javascript; charset=utf-8",
-    "cluster.js": "cluster.js" "text/javascript; charset=utf-8",
-    "keys.js": "keys.js" "text/javascript; charset=utf-8",
-    "value.js": "value.js" "text/javascript; charset=utf-8",
-    "watch.js": "watch.js" "text/javascript; charset=utf-8",
-    "access.js": "access.js" "text/javascript; charset=utf-8",
-    "tenants.js": "tenants.js" "text/javascript; charset=utf-8",
+    scripts:
+    "actions" "api" "app" "audit" "backups" "caller" "charts" "cluster" "code" "diff" "dom" "drafts"
+    "editor" "format" "history" "json" "key" "keys" "leases" "locks" "preview" "services" "tenants" "tokens"
+    "undo" "value" "watch"
 };
 
 /// Returns the routes of the console. The redirect is relative, so that it also works behind a proxy that adds a path.

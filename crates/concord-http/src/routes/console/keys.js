@@ -1,130 +1,147 @@
-// The page for keys: lists keys by prefix, and shows and deletes a single key. The value of a key is in value.js.
+// The page for keys: lists them in folders or flat, searches them, and lists the deleted ones.
 
-import { get, segment, send } from "./api.js";
-import { bytes, escaped, exact, h, line, table, visible } from "./dom.js";
-import { CHANGED, download, editor, read, showValue } from "./value.js";
+import { ask, button, explain, go, paged, say } from "./actions.js";
+import { get, post } from "./api.js";
+import { has, may, mayBelow } from "./caller.js";
+import { badge, code, dim, field, h, heading, href, icon, linkButton, notice, put, table, tabs, visible } from "./dom.js";
+import { drafts } from "./drafts.js";
+import { bytes, counted, duration, number, time } from "./format.js";
 
+const SEPARATORS = "/:";
 const PAGE = 100;
+const TYPING_MS = 200;
+const COLUMNS = [["Name", "grow"], ["Format", "minor"], ["Expires", "minor"], ["Revision", "number minor"], ["Size", "number"]];
 
-/// The prefix and the first key of the list stay the same until the tab is closed.
-const kept = (name) => sessionStorage.getItem(`concord-${name}`) ?? "";
-const keep = (name, text) => sessionStorage.setItem(`concord-${name}`, text);
-
-/// Lists the keys with the kept prefix, from the key `first`. With `cursor`, lists the page after that list.
-async function list(found, context, { first = kept("first"), cursor } = {}) {
-  const prefix = kept("prefix");
-  const range = first ? { start: first } : { ...(prefix && { prefix }) };
-  const page = await get("/kv", { keys_only: "true", limit: PAGE, ...range, ...(cursor && { cursor }) });
-  const nameOf = (item) => (typeof item === "string" ? item : item.key);
-  // A range with a start has no prefix, so it can contain further keys.
-  const items = page.items.filter((item) => nameOf(item)?.startsWith(prefix) ?? true);
-  const rows = items.map((item) => {
-    const name = nameOf(item);
-    // Keys that are not text cannot be written in a path.
-    if (name === undefined) return [h("span", { class: "key dim" }, `${item.key_base64} (Base64)`)];
-    const open = () => (location.hash = `keys/${encodeURIComponent(name)}`);
-    return [h("button", { class: "row key", type: "button", "aria-current": name === context.rest && "true", click: open }, visible(name))];
-  });
-  keep("first", cursor && items.length > 0 ? (nameOf(items[0]) ?? first) : first);
-  const turn = (label, to) => {
-    const click = async () => {
-      await list(found, context, to);
-      found.firstChild.focus();
-    };
-    return h("button", { type: "button", click: () => context.attempt(click) }, label);
-  };
-  found.replaceChildren(
-    h("p", { class: "dim", tabindex: "-1" }, `${items.length} keys at revision ${page.revision.toLocaleString()}`),
-    table([{ name: "Key" }], rows, "No keys found."),
-    kept("first") && turn("First page", { first: "" }),
-    " ",
-    page.next_cursor && items.length === page.items.length ? turn("Next page", { first, cursor: page.next_cursor }) : "",
-  );
+/// Shows a key or a prefix as links to its folders.
+export function breadcrumbs(path, parameters = {}) {
+  const parts = path.split(new RegExp(`(?<=[${SEPARATORS}])`)).filter(Boolean);
+  const crumb = (text, count) =>
+    count === parts.length ? h("span", {}, text) : h("a", { href: href("keys", { ...parameters, prefix: parts.slice(0, count).join("") }) }, text);
+  const top = [crumb("Keys", 0), parts.length > 0 && h("span", { class: "dim", "aria-hidden": "true" }, "›")];
+  return h("span", { class: "crumbs" }, top, parts.map((part, at) => crumb(visible(part), at + 1)));
 }
 
-function life({ lease, ttl }) {
-  // The id of a lease can be larger than the integers of JavaScript.
-  if (lease !== undefined) return `until lease ${JSON.stringify(lease)} expires`;
-  return ttl === null ? "no limit" : `${ttl.toLocaleString()} s left`;
+/// Returns the folder that a key is in.
+export function folderOf(key) {
+  return key.slice(0, Math.max(...[...SEPARATORS].map((separator) => key.lastIndexOf(separator))) + 1);
 }
 
-/// Deletes the key if it has not changed.
-async function remove(name, etag, { say, go }) {
-  try {
-    await send("DELETE", `/kv/${segment(name)}`, { headers: { "if-match": etag } });
-  } catch (error) {
-    if (error.code === "condition_failed") return say(CHANGED, true);
-    throw error;
+/// Shows a text and marks the first occurrence of `search`.
+function found(text, search, show) {
+  const at = search ? text.toLowerCase().indexOf(search.toLowerCase()) : -1;
+  if (at < 0) return show(text);
+  return [show(text.slice(0, at)), h("mark", {}, show(text.slice(at, at + search.length))), show(text.slice(at + search.length))];
+}
+
+/// Shows a folder or key by the part of its name after the prefix.
+function entry(kind, name, base64, to, { prefix, search }) {
+  if (name === undefined) return h("span", { class: "entry key dim" }, icon(kind), `${base64} (Base64)`);
+  const text = found(name.slice(prefix.length) || name, search, visible);
+  return h("a", { class: `entry key ${kind}`, href: to(name) }, icon(kind), h("span", {}, text));
+}
+
+function cells(item, list) {
+  if (item.kind === "folder") {
+    const count = item.more ? `${number(item.keys)}+ keys` : counted(item.keys, "key");
+    return [entry("folder", item.prefix, item.prefix_base64, (prefix) => href("keys", { prefix }), list), "", "", "", dim(count)];
   }
-  go("keys", `${escaped(name)} is deleted.`);
+  const { key, key_base64, format, lease, ttl_ms, mod_revision } = item.record;
+  const excerpt = item.excerpt && h("small", {}, found(item.excerpt, list.search, String));
+  const expiry = lease !== undefined ? badge("with its lease") : ttl_ms !== null && badge(`in ${duration(ttl_ms)}`);
+  const link = entry("file", key, key_base64, (name) => href("keys", {}, name), list);
+  return [[link, excerpt], dim(format), expiry, dim(mod_revision), dim(bytes(item.value_bytes))];
 }
 
-async function open(shown, name, context) {
-  const [record, seen] = await Promise.all([get(`/kv/${segment(name)}`, { with_ttl: "true" }), read(name)]);
-  const facts = [
-    ["Format", seen.format],
-    ["Size", bytes(seen.raw.byteLength)],
-    ["Revision", record.mod_revision],
-    ["Written", `${record.version} times since revision ${record.create_revision}`],
-    ["Time to live", life(record)],
-  ];
-  const again = () =>
-    context.attempt(async () => {
-      await open(shown, name, context);
-      context.say("");
-    });
-  const ask = () => confirm(`Delete ${escaped(name)}?`) && context.attempt(() => remove(name, seen.etag, context));
-  const past = h("div");
-  const heading = h("h2", { class: "key", tabindex: "-1" }, visible(name));
-  shown.replaceChildren(
-    heading,
-    table([{ name: "" }, { name: "" }], facts.map(([what, value]) => [what, String(value)]), ""),
-    h("div", {}, showValue(name, seen, context)),
-    h("button", { type: "button", click: again }, "Load again"),
-    " ",
-    h("button", { type: "button", click: () => download(name, seen) }, "Download"),
-    " ",
-    h("button", { type: "button", click: ask }, "Delete"),
-    " ",
-    h("button", { type: "button", click: () => context.attempt(() => history(past, name)) }, "History"),
-    past,
-  );
-  // The page was rebuilt. On a narrow screen the value is below the list, so move the focus to bring it into view.
-  heading.focus();
-}
-
-async function history(past, name) {
-  const { versions } = await get(`/kv/${segment(name)}/history`, { limit: 50 });
-  const rows = versions.map((version) => [
-    version.mod_revision.toLocaleString(),
-    version.event,
-    h("code", {}, version.value === undefined ? "" : JSON.stringify(version.value).slice(0, 200)),
-  ]);
-  past.replaceChildren(h("h2", {}, "History"), table([{ name: "Revision", number: true }, { name: "Event" }, { name: "Value" }], rows, "The history has no versions of this key."));
-}
-
-export async function show(root, context) {
-  const found = h("div");
-  const shown = h("div");
-  const name = context.rest;
-  const search = line(
-    (form) => {
-      keep("prefix", exact(form, "prefix"));
-      context.attempt(() => list(found, inside, { first: "" }));
-    },
-    h("label", { for: "prefix" }, "Keys that begin with"),
-    h("input", { id: "prefix", name: "prefix", value: kept("prefix") }),
-    h("button", {}, "List"),
-    h("button", { type: "button", click: () => (location.hash = "keys") }, "New key"),
-  );
-  root.append(search, h("div", { class: "split" }, found, shown));
-  const reload = async (key) => {
-    if (key !== name) return context.go(`keys/${encodeURIComponent(key)}`, `${escaped(key)} is stored.`);
-    await list(found, inside);
-    return open(shown, key, inside);
+function listKeys(place, list, signal) {
+  const { prefix, search, values, view } = list;
+  const request = { prefix, search, in_values: Boolean(search && values), separators: !search && view !== "flat" && SEPARATORS, limit: PAGE };
+  let scanned = 0;
+  const load = async (cursor) => {
+    const page = await get("/browse", { ...request, cursor }, signal);
+    scanned += page.scanned;
+    return { items: page.items, next: page.next_cursor };
   };
-  const inside = { ...context, reload };
-  await list(found, inside);
-  if (name) await open(shown, name, inside);
-  else shown.append(h("h2", {}, "New key"), editor("", null, inside));
+  const none = search
+    ? `No ${values ? "key or value" : "key"} here contains this text.`
+    : ["There are no keys here. ", h("a", { href: href("undo", { prefix }) }, "See what changed")];
+  return paged(place, {
+    load,
+    draw: (items, isComplete) => table(COLUMNS, items.map((item) => cells(item, list)), isComplete ? none : "Nothing found so far.", "slim"),
+    status: (items, isComplete) => search && `Found ${number(items.length)} in ${isComplete ? "" : "the first "}${counted(scanned, "key")}.`,
+  });
+}
+
+function listDeleted(place, list, signal) {
+  const load = async (after) => {
+    const { keys, next } = await get("/deleted", { prefix: list.prefix, limit: list.search ? 1_000 : PAGE, after }, signal);
+    const matches = ({ key = "" }) => key.slice(list.prefix.length).toLowerCase().includes(list.search.toLowerCase());
+    return { items: keys.filter(matches), next };
+  };
+  const line = (one) => [
+    entry("file", one.key, one.key_base64, (name) => href("keys", {}, name), list),
+    one.event === "expire" ? badge("expired") : badge("deleted", "bad"),
+    time(one.time),
+    dim(one.mod_revision),
+  ];
+  const columns = [["Name", "grow"], "How", ["When", "minor"], ["Revision", "number minor"]];
+  const none = ["The history in memory has no deleted keys here. ", h("a", { href: href("undo", { prefix: list.prefix }) }, "Roll back to an earlier time")];
+  return paged(place, { load, draw: (items, isComplete) => table(columns, items.map(line), isComplete ? none : "Nothing found so far.", "slim") });
+}
+
+const count = async (prefix, signal) => (await get("/kv", { prefix, count_only: true }, signal)).count;
+
+async function deleteFolder(prefix) {
+  const consequence = `This deletes ${counted(await count(prefix), "key")}. You can undo it as long as the history is kept.`;
+  if (!(await ask(["Delete all keys that begin with ", code(prefix), "?"], consequence, "Delete"))) return;
+  const { revision, results } = await post("POST", "/txn", { success: [{ delete: { prefix } }] });
+  const deleted = results[0].delete.count;
+  say(`Deleted ${counted(deleted, "key")}.`, "good", deleted > 0 && linkButton("Undo", href("undo", { revert: revision }), "small"));
+  go(href("keys", { prefix: folderOf(prefix.slice(0, -1)) }));
+}
+
+function draftList() {
+  const link = (key) => h("a", { href: href("keys", { new: !key }, key) }, key ? code(key) : "a new key");
+  const links = drafts.keys().map((key, at) => [at > 0 && ", ", link(key)]);
+  return links.length > 0 && notice("info", ["You have drafts that are not stored: ", links]);
+}
+
+export async function show(root, { parameters, signal }) {
+  const { prefix = "", view, search = "", values = false } = parameters;
+  const list = { prefix, view, search, values };
+  const [total, views, place] = [h("span", {}, "\u00a0"), h("div"), h("section", { class: "card" })];
+  let stop = new AbortController();
+  let typing;
+  signal.addEventListener("abort", () => (stop.abort(), clearTimeout(typing)));
+  const refresh = async () => {
+    stop.abort();
+    const mine = (stop = new AbortController());
+    history.replaceState(null, "", href("keys", list));
+    const tab = (label, name) => [label, href("keys", { ...list, view: name }), name === view];
+    put(views, tabs(tab("Folders", undefined), tab("Flat list", "flat"), tab("Deleted", "deleted")));
+    try {
+      await (view === "deleted" ? listDeleted : listKeys)(place, { ...list }, mine.signal);
+    } catch (error) {
+      if (!mine.signal.aborted) put(place, h("p", { class: "padded bad" }, explain(error)));
+    }
+  };
+  const input = () => {
+    Object.assign(list, { search: text.value, values: inValues.control.checked });
+    clearTimeout(typing);
+    typing = setTimeout(refresh, TYPING_MS);
+  };
+  const about = prefix ? "Search this folder" : "Search all keys";
+  const text = h("input", { type: "search", class: "search", value: search, "aria-label": about, placeholder: `${about}  ( / )`, input });
+  const inValues = field("Also in values", "values", { type: "checkbox", checked: Boolean(values), input });
+  const [mayCreate, mayDelete] = await Promise.all([mayBelow("write", prefix), prefix && may("delete", prefix)]);
+  if (signal.aborted) return;
+  const actions = [
+    linkButton("Changes", href("undo", { prefix })),
+    mayDelete && button("Delete folder", () => deleteFolder(prefix), { class: "danger" }),
+    mayCreate && linkButton("New key", href("keys", { prefix, new: true }), "primary"),
+  ];
+  const bar = h("div", { class: "row" }, text, view !== "deleted" && inValues, views);
+  put(root, heading(breadcrumbs(prefix, { view }), total, actions), draftList(), bar, place);
+  if (parameters.focus) text.focus();
+  await refresh();
+  put(total, counted(await count(prefix, signal), "key"), !has("read") && " that your token can read");
 }

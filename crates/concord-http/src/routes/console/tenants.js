@@ -1,66 +1,56 @@
 // The page for tenants: shows their usage and quotas, and creates and deletes tenants.
 
+import { ask, button, form, paged, say } from "./actions.js";
 import { get, post, segment } from "./api.js";
-import { bytes, field, h, line, table } from "./dom.js";
+import { card, code, dim, field, h, heading, href, row, table } from "./dom.js";
+import { bytes, number } from "./format.js";
 
-const COLUMNS = [{ name: "Id" }, { name: "Name" }, { name: "Keys" }, { name: "Storage" }, { name: "Requests per second", number: true }, { name: "" }];
+const COLUMNS = ["Id", "Name", "Keys", "Storage", ["Requests per second", "number"], ["", "actions"]];
+const QUOTAS = { max_keys: "Keys", max_storage_bytes: "Bytes", max_ops_per_sec: "Requests per second" };
 
 function used(amount, quota, show) {
-  if (quota === "unlimited") return `${show(amount)} of unlimited`;
-  const bar = h("meter", { min: 0, max: Math.max(quota, 1), high: quota * 0.9, value: amount });
-  return [`${show(amount)} of ${show(quota)} `, bar];
+  if (typeof quota !== "number") return [show(amount), dim(" of unlimited")];
+  return [show(amount), dim(` of ${show(quota)}`), h("meter", { min: 0, max: Math.max(quota, 1), high: quota * 0.9, value: amount })];
 }
 
-async function list(found, context) {
-  const { tenants, next } = await get("/tenants");
-  const remove = (one) =>
-    confirm(`Remove the tenant ${one.id}? Its keys stay.`) &&
-    context.attempt(async () => {
-      await post("DELETE", `/tenants/${segment(one.id)}`);
-      await list(found, context);
-      found.focus();
-      context.say(`${one.id} is removed.`);
-    });
-  const rows = tenants.map((one) => [
-    h("code", {}, one.id),
-    one.name ?? "",
-    used(one.usage.keys, one.quota.max_keys, (n) => n.toLocaleString()),
-    used(one.usage.storage_bytes, one.quota.max_storage_bytes, bytes),
-    String(one.quota.max_ops_per_sec),
-    h("button", { type: "button", click: () => remove(one) }, "Remove"),
-  ]);
-  found.replaceChildren(table(COLUMNS, rows, "There are no tenants."), next ? h("p", { class: "dim" }, "Only the first 1,000 are shown.") : "");
+function list(place, signal) {
+  const remove = async (id) => {
+    if (!(await ask(`Remove the tenant ${id}?`, "Its tokens lose access. Its keys stay.", "Remove"))) return;
+    await post("DELETE", `/tenants/${segment(id)}`);
+    say(`${id} is removed.`);
+    await list(place, signal);
+  };
+  const cells = ({ id, name, usage, quota }) => [
+    h("a", { href: href("keys", { prefix: `${id}:` }) }, code(id)),
+    name,
+    used(usage.keys, quota.max_keys, number),
+    used(usage.storage_bytes, quota.max_storage_bytes, bytes),
+    typeof quota.max_ops_per_sec === "number" ? number(quota.max_ops_per_sec) : "unlimited",
+    row(button("Remove", () => remove(id), { class: "danger", "aria-label": `Remove ${id}` })),
+  ];
+  const load = async (after) => {
+    const { tenants, next } = await get("/tenants", { after }, signal);
+    return { items: tenants, next };
+  };
+  return paged(place, { load, draw: (tenants) => table(COLUMNS, tenants.map(cells), "There are no tenants.") });
 }
 
-/// Converts the text of a quota field for the API. The node rejects text that is not a number and names the field.
-function quota(text) {
-  return /^\d{1,15}$/.test(text) ? Number(text) : text;
-}
-
-export async function show(root, context) {
-  const found = h("div", { tabindex: "-1" });
-  const create = (form) =>
-    context.attempt(async () => {
-      const wanted = { id: field(form, "id") };
-      for (const name of ["max_keys", "max_storage_bytes", "max_ops_per_sec"]) {
-        if (field(form, name)) wanted[name] = quota(field(form, name));
-      }
-      await post("POST", "/tenants", wanted);
-      context.say(`The tenant ${wanted.id} was created. Tokens with the role tenant_${wanted.id} belong to it.`);
-      form.reset();
-      await list(found, context);
-    });
-  const input = (name, label) => [h("label", { for: name }, label), h("input", { id: name, name, size: 10, required: name === "id" })];
-  root.append(
-    line(
-      create,
-      input("id", "Id"),
-      input("max_keys", "keys"),
-      input("max_storage_bytes", "bytes"),
-      input("max_ops_per_sec", "requests/s"),
-      h("button", {}, "Create"),
-    ),
-    found,
-  );
-  await list(found, context);
+export function show(root, { signal }) {
+  const place = h("section", { class: "card" });
+  const work = async (values, element) => {
+    const wanted = { id: values.id.trim() };
+    for (const name of Object.keys(QUOTAS)) {
+      const text = values[name].trim();
+      // The node rejects text that is not a number, and names the field.
+      if (text) wanted[name] = /^\d{1,15}$/.test(text) ? Number(text) : text;
+    }
+    await post("POST", "/tenants", wanted);
+    say(`The tenant ${wanted.id} is created. Tokens with the role tenant_${wanted.id} belong to it.`);
+    element.reset();
+    await list(place, signal);
+  };
+  const quotas = Object.entries(QUOTAS).map(([name, label]) => field(label, name, { placeholder: "default" }));
+  const create = form({ work, class: "row padded" }, field("Id", "id", { required: true }), quotas, h("button", { class: "primary" }, "Create"));
+  root.append(heading("Tenants", "A tenant owns the keys that begin with its id and a colon."), card("New tenant", create), place);
+  return list(place, signal);
 }

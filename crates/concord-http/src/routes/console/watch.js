@@ -1,60 +1,54 @@
-// The page for changes: shows them as they happen. Only the newest events are kept.
+// The page to watch keys: shows their changes as they happen. Only the newest events are kept.
 
+import { button, explain, form } from "./actions.js";
 import { events } from "./api.js";
-import { exact, field, h, line, table, visible } from "./dom.js";
+import { badge, dim, field, h, heading, keyLink, put, table } from "./dom.js";
+import { brief, sentence } from "./format.js";
 
 const KEPT = 200;
+/// The pause between two redraws, so that many changes do not block the page.
+const DRAW_MS = 200;
+const COLUMNS = [["Revision", "number"], "Event", "Key", "Value"];
 
-const COLUMNS = [{ name: "Revision", number: true }, { name: "Event" }, { name: "Key" }, { name: "Value" }];
+const cells = (event) => [dim(event.mod_revision), badge(event.event, event.event === "put" ? "info" : "bad"), keyLink(event), h("code", {}, brief(event))];
 
-function row(event) {
-  const value = event.value === undefined ? "" : JSON.stringify(event.value);
-  return [
-    event.mod_revision.toLocaleString(),
-    event.event,
-    h("span", { class: "key" }, event.key === undefined ? `${event.key_base64} (Base64)` : visible(event.key)),
-    h("code", {}, value.length > 300 ? `${value.slice(0, 300)}…` : value),
-  ];
-}
-
-async function follow(list, parameters, { say, signal }) {
-  const kept = [];
-  for await (const { name, data } of events("/watch", parameters, signal)) {
-    if (name === "progress") {
-      say(`All changes up to revision ${data.revision.toLocaleString()} are shown.`);
-      continue;
-    }
-    if (name === "error") return say(`The watch has ended: ${data.error?.message ?? data.message ?? "no reason is given"}`, true);
-    kept.unshift(...data.events.map(row).reverse());
-    kept.length = Math.min(kept.length, KEPT);
-    list.replaceChildren(table(COLUMNS, kept, ""));
-  }
-  return say("The watch has ended: the node closed it.", true);
-}
-
-export async function show(root, context) {
-  const list = h("div");
-  let stop = new AbortController();
-  context.signal.addEventListener("abort", () => stop.abort());
-  const begin = (form) => {
-    stop.abort();
-    stop = new AbortController();
-    list.replaceChildren(h("p", { class: "dim" }, "No changes yet."));
-    context.say("");
-    const [prefix, from] = [exact(form, "prefix"), field(form, "from")];
-    const parameters = { ...(prefix && { prefix }), ...(from && { from_revision: from }) };
-    context.attempt(() => follow(list, parameters, { ...context, signal: stop.signal }));
+/// Shows events until the watch ends, and returns why it ended.
+async function follow(list, parameters, signal) {
+  let [kept, timer] = [[], undefined];
+  const draw = () => {
+    timer = undefined;
+    if (!signal.aborted) put(list, table(COLUMNS, kept.map(cells), "No changes yet."));
   };
-  root.append(
-    line(
-      begin,
-      h("label", { for: "watched" }, "Keys that begin with"),
-      h("input", { id: "watched", name: "prefix" }),
-      h("label", { for: "from" }, "from revision"),
-      h("input", { id: "from", name: "from", inputmode: "numeric", size: 10, placeholder: "now" }),
-      h("button", {}, "Watch"),
-      h("button", { type: "button", click: () => (stop.abort(), context.say("Stopped.")) }, "Stop"),
-    ),
-    list,
+  draw();
+  for await (const { name, data } of events("/watch", parameters, signal)) {
+    if (name === "error") return sentence(data.error?.message ?? data.message ?? "no reason is given");
+    if (name === "progress") continue;
+    kept = [...data.events.reverse(), ...kept].slice(0, KEPT);
+    timer ??= setTimeout(draw, DRAW_MS);
+  }
+  return "The node closed the connection.";
+}
+
+export function show(root, { parameters, signal }) {
+  const [list, state] = [h("section", { class: "card" }), h("p", { role: "status" })];
+  let stop = new AbortController();
+  signal.addEventListener("abort", () => stop.abort());
+  const begin = ({ prefix, from = "" }) => {
+    stop.abort();
+    const mine = (stop = new AbortController());
+    put(state, badge("watching", "good"), dim(` The newest ${KEPT} changes are shown.`));
+    follow(list, { prefix, from_revision: from.trim() }, mine.signal)
+      // A connection that breaks in the middle of the stream gives an error of the browser.
+      .catch((error) => (error.status === undefined ? "The connection was lost." : explain(error)))
+      .then((reason) => mine.signal.aborted || put(state, badge("ended", "bad"), ` ${reason}`));
+  };
+  const controls = form(
+    { work: begin },
+    field("Keys that begin with", "prefix", { value: parameters.prefix, placeholder: "all keys" }),
+    field("From revision", "from", { inputmode: "numeric", placeholder: "now" }),
+    h("button", { class: "primary" }, "Watch"),
+    button("Stop", () => (stop.abort(), put(state, badge("stopped")))),
   );
+  root.append(heading("Watch", "Changes of keys as they happen."), controls, state, list);
+  begin(parameters);
 }

@@ -1,0 +1,52 @@
+// The page for backups: lists, creates, verifies, downloads and deletes them, and shows the continuous archive.
+
+import { ask, button, go, say } from "./actions.js";
+import { get, post, segment, send } from "./api.js";
+import { badge, card, code, dim, download, facts, h, heading, notice, row, table } from "./dom.js";
+import { bytes, duration, number, past, sentence, time } from "./format.js";
+
+const COLUMNS = ["Created", "Name", ["Revision", "number"], ["Keys", "number"], ["Size", "number"], ["", "actions"]];
+
+async function create() {
+  const { name } = await post("POST", "/backups");
+  say(["The backup ", code(name), " is stored."]);
+  go("#backups");
+}
+
+function cells({ name, backup, damage }) {
+  const path = `/backups/${segment(name)}`;
+  const verify = async () => {
+    await post("POST", `${path}/verify`);
+    say([code(name), " is intact."]);
+  };
+  const remove = async () => {
+    if (!(await ask(["Delete the backup ", code(name), "?"], "This cannot be undone.", "Delete"))) return;
+    await post("DELETE", path);
+    say([code(name), " is deleted."]);
+    go("#backups");
+  };
+  const save = async () => download(name, await (await send("GET", path)).blob());
+  const actions = row(backup && [button("Verify", verify), button("Download", save)], button("Delete", remove, { class: "danger" }));
+  if (!backup) return [badge("damaged", "bad"), [code(name), h("small", {}, sentence(damage))], "", "", "", actions];
+  return [past(backup.created_at), code(name), dim(backup.revision), number(backup.counts.keys ?? 0), bytes(backup.file_bytes), actions];
+}
+
+function showArchive(archive) {
+  const title = "Continuous archive";
+  if (!archive) {
+    const text = ["With ", code("backup.continuous"), ", you can undo changes also after their history is compacted."];
+    return card(title, h("p", { class: "padded dim" }, text), badge("off"));
+  }
+  const { location, lag_ms, error, oldest, newest, gaps, missing } = archive;
+  const point = (end) => end && [time(end.at), dim(` revision ${end.revision}`)];
+  const about = facts(["From", point(oldest)], ["To", point(newest)], ["Lag", duration(lag_ms)], ["Place", code(location)]);
+  const problems = [error && notice("bad", sentence(error)), [...gaps, ...missing].map((text) => notice("warn", sentence(text)))];
+  return card(title, h("div", { class: "padded stack" }, problems, about), error ? badge("failing", "bad") : badge("on", "good"));
+}
+
+export async function show(root, { signal }) {
+  const about = ["The backups in the directory or bucket of this node. To restore one, use ", code("concord backup restore"), "."];
+  root.append(heading("Backups", about, button("Create a backup", create, { class: "primary" })));
+  const { backups, archive } = await get("/backups", {}, signal);
+  root.append(showArchive(archive), card("Whole backups", table(COLUMNS, backups.reverse().map(cells), "There are no backups.")));
+}

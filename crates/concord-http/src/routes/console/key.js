@@ -1,0 +1,79 @@
+// The page for one key: its facts, and its value or its history.
+
+import { ask, button, go, say } from "./actions.js";
+import { digits, get, segment, send, unless } from "./api.js";
+import { may } from "./caller.js";
+import { code, download, facts, h, heading, href, linkButton, notice, put, tabs } from "./dom.js";
+import { drafts } from "./drafts.js";
+import { showValue } from "./editor.js";
+import { bytes, duration, time } from "./format.js";
+import { showHistory, versions } from "./history.js";
+import { breadcrumbs, folderOf } from "./keys.js";
+import { leaseLink, leaseOf } from "./leases.js";
+import { holderNotice } from "./locks.js";
+import { read } from "./value.js";
+
+/// Deletes the key if it has not changed.
+async function remove(key, { etag }) {
+  if (!(await ask(["Delete ", code(key), "?"], "You can restore it as long as the history is kept.", "Delete"))) return;
+  const answer = await unless(send("DELETE", `/kv/${segment(key)}`, { headers: { "if-match": etag } }), "condition_failed");
+  if (!answer) return say("Not deleted: the key has changed since it was shown.", "bad", button("Load again", () => go(location.hash), { class: "small" }));
+  say([code(key), " is deleted."], "good", linkButton("Undo", href("undo", { revert: answer.headers.get("x-concord-revision") }), "small"));
+  return go(href("keys", { prefix: folderOf(key) }));
+}
+
+async function describe(record, seen, last) {
+  const lease = record.lease !== undefined && (await leaseOf(record.lease));
+  const isLast = last?.mod_revision === record.mod_revision;
+  return facts(
+    ["Format", seen.format],
+    ["Size", bytes(seen.raw.length)],
+    ["Revision", digits(record.mod_revision)],
+    ["Version", `${record.version}`],
+    ["Written", isLast && last.time && time(last.time)],
+    ["By", isLast && last.author?.name],
+    ["Lease", record.lease !== undefined && leaseLink(record.lease)],
+    ["Expires", record.lease !== undefined ? `with its lease${lease ? `, in ${duration(lease.remaining_ms)}` : ""}` : record.ttl_ms === null ? "never" : `in ${duration(record.ttl_ms)}`],
+  );
+}
+
+function absence(key, last, mayWrite) {
+  const create = mayWrite && linkButton("Create it", href("keys", { new: true, prefix: key }));
+  if (!last || last.event === "put") return notice("info", "This key does not exist.", create);
+  const when = [last.time && [" on ", time(last.time)], last.author && [" by ", h("b", {}, last.author.name)]];
+  const restore = mayWrite && linkButton("Restore", href("undo", { key, to: last.mod_revision - 1 }), "primary");
+  return notice("warn", [`This key ${last.event === "expire" ? "expired" : "was deleted"}`, when, `, in revision ${last.mod_revision}.`], restore);
+}
+
+export async function show(root, { name: key, parameters }) {
+  if (!key) {
+    root.append(heading("New key"), showValue({ key, seen: null, mayWrite: true, prefix: parameters.prefix }));
+    const input = root.querySelector("input");
+    input.focus();
+    return input.setSelectionRange(input.value.length, input.value.length);
+  }
+  const [seen, record, history, mayWrite, mayDelete] = await Promise.all([
+    read(key),
+    unless(get(`/kv/${segment(key)}`, { with_ttl: true }), "not_found"),
+    versions(key, { limit: 1 }),
+    may("write", key),
+    may("delete", key),
+  ]);
+  const [last] = history.versions;
+  const exists = seen && record;
+  const hasValue = exists || Boolean(drafts.get(key));
+  const isHistory = parameters.view === "history" || !hasValue;
+  const actions = exists && [
+    button("Download", () => download(key, new Blob([seen.raw]))),
+    mayDelete && button("Delete", () => remove(key, seen), { class: "danger" }),
+  ];
+  const views = hasValue && tabs(["Value", href("keys", {}, key), !isHistory], ["History", href("keys", { view: "history" }, key), isHistory]);
+  put(
+    root,
+    heading(breadcrumbs(key), "", actions),
+    exists ? await holderNotice(record) : absence(key, last, mayWrite),
+    hasValue && h("div", { class: "row spread" }, exists && (await describe(record, seen, last)), views),
+    isHistory ? (exists || last) && (await showHistory(key, mayWrite)) : showValue({ key, seen, mayWrite }),
+  );
+  return undefined;
+}

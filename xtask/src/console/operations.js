@@ -1,0 +1,169 @@
+
+// Steps for locks, services, administration and the cluster.
+
+step("shows the holder of a lock, its waiters and its lease", async () => {
+  const held = await api("POST", "/locks/nightly-report", { ttl: "10m", owner: "worker-1" });
+  const waiting = api("POST", "/locks/nightly-report", { ttl: "10m", owner: "worker-2", wait: "2m" });
+  await api("POST", "/locks/migration", { ttl: "1h", owner: "deploy-7f9c" });
+  await open("locks");
+  await see("waiting 1worker-2", "tbody tr");
+  assert(row("holderworker-1").textContent.includes("of 10 min"), "the holder and its time");
+  await look("locks");
+  await openKey(held.key);
+  await see("holds the lock nightly-report for worker-1", ".notice");
+  await look("lock-key");
+  await press(`${held.lease}`);
+  await see(held.key, "tbody");
+  await press("Revoke");
+  await agree("Revoke");
+  const next = await waiting;
+  await see(`${next.lease}`, "tbody");
+  await look("leases");
+  await open("locks/nightly-report");
+  await see("holderworker-2", "tbody tr");
+  // Clients of etcd name the keys of a lock by their leases.
+  for (const id of [250, 171]) {
+    await api("POST", "/leases", { ttl: "1h", id });
+    await api("PUT", `${keyPath(`jobs/${id.toString(16)}`)}?lease=${id}`, "");
+  }
+  await openKey("jobs/ab");
+  await see("in place 1. The holder is lease 250", ".notice");
+});
+
+step("shows services with the state of their instances", async () => {
+  const register = (path, value, ttl) => api("PUT", `/services/${path}`, { value, ttl });
+  await register("checkout/instances/eu-1", { address: "10.0.1.4:8080" }, "10m");
+  await register("checkout/instances/eu-2", { address: "10.0.1.5:8080" }, "10m");
+  await register("checkout/instances/eu-3", { address: "10.0.1.6:8080" }, "1s");
+  await register("search/instances/eu-1", "10.0.2.4:9200", "10m");
+  await open("services");
+  await see("expiredeu-3", "tbody tr");
+  assert(row("10.0.1.5:8080").textContent.startsWith("alive") && text().includes("2 registered"), "the instances that are alive");
+  await look("services");
+});
+
+step("creates, verifies and deletes a backup, and shows the archive", async () => {
+  await open("backups");
+  await see("revision", ".facts");
+  const before = all("tbody tr").length;
+  await press("Create a backup");
+  const name = (await hear("is stored")).querySelector("code").textContent;
+  await press("Verify", await see(name, "tbody tr"));
+  await hear("is intact");
+  await look("backups");
+  await press("Delete", row(name));
+  await agree("Delete");
+  await hear("is deleted");
+  await until("the shorter list", () => having("h2", "Whole backups") && all("tbody tr").length === before);
+});
+
+step("searches the audit log", async () => {
+  await open("audit");
+  await see("root", "tbody");
+  await look("audit");
+  await fill("principal", "cleanup-job");
+  await press("Filter");
+  await until("one line", () => all("tbody tr").length === 1 && row("app/prod/"));
+  await press("Verify this node's log");
+  await hear("is intact");
+});
+
+step("creates and revokes tokens and tenants", async () => {
+  await open("tokens");
+  await fill("name", "report");
+  await fill("roles", "viewer");
+  await press("Create");
+  await see("sk_concord_", "#secret");
+  await see("report", "tbody tr");
+  await look("tokens");
+  await press("Revoke", row("report"));
+  await agree("Revoke");
+  await until("its end", () => !row("report"));
+  await api("POST", "/tenants", { id: "acme" });
+  await open("tenants");
+  await fill("id", "other");
+  await fill("max_keys", "-1");
+  await press("Create");
+  await hear("max_keys");
+  await fill("max_keys", "100");
+  await press("Create");
+  await see("0 of 100", "tbody tr:last-child");
+  await see("other", "tbody tr");
+  await look("tenants");
+  await press("Remove", row("other"));
+  await agree("Remove");
+  await until("its end", () => !row("other"));
+});
+
+step("shows each user only what the token allows", async () => {
+  const menu = () => all("#pages a").map((link) => link.textContent).join(" ");
+  await signIn(await tokenOf("reader", "viewer"));
+  assert(menu() === "Keys Undo Watch Locks Leases Services Cluster", `the menu of a viewer is ${menu()}`);
+  await openKey(CONFIG);
+  await see("Your token cannot change this key");
+  assert(!having("#page button", "Store") && !having("#page button", "Delete"), "a viewer is offered writes");
+  await open("undo");
+  await see("created", "tbody");
+  assert(!having("#page a", "Revert") && !text().includes("cleanup-job"), "a viewer is offered a revert, or sees authors");
+  await open("tokens");
+  await see("needs the permission");
+
+  const tenant = await tokenOf("acme-app", "tenant_acme");
+  await api("PUT", keyPath("acme:motd"), "ours", tenant);
+  await api("POST", "/locks/acme%23deploy", { ttl: "1h", owner: "acme-worker" }, tenant);
+  await signIn(tenant);
+  assert(!menu().includes("Cluster"), "a tenant is offered the cluster");
+  await open("keys?search=motd");
+  await see("Found 1 in 2 keys");
+  await open("undo");
+  await see("acme:motd", "tbody");
+  assert(!text().includes("app/"), "a tenant sees the changes of others");
+  await open("locks");
+  await see("acme-worker");
+  assert(!text().includes("worker-2"), "a tenant sees the locks of others");
+  await openKey(CONFIG);
+  await until("the refusal", () => one(".notice.bad"));
+  await api("DELETE", "/tokens/acme-app");
+  await open("keys");
+  await see("was revoked", ".sign-in");
+  await signIn(ROOT);
+});
+
+step("charts requests, latency, lag and memory, also in the dark", async () => {
+  await open("cluster");
+  await until("three members", () => all("tbody .badge.good").length === 3);
+  const points = () => one(".chart polyline")?.getAttribute("points").split(" ").length;
+  await until("charts", async () => (await api("PUT", keyPath("tick"), `${await valueOf(CONFIG)}`)) && points() > 3);
+  const charts = all(".chart").map((chart) => chart.ariaLabel).join("\n");
+  const expected = /^Reads: .*\nWrites: [^0].*\nWrite latency: .* ms, .*99 % within.*\nLag: .*\nMemory: .* of the limit.*\nData: /;
+  assert(expected.test(charts), `the charts are ${charts}`);
+  await look("cluster", ["phone", "dark", "desktop"]);
+  const background = () => getComputedStyle(document.body).backgroundColor;
+  const light = background();
+  await screen("dark");
+  assert(background() !== light, "the theme does not follow the system");
+  await press("Theme: system");
+  assert(background() === light, "the chosen theme does not count");
+  await press("Theme: light");
+  await press("Theme: dark");
+  await screen("phone");
+  await press("Menu");
+  await look("menu", ["phone"]);
+  await press("Leases");
+  await until("the closed menu", () => !one("#pages").checkVisibility());
+});
+
+step("names a dead member, and says when its own node does not respond", async () => {
+  await order("kill a node");
+  await open("cluster");
+  await see("does not respond", "tbody tr:last-child");
+  await see("degraded", ".tile");
+  await look("degraded");
+  const ask = globalThis.fetch;
+  globalThis.fetch = () => Promise.reject(new TypeError("gone"));
+  await see("This page shows old data");
+  globalThis.fetch = ask;
+  await until("new data", () => !text().includes("old data"));
+  await open("audit");
+  await see("The lines of node 3 are missing");
+});
