@@ -166,4 +166,11 @@ step("names a dead member, and says when its own node does not respond", async (
   await until("new data", () => !text().includes("old data"));
   await open("audit");
   await see("The lines of node 3 are missing");
+  await order("kill a node");
+});
+
+step("shows the cluster without a quorum", async () => {
+  await see("unavailable", ".tile");
+  await until("both dead members", () => all("tbody .badge.bad").length === 2);
+  await look("no-quorum");
 });

@@ -125,14 +125,17 @@ function themeButton() {
 
 /// Asks the node who the caller is, and shows the page or the form for a token.
 async function start() {
-  turn("Console");
+  turn("Console").append(h("p", { class: "empty" }, "Connecting to the node…"));
   put(byId("pages"));
   put(byId("account"), row(themeButton()));
   try {
     await introduce();
   } catch (error) {
     if (error.status === 401) return askForToken();
-    return turn("Error").append(notice("bad", explain(error), button("Try again", start)));
+    // Without a quorum the node cannot name the caller, but it can still report its state.
+    const root = turn("Cluster");
+    root.append(notice("bad", explain(error), button("Try again", start)));
+    return cluster.show(root, leave).catch(() => undefined);
   }
   const name = caller.token ? [h("small", {}, "Signed in as"), caller.token.name ?? caller.token.id] : h("small", {}, "No token is required");
   put(byId("account"), h("div", { id: "who" }, name), row(themeButton(), token.get() && button("Sign out", signOut, { class: "small" })));

@@ -14,7 +14,7 @@ const PERIODS = [["", "Any time"], ["1", "The last hour"], ["24", "The last day"
 function subject({ key, key_base64, key_hash, keys, range }) {
   if (key !== undefined || key_base64) return keyLink({ key, key_base64 });
   if (range?.start !== undefined || range?.end !== undefined) return [code(range.start || "the first key"), dim(" to "), code(range.end || "the end")];
-  if (keys) return typeof keys.first?.[0] === "string" ? [code(keys.first[0]), keys.count > 1 && h("small", {}, `and ${number(keys.count - 1)} more`)] : counted(keys.count, "key");
+  if (keys) return [subject(keys.first[0] ?? {}), keys.count > 1 && h("small", {}, `and ${number(keys.count - 1)} more`)];
   return key_hash || range?.start_hash ? dim("hashed") : "";
 }
 
