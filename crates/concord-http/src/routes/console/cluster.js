@@ -42,7 +42,7 @@ function members({ members: all, node_id, role }) {
   };
   const rows = all.map((member) => [
     [h("b", {}, member.node_id), member.node_id === node_id && dim(" this node")],
-    member.leader ? badge("leader", "info") : member.voter ? "voter" : "learner",
+    member.leader ? badge("leader", "info") : member.voter ? "voter" : member.replica ? "replica" : "learner",
     state(member),
     member.address ? code(member.address) : dim("none"),
     member.release,
