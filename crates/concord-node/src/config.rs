@@ -160,6 +160,8 @@ pub struct PeerConfig {
     pub advertise: Option<String>,
     /// The shared secret of the cluster, 16 bytes or more. All nodes must have the same one.
     pub secret: Option<Secret>,
+    /// A secret that this node accepts too, while the cluster changes its secret.
+    pub second_secret: Option<Secret>,
     /// How a node without data becomes a member of a cluster.
     pub start: Start,
     /// Gossip, by which nodes find a cluster. `None`: no gossip.
@@ -176,6 +178,8 @@ pub struct PeerConfig {
     pub secret_required: bool,
     /// Whether a node that joins stays a learner until it is promoted.
     pub learner: bool,
+    /// Whether a new node is a read replica: see [`PeerConfig::replica()`].
+    pub replica: bool,
 }
 
 impl CompressionConfig {
@@ -418,6 +422,7 @@ impl PeerConfig {
             listen: listen.into(),
             advertise: None,
             secret: Some(secret),
+            second_secret: None,
             start: Start::Alone,
             gossip: None,
             tls: None,
@@ -425,6 +430,7 @@ impl PeerConfig {
             tls_rules: concord_net::tls::TlsRules::STANDARD,
             secret_required: true,
             learner: false,
+            replica: false,
         }
     }
 
@@ -446,6 +452,14 @@ impl PeerConfig {
     #[must_use]
     pub fn join(mut self, address: impl Into<String>) -> Self {
         self.start = Start::Join(address.into());
+        self
+    }
+
+    /// Makes a new node a read replica. It serves reads and watches and forwards writes, but never votes. It joins the
+    /// cluster that `join`, `seeds` or `discover` names. Its data directory stays that of a replica.
+    #[must_use]
+    pub fn replica(mut self) -> Self {
+        self.replica = true;
         self
     }
 

@@ -9,9 +9,11 @@
 //! cluster if its directory belongs to none yet. Every operation works on every node: a node forwards requests that
 //! only the leader can serve.
 
+mod committed;
 mod file_check;
 mod freshness;
 mod heartbeats;
+mod inquire;
 mod pulse;
 pub(crate) mod report;
 mod rollout;
@@ -35,6 +37,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub use self::committed::CommittedEntry;
 pub use self::snapshots::SnapshotError;
 use crate::blocking::Blocking;
 use crate::bootstrap::Formation;
@@ -50,7 +53,7 @@ use crate::membership::Members;
 use crate::message::admin::MembershipChange;
 use crate::ports::{Inbound, Ports};
 use crate::proposer::{ProposeError, Proposer};
-use crate::read::{ReadError, ReadRequest, Reads};
+use crate::read::{Demand, ReadError, Reads};
 use crate::stats::{LogStats, NodeStats};
 use crate::status::NodeStatus;
 use crate::stop::Stop;
@@ -76,6 +79,7 @@ struct Inner<M: Machine> {
     /// Becomes true when proposals and reads must end.
     quit: watch::Sender<bool>,
     log: LogHandle,
+    unread: Option<committed::Unread>,
     /// The tasks that serve proposals and reads.
     clients: Mutex<Vec<Task<()>>>,
     seeking_vote: AtomicBool,
@@ -109,6 +113,21 @@ impl<M: Machine> Node<M> {
         config: NodeConfig,
         directory: DataDirectory,
         ports: Ports,
+    ) -> Result<Self, StartError> {
+        Self::start_with_reader(config, directory, ports, None).await
+    }
+
+    /// Does the same, for a reader of [`Node::committed_entries`] if `kept_bytes` is set. The node then keeps up to
+    /// that much of its log until [`Node::release_entries`] is called.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`Node::start`].
+    pub async fn start_with_reader(
+        config: NodeConfig,
+        directory: DataDirectory,
+        ports: Ports,
+        kept_bytes: Option<u64>,
     ) -> Result<Self, StartError> {
         config.check()?;
         let stop = Stop::new();
@@ -147,6 +166,7 @@ impl<M: Machine> Node<M> {
             inbox: started.inbox,
             proposer,
             reads,
+            responder: std::sync::OnceLock::new(),
         });
         let clients = vec![engine.tasks.spawn(proposing), engine.tasks.spawn(reading)];
         let node = Self {
@@ -158,6 +178,7 @@ impl<M: Machine> Node<M> {
                 server,
                 quit,
                 log: started.log,
+                unread: kept_bytes.map(committed::Unread::all),
                 clients: Mutex::new(clients),
                 seeking_vote: AtomicBool::new(false),
                 shut_down: tokio::sync::Mutex::new(false),
@@ -231,18 +252,29 @@ impl<M: Machine> Node<M> {
     /// Returns a [`ReadError`]. A read never writes anything.
     pub async fn read(
         &self,
-        request: impl Into<ReadRequest>,
+        request: impl Into<Demand>,
         deadline: Instant,
     ) -> Result<Arc<Published<M::View>>, ReadError> {
-        self.inner.server.reads.read(request.into(), deadline).await
+        self.inner.server.reads.read(request, deadline).await
     }
 
     /// Returns the result of [`Node::read`] if it is available without waiting, else `None`.
     ///
     /// This is the case for `Eventual` reads, and for all reads while this node is the leader and the only voter.
     /// Takes no lock and does not await.
-    pub fn read_now(&self, request: impl Into<ReadRequest>) -> Option<Arc<Published<M::View>>> {
+    pub fn read_now(&self, request: impl Into<Demand>) -> Option<Arc<Published<M::View>>> {
         self.inner.server.reads.read_now(request.into())
+    }
+
+    /// Does the same as [`Node::read_now`], but lends the view to `look`, which must be short. This avoids a reference
+    /// count that all threads would contend for.
+    #[inline]
+    pub fn peek_now<T>(
+        &self,
+        request: impl Into<Demand>,
+        look: impl FnOnce(&M::View) -> Option<T>,
+    ) -> Option<T> {
+        self.inner.server.reads.peek_now(request.into(), look)
     }
 
     /// Returns the latest view of this node, as an `eventual` read sees it. Takes no lock and does not await.

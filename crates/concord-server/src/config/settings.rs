@@ -383,6 +383,12 @@ static SETTINGS: &[Setting] = &[
         show: |config| Some(config.peers.as_ref()?.learner.to_string()),
     },
     Setting {
+        key: "peers.replica",
+        about: "join as a read replica, which serves clients but never votes; a data directory keeps this for life",
+        read: |draft, raw| set(&mut draft.peers_replica, raw.boolean()),
+        show: |config| Some(config.peers.as_ref()?.replica.to_string()),
+    },
+    Setting {
         key: "peers.discover",
         about: "join the cluster of a member that gossip finds",
         read: |draft, raw| set(&mut draft.peers_discover, raw.boolean()),
@@ -434,6 +440,13 @@ static SETTINGS: &[Setting] = &[
         about: "file with the secret, instead of peers.secret",
         read: |draft, raw| set(&mut draft.peers_secret_file, raw.text()),
         // The content of this file is shown as `peers.secret`.
+        show: |_| None,
+    },
+    Setting {
+        key: "peers.second_secret_file",
+        about: "file with a secret that is accepted too, while the cluster changes its secret; it may be missing or empty",
+        read: |draft, raw| set(&mut draft.peers_second_secret_file, raw.text()),
+        // The configuration has only the content of this file.
         show: |_| None,
     },
     Setting {

@@ -58,6 +58,7 @@ impl World {
     fn config_of(&self, number: usize, start: Start) -> Config {
         let mut peers = PeerConfig::new(address_of(number), Secret::new("no socket uses this secret"));
         peers.start = start;
+        peers.replica = self.plan.is_replica(number);
         let mut config = Config::at(ROOT).peers(peers);
         config.node_id = self.seats[number].node_id;
         config.request_timeout = self.plan.workload.patience;
@@ -76,7 +77,9 @@ impl World {
             return;
         }
         let start = self.mode_of(number);
-        let config = self.config_of(number, start.clone());
+        let mut config = self.config_of(number, start.clone());
+        let archive = self.plan.archive.as_ref();
+        let backup_disk = archive.map(|place| place.configure(&mut config, self.disk(number)));
         let seats = self.seats.len();
         let seat = &mut self.seats[number];
         seat.incarnation += 1;
@@ -94,6 +97,7 @@ impl World {
         let process = Process {
             number,
             disk: seat.disk.clone(),
+            backup_disk,
             clock: Arc::clone(&seat.clock),
             entropy: SimEntropy::new(seat.random.fork()),
             network: self.network.clone(),
