@@ -3,6 +3,8 @@
 /// A proxy may serve the node below a path of its own, so all paths are relative to the console.
 export const ROOT = new URL("..", document.baseURI).pathname;
 const KEPT = "concord-token";
+/// The time limit for a request about the past, which may have to read the archive.
+export const PAST_TIMEOUT = "2m";
 
 /// The token is stored in this tab until the tab is closed.
 export const token = {

@@ -1,7 +1,7 @@
 // The history of a key: its versions with times and authors, and the difference between any two of them.
 
 import { button } from "./actions.js";
-import { get, segment } from "./api.js";
+import { PAST_TIMEOUT, get, segment } from "./api.js";
 import { badge, choice, download, h, href, linkButton, put, row } from "./dom.js";
 import { viewer } from "./editor.js";
 import { time } from "./format.js";
@@ -12,7 +12,7 @@ const REMOVALS = { delete: "deleted", expire: "expired" };
 
 /// Returns a page of the versions of a key, the newest first.
 export function versions(key, parameters) {
-  return get(`/kv/${segment(key)}/history`, { with_authors: true, ...parameters });
+  return get(`/kv/${segment(key)}/history`, { with_authors: true, timeout: PAST_TIMEOUT, ...parameters });
 }
 
 const valueAt = (version) => (version?.event === "put" ? valueOf(version) : null);

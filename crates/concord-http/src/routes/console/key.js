@@ -22,18 +22,29 @@ async function remove(key, { etag }) {
   return go(href("keys", { prefix: folderOf(key) }));
 }
 
-async function describe(record, seen, last) {
+const lastVersion = async (key) => (await versions(key, { limit: 1 })).versions[0];
+
+/// Shows when and by whom a record was written. The page does not wait for that, because it asks all nodes.
+function origin(record) {
+  const place = h("span", {}, "…");
+  const fill = (last) => {
+    const isKnown = last?.mod_revision === record.mod_revision && last.time;
+    put(place, isKnown ? [time(last.time), last.author && ` by ${last.author.name}`] : "unknown");
+  };
+  lastVersion(record.key).then(fill, () => fill(undefined));
+  return place;
+}
+
+async function describe(record, seen) {
   const lease = record.lease !== undefined && (await leaseOf(record.lease));
-  const isLast = last?.mod_revision === record.mod_revision;
   return facts(
     ["Format", seen.format],
     ["Size", bytes(seen.raw.length)],
     ["Revision", digits(record.mod_revision)],
     ["Version", `${record.version}`],
-    ["Written", isLast && last.time && time(last.time)],
-    ["By", isLast && last.author?.name],
     ["Lease", record.lease !== undefined && leaseLink(record.lease)],
     ["Expires", record.lease !== undefined ? `with its lease${lease ? `, in ${duration(lease.remaining_ms)}` : ""}` : record.ttl_ms === null ? "never" : `in ${duration(record.ttl_ms)}`],
+    ["Written", origin(record)],
   );
 }
 
@@ -52,15 +63,14 @@ export async function show(root, { name: key, parameters }) {
     input.focus();
     return input.setSelectionRange(input.value.length, input.value.length);
   }
-  const [seen, record, history, mayWrite, mayDelete] = await Promise.all([
+  const [seen, record, mayWrite, mayDelete] = await Promise.all([
     read(key),
     unless(get(`/kv/${segment(key)}`, { with_ttl: true }), "not_found"),
-    versions(key, { limit: 1 }),
     may("write", key),
     may("delete", key),
   ]);
-  const [last] = history.versions;
   const exists = seen && record;
+  const last = !exists && (await lastVersion(key));
   const hasValue = exists || Boolean(drafts.get(key));
   const isHistory = parameters.view === "history" || !hasValue;
   const actions = exists && [
@@ -72,7 +82,7 @@ export async function show(root, { name: key, parameters }) {
     root,
     heading(breadcrumbs(key), "", actions),
     exists ? await holderNotice(record) : absence(key, last, mayWrite),
-    hasValue && h("div", { class: "row spread" }, exists && (await describe(record, seen, last)), views),
+    hasValue && h("div", { class: "row spread" }, exists && (await describe(record, seen)), views),
     isHistory ? (exists || last) && (await showHistory(key, mayWrite)) : showValue({ key, seen, mayWrite }),
   );
   return undefined;

@@ -72,10 +72,10 @@ function listKeys(place, list, signal) {
 }
 
 function listDeleted(place, list, signal) {
-  const load = async (after) => {
-    const { keys, next } = await get("/deleted", { prefix: list.prefix, limit: list.search ? 1_000 : PAGE, after }, signal);
+  const load = async (position) => {
+    const { keys, next, next_base64 } = await get("/deleted", { prefix: list.prefix, limit: list.search ? 1_000 : PAGE, ...position }, signal);
     const matches = ({ key = "" }) => key.slice(list.prefix.length).toLowerCase().includes(list.search.toLowerCase());
-    return { items: keys.filter(matches), next };
+    return { items: keys.filter(matches), next: (next ?? next_base64) && { after: next, after_base64: next_base64 } };
   };
   const line = (one) => [
     entry("file", one.key, one.key_base64, (name) => href("keys", {}, name), list),

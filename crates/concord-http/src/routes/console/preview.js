@@ -1,7 +1,7 @@
 // The preview of a rollback or revert, and its execution. The node performs it only if it still equals the preview.
 
 import { button, explain, go, say } from "./actions.js";
-import { post, unless } from "./api.js";
+import { PAST_TIMEOUT, post, unless } from "./api.js";
 import { badge, card, code, dim, h, heading, href, keyLink, linkButton, notice, put, table, tile, visible } from "./dom.js";
 import { counted, number, time } from "./format.js";
 import { compare, read } from "./value.js";
@@ -14,9 +14,9 @@ const writes = ({ created, changed, deleted }) => created + changed + deleted;
 /// Converts the parameters of the page to the path and body of a request.
 function requestOf({ key, prefix, to, revert }) {
   const isRevision = /^\d{1,16}$/.test(revert ?? to);
-  if (revert) return ["/revert", { revision: isRevision ? Number(revert) : revert, ...(prefix && { prefix }) }];
+  if (revert) return [`/revert?timeout=${PAST_TIMEOUT}`, { revision: isRevision ? Number(revert) : revert, ...(prefix && { prefix }) }];
   const keys = key ? { key } : prefix ? { prefix } : { all: true };
-  return ["/rollback", { ...keys, ...(isRevision ? { to_revision: Number(to) } : { to }) }];
+  return [`/rollback?timeout=${PAST_TIMEOUT}`, { ...keys, ...(isRevision ? { to_revision: Number(to) } : { to }) }];
 }
 
 /// Shows what happens to one key. Its values are read when the user opens it.
@@ -39,7 +39,7 @@ function change({ key, key_base64, action }, revision, isOpen) {
 /// Performs what `plan` shows. Returns the number of written keys, or null if the keys have changed since.
 async function execute(path, body, plan, progress) {
   // A time such as "10m" would mean another revision by now.
-  const fixed = { ...body, limit: 1, ...(path === "/rollback" && { to: undefined, to_revision: plan.to_revision }) };
+  const fixed = { ...body, limit: 1, ...(body.to && { to: undefined, to_revision: plan.to_revision }) };
   if (!plan.too_large) {
     const done = await unless(post("POST", path, { ...fixed, confirm: plan.plan }), "condition_failed");
     return done && writes(done);
@@ -69,7 +69,7 @@ export async function showPreview(root, parameters) {
   const verb = revert ? "Revert" : key ? "Restore" : "Roll back";
   const title = revert ? [`Revert revision ${revert}`, prefix && [" in ", visible(prefix)]] : [`${verb} `, key || prefix ? visible(key || prefix) : "all keys"];
   const back = key ? href("keys", { view: "history" }, key) : href("undo", { prefix });
-  root.append(heading(title, "", linkButton("Back", back)));
+  put(root, heading(title, "A preview shows what would change. It writes nothing.", linkButton("Back", back)));
   const plan = await post("POST", path, { ...body, dry_run: true, limit: LISTED });
   const progress = h("p", { role: "status" });
   const confirm = async () => {

@@ -1,7 +1,7 @@
 // The page to undo changes: lists what changed below a prefix, and who changed it. preview.js undoes it.
 
 import { form, go, paged } from "./actions.js";
-import { get } from "./api.js";
+import { PAST_TIMEOUT, get } from "./api.js";
 import { has, mayBelow } from "./caller.js";
 import { badge, card, dim, field, h, heading, href, keyLink, linkButton, row, table } from "./dom.js";
 import { number, past } from "./format.js";
@@ -34,7 +34,7 @@ function cells(change, prefix, mayWrite) {
 function listChanges(place, { prefix, at, deletions }, mayWrite, signal) {
   let oldest;
   const load = async (before) => {
-    const request = { prefix, before, at: before === undefined && at, limit: deletions ? 1_000 : PAGE, with_authors: true };
+    const request = { prefix, before, at: before === undefined && at, limit: deletions ? 1_000 : PAGE, with_authors: true, timeout: PAST_TIMEOUT };
     const page = await get("/changes", request, signal);
     oldest = page.oldest_revision;
     return { items: page.changes.filter((change) => !deletions || change.deleted > 0), next: page.next };

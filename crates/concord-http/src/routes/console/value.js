@@ -1,7 +1,7 @@
 // The value of a key: reads, stores and compares it. Values are shown and sent as text, because JavaScript numbers
 // would round integers above 2^53.
 
-import { get, query, segment, send, unless } from "./api.js";
+import { PAST_TIMEOUT, get, query, segment, send, unless } from "./api.js";
 import { diff } from "./diff.js";
 import { isJson, pretty } from "./json.js";
 
@@ -12,7 +12,7 @@ const PRETTY_CHARS = 1 << 20;
 /// Returns `{etag, revision, format, raw, text}`, or null if the key does not exist. Without `revision`, the current value.
 export async function read(key, revision) {
   const headers = { accept: "application/octet-stream" };
-  const answer = await unless(send("GET", `/kv/${segment(key)}${query({ revision })}`, { headers }), "not_found");
+  const answer = await unless(send("GET", `/kv/${segment(key)}${query({ revision, timeout: revision && PAST_TIMEOUT })}`, { headers }), "not_found");
   if (!answer) return null;
   const raw = new Uint8Array(await answer.arrayBuffer());
   const format = FORMATS[answer.headers.get("content-type")?.split(";")[0]] ?? "binary";
