@@ -246,6 +246,7 @@ async fn finish(
     addresses: Addresses,
 ) -> Result<(), OpenError> {
     crate::backup::schedule(concord, &config.backup);
+    crate::inquiry::serve(concord);
     crate::dead_members::watch(concord, config.remove_dead_after);
     let stopped = concord.service().node().stopped();
     tokio::spawn(uses::run(concord.downgrade(), concord.service().uses(), stopped));
@@ -439,6 +440,7 @@ fn node_config(
 fn service_config(config: &Config, around: &Arc<dyn Surroundings>) -> ServiceConfig {
     ServiceConfig {
         auth: config.auth,
+        shared_leases: config.shared_leases,
         value_bytes_max: config.value_bytes_max,
         watches_max: config.watches_max,
         compression: config.compression,

@@ -110,6 +110,9 @@ pub struct Config {
     /// Whether to make the first token an administrator at every start, although others can administer the cluster. For
     /// one start, after all credentials were lost.
     pub recover_root: bool,
+    /// Whether leases follow the rules of etcd: every token can have leases, and can renew, read and attach keys to the
+    /// lease of another one if it has the same right at all keys of that lease. Not for tenants.
+    pub shared_leases: bool,
     /// The peer listener and how to find other nodes. `None`: a cluster of one without a peer listener.
     pub peers: Option<PeerConfig>,
     /// How often Concord checks the certificate files for changes; at least 100 ms.
@@ -160,6 +163,8 @@ pub struct PeerConfig {
     pub advertise: Option<String>,
     /// The shared secret of the cluster, 16 bytes or more. All nodes must have the same one.
     pub secret: Option<Secret>,
+    /// A secret that this node accepts too, while the cluster changes its secret.
+    pub second_secret: Option<Secret>,
     /// How a node without data becomes a member of a cluster.
     pub start: Start,
     /// Gossip, by which nodes find a cluster. `None`: no gossip.
@@ -245,6 +250,7 @@ impl Config {
             auth: AuthMode::Off,
             root_token: None,
             recover_root: false,
+            shared_leases: false,
             peers: None,
             tls_reload_interval: limits::TLS_RELOAD_INTERVAL,
             request_timeout: limits::REQUEST_TIMEOUT,
@@ -420,6 +426,7 @@ impl PeerConfig {
             listen: listen.into(),
             advertise: None,
             secret: Some(secret),
+            second_secret: None,
             start: Start::Alone,
             gossip: None,
             tls: None,

@@ -174,7 +174,7 @@ fn a_conversion_keeps_revisions_history_leases_users_and_roles() {
     let ada = policy.token_named(&name("ada")).unwrap();
     assert_eq!(
         ada.roles,
-        [name("app"), name("etcd.admin")],
+        [name("app"), name("etcd@admin")],
         "not the built-in role"
     );
     assert_eq!(policy.role(&name("app")).unwrap().acls.len(), 1);
@@ -188,7 +188,7 @@ fn a_conversion_keeps_revisions_history_leases_users_and_roles() {
 }
 
 #[test]
-fn a_snapshot_for_etcd_keeps_revisions_history_and_leases() {
+fn a_snapshot_for_etcd_keeps_revisions_history_leases_users_and_roles() {
     let converted = Converted::of_snapshot(restarted(), Path::new("s.db")).unwrap();
     let mut file = Vec::new();
     converted.write_snapshot(&mut file).unwrap();
@@ -201,6 +201,17 @@ fn a_snapshot_for_etcd_keeps_revisions_history_and_leases() {
         (back.revision, back.compacted, back.leases),
         (original.revision, 6, original.leases)
     );
+    let (back, original) = (back.access, original.access);
+    assert!(back.is_enabled && back.users.keys().eq(original.users.keys()));
+    for (user, expected) in back.users.values().zip(original.users.values()) {
+        assert_eq!(
+            (&user.password, &user.roles),
+            (&expected.password, &expected.roles)
+        );
+    }
+    for (name, permissions) in original.roles.iter().filter(|(name, _)| *name != "root") {
+        assert_eq!(&back.roles[name], permissions, "{name:?}");
+    }
 }
 
 #[test]
@@ -237,6 +248,8 @@ async fn a_node_opens_the_directory_only_after_its_adoption() {
     assert!(root.join(MEMBER).is_file());
     assert!(files(&root.join(KEPT)).values().eq(before.values()));
     assert_eq!(adopt(&source(root)).unwrap(), None);
+    let imported = Converted::of_directory(root).unwrap_err().to_string();
+    assert!(imported.contains("has adopted this directory"), "{imported}");
 
     let db = Concord::open(Config::at(root)).await.unwrap();
     assert_eq!(value(&db, "last").await.as_deref(), Some("acknowledged"));
@@ -329,10 +342,8 @@ fn a_directory_that_cannot_be_trusted_is_refused_and_stays_unchanged() {
     running.lock().unwrap();
     assert!(refusal(root.path()).contains("stop etcd first"));
     drop(running);
-    change(root.path(), DB, |db| {
-        replace(db, b"by-certificate", b"by certificate")
-    });
-    assert!(refusal(root.path()).contains("cannot hold the user `by certificate`"));
+    change(root.path(), DB, |db| replace(db, b"$2a$04$", b"$2a$17$"));
+    assert!(refusal(root.path()).contains("no bcrypt hash with a cost of at most 16"));
 }
 
 #[test]
@@ -422,6 +433,39 @@ async fn three_members_continue_with_the_latest_acknowledged_write() {
         for (node, _root) in nodes {
             node.shutdown().await.unwrap();
         }
+    }
+}
+
+#[tokio::test]
+async fn a_learner_a_long_key_and_a_log_in_its_own_directory_are_adopted() {
+    for (name, is_voter) in [("voter", true), ("learner", false)] {
+        let (root, elsewhere) = (
+            unpack(&format!("with-learner/{name}")),
+            tempfile::tempdir().unwrap(),
+        );
+        let (root, wal_dir) = (root.path(), elsewhere.path().join("wal"));
+        fs::rename(root.join("member/wal"), &wal_dir).unwrap();
+        assert!(adopted(root).is_err());
+        let wal_dir = Some(wal_dir.as_path());
+        let member = adopt_at(
+            &Source {
+                wal_dir,
+                ..source(root)
+            },
+            |_| String::new(),
+        );
+        let member = member.unwrap().unwrap();
+        assert_eq!((member.name.as_str(), member.voters), (name, 1));
+
+        let peers = PeerConfig::new("127.0.0.1:0", Secret::new("a secret of tests in one process"));
+        let db = Concord::open(Config::at(root).peers(peers)).await.unwrap();
+        let node = db.service().node();
+        let members = node.status().members;
+        let own = members.iter().find(|found| found.node_id == member.node_id);
+        assert_eq!((members.len(), own.unwrap().voter), (2, is_voter));
+        let long = format!("long/{}", "k".repeat(2_000));
+        assert!(node.published().view.contains_key(long.as_bytes()));
+        db.shutdown().await.unwrap();
     }
 }
 

@@ -113,6 +113,12 @@ static SETTINGS: &[Setting] = &[
         show: |config| Some(config.auth_by_certificate.to_string()),
     },
     Setting {
+        key: "auth.shared_leases",
+        about: "as in etcd, every token except those of tenants can have leases, and can renew and attach keys to a lease of another if it may write all keys of that lease",
+        read: |draft, raw| set(&mut draft.auth_shared_leases, raw.boolean()),
+        show: |config| Some(config.shared_leases.to_string()),
+    },
+    Setting {
         key: "http.enabled",
         about: "serve HTTP",
         read: |draft, raw| set(&mut draft.http_enabled, raw.boolean()),
@@ -440,6 +446,13 @@ static SETTINGS: &[Setting] = &[
         about: "file with the secret, instead of peers.secret",
         read: |draft, raw| set(&mut draft.peers_secret_file, raw.text()),
         // The content of this file is shown as `peers.secret`.
+        show: |_| None,
+    },
+    Setting {
+        key: "peers.second_secret_file",
+        about: "file with a secret that is accepted too, while the cluster changes its secret; it may be missing or empty",
+        read: |draft, raw| set(&mut draft.peers_second_secret_file, raw.text()),
+        // The configuration has only the content of this file.
         show: |_| None,
     },
     Setting {

@@ -279,7 +279,7 @@ async fn a_stream_slows_down_to_the_rate_of_its_tenant() {
     let token = server.db.create_token().role("tenant_acme").await.unwrap();
     let mut request = Request::new(RangeRequest {
         key: "acme:".into(),
-        range_end: "acme;".into(),
+        range_end: Some("acme;".into()),
         ..Default::default()
     });
     request
