@@ -501,7 +501,9 @@ impl Service {
         status.warnings.extend(size::warnings(seen.view()));
         status.warnings.extend(self.audit.warning());
         let archive = self.backups.archive();
-        status.warnings.extend(archive.and_then(|archive| archive.warning()));
+        status
+            .warnings
+            .extend(archive.and_then(|archive| archive.warning()));
         status.warnings.extend(self.openness(seen.view()));
         Ok((status, seen))
     }

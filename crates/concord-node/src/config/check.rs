@@ -92,8 +92,14 @@ fn check_backup(config: &Config) -> Result<(), ConfigError> {
             "must be at least one second",
         ));
     }
-    if backup.archive_keep.is_some_and(|keep| keep < limits::BACKUP_INTERVAL_MIN) {
-        return Err(ConfigError::invalid("backup.archive_keep", "must be at least one second"));
+    if backup
+        .archive_keep
+        .is_some_and(|keep| keep < limits::BACKUP_INTERVAL_MIN)
+    {
+        return Err(ConfigError::invalid(
+            "backup.archive_keep",
+            "must be at least one second",
+        ));
     }
     for (setting, is_zero) in [
         ("backup.keep_count", backup.keep_count == Some(0)),

@@ -143,7 +143,11 @@ pub(super) static FAMILIES: &[Family] = &[
         about: "Seconds for which the oldest change that the archive may lack has waited; 0 without `backup.continuous`",
         read: |from, out| {
             let archive = from.concord.service().backups().archive();
-            put(out, &[], archive.map_or(0.0, |archive| archive.lag().as_secs_f64()));
+            put(
+                out,
+                &[],
+                archive.map_or(0.0, |archive| archive.lag().as_secs_f64()),
+            );
         },
     },
     Family {

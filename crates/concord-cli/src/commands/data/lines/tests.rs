@@ -42,7 +42,10 @@ fn printed_records_are_taken_back() {
         operations(printed).unwrap(),
         r#"{"operations":[{"key":"a","value":"AAE=","ttl":"3001ms","format":"binary"}]}"#
     );
-    assert_eq!(operations(&printed.replace("3001", "3001.0")), operations(printed));
+    assert_eq!(
+        operations(&printed.replace("3001", "3001.0")),
+        operations(printed)
+    );
     let for_ever = r#"{"key":"a","value":1,"lease":7,"ttl":null,"ttl_ms":null,"expires_at":null}"#;
     assert_eq!(
         operations(for_ever).unwrap(),
