@@ -136,7 +136,7 @@ pub(crate) struct HistoryParams {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct HistoryAnswer<'a> {
     /// The versions, in the requested order.
-    versions: Vec<DatedVersion<'a>>,
+    versions: Vec<VersionBody<'a>>,
     /// The `after` of the next page. Null on the last page.
     next: Option<u64>,
     /// Compaction has removed the versions before this revision, except the one that was current at this revision. 0:
@@ -154,10 +154,12 @@ impl<'a> HistoryAnswer<'a> {
             .versions
             .iter()
             .zip(origins)
-            .map(|(version, (time, author))| DatedVersion {
-                version: VersionBody::new(version),
-                time: time.map(Timestamp::get),
-                author: author.as_ref().map(AuthorBody::new),
+            .map(|(version, (time, author))| {
+                let origin = OriginBody {
+                    time: time.map(Timestamp::get),
+                    author: author.as_ref().map(AuthorBody::new),
+                };
+                VersionBody::new(version, origin)
             });
         Self {
             versions: versions.collect(),
@@ -168,11 +170,9 @@ impl<'a> HistoryAnswer<'a> {
     }
 }
 
-/// One version of a key, with its time and its author.
+/// The time and the author of a version.
 #[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct DatedVersion<'a> {
-    #[serde(flatten)]
-    version: VersionBody<'a>,
+pub(crate) struct OriginBody<'a> {
     /// When it was written, in milliseconds since 1970. Missing if that is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -188,28 +188,47 @@ pub(crate) struct DatedVersion<'a> {
 #[serde(tag = "event", rename_all = "snake_case")]
 pub(crate) enum VersionBody<'a> {
     /// The key was written with this record.
-    Put(#[schema(inline)] RecordBody<'a>),
+    Put(#[schema(inline)] WrittenVersion<'a>),
     /// The key was deleted.
-    Delete {
-        /// The revision of the removal.
-        mod_revision: u64,
-    },
+    Delete(#[schema(inline)] RemovedVersion<'a>),
     /// The key expired.
-    Expire {
-        /// The revision of the removal.
-        mod_revision: u64,
-    },
+    Expire(#[schema(inline)] RemovedVersion<'a>),
+}
+
+/// A version in which the key has a record.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct WrittenVersion<'a> {
+    #[serde(flatten)]
+    #[schema(inline)]
+    record: RecordBody<'a>,
+    #[serde(flatten)]
+    #[schema(inline)]
+    origin: OriginBody<'a>,
+}
+
+/// A version in which the key is absent.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct RemovedVersion<'a> {
+    /// The revision of the removal.
+    mod_revision: u64,
+    #[serde(flatten)]
+    #[schema(inline)]
+    origin: OriginBody<'a>,
 }
 
 impl<'a> VersionBody<'a> {
-    fn new(version: &'a Version) -> Self {
+    fn new(version: &'a Version, origin: OriginBody<'a>) -> Self {
         match version {
-            Version::Record(record) => Self::Put(RecordBody::new(record)),
+            Version::Record(record) => {
+                let record = RecordBody::new(record);
+                Self::Put(WrittenVersion { record, origin })
+            }
             Version::Removed { revision, kind } => {
                 let mod_revision = revision.get();
+                let removed = RemovedVersion { mod_revision, origin };
                 match kind {
-                    ChangeKind::Expire => Self::Expire { mod_revision },
-                    ChangeKind::Put | ChangeKind::Delete => Self::Delete { mod_revision },
+                    ChangeKind::Expire => Self::Expire(removed),
+                    ChangeKind::Put | ChangeKind::Delete => Self::Delete(removed),
                 }
             }
         }

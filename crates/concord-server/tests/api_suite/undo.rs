@@ -234,6 +234,25 @@ async fn an_undo_over_http_checks_its_input_and_applies_once() {
     cluster.stop().await;
 }
 
+/// Makes seeded writes below `p/`. Returns each revision with the records at it.
+async fn write_history(db: &Concord) -> Vec<(Revision, Vec<(Key, Value)>)> {
+    let (mut random, mut states) = (39_u64, Vec::new());
+    for turn in 0..24 {
+        random = random
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
+        let key = format!("p/{}", (random >> 40) % 4);
+        let revision = match (random >> 50) % 8 {
+            0 => db.query().prefix("p/").delete_where().await.unwrap().revision,
+            1 | 2 => db.delete(key).await.unwrap().revision,
+            _ => put(db, &key, turn).await,
+        };
+        states.push((revision, content(db, "p/", revision).await));
+    }
+    states.dedup_by_key(|(revision, _)| *revision);
+    states
+}
+
 /// After a seeded history, a rollback to each revision equals the read that was made at that revision.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rollback_from_the_archive_equals_a_read_at_its_revision() {
@@ -244,20 +263,7 @@ async fn a_rollback_from_the_archive_equals_a_read_at_its_revision() {
     let db = Concord::open(config).await.unwrap();
     let past = db.node().unwrap().past().unwrap();
     past.wait_for(put(&db, "beside", 0).await).await;
-    let (mut random, mut states) = (39_u64, Vec::new());
-    for turn in 0..24 {
-        random = random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        let key = format!("p/{}", (random >> 40) % 4);
-        let revision = match (random >> 50) % 8 {
-            0 => db.query().prefix("p/").delete_where().await.unwrap().revision,
-            1 | 2 => db.delete(key).await.unwrap().revision,
-            _ => put(&db, &key, turn).await,
-        };
-        states.push((revision, content(&db, "p/", revision).await));
-    }
-    states.dedup_by_key(|(revision, _)| *revision);
+    let states = write_history(&db).await;
     let history = db.history("p/0").await.unwrap().into_inner();
     let listed = db.changes("p/").await.unwrap().into_inner().revisions;
     let newest = put(&db, "beside", 1).await;
