@@ -1,15 +1,27 @@
 //! Decides which values are compressed, and where: once, on the node that receives the request, before replication. The
 //! compression itself is in [`concord_core::value`].
 
+use std::sync::LazyLock;
+use std::thread;
+
 use bytes::Bytes;
 pub(crate) use concord_core::options::CompressionMode;
 use concord_core::reply::Reply;
 use concord_core::request::Request;
 use concord_core::value::StoredValue;
+use tokio::sync::Semaphore;
 
 use crate::error::{Error, ErrorKind};
 use crate::limits::PACK_INLINE_BYTES;
 use crate::settings::CompressionConfig;
+
+/// The requests that this process compresses on separate threads at the same time: one for each processor, and one more.
+/// Further threads would be no faster, and the allocator keeps about 10 MiB for each.
+static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(turns()));
+
+fn turns() -> usize {
+    thread::available_parallelism().map_or(1, usize::from) + 1
+}
 
 /// Encodes a request and compresses its values as configured. Large values are compressed on a separate thread.
 pub(crate) async fn encode(
@@ -38,7 +50,18 @@ pub(crate) async fn encode(
     if work <= PACK_INLINE_BYTES {
         return Ok(pack());
     }
-    blocking(pack).await
+    in_turn(pack).await
+}
+
+/// Runs work that only needs a processor on a separate thread, in the order of arrival.
+async fn in_turn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+    let turn = TURNS.acquire().await;
+    // The work keeps its turn even if its caller gives up.
+    blocking(move || {
+        let _turn = turn;
+        work()
+    })
+    .await
 }
 
 /// Returns the smallest size to compress, or `None` if no values are compressed.
@@ -91,4 +114,39 @@ pub(crate) async fn unpacked(mut reply: Reply) -> Result<Reply, Error> {
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|_| Error::new(ErrorKind::ShuttingDown, "the runtime is shutting down"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn many_large_requests_share_few_threads() {
+        let (gate, started) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)));
+        let work = |number| {
+            let (gate, started) = (Arc::clone(&gate), Arc::clone(&started));
+            in_turn(move || {
+                started.fetch_add(1, Ordering::SeqCst);
+                drop(tokio::runtime::Handle::current().block_on(gate.acquire()));
+                number
+            })
+        };
+        let mut all: Vec<_> = (0..4 * turns()).map(|number| work(number).boxed()).collect();
+        for one in &mut all {
+            assert!(one.now_or_never().is_none());
+        }
+        let (free, begun) = (TURNS.available_permits(), started.load(Ordering::SeqCst));
+        gate.close();
+        assert!(
+            free == 0 && begun <= turns(),
+            "{free} turns are free, {begun} began"
+        );
+        let done = futures::future::try_join_all(all).await.unwrap();
+        assert!(done.into_iter().eq(0..4 * turns()));
+    }
 }
