@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 
-use crate::process::{Cluster, Node, eventually, ready, run_with_input};
+use crate::process::{Cluster, Node, ready};
 
 /// Returns whether the system may give huge pages to a node. `None`: it has none.
 fn has_huge_pages(node: &Node) -> Option<bool> {
@@ -14,30 +14,13 @@ fn has_huge_pages(node: &Node) -> Option<bool> {
 }
 
 #[tokio::test]
-async fn a_node_uses_huge_pages_once_it_has_much_data() {
-    let cluster = Cluster::start(1).await;
-    let node = &cluster.nodes[0];
-    if has_huge_pages(node).is_none() {
-        return;
-    }
-    assert_eq!(has_huge_pages(node), Some(false), "the node is empty");
-    for key in ["a", "b", "c"] {
-        let put = run_with_input(node, &["put", key, "-"], &vec![0xFF; 15 << 20]);
-        assert!(put.status.success(), "{put:?}");
-    }
-    eventually("the node uses huge pages", async || {
-        has_huge_pages(node).filter(|on| *on)
-    })
-    .await;
-}
-
-#[tokio::test]
 async fn a_node_that_has_much_data_starts_with_huge_pages_unless_the_environment_forbids_them() {
     let mut cluster = Cluster::start(1).await;
     let node = &mut cluster.nodes[0];
     if has_huge_pages(node).is_none() {
         return;
     }
+    assert_eq!(has_huge_pages(node), Some(false), "the node is empty");
     node.kill();
     // Snapshots are recognized by their names, and this is none. Only its size matters here.
     let large = File::create(node.data_dir().join("snapshots/large")).unwrap();

@@ -1,8 +1,8 @@
 //! Huge pages, once the node has much data.
 //!
 //! The allocator asks the system for pages of 2 MiB. With much data they save a few percent of the processor time, because
-//! the processor finds the memory of a page faster. A node with little data would only occupy up to twice the memory that
-//! it uses.
+//! the processor finds the memory of a page faster. They also make the unused parts of the heap resident, which are 25 to
+//! 40 MiB in a node that serves requests. That is too much for a node with little data.
 
 use std::fs::{read_dir, read_to_string};
 use std::path::Path;
@@ -11,10 +11,10 @@ use std::time::Duration;
 use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
 use tokio::runtime::Runtime;
 
-/// The memory in use from which huge pages are worth their size.
-const MUCH_MEMORY: u64 = 32 << 20;
+/// The memory in use from which huge pages are worth their size: they then add about an eighth.
+const MUCH_MEMORY: u64 = 256 << 20;
 /// The size of the snapshots that soon take as much memory.
-const MUCH_STORED: u64 = 8 << 20;
+const MUCH_STORED: u64 = 64 << 20;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Switches huge pages off for this process until it has much data.
@@ -53,4 +53,38 @@ fn memory() -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
     let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
     kib.checked_mul(1_024)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::hint::black_box;
+
+    use super::*;
+
+    /// A node with 34,000 objects of Kubernetes has a heap of about 100 MiB. With huge pages it needs more than etcd.
+    #[test]
+    fn huge_pages_begin_well_above_the_heap_of_a_small_cluster() {
+        if transparent_huge_pages_are_disabled() != Ok(false) || memory().is_none() {
+            return;
+        }
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_time().start_paused(true).build().unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        wait_for_much_data(&runtime, directory.path());
+        let mut heap = Vec::new();
+        for (further_mib, is_on) in [(0, false), (128, false), (128, true)] {
+            heap.push(black_box(vec![1_u8; further_mib << 20]));
+            runtime.block_on(async {
+                tokio::time::timeout(2 * LOOK_EVERY, std::future::pending::<()>())
+                    .await
+                    .unwrap_err()
+            });
+            assert_eq!(
+                transparent_huge_pages_are_disabled(),
+                Ok(!is_on),
+                "{} parts",
+                heap.len()
+            );
+        }
+    }
 }
