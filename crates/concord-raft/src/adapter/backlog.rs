@@ -11,8 +11,6 @@ use tokio::sync::{Notify, watch};
 use super::retention::Retention;
 use crate::config::SnapshotConfig;
 
-/// The largest factor by which the number of entries between two snapshots grows. It bounds the time of a restart.
-const ENTRIES_GROWTH_MAX: u64 = 32;
 /// A state that has halved needs no snapshot if it has lost less than this part of `after_bytes`.
 const SHRINK_PART: u64 = 4;
 
@@ -59,8 +57,7 @@ impl Counts {
         self.snapshot_bytes = snapshot_bytes;
         self.bytes_limit = config.after_bytes.max(snapshot_bytes);
         let grown = u128::from(config.after_entries) * u128::from(self.bytes_limit);
-        let grown = u64::try_from(grown / u128::from(config.after_bytes.max(1))).unwrap_or(u64::MAX);
-        self.entries_limit = grown.min(config.after_entries.saturating_mul(ENTRIES_GROWTH_MAX));
+        self.entries_limit = u64::try_from(grown / u128::from(config.after_bytes.max(1))).unwrap_or(u64::MAX);
     }
 
     /// Records the size of the state. Deletes are small entries, so neither limit notices that a restart would load
@@ -219,8 +216,8 @@ mod tests {
     }
 
     #[test]
-    fn the_entries_between_snapshots_grow_with_the_snapshot_up_to_a_limit() {
-        for (file_bytes, entries) in [(0, 10), (100, 10), (250, 25), (3_200, 320), (u64::MAX, 320)] {
+    fn the_entries_between_snapshots_grow_with_the_snapshot() {
+        for (file_bytes, entries) in [(0, 10), (100, 10), (250, 25), (1 << 40, (1 << 40) / 10)] {
             let backlog = backlog();
             backlog.covered(0, 1_000, file_bytes);
             assert!(backlog.changed().now_or_never().is_some());
@@ -228,6 +225,23 @@ mod tests {
             assert!(!backlog.is_due() && backlog.changed().now_or_never().is_none());
             backlog.applied(1_000 + entries, 1, None);
             assert!(backlog.is_due() && backlog.changed().now_or_never().is_some());
+        }
+    }
+
+    /// `docs/operations/capacity.md` has this figure.
+    #[test]
+    fn snapshots_cost_a_small_put_the_same_in_a_store_of_any_size() {
+        for file_bytes in [64 << 20, 2 << 30, 8 << 30, 128 << 30] {
+            let backlog = Backlog::new(SnapshotConfig::default());
+            backlog.covered(0, 0, file_bytes);
+            for (bytes_a_put, is_due) in [(700, false), (650, true)] {
+                backlog.applied(file_bytes / bytes_a_put, 0, None);
+                assert_eq!(
+                    backlog.is_due(),
+                    is_due,
+                    "{file_bytes} bytes, {bytes_a_put} for each put"
+                );
+            }
         }
     }
 
