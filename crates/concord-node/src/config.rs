@@ -215,8 +215,8 @@ pub struct LogConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SnapshotConfig {
-    /// Takes a snapshot when this many entries follow the last one. The number grows, at most by a factor of 32, with a
-    /// snapshot that is larger than `after_bytes`.
+    /// Takes a snapshot when this many entries follow the last one. The number grows with a snapshot that is
+    /// larger than `after_bytes`.
     pub after_entries: u64,
     /// Takes a snapshot when entries of this many bytes follow the last one, or of the size of the last one if that is
     /// larger.

@@ -185,7 +185,7 @@ impl Default for LogConfig {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotConfig {
     /// A snapshot is taken after this many entries since the last one. If the last snapshot is larger than
-    /// `after_bytes`, the number grows by the same factor, at most by 32. Default 100,000.
+    /// `after_bytes`, the number grows by the same factor. Default 100,000.
     pub after_entries: u64,
     /// A snapshot is also taken after this many bytes of entries, or after as many as the last snapshot has if that
     /// is more. This limits how much log a start must replay. A state that has halved, and has lost more than a quarter

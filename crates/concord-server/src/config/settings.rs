@@ -557,7 +557,7 @@ static SETTINGS: &[Setting] = &[
     },
     Setting {
         key: "snapshot.after_entries",
-        about: "take a snapshot when this many log entries follow the last one; the number grows, at most by a factor of 32, with a snapshot that is larger than snapshot.after_bytes",
+        about: "take a snapshot when this many log entries follow the last one; the number grows with a snapshot that is larger than snapshot.after_bytes",
         read: |draft, raw| set(&mut draft.snapshot_after_entries, raw.integer()),
         show: |config| Some(config.snapshot.after_entries.to_string()),
     },
