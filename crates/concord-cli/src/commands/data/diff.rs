@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use concord_api::{Format, KeyBody, ValueBody};
 use concord_kv::Concord;
 use concord_kv::read::Scan;
+use concord_kv::undo::When;
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::Serialize;
 
@@ -31,6 +32,7 @@ enum Side<'a> {
         /// The name of a context, or a URL. `None`: the cluster of the command.
         name: Option<&'a str>,
         revision: Option<u64>,
+        at: Option<When>,
     },
 }
 
@@ -65,11 +67,11 @@ impl<'a> Side<'a> {
             None if is_url(text) => (Some(text), "now"),
             Some(_) | None => (None, text),
         };
-        let cluster = |revision| Self::Cluster { name, revision };
+        let cluster = |revision, at| Self::Cluster { name, revision, at };
         let cluster = match (point, point.parse()) {
-            ("now", _) => Ok(cluster(None)),
-            (_, Ok(revision)) => Ok(cluster(Some(revision))),
-            (_, Err(error)) => Err(error),
+            ("now", _) => Ok(cluster(None, None)),
+            (_, Ok(revision)) => Ok(cluster(Some(revision), None)),
+            (_, Err(_)) => point.parse::<When>().map(|at| cluster(None, Some(at))),
         };
         let is_file = text == "-" || Path::new(text).exists();
         match (cluster, is_file) {
@@ -122,8 +124,8 @@ impl<'a> Side<'a> {
                 };
                 read.map_err(in_file)?.0.sorted()
             }
-            Self::Cluster { revision, .. } => {
-                let revision = options::revision("a revision", revision)?;
+            Self::Cluster { revision, at, .. } => {
+                let revision = options::revision_at(db, revision, at).await?;
                 compare::of_scan(db.scan().prefix(&keys.from).given(revision, Scan::revision), keys)
             }
         };
@@ -205,6 +207,35 @@ impl<'a> Content<'a> {
             format: entry.value.format().into(),
             expires: entry.expires,
             lease: entry.lease,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_side_is_a_state_of_a_cluster_or_a_file() {
+        let cluster = |name, revision, at| Side::Cluster { name, revision, at };
+        for (text, side) in [
+            ("now", cluster(None, None, None)),
+            ("113", cluster(None, Some(113), None)),
+            ("prod@10m", cluster(Some("prod"), None, "10m".parse().ok())),
+            ("http://b:4000", cluster(Some("http://b:4000"), None, None)),
+            ("https://b/db@7", cluster(Some("https://b/db"), Some(7), None)),
+            ("-", Side::File("-".into())),
+            ("./Cargo.toml", Side::File("./Cargo.toml".into())),
+        ] {
+            assert_eq!(Side::parse(text).unwrap(), side);
+        }
+        for (text, part) in [
+            ("app/", "needs --prefix"),
+            ("2026-11-22", "as a time"),
+            ("a/b@7", "no file"),
+        ] {
+            let error = Side::parse(text).unwrap_err().to_string();
+            assert!(error.contains(part), "{error}");
         }
     }
 }
