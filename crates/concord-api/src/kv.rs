@@ -116,8 +116,6 @@ pub struct GetParams {
     pub with_ttl: bool,
     /// Read the state at this revision.
     pub revision: Option<u64>,
-    /// Instead of `revision`: read the state at this time, such as `10m` (ago) or `2026-11-22T05:49:09Z`.
-    pub at: Option<String>,
 }
 
 /// The parameters of a delete.

@@ -31,9 +31,6 @@ pub struct ReadParams {
     pub consistency: Option<Consistency>,
     /// Wait until this node has applied this revision.
     pub min_revision: Option<u64>,
-    /// Read the state of this node if it is not staler than this, such as `2s`. Otherwise the read fails with
-    /// `not_ready`. The default of `consistency` is then `eventual`.
-    pub max_staleness: Option<String>,
     /// The maximum time to wait, such as `5s`.
     pub timeout: Option<String>,
 }

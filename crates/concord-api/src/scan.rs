@@ -37,8 +37,6 @@ pub struct ScanParams {
     pub with_ttl: bool,
     /// Read the state at this revision. Cannot be combined with `cursor`, which contains a revision.
     pub revision: Option<u64>,
-    /// Instead of `revision`: read the state at this time, such as `10m` (ago) or `2026-11-22T05:49:09Z`.
-    pub at: Option<String>,
 }
 
 /// A page of a scan.

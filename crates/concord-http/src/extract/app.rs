@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use concord_api::{Consistency, ReadParams};
+use concord_api::Consistency;
 use concord_core::ids::Revision;
 use concord_core::key::check_key;
 use concord_raft::ReadConsistency;
@@ -131,6 +131,32 @@ pub(crate) fn consistency(named: Option<Consistency>) -> ReadConsistency {
         Some(Consistency::Leader) | None => ReadConsistency::Leader,
         Some(Consistency::Eventual) => ReadConsistency::Eventual,
     }
+}
+
+/// The parameters of every read. `concord_api::ReadParams` is released with fewer fields, and cannot grow.
+#[derive(Clone, Debug, Default, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ReadParams {
+    /// `strong`, `leader` (default) or `eventual`.
+    #[param(inline)]
+    pub(crate) consistency: Option<Consistency>,
+    /// Wait until this node has applied this revision.
+    pub(crate) min_revision: Option<u64>,
+    /// Read the state of this node if it is not staler than this, such as `2s`. Otherwise the read fails with
+    /// `not_ready`. The default of `consistency` is then `eventual`.
+    pub(crate) max_staleness: Option<String>,
+    /// The maximum time to wait, such as `5s`.
+    pub(crate) timeout: Option<String>,
+}
+
+/// The time of a read of the past.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct TimeParams {
+    /// Instead of `revision`: read the state at this time, such as `10m` (ago) or `2026-11-22T05:49:09Z`.
+    pub(crate) at: Option<String>,
 }
 
 /// The parameters of every write.

@@ -1,6 +1,6 @@
 //! Lists of keys for people: in folders, or as the result of a search.
 
-use concord_api::{ReadParams, RecordBody};
+use concord_api::RecordBody;
 use concord_auth::Read;
 use concord_core::key::KeyRange;
 use concord_core::view::{Direction, ScanPosition};
@@ -14,7 +14,7 @@ use concord_query::limits::{BROWSE_LIMIT_DEFAULT, BROWSE_LIMIT_MAX, SEARCH_BYTES
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::extract::app::App;
+use crate::extract::app::{App, ReadParams};
 use crate::extract::params::Query;
 use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use concord_api::{DurationBody, Format, ReadParams, RecordBody};
+use concord_api::{DurationBody, Format, RecordBody};
 use concord_core::Timestamp;
 use concord_core::ids::LeaseId;
 use concord_core::limits::BATCH_ITEMS_MAX;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::extract::app::{App, CompressParams, WriteParams, revision};
+use crate::extract::app::{App, CompressParams, ReadParams, WriteParams, revision};
 use crate::extract::body::{self, Json};
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};

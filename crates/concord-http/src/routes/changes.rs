@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use concord_api::{KeyBody, ReadParams};
+use concord_api::KeyBody;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::limits::RECENT_PAGE_MAX;
 use concord_kv::undo::{Author, RemovedPage, RevisionSummary, RevisionsPage, When};
@@ -10,7 +10,7 @@ use concord_kv::{Answer, Error, Key};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::extract::app::{App, revision};
+use crate::extract::app::{App, ReadParams, revision};
 use crate::extract::params::Query;
 use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};

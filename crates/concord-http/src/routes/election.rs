@@ -1,11 +1,11 @@
 //! Requests for elections.
 
-use concord_api::{DurationBody, Format, HeldBody, ReadParams};
+use concord_api::{DurationBody, Format, HeldBody};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::extract::app::App;
+use crate::extract::app::{App, ReadParams};
 use crate::extract::body::Json;
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};

@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::response::Response;
-use concord_api::{HeldBody, ReadParams, ValueBody};
+use concord_api::{HeldBody, ValueBody};
 use concord_core::command::Command;
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::value::Value;
@@ -22,7 +22,7 @@ use tokio::time::timeout;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::decode::percent_decode;
-use crate::extract::app::{App, segment};
+use crate::extract::app::{App, ReadParams, segment};
 use crate::extract::body;
 use crate::extract::idempotency::IdempotencyHeader;
 use crate::respond::answer::{at_revision, ok};

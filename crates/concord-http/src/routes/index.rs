@@ -2,7 +2,7 @@
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use concord_api::{Order, ReadParams, RecordBody};
+use concord_api::{Order, RecordBody};
 use concord_core::ids::Revision;
 use concord_core::index::{IndexProgress, IndexStatus};
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
@@ -12,7 +12,7 @@ use serde_json::Value as JsonValue;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::decode::percent_decode;
-use crate::extract::app::{App, WriteParams, revision, segment};
+use crate::extract::app::{App, ReadParams, WriteParams, revision, segment};
 use crate::extract::body::Json;
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};

@@ -8,13 +8,12 @@ use axum::http::header::ACCEPT;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue};
 use concord_api::{
-    ConditionParams, DeleteAnswer, DeleteParams, GetParams, PutAnswer, PutBody, PutParams, ReadParams,
-    RecordBody,
+    ConditionParams, DeleteAnswer, DeleteParams, GetParams, PutAnswer, PutBody, PutParams, RecordBody,
 };
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::value::{Value, ValueFormat};
 
-use crate::extract::app::{App, PathKey, WriteParams};
+use crate::extract::app::{App, PathKey, ReadParams, TimeParams, WriteParams};
 use crate::extract::body::{self, Declared, MediaType};
 use crate::extract::condition::{ConditionHeaders, Conditions, expected};
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
@@ -122,7 +121,7 @@ pub(crate) async fn put(
 /// value alone, with its own content type.
 #[utoipa::path(
     get, path = "/api/v1/kv/{key}", tag = "kv",
-    params(("key" = String, Path, description = "The key, percent-encoded"), GetParams, ReadParams),
+    params(("key" = String, Path, description = "The key, percent-encoded"), GetParams, TimeParams, ReadParams),
     responses(
         (status = 200,
             description = "The record, or the value alone. Alone, a document has the type `application/json`",
@@ -135,11 +134,11 @@ pub(crate) async fn put(
 pub(crate) async fn get(
     app: App,
     key: PathKey,
-    Query(params, common, _): Query<GetParams, ReadParams>,
+    Query(params, common, time): Query<GetParams, ReadParams, TimeParams>,
     wanted: Wanted,
 ) -> ApiResult {
     let mut get = app.concord.get(&key).plan(app.plan(&common)?);
-    if let Some(revision) = past(&app, params.revision, params.at.as_deref(), &common).await? {
+    if let Some(revision) = past(&app, params.revision, time.at.as_deref(), &common).await? {
         get = get.revision(revision);
     }
     let found = get.await?;

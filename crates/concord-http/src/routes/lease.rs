@@ -4,14 +4,14 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use concord_api::{GrantBody, LeaseBody, ReadParams};
+use concord_api::{GrantBody, LeaseBody};
 use concord_core::Key;
 use concord_core::ids::{LeaseId, Timestamp};
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::extract::app::{App, WriteParams, segment};
+use crate::extract::app::{App, ReadParams, WriteParams, segment};
 use crate::extract::body::{self, Json};
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};

@@ -1,9 +1,9 @@
 //! Requests for locks.
 
-use concord_api::{AcquireBody, HeldBody, ReadParams};
+use concord_api::{AcquireBody, HeldBody};
 use concord_core::value::Value;
 
-use crate::extract::app::App;
+use crate::extract::app::{App, ReadParams};
 use crate::extract::body::{Json, MaybeJson};
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use concord_api::{Order, ReadParams, RecordBody};
+use concord_api::{Order, RecordBody};
 use concord_kv::document::JsonDocument;
 use concord_query::QueryCursor;
 use concord_query::limits::QUERY_LIMIT_MAX;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::extract::app::{App, revision};
+use crate::extract::app::{App, ReadParams, revision};
 use crate::extract::body::Json;
 use crate::extract::condition::{NoConditions, bindings};
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};

@@ -1,10 +1,10 @@
 //! Scans: lists of keys in order, page by page.
 
-use concord_api::{Order, ReadParams, ScanAnswer, ScanParams};
+use concord_api::{Order, ScanAnswer, ScanParams};
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use concord_query::Cursor;
 
-use crate::extract::app::App;
+use crate::extract::app::{App, ReadParams, TimeParams};
 use crate::extract::params::Query;
 use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
@@ -18,11 +18,14 @@ use concord_kv::read::Scan;
 /// Lists keys in pages. All pages of a scan show the same revision.
 #[utoipa::path(
     get, path = "/api/v1/kv", tag = "kv",
-    params(ScanParams, ReadParams),
+    params(ScanParams, TimeParams, ReadParams),
     responses(
         (status = 200, description = "A page of keys", body = crate::respond::answer::Ok<ScanAnswer>),
         ReadRefusals))]
-pub(crate) async fn scan(app: App, Query(params, common, _): Query<ScanParams, ReadParams>) -> ApiResult {
+pub(crate) async fn scan(
+    app: App,
+    Query(params, common, time): Query<ScanParams, ReadParams, TimeParams>,
+) -> ApiResult {
     let mut scan = app
         .concord
         .scan()
@@ -49,7 +52,7 @@ pub(crate) async fn scan(app: App, Query(params, common, _): Query<ScanParams, R
     if let Some(cursor) = &params.cursor {
         scan = scan.cursor(cursor.parse::<Cursor>().map_err(Error::from)?);
     }
-    if let Some(revision) = past(&app, params.revision, params.at.as_deref(), &common).await? {
+    if let Some(revision) = past(&app, params.revision, time.at.as_deref(), &common).await? {
         scan = scan.revision(revision);
     }
     let page = scan.await?;

@@ -1,13 +1,12 @@
 //! The settings that apply to the whole cluster.
 
-use concord_api::ReadParams;
 use concord_core::ids::{Millis, NodeId};
 use concord_core::settings::{Compaction, Settings};
 use concord_core::view::StoreSize;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::extract::app::{App, WriteParams};
+use crate::extract::app::{App, ReadParams, WriteParams};
 use crate::extract::body::Json;
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{Bare, IdempotencyHeader, IdempotencyParams};

@@ -1,15 +1,13 @@
 //! Requests for a single key: touch, increment, TTL and history.
 
-use concord_api::{
-    IncrementAnswer, IncrementBody, Order, ReadParams, RecordBody, TouchAnswer, TouchBody, TtlBody,
-};
+use concord_api::{IncrementAnswer, IncrementBody, Order, RecordBody, TouchAnswer, TouchBody, TtlBody};
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::limits::HISTORY_PAGE_MAX;
 use concord_core::view::{ChangeKind, Version};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use crate::extract::app::{App, PathKey, WriteParams, revision};
+use crate::extract::app::{App, PathKey, ReadParams, WriteParams, revision};
 use crate::extract::body::{self, Json, MaybeJson};
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};

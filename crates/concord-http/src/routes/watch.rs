@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use axum::http::HeaderMap;
 use axum::http::header::HeaderName;
-use concord_api::{ChangesBody, EventBody, ReadParams, WatchParams, header};
+use concord_api::{ChangesBody, EventBody, WatchParams, header};
 use concord_core::view::ChangeKind;
 use concord_kv::document::JsonDocument;
 use concord_query::duration;
@@ -28,7 +28,7 @@ use utoipa::ToSchema;
 
 use self::body::event_body;
 use self::events::streamed;
-use crate::extract::app::{App, revision};
+use crate::extract::app::{App, ReadParams, revision};
 use crate::extract::condition::bindings;
 use crate::extract::params::{NoQuery, Query};
 use crate::respond::answer::ok;

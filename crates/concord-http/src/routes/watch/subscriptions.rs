@@ -3,7 +3,7 @@
 use axum::extract::FromRequestParts;
 use axum::http::HeaderMap;
 use axum::http::request::Parts;
-use concord_api::{ChangesBody, ReadParams, WatchParams};
+use concord_api::{ChangesBody, WatchParams};
 use concord_core::ids::Revision;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -12,7 +12,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::events::streamed;
 use super::{Delivery, LAST_EVENT_ID, WatchAnswer, answer, beginning, delivery, watching};
 use crate::decode::percent_decode;
-use crate::extract::app::{App, WriteParams, revision, segment};
+use crate::extract::app::{App, ReadParams, WriteParams, revision, segment};
 use crate::extract::body::{Json, MaybeJson};
 use crate::extract::condition::NoConditions;
 use crate::extract::idempotency::{IdempotencyHeader, IdempotencyParams};
