@@ -98,7 +98,7 @@ impl Client {
                 Err("wrong answer: a transaction without its results".to_owned())
             }
         };
-        let sent = stream::iter(split(places, pace.objects)).map(|places| send(places));
+        let sent = stream::iter(split(places, pace.objects)).map(send);
         sent.buffer_unordered(pace.callers).try_collect().await
     }
 

@@ -141,6 +141,7 @@ impl fmt::Debug for Spot {
 /// # Errors
 ///
 /// If the principal lacks a permission.
+#[expect(clippy::result_large_err, reason = "released signature")]
 pub fn authorize<T: Request>(principal: &Principal, request: T) -> Result<Authorized<T>, Denied> {
     authorize_or_return(principal, request).map_err(|(denied, _)| denied)
 }
@@ -151,6 +152,7 @@ pub fn authorize<T: Request>(principal: &Principal, request: T) -> Result<Author
 /// # Errors
 ///
 /// If the principal lacks a permission.
+#[expect(clippy::result_large_err, reason = "released signature")]
 pub fn authorize_or_return<T: Request>(
     principal: &Principal,
     request: T,

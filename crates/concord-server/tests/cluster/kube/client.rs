@@ -140,7 +140,7 @@ impl Client {
     pub(super) async fn list(&mut self, keys: &Range<Bytes>) -> (i64, Vec<KeyValue>) {
         let first = RangeRequest {
             key: keys.start.clone(),
-            range_end: keys.end.clone(),
+            range_end: Some(keys.end.clone()),
             limit: PAGE,
             ..RangeRequest::default()
         };
