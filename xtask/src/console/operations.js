@@ -156,7 +156,7 @@ step("charts requests, latency, lag and memory, also in the dark", async () => {
 step("names a dead member, and says when its own node does not respond", async () => {
   await order("kill a node");
   await open("cluster");
-  await see("does not respond", "tbody tr:last-child");
+  await see("3voterdoes not respond", "tbody tr");
   await see("degraded", ".tile");
   await look("degraded");
   const ask = globalThis.fetch;
@@ -171,6 +171,6 @@ step("names a dead member, and says when its own node does not respond", async (
 
 step("shows the cluster without a quorum", async () => {
   await see("unavailable", ".tile");
-  await until("both dead members", () => all("tbody .badge.bad").length === 2);
+  await until("both dead members", () => all("[data-column=State] .badge.bad").length === 2);
   await look("no-quorum");
 });

@@ -22,7 +22,7 @@ function cells(line) {
   // The node returns a damaged line as a string.
   if (typeof line === "string") return ["", "", "", code(line), badge("damaged", "bad"), ""];
   const { principal = {}, result } = line;
-  const whole = h("details", {}, h("summary", {}, line.operation ?? line.kind), h("pre", {}, JSON.stringify(line, null, 2)));
+  const whole = h("details", {}, h("summary", {}, line.operation ?? line.kind, line.metadata?.change && dim(` ${line.metadata.change}`)), h("pre", {}, JSON.stringify(line, null, 2)));
   return [
     [time(line.time), h("small", {}, line.node && `node ${line.node}`)],
     [principal.name ?? principal.id ?? principal.kind, h("small", {}, line.source)],

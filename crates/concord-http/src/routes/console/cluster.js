@@ -3,7 +3,7 @@
 import { live } from "./actions.js";
 import { get } from "./api.js";
 import { charts } from "./charts.js";
-import { badge, card, code, dim, h, heading, notice, table, tile } from "./dom.js";
+import { badge, card, code, dim, h, heading, table, tile } from "./dom.js";
 import { bytes, duration, number, sentence } from "./format.js";
 
 const EVERY_MS = 2_000;
@@ -28,11 +28,18 @@ function overview(status, health) {
   );
 }
 
+/// Shows a text of the node, in which commands and settings stand between backticks.
+const prose = (text) => sentence(text).split("`").map((part, at) => (at % 2 === 0 ? part : code(part)));
+
 function problems(status, health) {
   const findings = health?.findings.filter(({ level }) => level !== "ok") ?? [];
-  const finding = ({ level, message, advice }) => notice(TONES[level], [h("b", {}, sentence(message)), advice && ` ${sentence(advice)}`]);
-  const warnings = status.warnings.filter((warning) => !findings.some(({ message }) => message.includes(warning)));
-  return [!status.ready && notice("bad", sentence(status.reason)), findings.map(finding), warnings.map((warning) => notice("warn", sentence(warning)))];
+  const own = [{ level: "unavailable", message: status.reason }, ...status.warnings.map((message) => ({ level: "warning", message }))];
+  // The texts of both sources can differ in a number of seconds.
+  const words = (text) => text.replace(/\d+ s\b/g, "");
+  const others = own.filter((one) => one.message && !findings.some(({ message }) => words(message).includes(words(one.message))));
+  const cells = ({ level, message, advice }) => [badge(level, TONES[level]), prose(message), advice && prose(advice)];
+  const rows = [...findings, ...others].map(cells);
+  return rows.length > 0 && card("", table(["Level", ["Problem", "grow"], "What to do"], rows, ""));
 }
 
 function members({ members: all, node_id, role }) {
@@ -64,6 +71,6 @@ export function show(root, { signal }) {
     const checking = performance.now() - checked > HEALTH_EVERY_MS && check();
     const brieflyChecked = Promise.race([checking, new Promise((done) => setTimeout(done, 500))]);
     const [status, figures] = await Promise.all([get("/status", {}, soon(ANSWER_MS)), charts(soon(ANSWER_MS)), brieflyChecked]);
-    return [problems(status, health), overview(status, health), members(status), figures];
+    return [overview(status, health), problems(status, health), members(status), figures];
   });
 }

@@ -5,7 +5,7 @@ import { get, post, segment } from "./api.js";
 import { badge, card, code, dim, field, h, heading, notice, put, row, table } from "./dom.js";
 import { time } from "./format.js";
 
-const COLUMNS = ["Name", "Id", "Roles", "Last used", "Valid until", ["", "actions"]];
+const COLUMNS = ["Name", "Id", "Roles", "Last used", "Expires", ["", "actions"]];
 
 function list(place, signal) {
   const revoke = async ({ id, name }) => {
@@ -19,7 +19,7 @@ function list(place, signal) {
     code(one.id),
     row(one.roles.map((role) => badge(role, "info")), one.permissions.map((permission) => badge(permission))),
     one.last_used ?? dim("never"),
-    one.expires_at ? time(one.expires_at) : dim("it is revoked"),
+    one.expires_at ? time(one.expires_at) : dim("never"),
     row(button("Revoke", () => revoke(one), { class: "danger", "aria-label": `Revoke ${one.name ?? one.id}` })),
   ];
   const load = async (after) => {

@@ -3,7 +3,7 @@
 import { form, go, paged } from "./actions.js";
 import { PAST_TIMEOUT, get } from "./api.js";
 import { has, mayBelow } from "./caller.js";
-import { badge, card, dim, field, h, heading, href, keyLink, linkButton, row, table } from "./dom.js";
+import { badge, dim, field, h, heading, href, keyLink, linkButton, row, table } from "./dom.js";
 import { number, past } from "./format.js";
 import { showPreview } from "./preview.js";
 
@@ -54,20 +54,18 @@ export async function show(root, { parameters, signal }) {
   const filter = form(
     { work: (values) => go(href("undo", { ...values, at: values.at.trim() })) },
     field("Keys that begin with", "prefix", { value: prefix, placeholder: "all keys" }),
-    field("Changes up to", "at", { value: at, placeholder: "now, 3d, 2026-11-22T05:49:00Z" }),
+    field("Changes up to", "at", { value: at, placeholder: "3d or 2026-11-22T05:49:00Z" }),
     field("Only deletions", "deletions", { type: "checkbox", checked: Boolean(deletions) }),
     h("button", {}, "Show changes"),
   );
   const rollBack = form(
-    { class: "row padded", work: (values) => go(href("undo", { prefix: values.keys, to: values.to.trim() })) },
-    field("Keys that begin with", "keys", { value: prefix, placeholder: "all keys" }),
-    field("Back to a time or revision", "to", { required: true, placeholder: "10m, 2026-11-22T05:49:00Z, 113" }),
+    { work: ({ to }) => go(href("undo", { prefix: filter.elements.prefix.value, to: to.trim() })) },
+    field("Or roll these keys back to a time or revision", "to", { required: true, placeholder: "10m, 2026-11-22T05:49:00Z or 113" }),
     h("button", {}, "Preview"),
   );
   const place = h("section", { class: "card" });
   const about = "Revert undoes one change and keeps later ones. Roll back returns keys to an earlier state. Both show a preview first.";
   root.append(heading("Undo", about, prefix && linkButton("Show keys", href("keys", { prefix }))));
-  if (mayWrite) root.append(card("Roll back to a time", rollBack));
-  root.append(h("h2", {}, "Changes, the newest first"), filter, place);
+  root.append(h("div", { class: "card padded stack" }, filter, mayWrite && rollBack), place);
   return listChanges(place, { prefix, at, deletions }, mayWrite, signal);
 }
