@@ -12,7 +12,6 @@
 //! `docs/adr/0019-audit-hash-chain.md`. Authorization is in `concord-auth`, and each interface
 //! presents the log in its own way.
 
-mod authors;
 mod body;
 mod chain;
 mod config;
@@ -42,7 +41,6 @@ mod writer;
 
 use concord_core::calendar as time;
 
-pub use self::authors::Authors;
 pub use self::config::{AuditConfig, AuditFailure, AuditKeyMode, AuditSync};
 pub use self::event::{AdminRequest, Audited, Facts, PolicyRequest, revision_of};
 pub use self::filter::Filter;
@@ -51,6 +49,7 @@ pub use self::origin::{Origin, StreamOrigin, carried, scope};
 pub use self::outcome::{RequestError, Unrecorded};
 pub use self::read::{Lines, Place};
 pub use self::reader::LogFiles;
+pub use self::reader::authors::Authors;
 pub use self::recorder::{AuditOpenError, Line, Recorder};
 pub use self::reply::with_branch;
 pub use self::status::AuditStatus;

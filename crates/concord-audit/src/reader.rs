@@ -1,5 +1,7 @@
 //! Reads the files of a log, either next to the node that writes them or from a copy. All functions block.
 
+pub(crate) mod authors;
+
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,7 +9,6 @@ use std::sync::Arc;
 
 use concord_auth::HiddenText as Secret;
 
-use super::authors;
 use super::chain::Keys;
 use super::filter::Filter;
 use super::read::{self, Lines, Place};

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | `live` | user key | its record |
 //! | `tombstones` | user key | its tombstone, while the delete is still in the change log |
-//! | `changes`, a [`ChangeLog`] | position: revision, order within it | kind, user key, [time], the previous version |
+//! | `changes`, a [`ChangeLog`] | position: revision, order within it | kind, user key, the time if any, the previous version |
 //! | `replaced` | position of a change | the previous version, if it is large |
 //! | `sessions` | session; session, first sequence | header; remembered replies |
 //! | `leases` | lease | TTL, deadline |

@@ -22,6 +22,7 @@ mod etcd;
 mod gossip;
 mod http;
 pub(crate) mod interface;
+mod second_secret;
 mod tls;
 
 use std::path::PathBuf;

@@ -191,7 +191,7 @@ impl<M: Machine> Formation<M> {
 
     /// Returns whether this node is a read replica.
     fn is_replica(&self) -> bool {
-        identity::generation::is_replica(self.identity().store_id)
+        crate::generation::is_replica(self.identity().store_id)
     }
 
     /// Returns whether the node was started to form or join a cluster with other nodes. It then asks for a vote once

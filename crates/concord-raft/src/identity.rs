@@ -14,7 +14,6 @@
 //! store id and is not mistaken for the former member (I13). The cluster id is written once (I14). The formats are in
 //! `docs/internals/log-format.md`.
 
-pub(crate) mod generation;
 mod stored;
 
 use std::io;
@@ -25,6 +24,7 @@ use concord_core::ids::NodeId;
 use parking_lot::{Mutex, RwLock};
 
 pub(crate) use self::stored::{Comeback, Stored};
+use crate::generation;
 use crate::ports::{Disk, DiskLock, Entropy, OpenMode, PeerIdentity};
 use crate::repair;
 use crate::small_file;

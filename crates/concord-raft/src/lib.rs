@@ -19,6 +19,7 @@ mod engine;
 pub mod error;
 #[cfg(test)]
 mod fake;
+mod generation;
 mod inbound;
 mod inbox;
 pub mod inquiry;

@@ -84,7 +84,7 @@ pub struct Peer {
 impl Peer {
     /// Returns whether the member is a read replica, which never votes.
     pub const fn is_replica(&self) -> bool {
-        crate::identity::generation::is_replica(self.store_id)
+        crate::generation::is_replica(self.store_id)
     }
 }
 

@@ -18,7 +18,7 @@ const KNOWN: [(&str, &str); 6] = [
     (
         "concord-core",
         "changelog check codec command error expr filter idempotency index lease machine namespace pattern \
-         policy record reply request restore select settings state store subscription trace txn value version view",
+         policy record reply request restore select settings state store subscription trace txn undo value version view",
     ),
     ("concord-etcd", "kv maintenance node snapshot watch"),
     (

@@ -1,4 +1,4 @@
-//! The health of the cluster: collects the figures of all members. [`checks`] judges them.
+//! The health of the cluster: collects the figures of all members. The module `checks` evaluates them.
 
 mod checks;
 #[cfg(test)]

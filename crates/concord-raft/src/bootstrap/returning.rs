@@ -3,7 +3,8 @@
 use concord_core::machine::Machine;
 
 use super::{Formation, Joining, Setback, WIPED, describe};
-use crate::identity::{self, generation};
+use crate::generation;
+use crate::identity::{self};
 use crate::message::admin::{Acquaintance, Description, Joined, Return, Seat};
 use crate::message::{self, Kind, UNKNOWN_KIND};
 

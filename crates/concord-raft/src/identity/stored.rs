@@ -7,8 +7,9 @@ use std::path::Path;
 
 use concord_core::ids::NodeId;
 
-use super::{IDENTITY, generation};
+use super::IDENTITY;
 use crate::codec::{Decoder, Malformed};
+use crate::generation;
 use crate::limits;
 use crate::ports::{Disk, PeerIdentity};
 use crate::small_file::{self, Kind};

@@ -166,7 +166,7 @@ impl<M: Machine> Remains<M> {
         let identity = identity.or_else(|| {
             let mut members = rebuilt.membership.nodes();
             let (node_id, _) =
-                members.find(|(_, peer)| identity::generation::is_of_directory(peer.store_id, store_id))?;
+                members.find(|(_, peer)| crate::generation::is_of_directory(peer.store_id, store_id))?;
             Some(PeerIdentity {
                 node_id: NodeId::new(*node_id),
                 store_id,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use concord_core::ids::NodeId;
 
-use crate::identity::{self, LOG, SNAPSHOTS, Stored, generation};
+use crate::generation;
+use crate::identity::{self, LOG, SNAPSHOTS, Stored};
 use crate::log::{self, Inventory};
 use crate::ports::Disk;
 use crate::snapshot_store::{SnapshotFile, SnapshotStore};

@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use super::*;
-use crate::identity::{ANY_CLUSTER, DataDirectory, generation};
+use crate::generation;
+use crate::identity::{ANY_CLUSTER, DataDirectory};
 use crate::log::{self, Host, LogOptions};
 use crate::os::OsEntropy;
 use crate::ports::{DiskFile, DiskLock, OpenMode, PeerIdentity};

@@ -14,9 +14,9 @@ use concord_core::view::Author;
 use concord_core::{CommandKind, Key, NodeId, Revision, Timestamp};
 use serde_json::Value;
 
-use super::body::OK;
-use super::files;
-use super::time::Moment;
+use crate::body::OK;
+use crate::files;
+use crate::time::Moment;
 
 /// Concurrent requests are recorded out of order. A line is searched this far before and after its expected place.
 const WINDOW_BYTES: u64 = 256 << 10;
