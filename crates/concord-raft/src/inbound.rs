@@ -22,7 +22,7 @@ use crate::adapter::serve::{self, SnapshotInbox};
 use crate::bootstrap::{self, Formation};
 use crate::engine::Engine;
 use crate::error::{MembershipError, StopReason};
-use crate::identity::generation;
+use crate::generation;
 use crate::inquiry::{self, Responder};
 use crate::membership::{Members, addressed, invitation};
 use crate::message::admin::{Join, Joined, MembershipChange, Return, VersionsKnown};

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use concord_core::machine::Machine;
 
 use super::Engine;
-use crate::identity::generation;
+use crate::generation;
 use crate::types::StoredMembership;
 
 impl<M: Machine> Engine<M> {

@@ -18,7 +18,7 @@ use concord_core::codec::DecodeError;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use crate::identity::generation;
+use crate::generation;
 use crate::limits;
 use crate::message::wire::{Reader, Writer};
 use crate::message::{self, Body, Kind, Refusal};

@@ -23,7 +23,7 @@ use super::leader::invalid;
 use super::vote::TAKE_OVER_AFTER;
 use super::{Members, replica};
 use crate::error::MembershipError;
-use crate::identity::generation;
+use crate::generation;
 use crate::message::admin::{MembershipAnswer, Return};
 use crate::mutants::mutant;
 use crate::types::{CommittedLeaderId, Membership, Payload, Peer, StoredMembership, Vote, log_id};

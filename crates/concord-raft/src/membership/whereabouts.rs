@@ -28,7 +28,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use super::Members;
 use crate::bootstrap::{self, ANSWER_TIMEOUT};
 use crate::error::{MembershipError, StopReason};
-use crate::identity::generation;
+use crate::generation;
 use crate::message::admin::{Acquaintance, MembershipAnswer, MembershipChange, Seat};
 use crate::message::{self, Kind};
 use crate::ports::PeerAddress;

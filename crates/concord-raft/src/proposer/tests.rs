@@ -108,6 +108,35 @@ async fn requests_gather_while_entries_are_in_flight() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_second_entry_waits_for_more_requests_only_while_entries_are_quick() {
+    for (entry_time, waiting, entries) in [(0, 31, 1), (0, 32, 2), (50, 1, 2)] {
+        let node = TestNode::alone();
+        applied(node.propose("first", SECOND).await.unwrap());
+        node.consensus.set_mode(Mode::Hold);
+        let timed = node.propose("timed", SECOND);
+        node.settle().await;
+        tokio::time::advance(Duration::from_millis(entry_time)).await;
+        node.consensus.release();
+        applied(timed.await.unwrap());
+
+        let mut callers = vec![node.propose("ahead", SECOND)];
+        node.settle().await;
+        callers.extend((0..waiting).map(|n| node.propose(format!("{n}"), SECOND)));
+        node.settle().await;
+        assert_eq!(
+            node.consensus.held(),
+            entries,
+            "{waiting} requests, {entry_time} ms"
+        );
+        node.consensus.set_mode(Mode::Apply);
+        node.consensus.release();
+        for caller in callers {
+            applied(caller.await.unwrap());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn many_requests_are_divided_among_entries_and_none_stays_behind() {
     for (count, expected) in [
         (511, &[511][..]),

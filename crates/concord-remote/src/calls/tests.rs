@@ -2,6 +2,8 @@
 
 use futures::stream;
 use parking_lot::Mutex;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 
 use self::Step::{Answer, Down, Fail, Hang, Lose};
 use super::*;
@@ -193,4 +195,68 @@ async fn closing_ends_calls_and_watches_and_is_honest_about_a_write_that_was_sen
     assert_eq!(code(&calls, Effect::WritesOnce).await, "shutting_down");
     assert_eq!(script.asked().len(), 3);
     assert!(!format!("{other:?} {answers:?} {script:?}").contains("hunter2"));
+}
+
+/// Reads until this call has arrived.
+async fn receive(stream: &mut TcpStream, call: &[u8]) {
+    let mut request = Vec::new();
+    while !request.ends_with(call) {
+        assert_ne!(stream.read_buf(&mut request).await.unwrap(), 0);
+    }
+}
+
+/// Answers the only call of a request, and closes the connection.
+async fn respond(mut stream: TcpStream) {
+    let mut frame = Vec::new();
+    let head = concord_api::calls::FrameHead {
+        id: 0,
+        is_error: false,
+        revision: Revision::new(7),
+        length: 0,
+    };
+    head.write(&mut frame);
+    let (name, length) = (concord_api::header::REVISION, frame.len());
+    let head =
+        format!("HTTP/1.1 200 OK\r\n{name}: 7\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n");
+    stream
+        .write_all(&[head.as_bytes(), &frame].concat())
+        .await
+        .unwrap();
+}
+
+/// A call to a server that has answered before begins without a timer.
+#[tokio::test]
+async fn a_call_without_a_timer_still_ends_by_its_answer_its_timeout_or_a_close() {
+    let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let calls = Calls::connect(RemoteConfig::new([socket.local_addr().unwrap().to_string()])).unwrap();
+    let write = |timeout| calls.call(Bytes::from_static(b"the call"), Effect::Writes, timeout);
+    let arrived = async || {
+        let (mut stream, _) = socket.accept().await.unwrap();
+        receive(&mut stream, b"the call").await;
+        stream
+    };
+    let long = Duration::from_secs(600);
+    for delay in [0, 0, 100] {
+        let server = async {
+            let stream = arrived().await;
+            // tidy-allow(sleep): the server is slow.
+            tokio::time::sleep(Duration::from_millis(delay)).await;
+            respond(stream).await;
+        };
+        assert_eq!(tokio::join!(write(long), server).0, Ok(Bytes::new()));
+    }
+    assert_eq!(calls.revision(), Revision::new(7));
+    assert_eq!(calls.shared.order.first(), Some(0));
+
+    let (late, _silent) = tokio::join!(write(2 * PROMPT_TIMEOUT_MIN), arrived());
+    assert_eq!(late.unwrap_err().kind(), ErrorKind::OutcomeUnknown);
+
+    calls.shared.order.answered(0);
+    let close = async {
+        let silent = arrived().await;
+        calls.close();
+        silent
+    };
+    let (closed, _silent) = tokio::join!(write(long), close);
+    assert_eq!(closed.unwrap_err().kind(), ErrorKind::OutcomeUnknown);
 }
