@@ -5,7 +5,7 @@
 //!   (found)     (started)  (crate::load, also for running stores)
 //! ```
 //!
-//! Each store syncs every write to the disk before it answers. With three nodes, all requests go to the leader.
+//! Each store syncs every write to the disk. With three nodes, all requests go to the leader.
 
 pub(crate) mod cluster;
 mod limits;

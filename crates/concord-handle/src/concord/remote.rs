@@ -83,7 +83,7 @@ struct Position {
 }
 
 impl Position {
-    /// Returns a new id. Only the first one is random: a node stores consecutive ids at a fraction of the cost.
+    /// Returns a new id. Only the first one is random: consecutive ids change fewer leaves of a node's tree.
     fn next_id(&mut self, calls: &Calls) -> Result<Option<WriteId>, Error> {
         let Some(position) = self.index else {
             return Ok(None);

@@ -94,10 +94,11 @@ impl<M: Machine> Entries<M> {
     /// Returns how many requests must wait before another entry is worth its cost, which is that of dozens of requests.
     ///
     /// While entries are quick, requests lose little by waiting for the one in flight. With a slow disk or a far network,
-    /// a second entry begins at once.
+    /// a second entry begins at once. If the entry in flight is late, it begins at the next check of the deadlines.
     pub(super) fn requests_wanted(&self) -> usize {
+        let is_in_time = |entry: &Entry<M>| entry.began.elapsed() <= QUICK;
         match self.in_flight.len() {
-            1 if self.is_quick => SECOND_ENTRY_REQUESTS,
+            1 if self.is_quick && self.in_flight.iter().all(is_in_time) => SECOND_ENTRY_REQUESTS,
             0 | 1 => 1,
             limits::ENTRIES_IN_FLIGHT_MAX.. => usize::MAX,
             _ => WELL_FILLED_REQUESTS,

@@ -128,6 +128,8 @@ async fn a_second_entry_waits_for_more_requests_only_while_entries_are_quick() {
             entries,
             "{waiting} requests, {entry_time} ms"
         );
+        sleep(Duration::from_millis(50)).await;
+        assert_eq!(node.consensus.held(), 2, "the first entry is late");
         node.consensus.set_mode(Mode::Apply);
         node.consensus.release();
         for caller in callers {
@@ -516,8 +518,8 @@ async fn a_follower_forwards_and_many_proposers_share_entries() {
     leader.consensus.set_mode(Mode::Hold);
     let mut callers = Vec::new();
     // Two entries are in flight, and there are too few requests to justify a third.
-    for n in ["x", "y"] {
-        callers.push(leader.propose(n, SECOND));
+    for name in ["x", "y"] {
+        callers.extend((0..32).map(|n| leader.propose(format!("{name}{n}"), SECOND)));
         leader.settle().await;
     }
     for n in 0..100 {

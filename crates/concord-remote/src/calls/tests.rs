@@ -243,7 +243,7 @@ async fn a_call_without_a_timer_still_ends_by_its_answer_its_timeout_or_a_close(
             tokio::time::sleep(Duration::from_millis(delay)).await;
             respond(stream).await;
         };
-        assert_eq!(tokio::join!(write(long), server).0, Ok(Bytes::new()));
+        assert!(tokio::join!(write(long), server).0.unwrap().is_empty());
     }
     assert_eq!(calls.revision(), Revision::new(7));
     assert_eq!(calls.shared.order.first(), Some(0));

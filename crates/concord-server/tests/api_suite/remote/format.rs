@@ -18,14 +18,14 @@ use crate::patience::PATIENCE;
 const EXCHANGES: [(&[u8], &[&[u8]]); 4] = [
     // The watch: its start, and one batch.
     (
-        b"\x01\0\0\0\n\x01\x07\0\0\0\0\x03key\0\0\0\0\0",
+        b"\x01\0\0\0\0\n\x01\x07\0\0\0\0\x03key\0\0\0\0\0",
         &[
             b"\x01\0",
             b"\x02\x01\0\x03key\x02\x01\x03key\x01\x05value\x02\x02\x01\0\0\0\x02\0",
         ],
     ),
     // The position for the id of the write.
-    (b"\x12\0\0", &[b"\x01\x01"]),
+    (b"\x12\0\0\0", &[b"\x01\x01"]),
     // The put.
     (
         b"\0\0\x1f\x04L\x01rrrrrrrrrrrrrrrr\x01\x01\x01\x03keyvalue",
@@ -33,7 +33,7 @@ const EXCHANGES: [(&[u8], &[&[u8]]); 4] = [
     ),
     // The get.
     (
-        b"\x02\0\0\x03key\0",
+        b"\x02\0\0\0\x03key\0",
         &[b"\x02\x83\x9c\xee\xb7\xab4\x01\x01\x05value\x02\x02\x01\0\0"],
     ),
 ];
