@@ -46,7 +46,7 @@ async fn client_notices_a_missing_and_a_changed_object() {
     client.check_count(&objects).await.unwrap();
     client.list(&objects, 520).await.unwrap();
 
-    node.put(&Objects::key(510), "other").await.unwrap();
+    node.put(Objects::key(510), "other").await.unwrap();
     let listed = client.list(&objects, 520).await;
     assert_eq!(listed, Err("wrong answer: object 510 differs".to_owned()));
     node.shutdown().await.unwrap();

@@ -52,6 +52,7 @@ cases! {
     undo: [
         a_rollback_is_previewed_confirmed_and_watched,
         a_rollback_is_atomic_beside_a_busy_writer,
+        indexes_and_quotas_see_an_undo_as_ordinary_writes,
     ]
     data_plane: [
         conditions_decide_whether_a_write_happens,

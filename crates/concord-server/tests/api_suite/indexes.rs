@@ -18,7 +18,7 @@ pub(crate) async fn filled(db: &Concord, name: &str) -> IndexStatus {
     .await
 }
 
-async fn found(lookup: Lookup<'_>) -> String {
+pub(crate) async fn found(lookup: Lookup<'_>) -> String {
     keys(&lookup.await.unwrap().records).join(" ")
 }
 

@@ -9,6 +9,7 @@ use serde_json::{Value as Json, json};
 use crate::access::confined;
 use crate::cases::{put, refusal};
 use crate::cluster::Cluster;
+use crate::indexes::{filled, found};
 use crate::patience::{PATIENCE, eventually};
 use crate::watches::{take, told};
 use crate::wire::send;
@@ -125,6 +126,43 @@ pub(crate) async fn a_rollback_is_atomic_beside_a_busy_writer(db: &Concord, othe
     });
 }
 
+pub(crate) async fn indexes_and_quotas_see_an_undo_as_ordinary_writes(db: &Concord, other: &Concord) {
+    let mail = |text: &str| json!({"mail": text});
+    let used = async || other.tenants().usage("acme").await.unwrap().keys;
+    db.tenants().create("acme").max_keys(2).await.unwrap();
+    db.create_index("mail", "$.mail").unique().await.unwrap();
+    filled(other, "mail").await;
+    put(db, "acme:u/1", mail("x")).await;
+    let good = put(db, "acme:u/2", mail("y")).await;
+
+    // The keys exchange their unique values, so no order of single writes would pass.
+    let exchanged = [("acme:u/1", mail("y")), ("acme:u/2", mail("x"))];
+    db.put_many(exchanged).await.unwrap();
+    db.rollback("acme:u/", good).await.unwrap();
+    assert_eq!(found(other.lookup("mail").equal("x")).await, "acme:u/1");
+
+    let mistake = db
+        .query()
+        .prefix("acme:u/")
+        .delete_where()
+        .await
+        .unwrap()
+        .revision;
+    for (obstacle, value, code) in [
+        ("beside", "y", "unique_violation"),
+        ("acme:v", "z", "quota_exceeded"),
+    ] {
+        put(db, obstacle, mail(value)).await;
+        assert_eq!(refusal(db.revert(mistake).await).code(), code);
+        assert_eq!(found(other.lookup("mail")).await, obstacle, "nothing was written");
+        db.delete(obstacle).await.unwrap();
+    }
+    assert_eq!(used().await, 0);
+    db.revert(mistake).await.unwrap();
+    assert_eq!(found(other.lookup("mail")).await, "acme:u/1 acme:u/2");
+    assert_eq!(used().await, 2);
+}
+
 #[tokio::test]
 async fn an_undo_needs_the_rights_of_its_writes_and_any_node_names_the_authors() {
     let cluster = Cluster::start_as(2, |config| config.audit(AuditConfig::new())).await;
@@ -235,8 +273,8 @@ async fn an_undo_over_http_checks_its_input_and_applies_once() {
 }
 
 /// Makes seeded writes below `p/`. Returns each revision with the records at it.
-async fn write_history(db: &Concord) -> Vec<(Revision, Vec<(Key, Value)>)> {
-    let (mut random, mut states) = (39_u64, Vec::new());
+async fn write_history(db: &Concord, seed: u64) -> Vec<(Revision, Vec<(Key, Value)>)> {
+    let (mut random, mut states) = (seed, Vec::new());
     for turn in 0..24 {
         random = random
             .wrapping_mul(6_364_136_223_846_793_005)
@@ -253,9 +291,13 @@ async fn write_history(db: &Concord) -> Vec<(Revision, Vec<(Key, Value)>)> {
     states
 }
 
-/// After a seeded history, a rollback to each revision equals the read that was made at that revision.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rollback_from_the_archive_equals_a_read_at_its_revision() {
+    futures::future::join_all((39..45).map(roll_back_to_each_archived_revision)).await;
+}
+
+/// After a seeded history, a rollback to each revision equals the read that was made at that revision.
+async fn roll_back_to_each_archived_revision(seed: u64) {
     let dir = tempfile::tempdir().unwrap();
     let mut config = Config::at(dir.path().join("data"));
     config.backup.continuous = true;
@@ -263,7 +305,7 @@ async fn a_rollback_from_the_archive_equals_a_read_at_its_revision() {
     let db = Concord::open(config).await.unwrap();
     let past = db.node().unwrap().past().unwrap();
     past.wait_for(put(&db, "beside", 0).await).await;
-    let states = write_history(&db).await;
+    let states = write_history(&db, seed).await;
     let history = db.history("p/0").await.unwrap().into_inner();
     let listed = db.changes("p/").await.unwrap().into_inner().revisions;
     let newest = put(&db, "beside", 1).await;
@@ -307,8 +349,17 @@ async fn a_rollback_from_the_archive_equals_a_read_at_its_revision() {
         states[states.len() - 2].1
     );
 
+    check_rollbacks(&db, states, seed).await;
+    db.shutdown().await.unwrap();
+}
+
+async fn check_rollbacks(db: &Concord, states: Vec<(Revision, Vec<(Key, Value)>)>, seed: u64) {
     for (revision, wanted) in states {
-        assert_eq!(content(&db, "p/", revision).await, wanted, "a read at {revision}");
+        assert_eq!(
+            content(db, "p/", revision).await,
+            wanted,
+            "seed {seed}: a read at {revision}"
+        );
         let one = db.get("p/0").revision(revision).timeout(PATIENCE).await.unwrap();
         assert_eq!(
             one.is_some(),
@@ -316,14 +367,13 @@ async fn a_rollback_from_the_archive_equals_a_read_at_its_revision() {
         );
         let done = db.rollback("p/", revision).timeout(PATIENCE).await.unwrap();
         assert_eq!(
-            content(&db, "p/", done.revision).await,
+            content(db, "p/", done.revision).await,
             wanted,
-            "a rollback to {revision}"
+            "seed {seed}: a rollback to {revision}"
         );
         assert_eq!(
             db.rollback("p/", revision).dry_run().await.unwrap().counts,
             Counts::default()
         );
     }
-    db.shutdown().await.unwrap();
 }
