@@ -128,29 +128,29 @@ pub(crate) async fn a_rollback_is_atomic_beside_a_busy_writer(db: &Concord, othe
 
 pub(crate) async fn indexes_and_quotas_see_an_undo_as_ordinary_writes(db: &Concord, other: &Concord) {
     let mail = |text: &str| json!({"mail": text});
-    let used = async || other.tenants().usage("acme").await.unwrap().keys;
-    db.tenants().create("acme").max_keys(2).await.unwrap();
+    let used = async || other.tenants().usage("undone").await.unwrap().keys;
+    db.tenants().create("undone").max_keys(2).await.unwrap();
     db.create_index("mail", "$.mail").unique().await.unwrap();
     filled(other, "mail").await;
-    put(db, "acme:u/1", mail("x")).await;
-    let good = put(db, "acme:u/2", mail("y")).await;
+    put(db, "undone:u/1", mail("x")).await;
+    let good = put(db, "undone:u/2", mail("y")).await;
 
     // The keys exchange their unique values, so no order of single writes would pass.
-    let exchanged = [("acme:u/1", mail("y")), ("acme:u/2", mail("x"))];
+    let exchanged = [("undone:u/1", mail("y")), ("undone:u/2", mail("x"))];
     db.put_many(exchanged).await.unwrap();
-    db.rollback("acme:u/", good).await.unwrap();
-    assert_eq!(found(other.lookup("mail").equal("x")).await, "acme:u/1");
+    db.rollback("undone:u/", good).await.unwrap();
+    assert_eq!(found(other.lookup("mail").equal("x")).await, "undone:u/1");
 
     let mistake = db
         .query()
-        .prefix("acme:u/")
+        .prefix("undone:u/")
         .delete_where()
         .await
         .unwrap()
         .revision;
     for (obstacle, value, code) in [
         ("beside", "y", "unique_violation"),
-        ("acme:v", "z", "quota_exceeded"),
+        ("undone:v", "z", "quota_exceeded"),
     ] {
         put(db, obstacle, mail(value)).await;
         assert_eq!(refusal(db.revert(mistake).await).code(), code);
@@ -159,7 +159,7 @@ pub(crate) async fn indexes_and_quotas_see_an_undo_as_ordinary_writes(db: &Conco
     }
     assert_eq!(used().await, 0);
     db.revert(mistake).await.unwrap();
-    assert_eq!(found(other.lookup("mail")).await, "acme:u/1 acme:u/2");
+    assert_eq!(found(other.lookup("mail")).await, "undone:u/1 undone:u/2");
     assert_eq!(used().await, 2);
 }
 
