@@ -69,6 +69,13 @@ pub trait Machine: Send + 'static {
         replies
     }
 
+    /// Returns whether applying a batch can take more than some milliseconds. A node applies such a batch on a thread
+    /// of its own, which costs two switches between threads. The answer never affects the result.
+    fn may_take_long(batch: &Batch) -> bool {
+        let _ = batch;
+        false
+    }
+
     /// Returns the state after the last applied batch. O(1).
     fn view(&self) -> Self::View;
 

@@ -42,7 +42,7 @@ use core::fmt;
 use bytes::Bytes;
 
 use crate::batch::{Batch, Group};
-use crate::codec::command::{limit, raise};
+use crate::codec::command::{effort, limit, raise};
 use crate::codec::{CommandError, DecodeError, SnapshotChunks, StoreRestorer};
 use crate::command::{Command, Put};
 use crate::ids::{Revision, Timestamp};
@@ -421,6 +421,10 @@ impl Machine for Store {
         self.state.expiry_bytes = self.expiry.counted_bytes();
         self.scratch.trim();
         replies
+    }
+
+    fn may_take_long(batch: &Batch) -> bool {
+        effort::may_take_long(batch)
     }
 
     fn view(&self) -> ReadView {

@@ -2,6 +2,7 @@
 
 mod bulk;
 mod condition;
+pub(crate) mod effort;
 mod index;
 pub(crate) mod limit;
 pub(crate) mod policy;

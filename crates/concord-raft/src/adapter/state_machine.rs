@@ -298,36 +298,55 @@ impl<M: Machine> StateMachine<M> {
     }
 
     fn apply_decoded(&mut self, log_id: LogId, decoded: Decoded) -> Result<Replies<M>, io::Error> {
+        let meta = self.next(log_id)?;
+        match decoded {
+            Decoded::Blank => {}
+            Decoded::Membership(membership) => self.adopt(StoredMembership::new(Some(log_id), membership))?,
+            Decoded::Batch(batch) => {
+                let replies = self.machine.get_mut().apply(meta, &batch);
+                return self.end_batch(log_id, replies);
+            }
+        }
+        self.applied = Some(log_id);
+        Ok(Replies::new(Vec::new()))
+    }
+
+    /// Applies a batch outside the runtime. While one of its workers computes, the runtime may look at no socket and no
+    /// timer, even if other workers are idle. The node would then miss heartbeats and answer no client.
+    async fn apply_aside(&mut self, log_id: LogId, batch: Batch) -> Result<Replies<M>, io::Error> {
+        let meta = self.next(log_id)?;
+        let mut machine = std::mem::replace(self.machine.get_mut(), M::empty());
+        let apply = move || (machine.apply(meta, &batch), machine);
+        let (replies, machine) = self.files.blocking.run(apply).await;
+        *self.machine.get_mut() = machine;
+        self.end_batch(log_id, replies)
+    }
+
+    /// I1: checks that an entry is the next one. openraft guarantees this order. After a gap, this replica would differ
+    /// (I9).
+    fn next(&self, log_id: LogId) -> Result<Meta, io::Error> {
         let expected = self.applied.map_or(0, |applied| applied.index.saturating_add(1));
-        // I1: openraft guarantees this order. After a gap, this replica would differ (I9).
         if log_id.index != expected {
             let found = log_id.index;
             return Err(self.files.damaged(format!(
                 "I1: entry {found} was to be applied, but the next one is {expected}"
             )));
         }
-        let replies = match decoded {
-            Decoded::Blank => Vec::new(),
-            Decoded::Membership(membership) => {
-                self.adopt(StoredMembership::new(Some(log_id), membership))?;
-                Vec::new()
-            }
-            Decoded::Batch(batch) => {
-                let meta = Meta {
-                    index: LogIndex::new(log_id.index),
-                    term: Term::new(log_id.leader_id.term),
-                };
-                let machine = self.machine.get_mut();
-                let replies = machine.apply(meta, &batch);
-                if let Some(needs) = versions::newer(machine, self.files.known) {
-                    return Err(self.files.too_old(log_id.index, needs));
-                }
-                if let Some(watching) = &self.files.watching {
-                    watching.observer.machine(machine);
-                }
-                replies
-            }
-        };
+        Ok(Meta {
+            index: LogIndex::new(log_id.index),
+            term: Term::new(log_id.leader_id.term),
+        })
+    }
+
+    /// Records that the machine has applied a batch.
+    fn end_batch(&mut self, log_id: LogId, replies: Vec<M::Reply>) -> Result<Replies<M>, io::Error> {
+        let machine = self.machine.get_mut();
+        if let Some(needs) = versions::newer(machine, self.files.known) {
+            return Err(self.files.too_old(log_id.index, needs));
+        }
+        if let Some(watching) = &self.files.watching {
+            watching.observer.machine(machine);
+        }
         self.applied = Some(log_id);
         Ok(Replies::new(replies))
     }
@@ -475,7 +494,12 @@ impl<M: Machine> RaftStateMachine<TypeConfig<M>> for StateMachine<M> {
             if let Decoded::Membership(next) = &decoded {
                 self.note_leavers(next).await?;
             }
-            let replies = self.apply_decoded(log_id, decoded)?;
+            let replies = match decoded {
+                Decoded::Batch(batch) if M::may_take_long(&batch) => self.apply_aside(log_id, batch).await?,
+                Decoded::Blank | Decoded::Membership(_) | Decoded::Batch(_) => {
+                    self.apply_decoded(log_id, decoded)?
+                }
+            };
             burst
                 .waiting
                 .extend(responder.map(|responder| (responder, replies)));

@@ -39,17 +39,22 @@ pub(crate) fn needs(request: &Bytes) -> MachineVersion {
     if !is_wrapped(request) {
         return plain(request);
     }
-    let mut request = request.clone();
-    for _ in 0..WRAPPERS_MAX {
-        match inner(&request) {
-            Some(inner) => request = inner,
-            None => return MachineVersion::BASE,
-        }
-        if !is_wrapped(&request) {
-            return plain(&request);
+    unwrapped(request).map_or(MachineVersion::BASE, |request| plain(&request))
+}
+
+/// Returns the request inside a trace context, a guard and an idempotency key. `None` if the request has none of them, or
+/// if they are malformed.
+pub(super) fn unwrapped(request: &Bytes) -> Option<Bytes> {
+    if !is_wrapped(request) {
+        return None;
+    }
+    let mut request = inner(request)?;
+    for _ in 1..WRAPPERS_MAX {
+        if is_wrapped(&request) {
+            request = inner(&request)?;
         }
     }
-    MachineVersion::BASE
+    (!is_wrapped(&request)).then_some(request)
 }
 
 /// A trace context, a guard and an idempotency key. None of them occurs twice.

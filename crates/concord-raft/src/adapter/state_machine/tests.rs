@@ -70,13 +70,17 @@ fn membership(index: u64, ids: &[u64]) -> Entry {
 
 /// Returns an entry that opens a session. It changes the state, but no key.
 fn opening(index: u64) -> Entry {
+    with_requests(index, Vec::new())
+}
+
+fn with_requests(index: u64, requests: Vec<Bytes>) -> Entry {
     let mut bytes = Vec::new();
     let group = concord_core::batch::Group {
         session: SessionId::new(u128::from(index)),
         opens: true,
         acked_below: 1,
         first_sequence: 1,
-        requests: vec![],
+        requests,
     };
     Batch {
         proposed_at: Timestamp::new(index),
@@ -107,6 +111,33 @@ async fn entries_apply_in_order_and_are_published() {
     let published = bench.views.load();
     assert_eq!(published.applied, LogIndex::new(299));
     assert_eq!(published.view.now(), Timestamp::new(299));
+}
+
+/// The runtime has one blocking thread, which the test occupies. So only an entry that needs this thread has to wait.
+#[test]
+fn only_an_entry_that_can_take_long_is_applied_outside_the_runtime() {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.max_blocking_threads(1).enable_time().build().unwrap();
+    runtime.block_on(async {
+        let mut bench = bench();
+        bench.machine.files.blocking = Blocking::new(Host::Thread);
+        apply(&mut bench.machine, vec![membership(0, &[1])])
+            .await
+            .unwrap();
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || released.recv());
+        apply(&mut bench.machine, vec![opening(1)]).await.unwrap();
+
+        let large = with_requests(2, vec![Bytes::from(vec![0; 1 << 20])]);
+        let mut applying = std::pin::pin!(apply(&mut bench.machine, vec![large, opening(3)]));
+        assert!(futures::FutureExt::now_or_never(&mut applying).is_none());
+        assert_eq!(bench.views.load().view.now(), Timestamp::new(1));
+        drop(release);
+        applying.await.unwrap();
+        let published = bench.views.load();
+        assert_eq!(published.applied, LogIndex::new(3));
+        assert_eq!(published.view.now(), Timestamp::new(3));
+    });
 }
 
 /// I1: a gap or a repeated entry is a defect of the log reader, so the node stops.
