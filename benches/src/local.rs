@@ -28,7 +28,7 @@ const READERS: [&str; 3] = [
 
 /// Measures an embedded `eventual` get beside a `BTreeMap`, on one thread.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "concord-bench local")]
+#[command(name = "concord-bench local", bin_name = "concord-bench local")]
 pub struct LocalOptions {
     /// Keys in the store and in the map.
     #[arg(long, default_value_t = 100_000, value_parser = positive)]
