@@ -66,7 +66,7 @@ fn target() -> PathBuf {
     shell::root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
 }
 
-/// Builds the fully optimized program with support for S3 backups.
+/// Builds the program with support for S3 backups.
 fn build(target: &Path, flags: Option<&str>) -> Result<PathBuf, Failure> {
     let mut cargo = shell::cargo(&["build", "--profile", "archive", "--locked"]);
     cargo
