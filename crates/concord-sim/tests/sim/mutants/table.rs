@@ -279,7 +279,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "a removed node gets its membership back from a leader that has not applied the removal",
         "Concord 0.1",
     ),
-    quick(
+    mutant(
         "replica-applies-by-its-own-release",
         "upgraded replicas apply a command before the others support it",
         "D-RAFT-5",
