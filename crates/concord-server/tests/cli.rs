@@ -274,7 +274,9 @@ async fn reads_reach_into_the_past_until_it_is_compacted() {
     let history = ok(node, &["history", "k"]);
     assert!(history.contains("one") && history.contains("two"), "{history}");
     fails(node, &["get", "k", "--revision", "1000000"], 4, "future_revision");
+    assert_eq!(stderr(&run(node, &["history", "k"])), "");
     ok(node, &["cluster", "compact", &second.to_string()]);
+    assert!(stderr(&run(node, &["history", "k"])).contains(&format!("before revision {second}")));
     fails(
         node,
         &["get", "k", "--revision", &first.to_string()],

@@ -245,6 +245,9 @@ async fn a_node_opens_the_directory_only_after_its_adoption() {
         refused.contains("has the data of etcd") && refused.contains("concord etcd"),
         "{refused}"
     );
+    let found = concord_raft::offline::examine(root, std::sync::Arc::new(concord_raft::os::OsDisk));
+    assert_eq!(found.severity(), Some(concord_raft::offline::Severity::Warning));
+    assert!(found.findings.iter().any(|it| it.what.contains("concord etcd")));
     assert_eq!(files(root), before);
 
     let member = adopted(root).unwrap().unwrap();

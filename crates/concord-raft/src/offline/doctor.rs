@@ -164,6 +164,10 @@ pub fn examine(data_dir: &Path, disk: Arc<dyn Disk>) -> Examination {
             None,
             "there is no data directory here",
         ),
+        // The files of etcd are not examined, so they may be intact.
+        Err(error @ StorageError::OfEtcd { .. }) => {
+            found.note(Severity::Warning, root, None, error.to_string());
+        }
         Err(error) => found.fault(&error),
     }
     look_at_small_files(root, &disk, &mut found);

@@ -83,7 +83,19 @@ pub(crate) async fn history(
         ));
     }
     out.flush()?;
-    damage.map_or_else(|| more(out, found.next), |error| Err(error.into()))
+    if let Some(error) = damage {
+        return Err(error.into());
+    }
+    // A complete history ends with the creation of the key.
+    if let (None, Some(oldest)) = (found.next, found.versions.last())
+        && !matches!(oldest, Version::Record(record) if record.version == 1)
+    {
+        let revision = oldest.revision();
+        out.hint(&format!(
+            "the versions before revision {revision} are no longer kept"
+        ))?;
+    }
+    more(out, found.next)
 }
 
 /// Finds the longest page that ends before the damage, by bisection. The limit `failing` reaches the damage.
