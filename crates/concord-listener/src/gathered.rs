@@ -12,8 +12,12 @@ use crate::requests::Requests;
 
 /// The number of bytes that wait at most. If more are written, they are sent.
 const GATHERED_BYTES_MAX: usize = 64 << 10;
-/// Writes of this size are not worth a copy.
-const COPIED_BYTES_MAX: usize = 16 << 10;
+/// Larger writes are not worth a copy. This is a full frame of the usual size with its header, so the frames of a large
+/// response share system calls too.
+const COPIED_BYTES_MAX: usize = (16 << 10) + 9;
+/// The size of one copy. For larger ones glibc uses an instruction that is several times slower on AMD processors if
+/// the offsets in their pages differ by a few bytes, as they do after a frame's header.
+const COPY_STEP_BYTES: usize = 2 << 10;
 
 /// A stream that holds back small writes until [`Gathered::poll_send`]. HTTP/1 writes each response at once.
 #[derive(Debug)]
@@ -93,8 +97,8 @@ impl<S: AsyncWrite + Unpin> Output<S> {
             self.is_unflushed = self.requests.are_http2();
             return Pin::new(&mut self.stream).poll_write_vectored(context, parts);
         }
-        for part in parts {
-            self.waiting.extend_from_slice(part);
+        for step in parts.iter().flat_map(|part| part.chunks(COPY_STEP_BYTES)) {
+            self.waiting.extend_from_slice(step);
         }
         Poll::Ready(Ok(offered))
     }
@@ -172,6 +176,14 @@ mod tests {
         poll_fn(|context| stream.poll_send(context)).await.unwrap();
         let count = client.read(&mut buffer).await.unwrap();
         assert_eq!(buffer.get(..count), Some(b"onetwo".as_slice()));
+
+        let frame: Vec<u8> = (0..251).cycle().take(9 + 16_384).collect();
+        stream.write_all(&frame).await.unwrap();
+        stream.write_all(&frame).await.unwrap();
+        assert!(poll_fn(|context| Poll::Ready(is_idle(&mut client, context))).await);
+        poll_fn(|context| stream.poll_send(context)).await.unwrap();
+        let count = client.read(&mut buffer).await.unwrap();
+        assert_eq!(buffer[..count], frame.repeat(2));
 
         stream.write_all(b"small").await.unwrap();
         stream.write_all(&vec![b'x'; COPIED_BYTES_MAX + 1]).await.unwrap();
