@@ -143,6 +143,9 @@ struct Net {
     disturbed_per_mille: u64,
     due: BTreeMap<(u64, u64), Delivery>,
     connections: BTreeMap<u64, Connection>,
+    /// The calls that each node is answering. Its tasks do not own them, because a runtime drops its tasks in an order that
+    /// does not come from the seed.
+    open_calls: BTreeMap<(usize, u64), CallAnswer>,
     next_number: u64,
 }
 
@@ -172,6 +175,7 @@ impl Network {
             disturbed_per_mille: 0,
             due: BTreeMap::new(),
             connections: BTreeMap::new(),
+            open_calls: BTreeMap::new(),
             next_number: 0,
         })))
     }
@@ -204,6 +208,7 @@ impl Network {
             for number in numbers {
                 net.close(number);
             }
+            net.open_calls.retain(|(answering, _), _| *answering != node);
             net.nodes[node].take()
         });
         // Outside the lock, because the dropped parts may use the network.
@@ -312,9 +317,18 @@ impl Network {
             } => match self.admitted(to, &peer, &identity, lane) {
                 Ok(Attached { inbound, handle }) => {
                     let network = self.clone();
+                    let call = self.with(|net| {
+                        net.next_number += 1;
+                        net.open_calls.insert((to, net.next_number), answer);
+                        (to, net.next_number)
+                    });
                     handle.spawn(async move {
                         let outcome = inbound.call(identity, lane, request).await;
-                        network.with(|net| net.send_answer(to, from, Ok(outcome), answer));
+                        network.with(|net| {
+                            if let Some(answer) = net.open_calls.remove(&call) {
+                                net.send_answer(to, from, Ok(outcome), answer);
+                            }
+                        });
                     });
                 }
                 Err(error) => self.with(|net| net.send_answer(to, from, Err(error), answer)),
