@@ -33,7 +33,6 @@ const PEER_ALPN: &[u8] = b"concord-peer/1";
 
 /// Returns the crypto provider. Concord neither installs nor uses the default provider of the process: a library must
 /// not set it, and a second installation would panic.
-#[allow(deprecated, reason = "newer releases of rustls advise against ring")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
