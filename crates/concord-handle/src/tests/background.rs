@@ -38,6 +38,8 @@ async fn a_shutdown_revokes_the_leases_of_recipes_and_no_others() {
         drop(dropped);
         db.shutdown().await.unwrap();
     };
+    // Otherwise the thread of the node can apply the revocation before this task runs again.
+    let working = db.delay_release();
     let loss = async {
         guard.lost().await;
         assert!(!guard.is_held());
@@ -45,6 +47,7 @@ async fn a_shutdown_revokes_the_leases_of_recipes_and_no_others() {
             db.own_key(guard.key().as_bytes()).0.is_some(),
             "the loss comes first"
         );
+        drop(working);
     };
     let (waited, (), ()) = tokio::join!(lock.acquire(), stop, loss);
     assert_eq!(waited.unwrap_err().code(), "shutting_down");
