@@ -83,19 +83,22 @@ pub(crate) async fn history(
         ));
     }
     out.flush()?;
-    if let Some(error) = damage {
-        return Err(error.into());
+    match damage {
+        Some(error) => Err(error.into()),
+        None => explain_end(out, found.next, found.versions.last()),
     }
-    // A complete history ends with the creation of the key.
-    if let (None, Some(oldest)) = (found.next, found.versions.last())
-        && !matches!(oldest, Version::Record(record) if record.version == 1)
-    {
-        let revision = oldest.revision();
-        out.hint(&format!(
-            "the versions before revision {revision} are no longer kept"
-        ))?;
+}
+
+/// Says why a page of a history ends, unless it ends with the creation of the key.
+fn explain_end(out: &mut Out, next: Option<Revision>, oldest: Option<&Version>) -> Result<(), CliError> {
+    let is_creation = |version: &Version| matches!(version, Version::Record(record) if record.version == 1);
+    match oldest.filter(|oldest| next.is_none() && !is_creation(oldest)) {
+        Some(oldest) => out.hint(&format!(
+            "the versions before revision {} are no longer kept",
+            oldest.revision()
+        )),
+        None => more(out, next),
     }
-    more(out, found.next)
 }
 
 /// Finds the longest page that ends before the damage, by bisection. The limit `failing` reaches the damage.
