@@ -99,6 +99,8 @@ mod mutants;
 #[cfg(concord_mutants)]
 pub mod mutants;
 pub mod namespace;
+#[doc(hidden)]
+pub mod opaque;
 pub mod options;
 mod packing;
 pub mod pattern;

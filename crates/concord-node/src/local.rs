@@ -18,6 +18,7 @@ use concord_auth::Read;
 use concord_auth::policy::KeyedRequest;
 use concord_core::IdempotencyKey;
 use concord_core::command::Command;
+use concord_core::opaque::Opaque;
 use concord_core::options::{CompressionMode, ReadConsistency, ReadPlan};
 use concord_core::reply::Reply;
 use concord_raft::NodeStatus;
@@ -53,8 +54,8 @@ impl WeakNode {
 }
 
 struct Inner {
-    service: Service,
-    running: Running,
+    service: Opaque<Service>,
+    running: Opaque<Running>,
     request_timeout: Duration,
     /// The runtime of the node's tasks. The last handle can be dropped on any thread.
     runtime: Handle,
@@ -67,8 +68,8 @@ struct Inner {
 impl LocalNode {
     pub(crate) fn assemble(service: Service, running: Running, request_timeout: Duration) -> Self {
         Self::of(Arc::new(Inner {
-            service,
-            running,
+            service: service.into(),
+            running: running.into(),
             request_timeout,
             runtime: Handle::current(),
             handle_state: std::sync::OnceLock::new(),

@@ -19,7 +19,8 @@ mod write;
 pub(crate) use self::size::budget_of;
 pub use self::size::capacity_of as store_capacity;
 pub use crate::authorizer::AuthorizedView;
-pub use concord_core::options::ReadPlan;
+pub use concord_core::opaque::Opaque;
+use concord_core::options::ReadPlan;
 use std::fmt;
 use std::pin::pin;
 use std::sync::Arc;
@@ -77,7 +78,7 @@ pub(crate) struct ServiceConfig {
 
 /// One node behind authentication and authorization.
 pub struct Service {
-    node: Node<Store>,
+    node: Opaque<Node<Store>>,
     views: Views<ReadView>,
     budget: Budget,
     value_bytes_max: usize,
@@ -134,7 +135,7 @@ impl Service {
         );
         Self {
             removals: Removals(node.removals()),
-            node,
+            node: node.into(),
             authorizer: Arc::new(Authorizer::new(
                 views.clone(),
                 config.auth,

@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_core::Revision;
 use concord_core::error::{Error, ErrorKind};
+use concord_core::opaque::Opaque;
 use concord_core::options::{REQUEST_TIMEOUT, REQUEST_TIMEOUT_MAX};
 use futures::stream::{BoxStream, StreamExt as _};
 use parking_lot::Mutex;
@@ -39,7 +40,7 @@ pub enum Effect {
 /// The way to the servers of one cluster. Clones share it.
 #[derive(Clone)]
 pub struct Calls {
-    shared: Arc<Shared>,
+    shared: Arc<Opaque<Shared>>,
     token: Option<Arc<str>>,
 }
 
@@ -57,7 +58,7 @@ struct Shared {
 
 /// The further answers of a call that has opened a watch.
 pub struct Answers {
-    shared: Arc<Shared>,
+    shared: Arc<Opaque<Shared>>,
     endpoint: usize,
     deliveries: Deliveries,
     /// [`Calls::cluster_changes`] before the watch was opened.
@@ -122,7 +123,7 @@ impl Calls {
         order: Arc<EndpointOrder>,
         timeout: Duration,
     ) -> Self {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(Opaque::from(Shared {
             observed: http.as_ref().map(|http| http.observed()).unwrap_or_default(),
             link,
             http,
@@ -131,7 +132,7 @@ impl Calls {
             timeout,
             is_closed: AtomicBool::default(),
             closing: Notify::new(),
-        });
+        }));
         Self { shared, token: None }
     }
 

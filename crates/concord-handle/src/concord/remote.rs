@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_core::mutant;
+use concord_core::opaque::Opaque;
 use concord_core::options::{CompressionMode, ReadConsistency, ReadPlan};
 use concord_core::reply::Reply;
 use concord_core::request::Request;
@@ -68,7 +69,7 @@ impl From<Calls> for Concord {
 #[derive(Clone, Debug)]
 pub(super) struct Remote {
     pub(super) calls: Calls,
-    pub(super) background: Arc<Background>,
+    pub(super) background: Arc<Opaque<Background>>,
     /// The caller's idempotency key for a change of the policy.
     once: Option<IdempotencyKey>,
     position: Arc<Mutex<Option<Position>>>,
