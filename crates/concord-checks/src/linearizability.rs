@@ -10,6 +10,8 @@
 //!
 //! Unknown outcomes make the search long. Two kinds of orders are therefore skipped, because others explain the same:
 //! an unknown write that is overwritten before a read, and all but the first of several equal unknown writes.
+//! A first search also places unknown writes only where the known revisions leave a gap. Any order that it finds is valid.
+//! Only the full search rejects a history.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -41,6 +43,14 @@ pub enum Verdict {
     },
 }
 
+/// Where a search places the writes whose outcome is unknown.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unknowns {
+    /// Each needs a revision that no known write has.
+    InGaps,
+    Anywhere,
+}
+
 /// Checks every key's part of a history.
 pub fn check(history: &[Operation]) -> Result<(), Verdict> {
     let mut by_key: BTreeMap<usize, Vec<Operation>> = BTreeMap::new();
@@ -49,9 +59,10 @@ pub fn check(history: &[Operation]) -> Result<(), Verdict> {
             by_key.entry(operation.key).or_default().push(*operation);
         }
     }
-    by_key
-        .into_iter()
-        .try_for_each(|(key, operations)| check_key(key, &operations))
+    by_key.into_iter().try_for_each(|(key, operations)| {
+        check_key(key, &operations, Unknowns::InGaps)
+            .or_else(|_| check_key(key, &operations, Unknowns::Anywhere))
+    })
 }
 
 /// Returns whether an operation matters. Operations that were not applied and reads without an answer do not.
@@ -171,6 +182,8 @@ impl Events {
 /// read it.
 struct Ranks {
     of: Vec<Option<usize>>,
+    /// The revision of each rank, and whether it is only read.
+    places: Vec<(u64, bool)>,
     /// The number of operations of each rank that the search has not chosen.
     left: Vec<usize>,
     /// The lowest rank with such operations.
@@ -197,7 +210,19 @@ impl Ranks {
         for rank in of.iter().flatten() {
             left[*rank] += 1;
         }
-        Self { of, left, lowest: 0 }
+        Self {
+            of,
+            places,
+            left,
+            lowest: 0,
+        }
+    }
+
+    /// Returns whether a write with this revision comes before all remaining ranks.
+    fn has_gap(&self, revision: u64) -> bool {
+        self.places
+            .get(self.lowest)
+            .is_none_or(|next| (revision, false) < *next)
     }
 
     fn allows(&self, number: usize) -> bool {
@@ -225,6 +250,8 @@ impl Ranks {
 struct Choice {
     candidates: Vec<usize>,
     tried: usize,
+    /// The lowest revision that the store can have after the chosen operations.
+    revision: u64,
     /// The operation that led to this step, and the state before it.
     taken: Option<(usize, State)>,
 }
@@ -290,7 +317,7 @@ fn overwrites(operation: &Operation) -> bool {
     }
 }
 
-fn check_key(key: usize, operations: &[Operation]) -> Result<(), Verdict> {
+fn check_key(key: usize, operations: &[Operation], unknowns: Unknowns) -> Result<(), Verdict> {
     let known = |number: usize| usize::from(operations[number].outcome != Outcome::Unknown);
     let all: usize = (0..operations.len()).map(known).sum();
     let mut left = all;
@@ -305,6 +332,7 @@ fn check_key(key: usize, operations: &[Operation]) -> Result<(), Verdict> {
     let root = Choice {
         candidates: candidates(&events, &ranks, operations, (None, false)),
         tried: 0,
+        revision: 0,
         taken: None,
     };
     let mut trail = vec![root];
@@ -334,8 +362,11 @@ fn check_key(key: usize, operations: &[Operation]) -> Result<(), Verdict> {
             continue;
         };
         let unseen = operations[number].outcome == Outcome::Unknown;
+        let revision = operations[number]
+            .revision
+            .unwrap_or(choice.revision + u64::from(unseen));
         // An unknown operation without an effect explains nothing.
-        if unseen && next == state {
+        if unseen && (next == state || (unknowns == Unknowns::InGaps && !ranks.has_gap(revision))) {
             continue;
         }
         // The next candidates also depend on the last operation.
@@ -351,6 +382,7 @@ fn check_key(key: usize, operations: &[Operation]) -> Result<(), Verdict> {
         trail.push(Choice {
             candidates: candidates(&events, &ranks, operations, (state, unseen)),
             tried: 0,
+            revision,
             taken,
         });
     }
