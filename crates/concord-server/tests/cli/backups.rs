@@ -363,6 +363,12 @@ fn the_doctor_exits_with_1_for_no_directory_and_10_for_damage() {
         exit == 10 && printed.is_empty() && said.contains("storage_failed"),
         "{printed}{said}"
     );
+    let empty = tempfile::tempdir().unwrap();
+    let (exit, printed, _) = here(&["doctor", text(empty.path())]);
+    assert!(
+        exit == 1 && printed.contains("no node of Concord was examined"),
+        "{printed}"
+    );
 }
 
 /// I24: a data directory of an older release is whole, and is left as it is. How it was made: its README.

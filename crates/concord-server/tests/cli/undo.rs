@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::backups::on_terminal;
 use super::process::{Cluster, Node};
-use super::{fails, ok};
+use super::{fails, ok, run, stderr};
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
@@ -103,4 +103,21 @@ async fn a_person_confirms_an_undo_and_times_name_revisions() {
         &["revert", "6", "--confirm", preview["plan"].as_str().unwrap()],
     );
     assert_eq!(done, "revision 7: created 0, changed 0, deleted 3, skipped 0\n");
+}
+
+#[tokio::test]
+async fn a_history_says_where_compaction_has_ended_it() {
+    let mut cluster = Cluster::of(1);
+    cluster.start_all();
+    cluster.ready().await;
+    let node = &cluster.nodes[0];
+    let hint = |key| stderr(&run(node, &["history", key])).to_owned();
+    make_the_mistake(node);
+    ok(node, &words("put kept 1"));
+    ok(node, &words("put kept 2"));
+    assert_eq!(["absent", "kept", "app/prod/db"].map(hint), [""; 3]);
+
+    ok(node, &words("cluster compact 7"));
+    assert!(hint("kept").contains("before revision 7 are no longer kept"));
+    assert!(hint("app/prod/db").contains("begins at revision 7"));
 }

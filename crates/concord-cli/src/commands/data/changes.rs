@@ -6,7 +6,7 @@ use concord_core::Timestamp;
 use concord_core::calendar::text_ms;
 use concord_core::limits::RECENT_PAGE_MAX;
 use concord_http::json::{ChangesAnswer, DeletedAnswer, HISTORY_PAGE_DEFAULT, HistoryAnswer};
-use concord_kv::read::Version;
+use concord_kv::read::{HistoryEntries, Version};
 use concord_kv::undo::{Author, Changes, Removed, RevisionSummary};
 use concord_kv::{Concord, Error, ErrorKind, Revision};
 
@@ -85,19 +85,23 @@ pub(crate) async fn history(
     out.flush()?;
     match damage {
         Some(error) => Err(error.into()),
-        None => explain_end(out, found.next, found.versions.last()),
+        None => explain_end(out, &found),
     }
 }
 
 /// Says why a page of a history ends, unless it ends with the creation of the key.
-fn explain_end(out: &mut Out, next: Option<Revision>, oldest: Option<&Version>) -> Result<(), CliError> {
+fn explain_end(out: &mut Out, page: &HistoryEntries) -> Result<(), CliError> {
     let is_creation = |version: &Version| matches!(version, Version::Record(record) if record.version == 1);
-    match oldest.filter(|oldest| next.is_none() && !is_creation(oldest)) {
-        Some(oldest) => out.hint(&format!(
+    match (page.next, page.versions.last()) {
+        (None, Some(oldest)) if !is_creation(oldest) => out.hint(&format!(
             "the versions before revision {} are no longer kept",
             oldest.revision()
         )),
-        None => more(out, next),
+        (None, None) if page.compact_revision > Revision::EMPTY => out.hint(&format!(
+            "no version was found; the history in memory begins at revision {}",
+            page.compact_revision
+        )),
+        (next, _) => more(out, next),
     }
 }
 

@@ -93,6 +93,9 @@ fn print(out: &mut Out, found: &Examination, loss: Option<&Loss>) -> Result<(), 
     }
     let verdict = match found.severity() {
         None | Some(Severity::Note) => "no damage found",
+        Some(Severity::Warning) if found.identity.is_none() => {
+            "no node of Concord was examined: see the warnings"
+        }
         Some(Severity::Warning) => "no damage found, but there are warnings",
         Some(Severity::Damage) => "found damage, or files that cannot be read; nothing was changed",
     };
