@@ -328,6 +328,9 @@ impl Plan {
             .map(|_| left.swap_remove(random.index(left.len())))
             .collect();
         (self.nodes, self.spares, self.clients_per_node) = (*random.pick(&[3, 6]), 3 * self.changes.len(), 1);
+        if self.has_rival_founders() {
+            self.nodes = 6;
+        }
         self.faults = vec![
             Fault::Partition,
             Fault::OneWay,
@@ -340,6 +343,11 @@ impl Plan {
         self.workload.think_ms = self.workload.think_ms.max(400);
         // Remote handles would have the addresses of all machines, most of which do not run.
         self.workload.remote_percent = 0;
+    }
+
+    /// Returns whether the first instances start in two groups, each of which could form a cluster.
+    pub(crate) const fn has_rival_founders(&self) -> bool {
+        self.seed % 3 == 1
     }
 
     /// Returns whether the node of a seat is a read replica.

@@ -111,6 +111,8 @@ enum Later {
     CheckFiles(usize),
     /// The links of this isolated leader are released soon after another node leads, at the latest at this time.
     ReleaseBehindSuccessor(usize, u64),
+    /// New messages take this many milliseconds.
+    Delay(u64),
     Calm,
 }
 
@@ -588,6 +590,7 @@ impl World {
             Later::ReleaseBehindSuccessor(leader, until_ms) => {
                 self.release_behind_successor(leader, until_ms)
             }
+            Later::Delay(ms) => self.network.set_latency(ms..ms + 1, 0),
             Later::Calm => self.network.set_latency(1..self.plan.latency_ms_max, 0),
         }
     }

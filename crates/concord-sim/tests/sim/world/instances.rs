@@ -25,12 +25,25 @@ pub(super) const WHILE: Duration = Duration::from_secs(4);
 impl World {
     /// Starts the first instances from the highest address down, so that each takes itself for the first founder.
     pub(super) fn start_instances(&mut self) {
+        if self.plan.has_rival_founders() {
+            return self.start_rivals();
+        }
         let mut delay_ms = 0;
         for number in (0..self.plan.nodes).rev() {
             delay_ms += self.random.within(0..2 * self.plan.latency_ms_max);
             self.at(delay_ms, Later::Restart(number));
         }
         self.network.set_latency(1..self.plan.latency_ms_max, 0);
+    }
+
+    /// Starts the lower addresses while the last survey of the higher ones is delayed. That survey begins 200 ms after
+    /// the promises, and has found only its own group in DNS.
+    fn start_rivals(&mut self) {
+        self.at(150, Later::Delay(1_500));
+        self.at(400, Later::Calm);
+        for (number, delay_ms) in (0..2 * VOTERS).rev().zip([0, 0, 20, 410, 410, 430]) {
+            self.at(delay_ms, Later::Restart(number));
+        }
     }
 
     /// Makes the changes of the plan.
