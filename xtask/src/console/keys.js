@@ -16,6 +16,8 @@ step("browses folders and the flat list", async () => {
   await api("PUT", `${keyPath("app/motd")}?ttl=1h`, "Welcome");
   await open("keys");
   await press("app/");
+  // The page before has the same number of keys.
+  await see("dev/", "tbody");
   await see("1,402 keys");
   assert(row("dev/").textContent.includes("200 keys") && row("prod/").textContent.includes("1,000+ keys"), "the sizes of folders");
   assert(all("tbody tr").length === 4 && row("motd").textContent.includes("in 60 min"), "a key beside the folders");
