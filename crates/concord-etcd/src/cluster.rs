@@ -120,6 +120,16 @@ impl Members {
         }
     }
 
+    /// Stores a record for a running node that was just added. Without one, it could be added a second time.
+    async fn record_added(&self, concord: &Concord, node: u64) -> Result<(), Error> {
+        catch_up(concord).await?;
+        let roll = Roll::of(&self.node);
+        match roll.of_node(node).filter(|entry| !entry.is_stored) {
+            Some(entry) => roll.store(concord, &entry.record).await,
+            None => Ok(()),
+        }
+    }
+
     /// Returns the members after a change. This node may apply the change later than the leader.
     async fn after_change<T>(&self, concord: &Concord, request: &Request<T>) -> Vec<pb::Member> {
         // Without an answer of the leader, the list is that of this node, which may have been removed.
@@ -176,6 +186,9 @@ impl Cluster for Members {
             return Err(change.reject(reason).await);
         }
         let id = if let Some(id) = add_waiting(concord, &roll, &addresses).await? {
+            self.record_added(concord, id)
+                .await
+                .map_err(|error| status(&error))?;
             if !is_learner {
                 promote_soon(concord, id).await?;
             }

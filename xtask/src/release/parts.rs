@@ -57,7 +57,7 @@ pub(super) const PARTS: &[Part] = &[
     part("packages", "xtask packages", "tar"),
     part(
         "etcd-rust",
-        "cargo test --quiet --manifest-path clients/rust/Cargo.toml",
+        "cargo test --quiet --no-fail-fast --manifest-path clients/rust/Cargo.toml",
         "protoc",
     ),
     part("systems", "xtask systems", ""),

@@ -68,7 +68,10 @@ impl Own {
         let Some(entry) = known.of_node(id.get()) else {
             return Ok(false);
         };
-        if self.stored.is_none() || !entry.is_stored || entry.record.node.is_none() {
+        // `member add` and `member update` can overwrite a record that this node has stored at the same time.
+        let is_kept =
+            |own: &Record| own.name == entry.record.name && own.client_urls == entry.record.client_urls;
+        if !self.stored.as_ref().is_some_and(is_kept) || !entry.is_stored || entry.record.node.is_none() {
             self.publish().await?;
         } else if let Some(keeper) = &mut self.peer_urls {
             keeper.note(&entry.record.peer_urls).await;

@@ -255,6 +255,59 @@ async fn a_member_is_added_before_its_node_starts() {
     db.shutdown().await.unwrap();
 }
 
+/// This node has no etcd port, so it never stores a record by itself.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiting_node_is_added_only_once() {
+    let db = Concord::open(Config::temporary().peers(peers())).await.unwrap();
+    db.wait_until_ready(PATIENCE).await.unwrap();
+    let waiting = Concord::open(Config::temporary().peers(peers().wait()))
+        .await
+        .unwrap();
+    let service = members(&db);
+    let urls = vec![format!("http://{}", waiting.peer_address().unwrap())];
+    let add = |is_learner| {
+        service.member_add(by_anyone(pb::MemberAddRequest {
+            peer_ur_ls: urls.clone(),
+            is_learner,
+        }))
+    };
+
+    let member = add(true).await.unwrap().into_inner().member.unwrap();
+    assert_eq!(
+        (member.id, member.is_learner, &member.peer_ur_ls),
+        (waiting.node_id().get(), true, &urls)
+    );
+    for is_learner in [true, false] {
+        assert_eq!(
+            answer(add(is_learner).await).1,
+            "etcdserver: Peer URLs already exists"
+        );
+    }
+    db.remove_member(member.id).await.unwrap();
+    until(&service, |all| all.len() == 1).await;
+    // It was removed, so its shutdown may report that.
+    let _ = waiting.shutdown().await;
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_node_stores_its_name_again_if_its_record_was_overwritten() {
+    let mut config = EtcdConfig::new("127.0.0.1:0");
+    config.name = Some("first".to_owned());
+    let config = Config::temporary().peers(peers()).interface(Etcd::new(config));
+    let db = Concord::open(config).await.unwrap();
+    db.wait_until_ready(PATIENCE).await.unwrap();
+    let service = members(&db);
+    let before = until(&service, |all| all[0].name == "first").await;
+
+    let roll = super::Roll::of(&service.node);
+    let mut record = roll.entries[0].record.clone();
+    (record.name, record.client_urls) = (String::new(), Vec::new());
+    roll.store(&db, &record).await.unwrap();
+    assert_eq!(until(&service, |all| all[0].name == "first").await, before);
+    db.shutdown().await.unwrap();
+}
+
 #[tokio::test]
 async fn the_audit_log_names_a_refused_removal_and_takes_a_list_for_no_refusal() {
     let config = Config::temporary()
