@@ -56,10 +56,10 @@ step("creates, verifies and deletes a backup, and shows the archive", async () =
   const before = all("tbody tr").length;
   await press("Create a backup");
   const name = (await hear("is stored")).querySelector("code").textContent;
-  await press("Verify", await see(name, "tbody tr"));
+  await press("Verify", name);
   await hear("is intact");
   await look("backups");
-  await press("Delete", row(name));
+  await press("Delete", name);
   await agree("Delete");
   await hear("is deleted");
   await until("the shorter list", () => having("h2", "Whole backups") && all("tbody tr").length === before);
@@ -85,7 +85,7 @@ step("creates and revokes tokens and tenants", async () => {
   await see("sk_concord_", "#secret");
   await see("report", "tbody tr");
   await look("tokens");
-  await press("Revoke", row("report"));
+  await press("Revoke", "report");
   await agree("Revoke");
   await until("its end", () => !row("report"));
   await api("POST", "/tenants", { id: "acme" });
@@ -99,7 +99,7 @@ step("creates and revokes tokens and tenants", async () => {
   await see("0 of 100", "tbody tr:last-child");
   await see("other", "tbody tr");
   await look("tenants");
-  await press("Remove", row("other"));
+  await press("Remove", "other");
   await agree("Remove");
   await until("its end", () => !row("other"));
 });
@@ -175,9 +175,11 @@ step("shows a restore as a change, and reverts it", async () => {
   await see("old", ".diff div.good");
   await look("restore-history");
   await open("undo");
-  const restore = await see("restored a backup", "tbody tr");
+  await see("restored a backup", "tbody tr");
   await look("restore-change");
-  await press("Revert", restore);
+  // The changes before the restore come later, from the archive.
+  await see("mode", "tbody tr");
+  await press("Revert", "restored a backup");
   await press("Revert 1 key");
   await hear("Done: 1 key");
   assert((await valueOf("mode")) === "new", "the state before the restore is back");

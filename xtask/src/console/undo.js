@@ -50,7 +50,7 @@ step("shows who deleted a prefix, and reverts that without losing a later repair
   const mistake = await see("1,001 deleted", "tbody tr");
   assert(mistake.textContent.includes("cleanup-job") && mistake.querySelector("time"), "who deleted the keys, and when");
   await look("changes", ["phone", "dark", "desktop"]);
-  await press("Revert", mistake);
+  await press("Revert", "1,001 deleted");
   await see("To create1,000");
   assert(row(CONFIG), "the repaired key is named as skipped");
   one(".change summary").click();

@@ -86,9 +86,11 @@ async function fill(name, value) {
   input.dispatchEvent(new Event("change", { bubbles: true }));
 }
 
-/// Clicks a visible button or link. An open dialog hides the rest of the page.
+/// Clicks a visible button or link. An open dialog hides the rest of the page. `place` is an element, or a text of a
+/// row. A row is looked up at each attempt, because a table is drawn anew when more of its list arrives.
 async function press(label, place) {
-  const controls = () => [...(place ?? one("dialog") ?? document).querySelectorAll("button, a")];
+  const within = () => (typeof place === "string" ? row(place) : (place ?? one("dialog") ?? document));
+  const controls = () => [...(within()?.querySelectorAll("button, a") ?? [])];
   (await until(`the control “${label}”`, () => controls().find((each) => each.textContent === label && each.checkVisibility() && !each.ariaBusy))).click();
 }
 
