@@ -30,7 +30,7 @@ pub fn main(node: NodeCommands) -> ExitCode {
     let mut shape = args::fitted(shape, output::window_columns());
     let matches = shape
         .try_get_matches_from_mut(std::env::args_os())
-        .unwrap_or_else(|error| exit(&error));
+        .unwrap_or_else(|error| exit(&args::suggest_command(error, &shape)));
     args::check_values(&mut shape, &matches, std::env::args_os()).unwrap_or_else(|error| exit(&error));
     let Cli { before, command } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit(&error));
     // For `diff`, the code 1 means that there are differences.
