@@ -33,6 +33,10 @@ use concord_kv::read::Entry;
 /// How many bytes a JSON response needs besides the key and the value: an estimate.
 const ENVELOPE_BYTES: usize = 256;
 
+/// Callers often send the document itself as the body of a put.
+const JSON_ADVICE: &str =
+    r#"correct the body: it needs the value in the field `value`, as in {"value":{"fee":7}}"#;
+
 /// Stores a value.
 #[utoipa::path(
     put, path = "/api/v1/kv/{key}", tag = "kv",
@@ -63,7 +67,7 @@ pub(crate) async fn put(
         MediaType::Text => text(bytes)?,
         MediaType::Binary => Value::binary(bytes),
         MediaType::Json => {
-            let body: PutBody<'_> = body::json(&bytes)?;
+            let body: PutBody<'_> = body::json(&bytes).map_err(|error| error.advice(JSON_ADVICE))?;
             return_previous |= body.return_previous;
             if let Some(id) = body.lease
                 && lease.replace(id).is_some()

@@ -477,6 +477,19 @@ async fn bad_input_is_refused_by_name_and_writes_nothing() {
 }
 
 #[tokio::test]
+async fn a_put_of_a_bare_document_is_shown_a_body_that_works() {
+    let cluster = Cluster::start(1).await;
+    let put = async |body: &str| send(&cluster.url(0), "PUT", "/api/v1/kv/k", JSON, body.as_bytes()).await;
+    for body in [r#"{"fee":7}"#, "[7]", "7", "{}"] {
+        let json = put(body).await.json();
+        let advice = json["error"]["details"]["advice"].as_str().unwrap();
+        let (_, example) = advice.split_once("as in ").expect(advice);
+        assert_eq!(put(example).await.status, 200);
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn errors_name_what_is_wrong() {
     let cluster = Cluster::start(1).await;
     let url = cluster.url(0);
