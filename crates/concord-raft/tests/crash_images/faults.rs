@@ -120,10 +120,8 @@ fn the_failure_names_the_file() {
             store.append_entries(vec![blank(0)], done).await.unwrap();
             let error = outcome.await.unwrap().unwrap_err();
             assert_eq!(error.kind() == ErrorKind::StorageFull, full);
-            assert!(
-                error.to_string().contains("/data/log/0000000000000001.wal"),
-                "{error}"
-            );
+            let file = directory().join("0000000000000001.wal");
+            assert!(error.to_string().contains(file.to_str().unwrap()), "{error}");
             let Err(error) = store
                 .append_entries(vec![blank(1)], Box::new(|_| panic!("refused at once")))
                 .await
