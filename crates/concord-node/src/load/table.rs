@@ -7,6 +7,9 @@
 //! The parser is a method of [`Raw`]. The path starts at [`Values`], and `?` follows a section that may be absent.
 //! `shown if FUNCTION,` before the description hides a value that has no effect. `shown as FUNCTION,` replaces how the
 //! field is shown. A row without a field is read by `sections`, because it decides together with other settings.
+//!
+//! The description is Markdown, and names no default: the manual has a column for that. If `Values::with_default_of`
+//! does not have the default, describe it in `config/reference/defaults.rs` of `concord-server`.
 
 use super::raw::Raw;
 use super::values::Values;

@@ -1,10 +1,35 @@
 //! Generates the reference of all settings from the table by which they are read.
 
+mod defaults;
+
 use std::fmt::Write as _;
 
-use concord_kv::interface::load::{self, Values, variable_of};
+use concord_kv::interface::load::{self, variable_of};
 
-use super::file;
+/// The tables of the file with their headings, in the order of the page.
+const SECTIONS: &[(&str, &str)] = &[
+    ("", "Node"),
+    ("auth", "Authentication"),
+    ("http", "HTTP"),
+    ("http.tls", "TLS for clients"),
+    ("etcd", "The etcd API"),
+    ("metrics", "Metrics"),
+    ("peers", "Peers"),
+    ("peers.gossip", "Gossip"),
+    ("peers.tls", "TLS for peers"),
+    ("tls", "Certificate files"),
+    ("cluster", "Cluster"),
+    ("timing", "Heartbeats and elections"),
+    ("limits", "Limits"),
+    ("compression", "Compression"),
+    ("log", "Raft log"),
+    ("snapshot", "Snapshots"),
+    ("backup", "Backups and the archive"),
+    ("backup.s3", "Backups in S3"),
+    ("audit", "Audit log"),
+    ("traces", "Traces"),
+    ("logging", "Logging"),
+];
 
 const HEAD: &str = "\
 # Configuration
@@ -19,11 +44,11 @@ Unused settings get only a warning in two cases: a root token if `auth.mode` is 
 Write durations as `500ms`, `30s`, `5m` or `1h`, and sizes in bytes or as `16MiB`. In the environment, separate the
 items of a list with commas. A duration without a unit is in seconds: `7` is seven seconds, and `7d` is seven days.
 
-`concord config reference` generates this page, and a test compares the two. Defaults are those of the profile
-`dev`. Where `prod` differs, the meaning says so.
+Defaults are those of the profile `dev`. Where `prod` differs, the column of defaults has both. The default \"none\"
+means that the setting has no value. `concord config reference` generates this page, and a test compares the two.
+";
 
-## Settings
-
+const COLUMNS: &str = "\
 | setting | variable | default | meaning |
 | --- | --- | --- | --- |
 ";
@@ -59,17 +84,20 @@ pub fn setting_names() -> impl Iterator<Item = (&'static str, &'static str)> {
 #[must_use]
 pub fn reference() -> String {
     let mut page = HEAD.to_owned();
-    for setting in load::all() {
-        let default = setting.value(&Values::with_default_of(setting.key));
-        let default = default
-            .as_ref()
-            .map(file::written)
-            .filter(|default| default != "\"\"");
-        let default = default.map_or_else(String::new, |default| format!("`{default}`"));
-        let variable = variable_of(setting.key);
-        let about = setting.about.replace('|', "\\|");
+    for (table, heading) in SECTIONS {
         // Writing to a string cannot fail.
-        let _ = writeln!(page, "| `{}` | `{variable}` | {default} | {about} |", setting.key);
+        let _ = write!(page, "\n## {heading}\n\n{COLUMNS}");
+        for setting in load::all().filter(|setting| table_of(setting.key) == *table) {
+            let (key, variable) = (setting.key, variable_of(setting.key));
+            let default = defaults::of(setting).unwrap_or_default();
+            let about = setting.about.replace('|', "\\|");
+            let _ = writeln!(page, "| `{key}` | `{variable}` | {default} | {about} |");
+        }
     }
     page + TAIL
+}
+
+/// Returns the table of the file that has this setting: `http.tls` for `http.tls.key`.
+fn table_of(key: &str) -> &str {
+    key.rsplit_once('.').map_or("", |(table, _)| table)
 }
