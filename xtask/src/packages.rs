@@ -9,6 +9,8 @@ use serde::Deserialize;
 use crate::{Failure, shell};
 
 const LICENCES: [&str; 2] = ["LICENSE-APACHE", "LICENSE-MIT"];
+/// What the first program in the README prints on its first two runs. The second shows that its data survives.
+const README_OUTPUTS: [&str; 2] = ["run 1", "run 2"];
 
 #[derive(Deserialize)]
 struct Workspace {
@@ -144,7 +146,14 @@ fn build_and_run(outside: &Path) -> Result<(), Failure> {
     // `cargo xtask` has taken CFLAGS from the settings of the checkout.
     build.env_remove("CFLAGS").env("CARGO_TARGET_DIR", &target);
     shell::run(build.current_dir(outside))?;
-    shell::run(Command::new(target.join("debug/readme")).current_dir(outside))?;
+    for expected in README_OUTPUTS {
+        let printed = shell::output(Command::new(target.join("debug/readme")).current_dir(outside))?;
+        if printed.trim_end() != expected {
+            return Err(format!(
+                "the README's program printed {printed:?}, not {expected:?}"
+            ));
+        }
+    }
     shell::run(Command::new(target.join("debug/concord")).arg("--version"))
 }
 
@@ -195,5 +204,8 @@ mod tests {
     fn the_first_program_of_the_readme_embeds_a_node() {
         let readme = read(&shell::root().join("README.md")).unwrap();
         assert!(first_program(&readme).unwrap().contains("Concord::open"));
+        for output in README_OUTPUTS {
+            assert!(readme.contains(&format!("prints `{output}`")), "{output}");
+        }
     }
 }

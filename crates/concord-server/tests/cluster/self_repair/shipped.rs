@@ -1,5 +1,5 @@
-//! Three nodes with the settings that the README or a file in `deploy/` gives them. Only addresses and directories are
-//! replaced by those of the test, and the segments of the log are small.
+//! Three nodes with the settings that the tutorial or a file in `deploy/` gives them. Only addresses and directories
+//! are replaced by those of the test, and the segments of the log are small.
 
 use std::fs;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::process::{Cluster, concord, retry, succeeded};
 
-const README: &str = include_str!("../../../../../README.md");
+const TUTORIAL: &str = include_str!("../../../../../docs/guide/tutorial.md");
 const UNIT: &str = include_str!("../../../../../deploy/systemd/concord.service");
 const SETTINGS: &str = include_str!("../../../../../deploy/concord.toml");
 const COMPOSE: &str = include_str!("../../../../../deploy/compose/compose.yaml");
@@ -21,6 +21,7 @@ const SECRET: &[u8] = b"a secret of the shipped deployments";
 /// The source of the settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
+    /// The commands for three machines in the tutorial.
     Readme,
     Systemd,
     Compose,
@@ -105,7 +106,7 @@ impl Shipped {
 
     pub(super) fn start_node(&mut self, id: u64) {
         let (arguments, environment) = match self.source {
-            Source::Readme => Self::readme(id),
+            Source::Readme => Self::tutorial(id),
             Source::Systemd => self.systemd(id),
             Source::Compose => Self::compose(id),
             Source::Kubernetes => self.kubernetes(id),
@@ -121,9 +122,9 @@ impl Shipped {
         self.cluster.node(id).start_as(command);
     }
 
-    fn readme(id: u64) -> Start {
+    fn tutorial(id: u64) -> Start {
         let rest = between(
-            README,
+            TUTORIAL,
             "concord start --data-dir /var/lib/concord --node-id 1",
             "```",
         );
