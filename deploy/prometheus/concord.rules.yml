@@ -1,5 +1,5 @@
-# Alerts. What each means and what to do is in docs/operations/runbook.md. A test checks the names of the metrics; concord.test.yml has cases for
-# `promtool test rules concord.test.yml`.
+# Alerts. docs/operations/runbook.md says what each one means and what to do. A test checks the names of the metrics, and
+# system-tests/concord.test.yml has cases for `promtool test rules`.
 groups:
   - name: concord
     rules:

@@ -18,37 +18,49 @@ const fn part(name: &'static str, line: &'static str, tools: &'static str) -> Pa
 pub(super) const PARTS: &[Part] = &[
     part(
         "alerts",
-        "promtool test rules deploy/prometheus/concord.test.yml",
+        "promtool test rules system-tests/concord.test.yml",
         "promtool",
     ),
     part("console", "xtask console --program NEW", ""),
-    part("generated-python", "clients/generated/run NEW python", "python3"),
+    part(
+        "generated-python",
+        "system-tests/clients/generated/run NEW python",
+        "python3",
+    ),
     part(
         "generated-typescript",
-        "clients/generated/run NEW typescript",
+        "system-tests/clients/generated/run NEW typescript",
         "node npm",
     ),
-    part("etcd-python", "clients/etcd/library NEW python", "python3"),
+    part(
+        "etcd-python",
+        "system-tests/clients/etcd/library NEW python",
+        "python3",
+    ),
     part(
         "etcd-javascript",
-        "clients/etcd/library NEW javascript",
+        "system-tests/clients/etcd/library NEW javascript",
         "node npm",
     ),
     part(
         "etcd-year",
-        "clients/etcd/year.py ETCD_DIRECTORY NEW",
+        "system-tests/clients/etcd/year.py ETCD_DIRECTORY NEW",
         "python3 etcd etcdctl etcdutl",
     ),
     part(
         "etcd-adoption",
-        "clients/etcd/compare_adoption.py etcd NEW",
+        "system-tests/clients/etcd/compare_adoption.py etcd NEW",
         "python3 etcd",
     ),
-    part("upgrade", "deploy/upgrade_test.py OLD NEW", "python3"),
-    part("archive", "deploy/archive_test.py NEW", "python3 weed rclone"),
+    part("upgrade", "system-tests/upgrade_test.py OLD NEW", "python3"),
+    part(
+        "archive",
+        "system-tests/archive_test.py NEW",
+        "python3 weed rclone",
+    ),
     part(
         "chart",
-        "unshare --map-root-user --net --mount deploy/helm/test.py NEW",
+        "unshare --map-root-user --net --mount system-tests/chart/test.py NEW",
         "python3 unshare ip openssl helm kubectl kube-apiserver kube-controller-manager",
     ),
     part("simulation", "xtask sim", ""),
@@ -57,7 +69,7 @@ pub(super) const PARTS: &[Part] = &[
     part("packages", "xtask packages", "tar"),
     part(
         "etcd-rust",
-        "cargo test --quiet --no-fail-fast --manifest-path clients/rust/Cargo.toml",
+        "cargo test --quiet --no-fail-fast --manifest-path system-tests/clients/rust/Cargo.toml",
         "protoc",
     ),
     part("systems", "xtask systems", ""),
@@ -66,5 +78,5 @@ pub(super) const PARTS: &[Part] = &[
         "docker build --file deploy/docker/Dockerfile --tag concord .",
         "docker",
     ),
-    part("containers", "deploy/compose/test.py", "python3 docker"),
+    part("containers", "system-tests/compose_test.py", "python3 docker"),
 ];

@@ -1,4 +1,5 @@
-//! The answers of the cluster service. The client of another project tests it in `clients/rust/tests/members.rs`.
+//! The answers of the cluster service. The client of another project tests it in
+//! `system-tests/clients/rust/tests/members.rs`.
 
 use std::time::Duration;
 

@@ -340,7 +340,7 @@ async fn requests_and_answers_fit_the_document() {
     cluster.stop().await;
 }
 
-/// `clients/generated/run` runs the generators themselves.
+/// `system-tests/clients/generated/run` runs the generators themselves.
 #[test]
 fn the_document_has_no_form_that_generators_of_clients_misread() {
     fn check(value: &Json, place: &str) {

@@ -5,7 +5,7 @@ The pods are plain processes (kubelet.py), with TLS, client certificates and the
 minutes, in network and mount namespaces of its own. It needs helm, kubectl, kube-apiserver, kube-controller-manager,
 openssl and ip:
 
-    unshare --map-root-user --net --mount deploy/helm/test.py target/debug/concord
+    unshare --map-root-user --net --mount system-tests/chart/test.py target/debug/concord
 """
 
 import base64
@@ -24,7 +24,7 @@ import urllib.request
 from kubelet import Kubelet, is_ready
 
 PROGRAM = os.path.abspath(sys.argv[1])
-CHART = pathlib.Path(__file__).resolve().parent / "concord"
+CHART = pathlib.Path(__file__).resolve().parents[2] / "deploy/helm/concord"
 VALUES = "tls.mode=secret,tls.secretName=tls,tls.requireClientCertificates=true,etcd.enabled=true,backup.interval=1h"
 DOMAIN = "concord-peers.default.svc.cluster.local"
 SERVER = "https://127.0.0.1:6443"

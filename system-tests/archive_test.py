@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks that `concord health` agrees with real restores from the archive, while nodes die, copies run and files break:
 
-    deploy/archive_test.py PROGRAM [directory] [seaweedfs] [rclone]
+    system-tests/archive_test.py PROGRAM [directory] [seaweedfs] [rclone]
 
 Without a place, it uses all three. It starts the S3 servers `weed` and `rclone` from PATH, on loopback.
 """

@@ -1,6 +1,6 @@
-# Cases for the alerts: `promtool test rules concord.test.yml`.
+# Cases for the alerts: `promtool test rules system-tests/concord.test.yml`.
 rule_files:
-  - concord.rules.yml
+  - ../deploy/prometheus/concord.rules.yml
 evaluation_interval: 15s
 tests:
   - name: a leader that lost its majority is no leader

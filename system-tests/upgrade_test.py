@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Upgrades three nodes on loopback, one after the other and under checked writes:
 
-    deploy/upgrade_test.py OLD_PROGRAM NEW_PROGRAM
+    system-tests/upgrade_test.py OLD_PROGRAM NEW_PROGRAM
 """
 
 import contextlib

@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Scales, replaces and kills the containers of scale.yaml under checked writes, without any cluster command.
+"""Scales, replaces and kills the containers of deploy/compose/scale.yaml under checked writes, without any cluster command.
 
 It takes about three minutes, and needs Docker with Compose and the image `concord`:
 
-    docker build -f deploy/docker/Dockerfile -t concord . && deploy/compose/test.py
+    docker build -f deploy/docker/Dockerfile -t concord . && system-tests/compose_test.py
 """
 
 import json
@@ -12,14 +12,12 @@ import pathlib
 import secrets
 import shutil
 import subprocess
-import sys
 import tempfile
 import time
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent))
 from checked_load import Load, call, wait
 
+SCALE = pathlib.Path(__file__).resolve().parents[1] / "deploy/compose/scale.yaml"
 REPLACEMENTS = 20
 work = pathlib.Path(tempfile.mkdtemp())
 
@@ -100,7 +98,7 @@ def main():
     wait("former members are forgotten", lambda: all(len(one["members"]) == 3 for one in statuses(nodes).values()), 120)
 
 
-shutil.copy(HERE / "scale.yaml", work)
+shutil.copy(SCALE, work)
 (work / "cluster-secret").write_text(secrets.token_hex())
 try:
     main()

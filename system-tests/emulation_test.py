@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the program of another system in a cluster with the native one, on loopback and under checked writes:
 
-    deploy/emulation_test.py NATIVE_PROGRAM EMULATOR FOREIGN_PROGRAM
+    system-tests/emulation_test.py NATIVE_PROGRAM EMULATOR FOREIGN_PROGRAM
 
 The two programs take turns with each data directory, and each turn ends with SIGKILL.
 """
