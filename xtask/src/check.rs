@@ -1,12 +1,13 @@
 //! `check`: the fast half of the gates. Builds no test.
 
-use crate::{Failure, deps, shell, tidy};
+use crate::{Failure, deps, ruff, shell, tidy};
 
 /// Runs the gates that need no build.
 pub(crate) fn run() -> Result<(), Failure> {
     tidy::run()?;
     deps::run()?;
     fmt()?;
+    ruff::run()?;
     clippy()
 }
 
@@ -42,16 +43,20 @@ pub(crate) fn clippy() -> Result<(), Failure> {
     })
 }
 
-/// Returns whether a cargo component is installed. A missing one is an error only in CI, so that new developers can
-/// start without it.
+/// Returns whether a cargo component is installed. See [`skip`] for a missing one.
 fn is_available(command: &str, component: &str) -> Result<bool, Failure> {
     if shell::has_cargo_command(command) {
         return Ok(true);
     }
     let advice = format!("cargo {command} is not installed; `rustup component add {component}` adds it");
+    skip(&advice).map(|()| false)
+}
+
+/// Skips a gate whose tool is missing. That is an error only in CI, so that new developers can start without the tool.
+pub(crate) fn skip(advice: &str) -> Result<(), Failure> {
     if shell::is_ci() {
-        return Err(advice);
+        return Err(advice.to_owned());
     }
     shell::say(&format!("SKIPPED: {advice}"));
-    Ok(false)
+    Ok(())
 }

@@ -8,18 +8,19 @@ use std::thread::available_parallelism;
 use std::time::Instant;
 
 use crate::args::Args;
-use crate::{Failure, api, bench, check, deps, fuzz, packages, shell, tidy};
+use crate::{Failure, api, bench, check, deps, fuzz, packages, ruff, shell, tidy};
 
 type Gate = (&'static str, fn() -> Result<(), Failure>);
 
 /// All packages, with their default features.
 pub(crate) const ALL: [&str; 1] = ["--workspace"];
 
-/// The gates besides the tests. The first three do not lock the build directory of the tests, so they never delay them.
-const GATES: [Gate; 9] = [
+/// The gates besides the tests. The first four do not lock the build directory of the tests, so they never delay them.
+const GATES: [Gate; 10] = [
     ("tidy", tidy::run),
     ("deps", deps::run),
     ("fmt", check::fmt),
+    ("ruff", ruff::run),
     ("clippy", check::clippy),
     ("rustdoc and api", || api::check(&ALL, false)),
     ("package", packages::pack),

@@ -19,6 +19,7 @@ mod golden;
 mod guided;
 mod packages;
 mod release;
+mod ruff;
 mod shell;
 mod sim;
 mod systems;
@@ -36,12 +37,14 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
 
   test                      all tests
   ci [--after-tests]        every gate: the tests, then what else CI checks
-  check                     the fast half: tidy, deps, fmt, clippy
+  check                     the fast half: tidy, deps, fmt, ruff, clippy
   tidy                      style rules that the compiler cannot check
   deps                      rules for dependencies, licences and sources
   systems                   compiles for Windows, macOS and ARM64 Linux, with the toolchain in the
                             directory XTASK_SYSTEMS_TOOLCHAIN if that is set
-  api [--release]           rustdoc, and the public API against the last release; --release renews the listing
+  api [--release | --complete]
+                            rustdoc, and the public API against the last release; --release renews the
+                            listing, and --complete also fails if the listing lacks a public item
   sim [--seed N | --seeds N | --minutes M | --mutants | --mutant NAME | --flips | --traces] [--profile-guided]
                             the simulated cluster: fixed seeds, one seed, fresh ones, or planted bugs
   chaos [--minutes M] [--seed N] [--small-disks] [--clocks] [--program PATH]
