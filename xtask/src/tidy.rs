@@ -1,13 +1,16 @@
 //! `tidy`: checks the style rules that neither the compiler nor clippy can check.
 //!
-//! Each rule is a function from sources to findings, and has a test with a violation. The rules also run as a test, so
-//! `cargo test` checks them without `ci`. A comment on a line, or directly above it, can allow an exception. It names
-//! the rule and the reason: `tidy-allow(sleep): the child process sends no event`.
+//! Each rule is a function from sources to findings, and has a test with a violation. A comment on a line, or directly
+//! above it, can allow an exception. It names the rule and the reason:
+//! `tidy-allow(sleep): the child process sends no event`.
 
 mod documents;
 mod formats;
 mod invariants;
 mod lines;
+mod links;
+mod markdown;
+mod paths;
 pub(crate) mod source;
 mod structure;
 mod systems;
@@ -19,7 +22,7 @@ use crate::{Failure, shell};
 
 type Rule = (&'static str, fn(&Tree) -> Vec<Finding>);
 
-const RULES: [Rule; 18] = [
+const RULES: [Rule; 21] = [
     ("module header", structure::module_header),
     ("file length", structure::file_length),
     ("no logic in lib.rs", structure::no_logic_in_lib),
@@ -33,7 +36,10 @@ const RULES: [Rule; 18] = [
     ("test name", lines::test_name),
     ("select order", lines::select_order),
     ("machine path", documents::machine_path),
-    ("link", documents::link),
+    ("link", links::link),
+    ("index", links::index),
+    ("path", paths::in_documents),
+    ("page", paths::pages_in_sources),
     ("figure", documents::figure),
     ("planted bug", documents::planted_bug),
     ("invariants", invariants::complete),

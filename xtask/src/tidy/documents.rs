@@ -1,9 +1,9 @@
-//! Rules for documents and all other files: no machine-specific paths, no broken links, and no figures that cannot be
-//! reproduced.
+//! Rules for documents and all other files: no machine-specific paths, no figures that cannot be reproduced, and a
+//! complete list of the planted bugs. Links are in `links`, and paths of the repository in `paths`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::source::{Finding, Source, Tree};
+use super::source::{Finding, Tree};
 
 /// Rejects paths in home directories, because they exist only on one machine. The rule does not use the location of the
 /// repository: in a clone under `/tmp`, it would otherwise reject every `/tmp/data` in the documents.
@@ -18,31 +18,6 @@ pub(super) fn machine_path(tree: &Tree) -> Vec<Finding> {
         }
     }
     findings
-}
-
-/// Requires that links between files of the repository lead to an existing file.
-pub(super) fn link(tree: &Tree) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for file in tree.documents() {
-        for (at, text) in file.text.lines().enumerate() {
-            for target in targets(text) {
-                if !tree.has(&resolve(file, target)) {
-                    findings.push(file.finding(at + 1, format!("link to `{target}`, which does not exist")));
-                }
-            }
-        }
-    }
-    findings
-}
-
-/// The local targets of Markdown links in a line.
-fn targets(text: &str) -> Vec<&str> {
-    text.split("](")
-        .skip(1)
-        .filter_map(|rest| rest.split(')').next())
-        .filter(|target| !target.contains("://") && !target.starts_with(['#', '<']))
-        .map(|target| target.split('#').next().unwrap_or(target))
-        .collect()
 }
 
 /// The document with the figures.
@@ -131,21 +106,6 @@ fn row(text: &str) -> Option<Vec<&str>> {
     (!is_title).then_some(cells)
 }
 
-fn resolve(file: &Source, target: &str) -> String {
-    let mut parts: Vec<&str> = file.path.split('/').collect();
-    parts.pop();
-    for part in target.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => {
-                parts.pop();
-            }
-            name => parts.push(name),
-        }
-    }
-    parts.join("/")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,13 +118,6 @@ mod tests {
             ("c.md", "/var/lib\n"),
         ]);
         assert_eq!(machine_path(&tree).len(), 2);
-    }
-
-    #[test]
-    fn dead_links_are_found() {
-        let text = "[a](../README.md#top) [b](adr/1.md) [c](https://x.y/z) [d](adr) [e](adr/2.md)\n";
-        let tree = Tree::of(&[("docs/a.md", text), ("README.md", "x"), ("docs/adr/1.md", "x")]);
-        assert_eq!(link(&tree).len(), 1);
     }
 
     #[test]

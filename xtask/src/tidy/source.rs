@@ -11,6 +11,8 @@ use crate::{Failure, shell};
 #[derive(Debug)]
 pub(crate) struct Tree {
     files: Vec<Source>,
+    /// The paths of generated files. The rules do not apply to their content, but documents may name them.
+    generated: Vec<String>,
 }
 
 /// One file.
@@ -48,26 +50,27 @@ impl Tree {
         git.args(["ls-files", "--cached", "--others", "--exclude-standard"])
             .current_dir(root);
         let listing = shell::output(&mut git)?;
-        let mut files = Vec::new();
-        for path in listing.lines() {
-            // A file that is deleted but not yet staged cannot be read. An image counts as empty, so that
-            // links to it are valid. The rules do not apply to generated code.
-            if let Ok(text) =
-                std::fs::read(root.join(path)).map(|bytes| String::from_utf8(bytes).unwrap_or_default())
-                && !text
-                    .lines()
-                    .next()
-                    .is_some_and(|first| first.contains("@generated"))
+        let (mut files, mut generated) = (Vec::new(), Vec::new());
+        for path in listing.lines().map(str::to_owned) {
+            // A file that is deleted but not yet staged cannot be read.
+            let Ok(bytes) = std::fs::read(root.join(&path)) else {
+                continue;
+            };
+            // An image counts as empty, so that links to it are valid.
+            let text = String::from_utf8(bytes).unwrap_or_default();
+            if text
+                .lines()
+                .next()
+                .is_some_and(|first| first.contains("@generated"))
             {
-                files.push(Source {
-                    path: path.to_owned(),
-                    text,
-                });
+                generated.push(path);
+            } else {
+                files.push(Source { path, text });
             }
         }
         files.sort_by(|a, b| a.path.cmp(&b.path));
         files.dedup_by(|a, b| a.path == b.path);
-        Ok(Self { files })
+        Ok(Self { files, generated })
     }
 
     /// A tree of given files, for tests of rules.
@@ -80,7 +83,10 @@ impl Tree {
                 text: text.to_owned(),
             })
             .collect();
-        Self { files }
+        Self {
+            files,
+            generated: Vec::new(),
+        }
     }
 
     /// Number of files.
@@ -91,6 +97,12 @@ impl Tree {
     /// Every file.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Source> {
         self.files.iter()
+    }
+
+    /// The path of every file, including the generated ones.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &str> {
+        let written = self.files.iter().map(|file| &file.path);
+        written.chain(&self.generated).map(String::as_str)
     }
 
     /// Every Rust file.
@@ -111,13 +123,9 @@ impl Tree {
     /// Whether a file or a directory of that path exists.
     pub(crate) fn has(&self, path: &str) -> bool {
         let path = path.trim_end_matches('/');
-        self.files.iter().any(|file| {
-            file.path == path
-                || file
-                    .path
-                    .strip_prefix(path)
-                    .is_some_and(|rest| rest.starts_with('/'))
-        })
+        self.paths()
+            .filter_map(|full| full.strip_prefix(path))
+            .any(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 }
 
