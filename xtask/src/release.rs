@@ -196,6 +196,17 @@ mod tests {
     }
 
     #[test]
+    fn the_table_of_system_tests_names_the_part_of_each() {
+        let page = include_str!("../../system-tests/README.md");
+        for Part { name, line, .. } in PARTS {
+            if let Some(path) = line.split(' ').find(|word| word.starts_with("system-tests/")) {
+                let is_its_row = |row: &str| row.contains(path) && row.ends_with(&format!("| `{name}` |"));
+                assert!(page.lines().any(is_its_row), "{name}");
+            }
+        }
+    }
+
+    #[test]
     fn each_part_is_documented_and_its_files_and_commands_exist() {
         let page = include_str!("../../docs/internals/releasing.md");
         for Part { name, line, .. } in PARTS {

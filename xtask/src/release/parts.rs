@@ -63,6 +63,7 @@ pub(super) const PARTS: &[Part] = &[
         "unshare --map-root-user --net --mount system-tests/chart/test.py NEW",
         "python3 unshare ip openssl helm kubectl kube-apiserver kube-controller-manager",
     ),
+    part("api", "xtask api --complete", ""),
     part("simulation", "xtask sim", ""),
     part("traces", "xtask sim --traces", ""),
     part("planted-bugs", "xtask sim --mutants", ""),

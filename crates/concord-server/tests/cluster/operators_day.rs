@@ -111,7 +111,7 @@ async fn roll(cluster: &mut Cluster) {
     assert_eq!(counted.trim().parse::<usize>().unwrap(), requests, "each once");
 }
 
-/// A dead member's place is taken by a new one: docs/operations/cluster.md, "Replace a node whose disk is lost".
+/// A dead member's place is taken by a new one: docs/operations/members.md, "Replace a node whose disk is lost".
 async fn replace(cluster: &mut Cluster, dead: u64, new: u64) {
     cluster.node(dead).kill();
     cluster.node(dead).wipe();
