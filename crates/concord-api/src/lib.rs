@@ -1,7 +1,8 @@
-//! The requests and responses of the HTTP interface, as types.
+//! Internal to Concord: use `concord-kv` or `concord-handle` instead. Defines the requests and responses
+//! of the HTTP interface as types.
 //!
 //! The server (`concord-http`) and its Rust client (`concord-remote`) use the same types, so they always agree on names
-//! and formats. This crate sends nothing, and decides nothing about a request. Programs use `concord-handle`.
+//! and formats. This crate sends nothing, and decides nothing about a request.
 //!
 //! ```text
 //!   concord-remote ── PutParams, PutBody ─────> concord-http

@@ -1,5 +1,5 @@
-//! The audit log of a node. It records each request with its principal, time and result, in a form that
-//! reveals later changes.
+//! Internal to Concord: use `concord-kv` instead. Keeps the audit log of a node, which records each request with its
+//! principal, time and result, in a form that reveals later changes.
 //!
 //! ```text
 //!   service ─▶ Recorder ─▶ Queue ─▶ Writer (a thread) ─▶ audit-0000000001.jsonl, audit-0000000002.jsonl, ...

@@ -1,4 +1,4 @@
-//! Authentication and authorization for Concord.
+//! One layer of Concord: for the whole database, use `concord-kv`. Authenticates and authorizes requests.
 //!
 //! This crate is pure: no clock, no I/O, no state of its own. It names every [`Action`], defines the
 //! permissions that each action needs, and is the only crate that can create an [`Authorized`] request. Code

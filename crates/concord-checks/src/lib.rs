@@ -1,4 +1,5 @@
-//! Checks the histories of tests: do the answers that clients received follow from one order of all requests?
+//! Only for Concord's own tests: programs use the feature `testing` of `concord-kv`. Checks the histories of tests: do
+//! the answers that clients received follow from one order of all requests?
 //!
 //! [`fuzz`] feeds generated input to parsers.
 //!

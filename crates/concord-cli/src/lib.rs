@@ -1,4 +1,5 @@
-//! The `concord` command line: a client of a running cluster, and tools for the files of a node.
+//! Internal to Concord: install `concord-server` to get the program `concord`. Implements its command line: a client of
+//! a running cluster, and tools for the files of a node.
 //!
 //! Most commands send HTTP requests to a running node (D-OPS-3). The exceptions are `context`, `cert`,
 //! `audit` with files, and the commands that work on files: `recover`, `doctor`, `backup verify` and

@@ -1,8 +1,8 @@
-//! A client of a running Concord server.
+//! Only for existing programs: new ones use `concord-handle`, or `concord-kv` to embed a node. Keeps the client API of
+//! release 0.2.0.
 //!
-//! **New programs use `concord_kv::Concord`, or `concord_handle::Concord` if they embed no node.** That type has all
-//! operations and recipes, and is the same for an embedded node and for servers. This crate keeps the smaller API of
-//! release 0.2.0 as adapters of it. [`Concord::handle`] leads from here to there.
+//! `concord_handle::Concord` has all operations and recipes, and is the same for an embedded node and for servers. This
+//! crate adapts it to the smaller API. [`Concord::handle`] returns it.
 //!
 //! ```no_run
 //! use std::time::Duration;

@@ -1,4 +1,5 @@
-//! The pure core of the store: the state, the commands that change it, and the views that read it.
+//! One layer of Concord: for the whole database, use `concord-kv`. This is the pure core of the store:
+//! the state, the commands that change it, and the views that read it.
 //!
 //! This crate has no clock, no randomness and no I/O, and it is `no_std`, so it cannot use them by accident.
 //! Consensus is in `concord-raft`, authorization in `concord-auth`, and the network in `concord-net`.

@@ -1,4 +1,5 @@
-//! The etcd v3 API of a Concord node: gRPC and its JSON gateway on one port.
+//! The etcd v3 API of a Concord node, not a client: use it with `concord-kv`. It serves gRPC and its JSON gateway on one
+//! port.
 //!
 //! ```text
 //!   connection ── listener ──┬── /package.Service/Method ───────────────┬── services ── authenticate ── handle

@@ -1,7 +1,7 @@
-//! The handle of Concord, a strongly consistent, durable key-value store: builders, answers and recipes.
+//! The client of Concord, a strongly consistent, durable key-value store. To embed a node, use `concord-kv` instead.
 //!
-//! The same [`Concord`] uses a node in this process or remote servers. With its default feature, this crate compiles
-//! no node and no Raft. To embed a node, depend on `concord-kv`, which has the same types.
+//! This crate has the handle [`Concord`] with its builders, answers and recipes. With its default feature, it connects
+//! to remote servers, and compiles no node and no Raft. `concord-kv` has the same types.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), concord_handle::Error> {

@@ -1,4 +1,5 @@
-//! The HTTP interface of a node. [`Http`] adds it to a node that a program embeds.
+//! The HTTP interface of a node, not a client: use it with `concord-kv`, or connect with `concord-handle`. [`Http`] adds
+//! it to a node that a program embeds.
 //!
 //! ```text
 //!   listener ─ connection ─▶ pipeline ─▶ router ─▶ handler ─▶ Concord (for the caller) ─▶ service

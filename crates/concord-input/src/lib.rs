@@ -1,5 +1,5 @@
-//! Reads text files, values of settings and secrets as people save them, by one rule for all of Concord. It does not
-//! know what a setting or a record means.
+//! Internal to Concord: use `concord-kv` or `concord-handle` instead. Reads text files, values of
+//! settings and secrets as people save them, by one rule. It does not know what a setting or a record means.
 //!
 //! `docs/reference/config.md` states the rule for users.
 

@@ -1,5 +1,8 @@
 //! A strongly consistent, durable key-value store inside a Rust program.
 //!
+//! Use this crate to embed Concord. A program that only connects to servers can use `concord-handle`, which has the same
+//! types and compiles no Raft.
+//!
 //! [`Concord`] is a node. [`Concord::open`] starts it. [`Concord::put`], [`Concord::get`], [`Concord::scan`] and
 //! [`Concord::watch`] use it. [`recipes`] contains locks and elections. One node is a complete store. Three or five
 //! nodes form a cluster with the same API.

@@ -1,4 +1,5 @@
-//! Starts nodes as child processes on this machine, for tests, benchmarks and `cargo xtask`.
+//! Only for Concord's own tests and tools: programs use the feature `testing` of `concord-kv`. Starts nodes as child
+//! processes on this machine, for tests, benchmarks and `cargo xtask`.
 //!
 //! Not here: clients and readiness. This crate depends on no other crate of Concord, so that `xtask` builds quickly.
 

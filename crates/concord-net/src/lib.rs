@@ -1,4 +1,5 @@
-//! The network between the nodes of a cluster: connections, the proof of the cluster secret, and gossip.
+//! One layer of Concord: for the whole database, use `concord-kv`. This is the network between the nodes
+//! of a cluster: connections, the proof of the cluster secret, and gossip.
 //!
 //! Not here: the meaning of messages (`concord-raft`), and which nodes belong together (the engine's `Inbound::admit`
 //! decides).

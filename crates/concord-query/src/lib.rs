@@ -1,4 +1,4 @@
-//! Parses and runs the queries of callers.
+//! One layer of Concord: for the whole database, use `concord-kv`. Parses and runs the queries of callers.
 //!
 //! This crate turns text into requests that a view of the store can answer:
 //!

@@ -1,4 +1,5 @@
-//! Connections to the servers of a Concord cluster: endpoints, TLS, failover and retries.
+//! Internal to Concord: use `concord-handle` as a client instead. Connects to the servers of a cluster: endpoints, TLS,
+//! failover and retries.
 //!
 //! It does not know what a call means. Applications use `Concord::connect` of `concord-kv` or `concord-handle`.
 

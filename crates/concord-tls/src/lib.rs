@@ -1,4 +1,5 @@
-//! TLS for all listeners and clients of Concord: certificates from files, one policy, and reloads.
+//! Internal to Concord: use `concord-kv` or `concord-handle` instead. Provides TLS for all listeners and
+//! clients: certificates from files, one policy, and reloads.
 
 pub mod limits;
 mod log_window;

@@ -1,7 +1,7 @@
-//! Values of a program: conversions between Rust types, documents and JSON.
+//! Internal to Concord: use `concord-kv` or `concord-handle` instead. Converts values between Rust
+//! types, documents and JSON.
 //!
-//! The embedded store (`concord-kv`) and the client of a running server (`concord-client`) accept and return the same
-//! values.
+//! An embedded node and a client of a running server accept and return the same values.
 
 mod conversions;
 mod convert;
