@@ -84,7 +84,7 @@ pub(crate) fn pack() -> Result<(), Failure> {
     shell::run(&mut command)
 }
 
-/// Builds all archives outside the checkout, and so without its other files, its patches and its settings for Cargo.
+/// Builds all archives outside the checkout, and so without its other files and its settings for Cargo.
 /// Cargo's own verification would compile the lower crates again for each set of features.
 pub(crate) fn build_outside() -> Result<(), Failure> {
     pack()?;

@@ -11,6 +11,7 @@ mod confirm;
 mod reconcile;
 pub(crate) mod recovery;
 mod seat;
+mod server_changes;
 mod watcher;
 
 use std::sync::Arc;
@@ -81,16 +82,18 @@ pub(crate) struct Engine<M: Machine> {
     leadership: watch::Sender<Leadership>,
     /// Updated with every entry.
     metrics: WatchReceiverOf<TypeConfig<M>, RaftMetrics<TypeConfig<M>>>,
-    /// Updated only when votes or memberships change, and a moment before `metrics`. A task that this channel has woken
-    /// may still find the previous state in `metrics`, so it must not decide by them.
+    /// The vote and the membership. Updated a moment before `metrics`.
     server: WatchReceiverOf<TypeConfig<M>, RaftServerMetrics<TypeConfig<M>>>,
+    /// Signals the changes of `server`. A task that it has woken may still find the previous state in `metrics`, so it
+    /// must not decide by them.
+    server_changes: watch::Receiver<()>,
 }
 
 /// Whether this node may vote.
 ///
 /// By answering a heartbeat, a node promises not to elect another leader for the length of a leader lease. After a
 /// restart it no longer knows when it last did so. It therefore waits for a whole lease before it votes or becomes a
-/// candidate (I6).
+/// candidate (I6). openraft would wait as well, but not for the check that this directory is no copy (I13).
 #[derive(Debug, Default)]
 pub(crate) struct VoteGate {
     withheld: AtomicBool,
@@ -132,7 +135,7 @@ impl<M: Machine> Engine<M> {
         self.metrics.borrow_watched().clone()
     }
 
-    /// Returns the metrics that change only with votes and memberships. [`Engine::until_server`] waits for such a change.
+    /// Returns the metrics of the vote and the membership. [`Engine::until_server`] waits for their changes.
     pub(crate) fn server_metrics(&self) -> RaftServerMetrics<TypeConfig<M>> {
         self.server.borrow_watched().clone()
     }
@@ -215,12 +218,12 @@ impl<M: Machine> Engine<M> {
         &self,
         find: impl Fn(&RaftServerMetrics<TypeConfig<M>>) -> Option<T>,
     ) -> Option<T> {
-        let mut metrics = self.server.clone();
+        let mut changes = self.server_changes.clone();
         loop {
-            if let Some(found) = find(&metrics.borrow_watched()) {
+            if let Some(found) = find(&self.server.borrow_watched()) {
                 return Some(found);
             }
-            metrics.changed().await.ok()?;
+            changes.changed().await.ok()?;
         }
     }
 }

@@ -14,7 +14,6 @@ mod committed;
 mod file_check;
 mod first_election;
 mod freshness;
-mod heartbeats;
 mod inquire;
 mod life_cycle;
 mod pulse;
@@ -25,7 +24,6 @@ mod stalled_disk;
 mod stand_down;
 mod story;
 mod succession;
-mod ticks;
 mod upkeep;
 mod voters;
 

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use concord_core::machine::Machine;
 use openraft::impls::{BoxedErrorSource, InlineBatch, OneshotResponder};
 use openraft::vote::leader_id_std;
-use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
+use openraft::{ChangeMembers, EntryPayload, OptionalSend, RaftTypeConfig};
 
 pub use crate::runtime::Runtime;
 
@@ -149,6 +149,8 @@ impl<M: Machine> RaftTypeConfig for TypeConfig<M> {
     // At most one leader per term (I8), so a log id is (term, index), as on disk.
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = ChangeMembers<u64, Peer>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = Runtime;
@@ -172,15 +174,15 @@ pub type LogId = openraft::LogId<CommittedLeaderId>;
 /// The candidate that this node voted for, and whether a quorum accepted it.
 pub type Vote = openraft::Vote<LeaderId>;
 /// The content of an entry.
-pub type Payload = EntryPayload<EncodedBatch, u64, Peer>;
+pub type Payload = EntryPayload<EncodedBatch, Membership>;
 /// A log entry.
 pub type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 /// The voters, in two sets during a joint configuration, and the learners.
 pub type Membership = openraft::Membership<u64, Peer>;
 /// A membership and the log id of the entry that set it.
-pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, Peer>;
+pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
 /// The metadata of a snapshot: its last log id and its membership.
-pub type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, u64, Peer>;
+pub type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 
 /// Builds a log id.
 pub fn log_id(term: u64, index: u64) -> LogId {

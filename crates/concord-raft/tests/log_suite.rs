@@ -18,7 +18,7 @@ use concord_raft::os::OsDisk;
 use concord_raft::ports::Disk;
 use concord_raft::sim_disk::SimDisk;
 use concord_raft::types::{
-    CommittedLeaderId, LogId, Peer, Replies, SnapshotMeta, StoredMembership, TypeConfig,
+    CommittedLeaderId, LogId, Membership, Replies, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use futures::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -85,7 +85,7 @@ struct StateMachine {
     snapshot: Arc<Mutex<Option<SnapshotMeta>>>,
 }
 
-type BuiltSnapshot = Snapshot<CommittedLeaderId, u64, Peer, ()>;
+type BuiltSnapshot = Snapshot<CommittedLeaderId, Membership, ()>;
 
 impl RaftSnapshotBuilder<Config> for StateMachine {
     type SnapshotData = ();

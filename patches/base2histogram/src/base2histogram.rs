@@ -1,11 +1,7 @@
-//! Stands in for the crate of the same name in programs that are built from this repository.
+//! Do not use this crate. Concord needs no patch: remove `base2histogram` from `[patch.crates-io]` in your `Cargo.toml`.
 //!
-//! openraft counts its batches in histograms, and shows them to programs that enable its feature `runtime-stats`. Concord
-//! does not. The published crate computes tables for histograms of every precision when the first one is made. They take
-//! 26 MB, more than everything else that an empty node keeps.
-//!
-//! With `runtime-stats`, openraft needs more than this crate has, and does not compile. Then remove the crate, and the
-//! line about it in the `Cargo.toml` of the workspace.
+//! Cargo fails if a patch names a path that does not exist. The crate therefore stays, so that programs with that line
+//! still build. It has the items that openraft uses without its feature `runtime-stats`, and counts nothing.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -34,7 +30,6 @@ impl<T> Histogram<T> {
 
 /// What openraft would print of a histogram.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the fields are percentiles, and always 0")]
 pub struct PercentileStats {
     pub samples: u64,
     pub p0_1: u64,

@@ -3,7 +3,7 @@
 use super::graph::{Dependency, Graph, Package};
 
 /// The workspace crates, and on which of them each may depend. All other dependencies are rejected.
-const OURS: [(&str, &[&str]); 27] = [
+const OURS: [(&str, &[&str]); 26] = [
     ("concord-input", &[]),
     ("concord-tls", &["concord-core", "concord-input"]),
     ("concord-value", &["concord-core"]),
@@ -161,7 +161,6 @@ const OURS: [(&str, &[&str]); 27] = [
         ],
     ),
     ("xtask", &["concord-launch"]),
-    ("base2histogram", &[]),
 ];
 
 /// Further workspace crates that only the tests of a crate may use.

@@ -8,14 +8,6 @@
 //! openraft runs *sessions* over a link, one after the other. A refusal ends a session, and its remaining requests
 //! become meaningless. Both sides distinguish sessions by a number, so the link outlives them.
 //!
-//! openraft treats an answer `Matched(m)` as an answer to *every* request that ends at or before `m`. It uses the
-//! time of the last of these requests as the time at which the peer last confirmed the leader. A request without
-//! entries ends where the previous one ended. A late answer to the first request would therefore count for the
-//! second, which the peer may never have received, and a deposed leader would serve a stale read (I6).
-//!
-//! To prevent this, a session holds an answer back while openraft would count an unanswered request by it. The next
-//! answer carries the same match.
-//!
 //! A request may take long on a slow link. Sending it again would only start from its first byte, so a session waits for
 //! as long as `patience.rs` allows.
 
@@ -28,7 +20,7 @@ use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
 use futures::{Stream, StreamExt};
 use openraft::errors::RPCError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use tokio::time::Instant;
 
 use super::commit_pace::{News, Pace};
@@ -99,8 +91,6 @@ struct Session<'a, S> {
     /// Requests without an answer.
     in_flight: VecDeque<Span>,
     in_flight_bytes: usize,
-    /// The largest match among the answers that were held back.
-    held_back: Option<LogId>,
     /// The time of the last answer, or of the first request after it.
     waiting_since: Instant,
     /// Whether this wait was logged.
@@ -134,11 +124,6 @@ impl Span {
     fn first_index(&self) -> Option<u64> {
         (self.last != self.prev).then(|| self.prev.map_or(0, |prev| prev.index.saturating_add(1)))
     }
-
-    /// Returns whether openraft counts a match as an answer to this request.
-    fn is_counted_by(&self, matched: Option<LogId>) -> bool {
-        matched >= self.last || matched > self.prev
-    }
 }
 
 /// The next event in a session.
@@ -160,7 +145,7 @@ pub(crate) fn session<'a, M, S>(
     link: &'a mut AppendLink,
     input: S,
     news: Arc<News>,
-) -> impl Stream<Item = Result<StreamAppendResult<TypeConfig<M>>, RPCError<TypeConfig<M>>>> + Send + 'a
+) -> impl Stream<Item = Result<AppendResult<TypeConfig<M>>, RPCError<TypeConfig<M>>>> + Send + 'a
 where
     M: Machine,
     S: Stream<Item = AppendEntriesRequest<TypeConfig<M>>> + Send + Unpin + 'static,
@@ -174,7 +159,6 @@ where
         pending: None,
         in_flight: VecDeque::new(),
         in_flight_bytes: 0,
-        held_back: None,
         waiting_since: now,
         is_slow: false,
         look_at: now + LOOK,
@@ -350,7 +334,7 @@ impl<S> Session<'_, S> {
         room && self.pending.is_none() && !self.input_ended
     }
 
-    /// Returns `None` for an answer to an earlier session, and for one that is held back.
+    /// Returns `None` for an answer to an earlier session.
     fn take_answer<M: Machine>(
         &mut self,
         answer: Option<Bytes>,
@@ -371,29 +355,7 @@ impl<S> Session<'_, S> {
         };
         self.in_flight_bytes = self.in_flight_bytes.saturating_sub(answered.bytes);
         self.note_answer(&answered);
-        self.passed_on(answer).map(Ok)
-    }
-
-    /// I6: returns the answer, unless openraft would also count it for an unanswered request. openraft takes requests
-    /// from `input` only while this session is polled, so no request can arrive in between.
-    fn passed_on(&mut self, answer: AppendAnswer) -> Option<AppendAnswer> {
-        let AppendOutcome::Matched(matched) = answer.outcome else {
-            return Some(answer);
-        };
-        let matched = matched.max(self.held_back);
-        let waiting = self.pending.as_ref().map(|(span, _)| span);
-        // Requests are consecutive in the log: if the first is not counted, no later one is.
-        if let Some(next) = self.in_flight.front().or(waiting)
-            && next.is_counted_by(matched)
-            && !mutant!("late-answer-confirms-leader")
-        {
-            self.held_back = matched;
-            return None;
-        }
-        Some(AppendAnswer {
-            outcome: AppendOutcome::Matched(matched),
-            ..answer
-        })
+        Some(Ok(answer))
     }
 }
 

@@ -3,9 +3,6 @@
 //! openraft sends a request without entries after every commit. That doubles the messages between the nodes, although
 //! the next entry would bring the same news a moment later. A session therefore does not ask openraft for a request until
 //! the log has another entry, or [`DELAY_MAX`] has passed.
-//!
-//! The session must not take such a request and keep it. openraft would count answers to earlier requests for it, so the
-//! session would have to hold them back (I6).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

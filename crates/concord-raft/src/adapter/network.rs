@@ -25,8 +25,8 @@ use futures::{FutureExt, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2, Snapshot};
 
@@ -35,6 +35,7 @@ use super::commit_pace::News;
 use super::retention::Retention;
 use super::snapshot_stream::Transfers;
 use crate::blocking::Blocking;
+use crate::config::NodeConfig;
 use crate::message::raft::{
     AppendAnswer, AppendOutcome, AppendRequest, TransferAnswer, TransferRequest, VoteAnswer,
     VoteRequest as VoteMessage,
@@ -42,7 +43,7 @@ use crate::message::raft::{
 use crate::message::{self, Body, Kind};
 use crate::ports::{Lane, PeerAddress, Transport, TransportError};
 use crate::snapshot_store::SnapshotFile;
-use crate::types::{CommittedLeaderId, Peer, TypeConfig, Vote};
+use crate::types::{CommittedLeaderId, Membership, Peer, TypeConfig, Vote};
 
 pub(crate) use book::AddressBook;
 
@@ -54,6 +55,9 @@ pub(crate) struct Network<M> {
     news: Arc<News>,
     retention: Arc<Retention>,
     blocking: Blocking,
+    /// How long the answer to a heartbeat may take. openraft proposes less than one interval. On a slow network all answers
+    /// would then come too late, and a working leader would lose leadership.
+    heartbeat_timeout: Duration,
     machine: PhantomData<fn() -> M>,
 }
 
@@ -63,14 +67,15 @@ impl<M> Network<M> {
         book: &Arc<AddressBook>,
         news: &Arc<News>,
         retention: &Arc<Retention>,
-        blocking: Blocking,
+        config: &NodeConfig,
     ) -> Self {
         Self {
             transport: Arc::clone(transport),
             book: Arc::clone(book),
             news: Arc::clone(news),
             retention: Arc::clone(retention),
-            blocking,
+            blocking: Blocking::new(config.host),
+            heartbeat_timeout: config.timing.election_min * 3 / 5,
             machine: PhantomData,
         }
     }
@@ -85,6 +90,7 @@ impl<M> Network<M> {
             news: Arc::clone(&self.news),
             retention: Arc::clone(&self.retention),
             blocking: self.blocking,
+            heartbeat_timeout: self.heartbeat_timeout,
             link: None,
             transfers: Transfers::default(),
             machine: PhantomData,
@@ -120,6 +126,7 @@ pub(crate) struct PeerClient<M> {
     news: Arc<News>,
     retention: Arc<Retention>,
     blocking: Blocking,
+    heartbeat_timeout: Duration,
     /// The open append stream, which is reused by later sessions.
     link: Option<AppendLink>,
     transfers: Transfers,
@@ -175,9 +182,8 @@ impl<M: Machine> PeerClient<M> {
     fn heartbeat(
         &self,
         request: AppendEntriesRequest<TypeConfig<M>>,
-        timeout: Duration,
-    ) -> impl Future<Output = Rpc<M, StreamAppendResult<TypeConfig<M>>>> + Send + use<M> {
-        let answer = self.call::<AppendAnswer>(append_message(0, request).encode(), timeout);
+    ) -> impl Future<Output = Rpc<M, AppendResult<TypeConfig<M>>>> + Send + use<M> {
+        let answer = self.call::<AppendAnswer>(append_message(0, request).encode(), self.heartbeat_timeout);
         async move { Ok(append_result::<M>(answer.await?.outcome)) }
     }
 
@@ -190,7 +196,7 @@ impl<M: Machine> PeerClient<M> {
         let request = VoteMessage {
             vote: request.vote,
             last: request.last_log_id,
-            transfer: request.leadership_transfer,
+            transfer: request.leadership_transfer_from.is_some(),
         };
         let answer: VoteAnswer = self
             .call(message::encode(kind, &request), option.soft_ttl())
@@ -214,11 +220,14 @@ pub(crate) fn append_message<M: Machine>(
 }
 
 /// Converts an answer for openraft.
-pub(crate) fn append_result<M: Machine>(outcome: AppendOutcome) -> StreamAppendResult<TypeConfig<M>> {
+pub(crate) fn append_result<M: Machine>(outcome: AppendOutcome) -> AppendResult<TypeConfig<M>> {
     match outcome {
         AppendOutcome::Matched(matched) => Ok(matched),
-        AppendOutcome::Conflict(at) => Err(StreamAppendError::Conflict(at)),
-        AppendOutcome::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
+        AppendOutcome::Conflict(at) => Err(AppendError::Conflict {
+            log_id: at,
+            hint: None,
+        }),
+        AppendOutcome::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
     }
 }
 
@@ -228,36 +237,29 @@ impl<M: Machine> RaftNetworkV2<TypeConfig<M>> for PeerClient<M> {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig<M>>,
-        option: RPCOption,
-    ) -> Rpc<M, AppendEntriesResponse<TypeConfig<M>>> {
-        Ok(self.heartbeat(request, option.soft_ttl()).await?.into())
+        _option: RPCOption,
+    ) -> Rpc<M, AppendResult<TypeConfig<M>>> {
+        self.heartbeat(request).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
-    ) -> BoxFuture<'s, Rpc<M, BoxStream<'s, Rpc<M, StreamAppendResult<TypeConfig<M>>>>>>
+        _option: RPCOption,
+    ) -> BoxFuture<'s, Rpc<M, BoxStream<'s, Rpc<M, AppendResult<TypeConfig<M>>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<M>>> + OptionalSend + Unpin + 'static,
     {
         if self.lane != Lane::Append {
             // Heartbeats are single requests, so there is nothing to pipeline.
-            let answers = input.then(move |request| self.heartbeat(request, option.soft_ttl()));
+            let answers = input.then(move |request| self.heartbeat(request));
             return async move { Ok(answers.boxed()) }.boxed();
         }
         async move {
-            let mut input = input;
-            // openraft applies its back-off inside the first request. Connecting before that request would cause a
-            // busy loop while the peer is down.
-            let Some(first) = input.next().await else {
-                return Ok(futures::stream::empty().boxed());
-            };
             let address = self.address();
             let link = append_stream::connect(&mut self.link, &*self.transport, &address, &self.retention)
                 .await
                 .map_err(unreachable::<M>)?;
-            let input = futures::stream::iter([first]).chain(input);
             Ok(append_stream::session::<M, _>(link, input, Arc::clone(&self.news)).boxed())
         }
         .boxed()
@@ -266,7 +268,7 @@ impl<M: Machine> RaftNetworkV2<TypeConfig<M>> for PeerClient<M> {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<CommittedLeaderId, u64, Peer, SnapshotFile>,
+        snapshot: Snapshot<CommittedLeaderId, Membership, SnapshotFile>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<M>>, StreamingError<TypeConfig<M>>> {

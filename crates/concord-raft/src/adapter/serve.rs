@@ -10,7 +10,7 @@ use concord_core::version::MachineVersion;
 use futures::StreamExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
     VoteRequest as RaftVoteRequest,
 };
 use parking_lot::Mutex;
@@ -60,11 +60,11 @@ fn raft_request<M: Machine>(request: AppendRequest) -> AppendEntriesRequest<Type
     }
 }
 
-fn outcome<M: Machine>(result: StreamAppendResult<TypeConfig<M>>) -> AppendOutcome {
+fn outcome<M: Machine>(result: AppendResult<TypeConfig<M>>) -> AppendOutcome {
     match result {
         Ok(matched) => AppendOutcome::Matched(matched),
-        Err(StreamAppendError::Conflict(at)) => AppendOutcome::Conflict(at),
-        Err(StreamAppendError::HigherVote(vote)) => AppendOutcome::HigherVote(vote),
+        Err(AppendError::Conflict { log_id: at, hint: _ }) => AppendOutcome::Conflict(at),
+        Err(AppendError::HigherVote(vote)) => AppendOutcome::HigherVote(vote),
     }
 }
 
@@ -105,7 +105,11 @@ pub(crate) async fn vote<M: Machine>(
         request.last
     };
     let mut question = RaftVoteRequest::new(request.vote, last);
-    question.leadership_transfer = request.transfer;
+    // The message does not name the leader that allowed the transfer. If this node follows a later one, it rejects the
+    // candidate because of its term.
+    question.leadership_transfer_from = request
+        .transfer
+        .then(|| raft.server_metrics().borrow_watched().vote);
     let answer = if pre {
         raft.pre_vote(question).await
     } else {

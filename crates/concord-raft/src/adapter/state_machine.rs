@@ -45,8 +45,7 @@ use crate::stats::NodeStats;
 use crate::stop::Stop;
 use crate::storage_error::StorageError;
 use crate::types::{
-    CommittedLeaderId, Entry, LogId, Membership, Payload, Peer, Replies, SnapshotMeta, StoredMembership,
-    TypeConfig,
+    CommittedLeaderId, Entry, LogId, Membership, Payload, Replies, SnapshotMeta, StoredMembership, TypeConfig,
 };
 use crate::versions;
 
@@ -77,7 +76,7 @@ const READERS_END_WITHIN: Duration = Duration::from_secs(2);
 /// How often it checks whether they have ended.
 const READERS_LOOK: Duration = Duration::from_millis(5);
 
-type Built = Snapshot<CommittedLeaderId, u64, Peer, SnapshotFile>;
+type Built = Snapshot<CommittedLeaderId, Membership, SnapshotFile>;
 
 /// The parts shared by the adapter and its snapshot builders.
 #[derive(Clone, Debug)]

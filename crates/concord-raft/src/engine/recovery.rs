@@ -10,7 +10,7 @@ use openraft::{Config, SnapshotPolicy};
 use tokio::sync::watch;
 
 use super::reconcile::reconcile;
-use super::{Engine, VoteGate, watcher};
+use super::{Engine, VoteGate, server_changes, watcher};
 use crate::adapter::backlog::Backlog;
 use crate::adapter::commit_pace::News;
 use crate::adapter::gated_log::GatedLog;
@@ -90,7 +90,7 @@ pub(crate) async fn start<M: Machine>(
     let (book, news) = (Arc::new(AddressBook::default()), Arc::new(News::default()));
     let tasks = TaskGroup::new(draw_seed(ports));
     let log = GatedLog::new(log, &sole_voter, watching.clone(), &opened.history, &news, &tasks);
-    let network = Network::<M>::new(&ports.transport, &book, &news, backlog.retention(), blocking);
+    let network = Network::<M>::new(&ports.transport, &book, &news, backlog.retention(), config);
     let settings = Arc::new(raft_config(config)?);
     let building = openraft::Raft::build(node_id.get(), settings, network, log, machine);
     let built = tasks.scope(building).boxed().await;
@@ -100,6 +100,7 @@ pub(crate) async fn start<M: Machine>(
         identity,
         metrics: raft.metrics(),
         server: raft.server_metrics(),
+        server_changes: server_changes::subscribe::<M>(&tasks, raft.server_metrics()),
         confirmer: super::Confirmer::new(&raft, &ports.transport, &book, &tasks),
         raft,
         book,
@@ -237,19 +238,18 @@ fn raft_config(config: &NodeConfig) -> Result<Config, StartError> {
     let timing = config.timing;
     let settings = Config {
         cluster_name: "concord".to_owned(),
-        // How long the answer to a heartbeat may take. `node/heartbeats.rs` sends more of them.
-        heartbeat_interval: millis(timing.election_min * 4 / 5),
+        heartbeat_interval: millis(timing.heartbeat).max(1),
         election_timeout_min: millis(timing.election_min),
         election_timeout_max: millis(timing.election_max),
         // After a network partition, a node that cannot win an election must not disturb a working leader.
         enable_pre_vote: Some(true),
         // A restarted leader must be elected again, because its state machine may be behind.
         enable_leader_restore: Some(false),
-        // A leader without a quorum stops sending heartbeats, so that the other nodes can elect a new leader.
+        // A leader without a quorum stops sending, so that the other nodes can elect a new leader.
         quorum_loss_probe_interval: Some(millis(timing.election_max * 5 / 2)),
         max_payload_entries: limits::APPEND_ENTRIES_MAX as u64,
         max_append_entries: Some(4_096),
-        api_batch_capacity: 4_096,
+        api_batch_capacity: Some(4_096),
         // `node::snapshots` alone decides when a snapshot is due.
         snapshot_policy: SnapshotPolicy::Never,
         // `node::snapshots` alone decides what to purge. openraft's own rule could take back a purge that waits for a

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use concord_core::ids::{NodeId, Term};
 use concord_core::machine::Machine;
 use openraft::ServerState;
-use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::metrics::RaftServerMetrics;
 use tokio::sync::watch;
@@ -52,10 +51,10 @@ impl<M: Machine> Drop for StopOnDrop<M> {
 }
 
 async fn follow<M: Machine>(engine: &Arc<Engine<M>>, mut health: watch::Receiver<LogHealth>) {
-    let mut metrics = engine.server.clone();
+    let mut changes = engine.server_changes.clone();
     let (mut log_open, mut core_open) = (true, true);
     loop {
-        let now = metrics.borrow_watched().clone();
+        let now = engine.server_metrics();
         // Check the log first: openraft stops because of it, and its error says less.
         if let LogHealth::Failed(error) = &*health.borrow_and_update() {
             engine.stop.set(StopReason::Storage {
@@ -72,7 +71,7 @@ async fn follow<M: Machine>(engine: &Arc<Engine<M>>, mut health: watch::Receiver
         tokio::select! {
             biased;
             changed = health.changed(), if log_open => log_open = changed.is_ok(),
-            changed = metrics.changed(), if core_open => core_open = changed.is_ok(),
+            changed = changes.changed(), if core_open => core_open = changed.is_ok(),
             _ = engine.stop.stopped() => {}
         }
     }
@@ -104,6 +103,8 @@ impl<M: Machine> Engine<M> {
             .map(|(id, peer)| (*id, peer.clone()))
             .collect();
         self.contact.members(peers.keys().copied());
+        // A node that is alone needs no timer for heartbeats, and should wake up rarely.
+        self.raft.runtime_config().tick(peers.len() > 1);
         if !peers.is_empty() {
             self.book.replace(peers);
         }

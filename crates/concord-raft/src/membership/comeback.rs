@@ -189,7 +189,7 @@ impl<M: Machine> Members<M> {
             Vote::new(next, learner.get()),
             Some(log_id(next, limits::NUMBER_MAX)),
         );
-        request.leadership_transfer = true;
+        request.leadership_transfer_from = Some(Vote::new_committed(term.term, self.engine.node_id.get()));
         let raft = self.engine.raft.clone();
         let electing = async move {
             raft.vote(request).await.ok()?;

@@ -665,7 +665,10 @@ fn map_error<M: Machine>(error: ClientWriteError<TypeConfig<M>>) -> MembershipEr
             },
             error @ (ChangeMembershipError::EmptyMembership(_)
             | ChangeMembershipError::UnsupportedMembershipTransition(_)
-            | ChangeMembershipError::NodeMetadataChanged(_)) => invalid(error.to_string()),
+            | ChangeMembershipError::NodeMetadataChanged(_)
+            | ChangeMembershipError::UnprovenReadWriteIntersection(_)
+            | ChangeMembershipError::WriteVoterWithoutReceiveLogs(_)
+            | ChangeMembershipError::UserDefined(_)) => invalid(error.to_string()),
         },
     }
 }

@@ -5,7 +5,6 @@
 //! - complete work that another leader left unfinished
 //! - choose the voters, or stand by for a vote
 //! - replace a lost leader
-//! - stop the ticks of the consensus library while it needs none
 //! - check the files, and hand over leadership if the disk is full or stalls
 //! - stop the whole node when one part fails
 
@@ -16,8 +15,8 @@ use concord_core::machine::Machine;
 use tokio::time::Instant;
 
 use super::{
-    Inner, Node, file_check, freshness, heartbeats, life_cycle, rollout, snapshots, stalled_disk, stand_down,
-    story, succession, ticks,
+    Inner, Node, file_check, freshness, life_cycle, rollout, snapshots, stalled_disk, stand_down, story,
+    succession,
 };
 use crate::error::StopReason;
 use crate::tasks::spawn_alone;
@@ -57,8 +56,6 @@ pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {
     spawn_alone(story::run(Arc::clone(inner)));
     spawn_alone(stand_down::run(Arc::clone(inner)));
     spawn_alone(succession::run(Arc::clone(inner)));
-    spawn_alone(ticks::run(Arc::clone(inner)));
-    inner.engine.tasks.spawn(heartbeats::run(Arc::clone(inner)));
     spawn_alone(file_check::run(Arc::clone(inner)));
     spawn_alone(stalled_disk::run(Arc::clone(inner)));
     spawn_alone(supervise(Arc::clone(inner)));

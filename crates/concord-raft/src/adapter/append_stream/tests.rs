@@ -2,7 +2,7 @@
 
 use concord_core::store::Store;
 use futures::stream::{BoxStream, PollNext, select_with_strategy};
-use openraft::raft::StreamAppendError;
+use openraft::raft::AppendError;
 
 use super::*;
 use crate::message::raft::{AppendOutcome, AppendRequest};
@@ -10,7 +10,7 @@ use crate::message::{self, decode};
 use crate::types::{EncodedBatch, Entry, LogId, Payload, Vote, log_id};
 
 type Request = AppendEntriesRequest<TypeConfig<Store>>;
-type Answer = Result<StreamAppendResult<TypeConfig<Store>>, RPCError<TypeConfig<Store>>>;
+type Answer = Result<AppendResult<TypeConfig<Store>>, RPCError<TypeConfig<Store>>>;
 
 /// The peer's side of a link.
 struct Peer {
@@ -143,7 +143,7 @@ async fn a_refusal_ends_the_session_and_its_late_answers_are_ignored() {
     let session = start(&mut slot, requests(3)).collect::<Vec<_>>();
     let (first, ()) = tokio::join!(session, answering);
     assert!(
-        matches!(first.as_slice(), [Ok(Err(StreamAppendError::Conflict(_)))]),
+        matches!(first.as_slice(), [Ok(Err(AppendError::Conflict { .. }))]),
         "{first:?}"
     );
     slot.session = 2;
@@ -236,40 +236,6 @@ fn request_without_entries(index: u64) -> Request {
         leader_commit: Some(log_id(1, index)),
         entries: Vec::new(),
     }
-}
-
-/// I6: the peer may have answered the first request long ago, and may no longer follow this leader.
-#[tokio::test(start_paused = true)]
-async fn a_late_answer_does_not_count_for_the_request_behind_it() {
-    let (mut link, peer) = link(1);
-    let input = [request(1), request_without_entries(1), request_without_entries(1)];
-    let input = futures::stream::iter(input).chain(futures::stream::pending());
-    let mut session = Box::pin(start(&mut link, input));
-    assert!(settle(&mut session).await.is_none(), "nothing was answered");
-    for _ in 0..2 {
-        peer.answer(1, matched(1));
-        assert!(
-            settle(&mut session).await.is_none(),
-            "an unanswered request ends at 1"
-        );
-    }
-    peer.answer(1, matched(1));
-    assert_eq!(acked(session.next().await), Some(log_id(1, 1)));
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_answer_passes_at_once_if_only_entries_are_behind_it() {
-    let (mut link, peer) = link(1);
-    let input = [request(1), request_without_entries(1), request(2)];
-    let input = futures::stream::iter(input).chain(futures::stream::pending());
-    let mut session = Box::pin(start(&mut link, input));
-    assert!(settle(&mut session).await.is_none());
-    peer.answer(1, matched(1));
-    assert!(settle(&mut session).await.is_none());
-    peer.answer(1, matched(1));
-    assert_eq!(acked(session.next().await), Some(log_id(1, 1)));
-    peer.answer(1, matched(2));
-    assert_eq!(acked(session.next().await), Some(log_id(1, 2)));
 }
 
 /// A leader whose log and commit index the test changes. Like openraft, it prefers entries to the commit index.

@@ -61,7 +61,10 @@ fn bench() -> Bench {
 }
 
 fn membership(index: u64, ids: &[u64]) -> Entry {
-    let nodes: std::collections::BTreeMap<u64, Peer> = ids.iter().map(|id| (*id, Peer::default())).collect();
+    let nodes: std::collections::BTreeMap<u64, crate::types::Peer> = ids
+        .iter()
+        .map(|id| (*id, crate::types::Peer::default()))
+        .collect();
     let membership = Membership::new(vec![ids.iter().copied().collect()], nodes).unwrap();
     Entry {
         log_id: log_id(1, index),

@@ -100,11 +100,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "Consul, default reads",
     ),
     mutant(
-        "late-answer-confirms-leader",
-        "a late answer confirms a deposed leader, which then serves stale reads",
-        "openraft 0.10.0-alpha.37",
-    ),
-    mutant(
         "read-index-is-what-is-applied",
         "a new leader serves reads before it knows what is committed",
         "Raft dissertation §6.4",
