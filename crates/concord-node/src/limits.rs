@@ -178,7 +178,7 @@ pub const UNPACKED_BYTES_MAX: usize = 64 << 20;
 pub const SECRET_BYTES_MIN: usize = 16;
 
 /// The largest number of seeds in one list.
-pub const SEEDS_MAX: usize = 16;
+pub const SEEDS_MAX: usize = concord_raft::limits::SEEDS_MAX;
 
 /// The largest configuration file.
 pub const CONFIG_BYTES_MAX: u64 = concord_input::limits::FILE_BYTES_MAX;

@@ -36,6 +36,7 @@ use crate::identity::{self, DataDirectory, Identity, Stored};
 use crate::lifecycle::reasons::REPLICA_JOINS;
 pub(crate) use crate::lifecycle::reasons::{removed, wiped};
 use crate::lifecycle::{self, Decision, Facts, Founding, Restart, Step};
+use crate::limits::SEEDS_MAX;
 use crate::message::admin::{
     Acquaintance, Describe, Description, Join, Joined, MembershipAnswer, PromiseRequest, Seat,
 };
@@ -402,12 +403,8 @@ impl<M: Machine> Formation<M> {
                 }
                 seeds.sort();
                 seeds.dedup();
-                if seeds.len() > crate::limits::VOTERS_MAX {
-                    return invalid(format!(
-                        "{} seeds, limit is {}",
-                        seeds.len(),
-                        crate::limits::VOTERS_MAX
-                    ));
+                if seeds.len() > SEEDS_MAX {
+                    return invalid(format!("{} seeds, limit is {SEEDS_MAX}", seeds.len()));
                 }
                 Ok(StartMode::Seeds(seeds))
             }
@@ -516,7 +513,7 @@ impl<M: Machine> Formation<M> {
         let count = self.founder_count();
         let seeds = match &*self.mode.read() {
             Some(StartMode::Seeds(_)) if count.is_some() => chosen(count),
-            Some(StartMode::Seeds(seeds)) => Some(seeds.clone()),
+            Some(StartMode::Seeds(seeds)) => Some(survey::founders_among(seeds).to_vec()),
             Some(StartMode::Discover(discovery)) => chosen(discovery.expected_members()),
             _ => None,
         };

@@ -106,6 +106,10 @@ pub const CLIENT_URL_BYTES_MAX: usize = ADDRESS_BYTES_MAX + 8;
 /// The largest number of voters. More than seven make every write slower and improve safety little.
 pub const VOTERS_MAX: usize = 15;
 
+/// The largest number of seeds in one list. If there are more than [`VOTERS_MAX`], the last by address forms no cluster,
+/// but joins the one that the others form.
+pub const SEEDS_MAX: usize = 16;
+
 /// The longest name of a zone.
 pub const ZONE_BYTES_MAX: usize = 64;
 

@@ -17,7 +17,7 @@ use super::{ANSWER_TIMEOUT, CALL_TIMEOUT, Formation, Setback};
 use crate::config::StartMode;
 use crate::consensus::Consensus as _;
 use crate::lifecycle::{Answer, Facts, Founding, Source};
-use crate::limits::{MEMBERS_MAX, SUGGESTIONS_ASKED_MAX};
+use crate::limits::{MEMBERS_MAX, SUGGESTIONS_ASKED_MAX, VOTERS_MAX};
 use crate::message::admin::{Acquaintance, Describe, Seat};
 use crate::message::profile::Profile;
 use crate::message::{self, Kind, UNKNOWN_KIND};
@@ -47,6 +47,11 @@ struct Plan {
     suggestions: Vec<Suggestion>,
 }
 
+/// Returns the seeds that form a cluster. All of them become voters. The list is sorted, so all nodes choose the same.
+pub(super) fn founders_among(seeds: &[String]) -> &[String] {
+    seeds.get(..VOTERS_MAX).unwrap_or(seeds)
+}
+
 impl Plan {
     fn new(founding: Founding, addresses: &[String], own: &str) -> Self {
         let others = addresses.iter().filter(|address| *address != own);
@@ -58,8 +63,13 @@ impl Plan {
     }
 
     fn of_seeds(seeds: &[String], own: &str) -> Self {
-        let founding = if seeds.iter().any(|seed| seed == own) {
-            Founding::Listed(seeds.to_vec())
+        let founders = founders_among(seeds);
+        let founding = if founders.iter().any(|seed| seed == own) {
+            Founding::Listed(founders.to_vec())
+        } else if seeds.iter().any(|seed| seed == own) {
+            Founding::Never(format!(
+                "a cluster has at most {VOTERS_MAX} voters, so this node joins the cluster of its other seeds"
+            ))
         } else {
             Founding::Never(format!(
                 "the address of this node, {own}, is not among its seeds {}, so it joins their cluster",

@@ -65,7 +65,9 @@ fn listed(facts: &Facts, addresses: &[String]) -> Result<Step, Decision> {
     for (seed, profile) in seeds(facts) {
         let node = &profile.description.node;
         check_seed(own, seed, node).map_err(Decision::Refuse)?;
-        founders.push(node.clone());
+        if addresses.iter().any(|address| address == seed) {
+            founders.push(node.clone());
+        }
     }
     check_distinct(&founders).map_err(Decision::Refuse)?;
     check_all_new(facts)?;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use concord_core::ids::NodeId;
+use concord_raft::limits::{SEEDS_MAX, VOTERS_MAX};
 use concord_raft::ports::{Lane, PeerIdentity};
 use concord_raft::sim_disk::SimDisk;
 use concord_raft::{Role, StartError, StartMode, StopReason};
@@ -42,6 +43,28 @@ async fn seeds_started_in_any_order_form_one_cluster() {
                 .all(|status| status.cluster_id == statuses[0].cluster_id)
         );
         assert_eq!(statuses[0].voters().count(), 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_largest_list_of_seeds_forms_a_cluster_that_the_last_seed_joins() {
+    let mut cluster = Cluster::new(SEEDS_MAX);
+    let mut forming = Vec::new();
+    for n in 0..SEEDS_MAX {
+        cluster.start(n).await.unwrap();
+        let (node, mode) = (cluster.node(n).clone(), cluster.seeds());
+        forming.push(tokio::spawn(async move { node.form(mode).await }));
+    }
+    for formed in forming {
+        formed.await.unwrap().unwrap();
+    }
+    cluster.put(0, "k", "v").await;
+    cluster.converge().await;
+    for status in cluster.statuses() {
+        assert_eq!(
+            (status.members.len(), status.voters().count()),
+            (SEEDS_MAX, VOTERS_MAX)
+        );
     }
 }
 
