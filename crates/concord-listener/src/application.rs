@@ -10,9 +10,9 @@ use hyper::body::Incoming;
 use hyper::service::Service;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::patience::Traffic;
-use crate::progress::Progress;
-use crate::tls::ClientCertificate;
+use crate::accept::tls::ClientCertificate;
+use crate::connection::progress::Progress;
+use crate::limits::write_timeout::Traffic;
 
 /// An interface that answers the requests of a listener.
 pub trait Application: Clone + Send + Sync + 'static {

@@ -1,4 +1,6 @@
-//! Accepts HTTP connections for the interfaces of a node. The requests are up to the interface.
+//! Internal to Concord: use `concord-kv` instead. Accepts HTTP connections for the interfaces of a node.
+//!
+//! The requests are up to the interface.
 //!
 //! ```text
 //!   Address ─▶ Listener: accept ── permit ── (TLS) ── hyper connection ── Application::service
@@ -7,30 +9,20 @@
 //! The listener limits the number of connections, the time for handshakes, request heads and slow clients, the memory
 //! for large responses and for clients without a token, and the time of a shutdown.
 
-mod address;
-mod application;
-mod exposure;
-mod files;
-mod gathered;
-mod idle;
-mod large;
-mod linger;
-mod listener;
-mod os;
-mod patience;
-mod progress;
-mod requests;
-mod socket;
-mod stranger;
-mod tls;
-mod unread;
+// One folder for each subject. Its file says what belongs there.
+mod accept;
+mod connection;
+mod limits;
 
-pub use self::address::{Address, SocketFile};
+mod application;
+mod os;
+
+pub use self::accept::address::{Address, SocketFile};
+pub use self::accept::exposure::{Exposure, check_certificates};
+pub use self::accept::listener::{Limits, Listener};
+pub use self::accept::tls::{ClientCertificate, certificates};
 pub use self::application::{Application, Client};
-pub use self::exposure::{Exposure, check_certificates};
-pub use self::large::MayPause;
-pub use self::listener::{Limits, Listener};
-pub use self::patience::Traffic;
-pub use self::progress::Progress;
-pub use self::tls::{ClientCertificate, certificates};
-pub use self::unread::{Rest, lend};
+pub use self::connection::progress::Progress;
+pub use self::connection::unread_body::{Rest, lend};
+pub use self::limits::large_response::MayPause;
+pub use self::limits::write_timeout::Traffic;

@@ -5,7 +5,7 @@ mod unix;
 
 use std::io;
 
-use crate::socket::Socket;
+use crate::accept::socket::Socket;
 
 /// Whether listeners set `SO_REUSEADDR`. Windows restarts without it, and with it would bind a port that is in use.
 pub(crate) const REUSES_ADDRESS: bool = cfg!(unix);

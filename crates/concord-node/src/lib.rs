@@ -1,49 +1,31 @@
-//! One node of Concord: starts it, authorizes and executes its requests, and stops it.
+//! Internal to Concord: use `concord-kv` instead. Starts one node, authorizes and executes its requests, and stops it.
 //!
-//! It has no builders and no recipes. Applications use the crate `concord-kv`, whose handle calls this one. An
-//! interface such as `concord-http` gets a [`LocalNode`] through [`interface`]. Names that `concord-kv` does not
-//! re-export may change in any release.
+//! It has no builders and no recipes: the handle of `concord-kv` calls this crate. An interface such as `concord-http`
+//! gets a [`LocalNode`] through [`interface`]. Names that `concord-kv` does not re-export may change in any release.
 
+// One folder for each subject. Its file says what belongs there.
+mod backups;
+mod configuration;
+mod lifecycle;
+mod memory;
+mod observability;
+mod requests;
+
+// What all subjects share.
 mod error;
 pub mod limits;
-mod open_error;
 mod os;
-mod settings;
 pub mod surroundings;
-
-pub mod archive;
-mod backup_header;
-mod backup_place;
-pub mod budget;
-pub mod certificates;
-pub mod compression;
-mod full_disk;
-pub mod metrics;
-pub mod not_found;
-pub mod room;
-#[cfg(feature = "s3")]
-mod s3;
-mod slow;
-pub mod telemetry;
-pub mod trace;
-
-pub mod authorizer;
-pub mod rates;
-pub mod service;
-pub mod watch;
-
-mod background;
-pub mod backup;
-mod bootstrap;
-mod compose;
-pub mod config;
-pub mod inquiry;
-pub mod interface;
-pub mod load;
-mod local;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-pub use compose::{open, open_with};
-pub use local::{LocalNode, Readiness, WeakNode};
-pub use open_error::{OpenError, OpenErrorKind};
+pub use backups::{archive, backup};
+pub use configuration::{certificates, config, load};
+pub use lifecycle::interface;
+pub use memory::{budget, room};
+pub use observability::{inquiry, metrics, telemetry, trace};
+pub use requests::{authorizer, compression, not_found, rates, service, watch};
+
+pub use lifecycle::compose::{open, open_with};
+pub use lifecycle::local::{LocalNode, Readiness, WeakNode};
+pub use lifecycle::open_error::{OpenError, OpenErrorKind};

@@ -30,7 +30,7 @@ pub const ELECTION_MAX: Duration = Duration::from_secs(60);
 pub const ANSWER_SMALL_BYTES: usize = 64 << 10;
 
 /// The memory for larger answers in release 0.2.0. It is now a part of the budget for memory in flight: see
-/// [`room::usage`](crate::room::usage).
+/// [`room::usage`](crate::memory::room::usage).
 pub const ANSWERS_BYTES_MAX: usize = 256 << 20;
 
 /// The default budget for memory in flight, as a fraction of the memory of the process: one part in this many.

@@ -1,6 +1,6 @@
 //! Runs blocking work outside the async runtime.
 
-use crate::log::Host;
+use crate::storage::log::Host;
 
 /// Runs long work on a low-priority thread and waits for the result. Threads that serve requests take precedence, as
 /// far as the operating system allows.

@@ -11,9 +11,9 @@ use concord_core::version::MachineVersion;
 
 use crate::error::StartError;
 use crate::limits;
-use crate::log::Host;
 use crate::observe::Observer;
 use crate::ports::Discovery;
+use crate::storage::log::Host;
 
 /// The settings of one node.
 #[derive(Clone, Debug)]

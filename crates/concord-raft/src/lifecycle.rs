@@ -1,113 +1,17 @@
-//! The life cycle of a node: whether it forms a cluster, joins one, returns to it, serves, waits or stops (ADR 61).
+//! Which cluster a node belongs to, and which members vote.
 //!
 //! ```text
-//!   data directory ─┐
-//!   settings ───────┼──▶ Facts ──▶ decide ──▶ Decision
-//!   other nodes ────┘
+//!   bootstrap: collects inputs ──▶ decision: pure ──▶ bootstrap: forms or joins
+//!                                                └──▶ membership: the leader changes the members
 //! ```
 //!
-//! This module is pure. `bootstrap` collects the facts, and acts for a node without a cluster. `node/life_cycle.rs` acts
-//! for a member. The table of decisions is in `docs/operations/life-cycle.md`.
-//! [`voters`] is the leader's part: which members vote.
+//! A module belongs here if it forms a cluster, or adds, replaces, removes or recognises a member. The task that runs
+//! these decisions for a member is `node/member_lifecycle.rs`. The rules are in `docs/operations/life-cycle.md`.
 
-mod facts;
-mod founder;
-mod joiner;
-mod member;
-pub(crate) mod reasons;
-#[cfg(test)]
-mod tests;
-pub(crate) mod voters;
-
-use concord_core::ids::NodeId;
-
-pub(crate) use self::facts::{Answer, Facts, Founding, Source};
-use crate::message::admin::Seat;
-use crate::ports::PeerAddress;
-
-/// What a node does next.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Decision {
-    /// A node without a cluster takes this step towards one.
-    Start(Step),
-    /// A member continues as it is.
-    Serve,
-    /// The node would serve alone, but a cluster that misses it may still call.
-    Listen,
-    /// The node serves no client, for this reason.
-    Wait(String),
-    /// The same, until an operator changes settings or data.
-    Refuse(String),
-    /// A forgotten or removed member asks these members to add its directory again.
-    Rejoin {
-        through: Vec<PeerAddress>,
-        was_removed: bool,
-    },
-    /// The node starts again without data, in order to enter another cluster.
-    Restart(Restart),
-    /// A member must not continue with its directory.
-    Stop(Cause),
-}
-
-/// A step of a node without a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
-    /// Collects the promises of these founders.
-    Propose(Vec<Seat>),
-    /// Does the same, and then forms the cluster.
-    Form(Vec<Seat>),
-    /// Gives up its promise.
-    Release,
-    /// Records the cluster of which it is a founder.
-    Belong(u128),
-    /// Asks these members to add it.
-    Join(Vec<PeerAddress>),
-    /// Asks for the place of the member with its id.
-    Return {
-        place: Place,
-        /// Whether the cluster has removed that member.
-        was_removed: bool,
-    },
-}
-
-/// The place in a cluster that a new directory asks for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub(crate) cluster_id: u128,
-    /// The least generation that the directory needs.
-    pub(crate) generation: u32,
-    pub(crate) was_voter: bool,
-    /// The members to ask.
-    pub(crate) through: Vec<PeerAddress>,
-}
-
-/// The identity with which a node starts again.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Restart {
-    pub(crate) node_id: NodeId,
-    pub(crate) place: Place,
-    pub(crate) reason: String,
-}
-
-/// Why a member stops.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
-    Removed,
-    /// Another process has the same directory.
-    Copied(String),
-    /// A later directory has taken the place of this one.
-    Outdated(String),
-}
-
-/// Decides what a node does next.
-pub(crate) fn decide(facts: &Facts) -> Decision {
-    if facts.own.description.cluster_id.is_some() {
-        return member::decide(facts);
-    }
-    if let Some(promise) = facts.promise.as_ref().filter(|_| facts.has_log) {
-        // The node stopped after it formed the cluster, and before it recorded that.
-        return Decision::Start(Step::Belong(promise.cluster_id));
-    }
-    // I14: a node forms a cluster only if it finds none.
-    joiner::decide(facts).unwrap_or_else(|| founder::decide(facts))
-}
+pub(crate) mod adopted;
+pub(crate) mod bootstrap;
+pub(crate) mod decision;
+pub(crate) mod generation;
+pub(crate) mod membership;
+pub(crate) mod removed_ids;
+pub(crate) mod serving_gate;

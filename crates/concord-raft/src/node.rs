@@ -9,23 +9,23 @@
 //! cluster if its directory belongs to none yet. Every operation works on every node: a node forwards requests that
 //! only the leader can serve.
 
+mod background;
 mod checksums;
 mod committed;
+mod election_timer;
 mod file_check;
 mod first_election;
 mod freshness;
+mod full_disk;
 mod inquire;
-mod life_cycle;
-mod pulse;
+mod member_lifecycle;
 pub(crate) mod report;
 mod rollout;
 mod snapshots;
 mod stalled_disk;
-mod stand_down;
-mod story;
-mod succession;
-mod upkeep;
+mod transition_log;
 mod voters;
+mod watchdog;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,24 +42,24 @@ use tokio::time::Instant;
 pub use self::committed::CommittedEntry;
 pub use self::snapshots::SnapshotError;
 use crate::blocking::Blocking;
-use crate::bootstrap::promise::PromiseBook;
-use crate::bootstrap::{Formation, marks};
 use crate::config::{NodeConfig, StartMode};
-use crate::consensus::{Consensus, LeaderRef, Published, Views};
-use crate::engine::{Engine, recovery};
+use crate::consensus::engine::{Engine, recovery};
+use crate::consensus::inbound::Server;
+use crate::consensus::interface::{Consensus, LeaderRef, Published, Views};
+use crate::consensus::message::admin::MembershipChange;
+use crate::consensus::proposer::{ProposeError, Proposer};
+use crate::consensus::read::{Demand, ReadConsistency, ReadError, Reads};
+use crate::consensus::tasks::Task;
 use crate::error::{MembershipError, StartError, StopReason};
-use crate::identity::DataDirectory;
-use crate::inbound::Server;
-use crate::log::LogHandle;
-use crate::membership::Members;
-use crate::message::admin::MembershipChange;
+use crate::lifecycle::bootstrap::promise::PromiseBook;
+use crate::lifecycle::bootstrap::{Formation, markers};
+use crate::lifecycle::membership::Members;
 use crate::ports::{Inbound, Ports};
-use crate::proposer::{ProposeError, Proposer};
-use crate::read::{Demand, ReadConsistency, ReadError, Reads};
 use crate::stats::{LogStats, NodeStats};
 use crate::status::NodeStatus;
 use crate::stop::Stop;
-use crate::tasks::Task;
+use crate::storage::identity::DataDirectory;
+use crate::storage::log::LogHandle;
 
 /// How long a stopping node waits for each of its parts before it continues without it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -138,7 +138,7 @@ impl<M: Machine> Node<M> {
         let stop = Stop::new();
         let disk = Arc::clone(&ports.disk);
         let read = move || {
-            let other_cluster = marks::check(&directory)?;
+            let other_cluster = markers::check(&directory)?;
             Ok::<_, StartError>((
                 PromiseBook::open(directory.root(), disk)?,
                 other_cluster,
@@ -194,7 +194,7 @@ impl<M: Machine> Node<M> {
                 shut_down: tokio::sync::Mutex::new(false),
             }),
         };
-        upkeep::run(&node, is_restart).await;
+        background::run(&node, is_restart).await;
         Ok(node)
     }
 

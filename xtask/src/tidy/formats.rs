@@ -29,12 +29,12 @@ const FORMAT_CODE: [&str; 20] = [
     "crates/concord-net/src/gossip/packet.rs",
     "crates/concord-net/src/hello.rs",
     "crates/concord-net/src/proof.rs",
-    "crates/concord-raft/src/log/record.rs",
-    "crates/concord-raft/src/message/",
-    "crates/concord-raft/src/proposer/frame.rs",
-    "crates/concord-raft/src/read/message.rs",
-    "crates/concord-raft/src/small_file.rs",
-    "crates/concord-raft/src/snapshot_store/format.rs",
+    "crates/concord-raft/src/storage/log/record.rs",
+    "crates/concord-raft/src/consensus/message/",
+    "crates/concord-raft/src/consensus/proposer/frame.rs",
+    "crates/concord-raft/src/consensus/read/message.rs",
+    "crates/concord-raft/src/storage/small_file.rs",
+    "crates/concord-raft/src/storage/snapshot_store/format.rs",
 ];
 
 /// The rule.

@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use tokio::net::{UnixListener, UnixStream};
 
-use crate::socket::{Socket, Stream, boxed};
+use crate::accept::socket::{Socket, Stream, boxed};
 
 /// A socket with its file.
 #[derive(Debug)]

@@ -1,10 +1,10 @@
-//! The methods of a node for [checksums of the state](crate::checksum).
+//! The methods of a node for [checksums of the state](crate::consensus::checksum).
 
 use concord_core::machine::Machine;
 use tokio::sync::watch;
 
 use super::Node;
-use crate::checksum::{MARKER, StateChecksum};
+use crate::consensus::checksum::{MARKER, StateChecksum};
 
 impl<M: Machine> Node<M> {
     /// Makes all members compute the checksum of their state at one new entry. Returns `true` when this node has applied
@@ -23,7 +23,7 @@ impl<M: Machine> Node<M> {
     }
 
     /// Stops the node because its state is wrong, and marks its directory so that no node starts with it. The files
-    /// stay. [`crate::repair::set_aside`] lets the node return with the data of its cluster.
+    /// stay. [`crate::storage::repair::set_aside`] lets the node return with the data of its cluster.
     pub async fn reject_state(&self, reason: String) {
         let engine = &self.inner.engine;
         engine.stop.set(engine.history.mark_outdated(reason).await);

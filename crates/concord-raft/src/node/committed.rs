@@ -8,8 +8,8 @@ use concord_core::ids::{LogIndex, Term};
 use concord_core::machine::Machine;
 
 use super::{Inner, Node};
-use crate::storage_error::StorageError;
-use crate::types::Payload;
+use crate::consensus::types::Payload;
+use crate::storage::storage_error::StorageError;
 
 /// A committed log entry with a batch.
 #[derive(Clone, Debug, PartialEq, Eq)]

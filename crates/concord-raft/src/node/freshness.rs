@@ -20,10 +20,10 @@ use tokio::time::Instant;
 
 use super::Inner;
 use super::report::committed;
-use crate::consensus::Consensus;
+use crate::consensus::interface::Consensus;
+use crate::consensus::read::{ReadConsistency, ReadError};
+use crate::consensus::types::TypeConfig;
 use crate::limits::READY_LAG_MAX;
-use crate::read::{ReadConsistency, ReadError};
-use crate::types::TypeConfig;
 
 /// How often an up-to-date node checks that it still is.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,4 +1,4 @@
-//! The methods of a node for [inquiries](crate::inquiry).
+//! The methods of a node for [inquiries](crate::consensus::inquiry).
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use concord_core::machine::Machine;
 
 use super::Node;
-use crate::inquiry::{self, InquiryError, Responder};
+use crate::consensus::inquiry::{self, InquiryError, Responder};
 use crate::ports::PeerAddress;
 use crate::status::MemberStatus;
 

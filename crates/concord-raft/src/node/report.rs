@@ -9,14 +9,14 @@ use openraft::ServerState;
 use openraft::metrics::RaftMetrics;
 
 use super::{Inner, stalled_disk};
-use crate::consensus::Consensus;
+use crate::consensus::interface::Consensus;
+use crate::consensus::message::admin::VersionsKnown;
+use crate::consensus::types::{LogId, Peer, TypeConfig};
+use crate::lifecycle::membership::lag_of;
+use crate::lifecycle::removed_ids::Record;
 use crate::limits::READY_LAG_MAX;
-use crate::membership::lag_of;
-use crate::message::admin::VersionsKnown;
 use crate::mutants::mutant;
-use crate::roster::Record;
 use crate::status::{MemberStatus, NodeStatus, Role};
-use crate::types::{LogId, Peer, TypeConfig};
 
 /// How long writes may wait for a link or for a majority before the node is not ready. Later writes wait
 /// behind them, and time out.

@@ -16,12 +16,12 @@ use futures::future::join_all;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Inner;
-use crate::consensus::Consensus as _;
-use crate::message::admin::VersionsKnown;
+use crate::consensus::interface::Consensus as _;
+use crate::consensus::message::admin::VersionsKnown;
+use crate::consensus::proposer::ProposeError;
+use crate::consensus::types::{CommittedLeaderId, LogId, Peer};
+use crate::consensus::versions;
 use crate::mutants::mutant;
-use crate::proposer::ProposeError;
-use crate::types::{CommittedLeaderId, LogId, Peer};
-use crate::versions;
 
 /// How long a raise may take before the leader starts again with the questions.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -13,12 +13,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{Inner, Node};
-use crate::adapter::retention::Need;
-use crate::alarm::Alarm;
+use crate::consensus::adapter::retention::Need;
+use crate::consensus::deadline_timer::DeadlineTimer;
+use crate::consensus::types::TypeConfig;
 use crate::error::StopReason;
-use crate::log::LogHealth;
 use crate::mutants::mutant;
-use crate::types::TypeConfig;
+use crate::storage::log::LogHealth;
 
 /// How often a node with a full disk tries to free space.
 const MAKE_ROOM: Duration = Duration::from_secs(2);
@@ -56,7 +56,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
     let mut health = inner.log.health();
     let mut rest_until = Instant::now();
     let retention = engine.backlog.retention();
-    let (mut alarm, mut review) = (Alarm::default(), None);
+    let (mut alarm, mut review) = (DeadlineTimer::default(), None);
     let mut arrears = Arrears::default();
     loop {
         tokio::select! {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use concord_core::machine::Machine;
 
-use super::{Inner, stand_down};
+use super::{Inner, full_disk};
 use crate::mutants::mutant;
 
 /// How long a write may take. A disk that works needs a thousandth of this.
@@ -47,7 +47,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         }
         let pause = match inner.log.busy_for() {
             busy if busy < STALLED_AFTER => LOOK,
-            _ => stand_down::transfer(&inner, "the disk does not complete a write").await,
+            _ => full_disk::transfer(&inner, "the disk does not complete a write").await,
         };
         tokio::select! {
             biased;

@@ -7,8 +7,8 @@ use concord_core::machine::Machine;
 
 use super::Node;
 use crate::config::VoterSettings;
+use crate::consensus::message::admin::MembershipChange;
 use crate::error::{MembershipError, StartError};
-use crate::message::admin::MembershipChange;
 
 /// Takes back the announcement of a stop when a node has failed to leave, or the caller has given up.
 struct Leaving<'a, M: Machine>(&'a Node<M>);

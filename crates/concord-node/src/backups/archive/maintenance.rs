@@ -1,0 +1,306 @@
+//! Makes the bases of the archive, merges its parts, removes old files and checks the result. This runs beside the
+//! writer, because a base or a check can take minutes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use concord_core::Store;
+use concord_core::ids::{Millis, Timestamp};
+use concord_core::machine::Machine as _;
+use concord_core::view::ReadView;
+use concord_raft::archive::{Archive, Base, Catalog, Mark, Part, Replay, Series, SeriesId, Witness};
+use concord_raft::{Published, StorageError};
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use super::Past;
+use crate::backups::header::header_of;
+use crate::error::{Error, ErrorKind};
+
+/// The ticks between two runs.
+const UPKEEP_TICKS: u32 = 30;
+/// The ticks after which a failed run is repeated.
+const RETRY_TICKS: u32 = 5;
+/// How often the pause doubles while each new base is damaged again.
+const REPAIR_DOUBLINGS_MAX: u32 = 10;
+/// A base is due after this many bytes of entries, so that a replay is short, unless the state is large.
+const BASE_AFTER_BYTES: u64 = 512 << 20;
+/// A base is due only after this multiple of the size of the state, so that bases cost less than entries.
+const BASE_AFTER_STATES: u64 = 4;
+/// A base is due after this time, or after a quarter of the retention, so that old files can be removed.
+const BASE_AFTER: Duration = Duration::from_secs(86_400);
+
+/// Decides when the upkeep runs.
+pub(super) struct Maintenance {
+    past: Past,
+    known: Arc<Mutex<Known>>,
+    /// The last run, its start and its series.
+    last: Option<(JoinHandle<()>, Instant, SeriesId)>,
+}
+
+/// What earlier runs have found.
+#[derive(Default)]
+struct Known {
+    damaged: BTreeSet<Part>,
+    /// The base of the last check, and the end of that check.
+    checked: Option<(Base, Instant)>,
+    /// Counts the checks. It begins with the time, so that a restart does not begin with the same old files.
+    turn: Option<usize>,
+    /// The bases that were written because of damage, since the last check without damage.
+    repairs: u32,
+}
+
+/// One run.
+struct Run {
+    past: Past,
+    series: SeriesId,
+    /// The position of the state. The series has all entries up to it.
+    mark: Mark,
+}
+
+impl Maintenance {
+    pub(super) fn new(past: Past) -> Self {
+        Self {
+            past,
+            known: Arc::default(),
+            last: None,
+        }
+    }
+
+    /// Returns whether a run is in progress, or has just failed.
+    pub(super) fn is_busy(&self) -> bool {
+        let has_failed = self.past.read(|progress| progress.upkeep_error.is_some());
+        self.last.as_ref().is_some_and(|(task, began, _)| {
+            !task.is_finished() || (has_failed && began.elapsed() < self.past.0.plan.tick * UPKEEP_TICKS)
+        })
+    }
+
+    /// Starts a run if one is due.
+    pub(super) fn offer(&mut self, series: SeriesId, mark: Mark, state: Arc<Published<ReadView>>) {
+        if self.last.as_ref().is_some_and(|(task, ..)| !task.is_finished()) || mark.index < series.origin {
+            return;
+        }
+        let pause = self.pause();
+        if self
+            .last
+            .as_ref()
+            .is_none_or(|(_, began, last)| *last != series || began.elapsed() >= pause)
+        {
+            self.start(series, mark, state);
+        }
+    }
+
+    /// Forgets the results, when another node has taken over. They would become outdated.
+    pub(super) fn retire(&mut self) {
+        if self.last.take_if(|(task, ..)| task.is_finished()).is_some() {
+            self.known.lock().checked = None;
+            self.past.update(|progress| {
+                (progress.proof, progress.unreplayed, progress.upkeep_error) = (None, None, None);
+                progress.histories = 0;
+            });
+        }
+    }
+
+    fn pause(&self) -> Duration {
+        let (tick, repairs, check) = (
+            self.past.0.plan.tick,
+            self.known.lock().repairs,
+            self.past.check_pause(),
+        );
+        self.past.read(|progress| {
+            let repair = tick * (1_u32 << repairs.min(REPAIR_DOUBLINGS_MAX));
+            if progress.upkeep_error.is_some() {
+                repair.max(tick * RETRY_TICKS)
+            } else if progress.damage.is_some() || progress.is_suspect {
+                repair
+            } else if progress
+                .bytes_max
+                .is_some_and(|limit| progress.added_bytes > limit / 8)
+            {
+                Duration::ZERO
+            } else {
+                check.min(tick * UPKEEP_TICKS)
+            }
+        })
+    }
+
+    /// Waits for the current run, and forgets what it has found: the archive begins again.
+    pub(super) async fn reset(&mut self) {
+        if let Some((task, ..)) = self.last.take() {
+            drop(task.await);
+        }
+        self.known = Arc::default();
+        self.past.update(|progress| progress.proof = None);
+    }
+
+    /// Starts a run. None may be in progress.
+    pub(super) fn start(&mut self, series: SeriesId, mark: Mark, state: Arc<Published<ReadView>>) {
+        let (past, known) = (self.past.clone(), Arc::clone(&self.known));
+        let run = Run {
+            past: past.clone(),
+            series,
+            mark,
+        };
+        let task = tokio::spawn(async move {
+            let done = past
+                .work(move |archive| run.perform(archive, state, &mut known.lock()))
+                .await;
+            past.note(done.as_ref().err(), |progress| &mut progress.upkeep_error);
+        });
+        self.last = Some((task, Instant::now(), series));
+    }
+}
+
+impl Run {
+    fn perform(
+        self,
+        archive: &Archive,
+        state: Arc<Published<ReadView>>,
+        known: &mut Known,
+    ) -> Result<(), Error> {
+        let (past, (mut catalog, mut series)) = (&self.past, self.list(archive)?);
+        if archive.fork(&series)?.is_some() {
+            past.update(|progress| (progress.is_forked, progress.proof) = (true, None));
+            return Ok(());
+        }
+        self.find_damage(&catalog, &series, known);
+        past.make_room(archive, self.series.history)?;
+        let is_damaged = past.read(|progress| progress.damage.is_some());
+        let mut based = Ok(());
+        if is_damaged || self.needs_base(&series, &state.view) {
+            // Without a new base, the files that exist must still be checked and expire.
+            based = self.write_base(archive, &state);
+            known.repairs += u32::from(is_damaged && based.is_ok());
+            (catalog, series) = self.list(archive)?;
+        }
+        let Some(base) = series.bases.last().copied() else {
+            return based.and(Err(unlisted(archive)));
+        };
+        let is_due = is_damaged
+            || past.read(|progress| progress.is_suspect)
+            || known
+                .checked
+                .is_none_or(|(last, at)| last != base || at.elapsed() >= past.check_pause());
+        let is_due = is_due && base.mark.index <= self.mark.index;
+        let witness = is_due.then(|| Witness::of::<Store>(self.mark, &state.view));
+        drop(state);
+        let tidied = self.tidy(archive, &catalog, &series, known);
+        if let Some(witness) = witness {
+            let (catalog, series) = self.list(archive)?;
+            past.prove(archive, &catalog, (&series, base), witness)?;
+            past.update(|progress| progress.is_suspect = false);
+            let turn = known
+                .turn
+                .unwrap_or_else(|| usize::try_from(self.mark.at.get()).unwrap_or(0));
+            past.read_old_files(archive, &catalog, base, turn);
+            (known.checked, known.turn) = (Some((base, Instant::now())), Some(turn.wrapping_add(1)));
+            if past.read(|progress| progress.damage.is_none()) {
+                known.repairs = 0;
+            }
+        }
+        based.and(tidied)
+    }
+
+    fn list(&self, archive: &Archive) -> Result<(Catalog, Series), Error> {
+        let catalog = archive.catalog()?.of_history(self.series.history);
+        self.past
+            .update(|progress| progress.histories = catalog.tips().count());
+        let series = catalog
+            .series()
+            .iter()
+            .find(|series| series.id == self.series)
+            .cloned();
+        Ok((catalog, series.ok_or_else(|| unlisted(archive))?))
+    }
+
+    /// Reports the damage that the names of the files show.
+    fn find_damage(&self, catalog: &Catalog, series: &Series, known: &mut Known) {
+        known.damaged.retain(|part| series.parts.contains(part));
+        let (missing, newest) = (catalog.missing(), series.bases.last());
+        for missing in &missing {
+            self.past.report(missing.clone());
+        }
+        if let Some((lost, _)) = known
+            .checked
+            .filter(|(base, _)| base.series == series.id && Some(base) > newest)
+        {
+            self.past.found_damage(&format!("its base {lost} is missing"));
+        } else if let Some(missing) = missing.last()
+            && newest.is_some_and(|base| !series.holes_after(base).is_empty())
+        {
+            self.past.found_damage(missing);
+        }
+    }
+
+    fn write_base(&self, archive: &Archive, state: &Published<ReadView>) -> Result<(), Error> {
+        self.past.check_base_room(archive)?;
+        let mut header = header_of(
+            archive.cluster_id(),
+            &self.past.0.node.status(),
+            state,
+            self.mark.at,
+        );
+        let bytes = Store::size_of(&state.view).unwrap_or_default();
+        header
+            .counts
+            .push((Replay::<Store>::STATE_BYTES.to_owned(), bytes));
+        archive.write_base::<Store>(self.series, &header, &state.view)?;
+        self.past.make_room(archive, self.series.history)
+    }
+
+    fn tidy(
+        &self,
+        archive: &Archive,
+        catalog: &Catalog,
+        series: &Series,
+        known: &mut Known,
+    ) -> Result<(), Error> {
+        // The replicated clock decides, because the wall clock of one node can be wrong.
+        let oldest = self
+            .mark
+            .at
+            .get()
+            .saturating_sub(millis(self.past.0.plan.keep).get());
+        match archive.expire(catalog, Timestamp::new(oldest)) {
+            // The older files still lead to all states. They go when the next base is old enough.
+            Err(error @ StorageError::Corrupt { .. }) => self.past.suspect(&error.with_cause()),
+            expired => expired?,
+        }
+        if !self.past.read(|progress| progress.is_full) {
+            for damage in archive.merge(self.past.0.node.status().node_id, series, &mut known.damaged)? {
+                self.past.suspect(&damage.with_cause());
+            }
+        }
+        Ok(())
+    }
+
+    fn needs_base(&self, series: &Series, view: &ReadView) -> bool {
+        let Some(base) = series.bases.last() else {
+            return true;
+        };
+        if base.mark.index >= self.mark.index {
+            return false;
+        }
+        let parts = series.parts_after(base.mark.index).iter();
+        let bytes = parts.fold(0_u64, |sum, part| sum.saturating_add(part.bytes));
+        let state_bytes = Store::size_of(view).unwrap_or_default();
+        let (usage, limit) = self.past.read(|progress| (progress.usage, progress.bytes_max));
+        limit.is_some_and(|limit| usage.tail_bytes >= limit / 4)
+            || bytes >= BASE_AFTER_BYTES.max(state_bytes.saturating_mul(BASE_AFTER_STATES))
+            || self.mark.at.since(base.mark.at) >= millis(BASE_AFTER.min(self.past.0.plan.keep / 4))
+    }
+}
+
+fn unlisted(archive: &Archive) -> Error {
+    let message = format!(
+        "the listing of {} lacks the files that were written",
+        archive.location().display()
+    );
+    Error::new(ErrorKind::BackupFailed, message)
+}
+
+fn millis(time: Duration) -> Millis {
+    Millis::new(u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
+}

@@ -1,0 +1,189 @@
+//! Scheduled backups: the leader creates one when the newest backup is as old as the interval.
+//!
+//! The age of the cluster's newest backup in the directory or bucket decides, not the uptime of this process. Therefore
+//! restarts and changes of the leader neither skip a backup nor create an extra one.
+
+use std::time::Duration;
+
+use concord_core::ids::Timestamp;
+use concord_raft::StopReason;
+use concord_raft::os::OsClock;
+use concord_raft::ports::Clock as _;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::{Backups, KeepBackups};
+use crate::configuration::config::BackupConfig;
+use crate::error::Error;
+use crate::lifecycle::local::{LocalNode, WeakNode};
+use crate::requests::compression::blocking;
+
+/// How often a node checks whether it is the leader.
+const LOOK: Duration = Duration::from_secs(1);
+/// The pause after the first failure. It doubles after each further one.
+const RETRY_MIN: Duration = Duration::from_secs(5);
+const RETRY_MAX: Duration = Duration::from_secs(600);
+
+/// Creates scheduled backups and deletes those that are not retained, until the node stops.
+pub(crate) fn schedule(concord: &LocalNode, config: &BackupConfig) {
+    let Some(every) = config.interval else {
+        return;
+    };
+    let keep = KeepBackups {
+        count: config.keep_count,
+        days: config.keep_days,
+    };
+    let schedule = Schedule {
+        every,
+        keep,
+        due: Instant::now(),
+        failures: 0,
+    };
+    // A weak reference: the schedule does not keep the node running.
+    let node = concord.downgrade();
+    let stopped = concord.service().node().stopped();
+    tokio::spawn(schedule.run(node, stopped));
+}
+
+struct Schedule {
+    every: Duration,
+    keep: KeepBackups,
+    /// When to check the backups next.
+    due: Instant,
+    /// The number of consecutive failures.
+    failures: u32,
+}
+
+impl Schedule {
+    async fn run(mut self, node: WeakNode, mut stopped: watch::Receiver<Option<StopReason>>) {
+        let look = LOOK.min(self.every);
+        loop {
+            // A leader wakes up when a backup is due, any other node to find out whether it has become the leader.
+            let left = self.due.saturating_duration_since(Instant::now());
+            let pause = if left.is_zero() { look } else { look.min(left) };
+            tokio::select! {
+                biased;
+                _ = stopped.wait_for(Option::is_some) => return,
+                () = tokio::time::sleep(pause) => {}
+            }
+            let Some(concord) = node.upgrade() else {
+                return;
+            };
+            // One backup of the cluster is enough, and the leader has the most recent state.
+            let status = concord.service().node().status();
+            if status.leader != Some(status.node_id) {
+                // A node that becomes the leader checks the backups immediately.
+                self.due = Instant::now();
+                continue;
+            }
+            if Instant::now() < self.due {
+                continue;
+            }
+            match self.perform(&concord).await {
+                Ok(next) => {
+                    self.failures = 0;
+                    self.due = Instant::now() + next;
+                }
+                Err(error) => {
+                    let pause = self.pause();
+                    tracing::error!(%error, retry_in = ?pause, "a scheduled backup failed");
+                    self.due = Instant::now() + pause;
+                }
+            }
+        }
+    }
+
+    /// Creates a backup if one is due. Returns the time until the next check.
+    async fn perform(&self, concord: &LocalNode) -> Result<Duration, Error> {
+        let place = concord.service().backups();
+        let repository = Backups::of(Some(concord)).own()?;
+        let now = OsClock.now();
+        let began = Instant::now();
+        let looked = blocking(move || repository.newest_at(now)).await;
+        let newest = match looked.and_then(|newest| Ok(newest?)) {
+            Ok(newest) => newest,
+            Err(error) => {
+                Backups::report(concord, &Err(error.clone()), began);
+                return Err(error);
+            }
+        };
+        if let Some(newest) = newest {
+            place.counts.found(newest);
+            let left = self.left(newest, now);
+            if !left.is_zero() {
+                return Ok(left);
+            }
+        }
+        let made = Backups::of(Some(concord)).create().await?;
+        tracing::info!(name = made.name, revision = %made.revision, "created a scheduled backup");
+        self.clean_up(concord).await;
+        Ok(self.left(made.created_at, OsClock.now()))
+    }
+
+    /// Returns the time until the next backup. It counts from the beginning of the last one, so that backups that take
+    /// long do not become rarer.
+    fn left(&self, made_at: Timestamp, now: Timestamp) -> Duration {
+        self.every
+            .saturating_sub(Duration::from_millis(now.since(made_at).get()))
+    }
+
+    async fn clean_up(&self, concord: &LocalNode) {
+        if self.keep == KeepBackups::default() {
+            return;
+        }
+        match Backups::of(Some(concord)).clean_up(self.keep, false).await {
+            Ok(cleaned) => {
+                if !cleaned.removed.is_empty() {
+                    tracing::info!(removed = cleaned.removed.len(), "removed old backups");
+                }
+                if !cleaned.damaged.is_empty() {
+                    tracing::warn!(names = ?cleaned.damaged, "keeping damaged backups, which do not count");
+                }
+            }
+            Err(error) => tracing::error!(%error, "old backups could not be removed"),
+        }
+    }
+
+    /// Returns the pause before the next attempt. The first one is short, because a server may only be restarting.
+    fn pause(&mut self) -> Duration {
+        let pause = RETRY_MIN.saturating_mul(1 << self.failures.min(16));
+        self.failures = self.failures.saturating_add(1);
+        pause.min(RETRY_MAX).min(self.every)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_duration_of_a_backup_does_not_delay_the_next_one() {
+        let schedule = Schedule {
+            every: Duration::from_secs(8),
+            keep: KeepBackups::default(),
+            due: Instant::now(),
+            failures: 0,
+        };
+        let left = |now| {
+            schedule
+                .left(Timestamp::new(10_000), Timestamp::new(now))
+                .as_secs()
+        };
+        assert_eq!([10_000, 13_000, 18_000, 30_000].map(left), [8, 5, 0, 0]);
+    }
+
+    #[test]
+    fn a_failed_backup_is_tried_again_soon_and_then_less_and_less_often() {
+        let pauses = |every: u64| {
+            let mut schedule = Schedule {
+                every: Duration::from_secs(every),
+                keep: KeepBackups::default(),
+                due: Instant::now(),
+                failures: 0,
+            };
+            [(); 9].map(|()| schedule.pause().as_secs())
+        };
+        assert_eq!(pauses(86_400), [5, 10, 20, 40, 80, 160, 320, 600, 600]);
+        assert_eq!(pauses(8), [5, 8, 8, 8, 8, 8, 8, 8, 8]);
+    }
+}

@@ -1,0 +1,157 @@
+//! Where a node keeps its backups, and how many it has made.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use concord_core::Store;
+use concord_core::ids::Timestamp;
+use concord_raft::Node;
+use concord_raft::backup::BackupRepository;
+use concord_raft::os::OsClock;
+use concord_raft::ports::Clock;
+
+use crate::backups::archive::{Past, Plan};
+use crate::configuration::settings::{BackupConfig, ConfigError, S3Config};
+use crate::error::Error;
+use crate::memory::budget::Budget;
+use crate::surroundings::Surroundings;
+
+/// The default directory of backups, inside the data directory.
+const DIRECTORY: &str = "backups";
+
+/// The location of a node's backups, and the results of its backup runs.
+#[derive(Debug)]
+pub struct BackupPlace {
+    pub(crate) repository: BackupRepository,
+    /// A local directory for received backups that wait to be restored.
+    arriving: PathBuf,
+    interval: Option<std::time::Duration>,
+    pub(crate) counts: BackupCounts,
+    archive: Option<Past>,
+    /// The wall clock, by which people name the time of a restore.
+    pub(crate) clock: Arc<dyn Clock>,
+}
+
+impl BackupPlace {
+    /// Opens the configured location. This sends no request to a bucket yet.
+    pub(crate) fn open(
+        data_dir: &Path,
+        config: &BackupConfig,
+        around: &dyn Surroundings,
+    ) -> Result<Self, ConfigError> {
+        let beside = data_dir.join(DIRECTORY);
+        let (repository, arriving) = match &config.s3 {
+            Some(s3) => (s3.backups()?, beside),
+            None => {
+                let directory = config.dir.clone().unwrap_or(beside);
+                let repository = BackupRepository::directory(&directory, around.backup_disk());
+                (repository, directory)
+            }
+        };
+        Ok(Self {
+            repository,
+            arriving,
+            interval: config.interval,
+            counts: BackupCounts::default(),
+            archive: None,
+            clock: around.clock(),
+        })
+    }
+
+    /// Starts the continuous archive of a node, if the settings ask for one.
+    pub(crate) fn archiving(
+        self,
+        node: &Node<Store>,
+        budget: &Budget,
+        (config, data_dir, segment_bytes): (&BackupConfig, &Path, u64),
+        around: &dyn Surroundings,
+    ) -> Self {
+        let start = || {
+            Past::start(
+                node.clone(),
+                budget.clone(),
+                self.repository.clone(),
+                Plan::new(config, data_dir, segment_bytes, around),
+                around,
+            )
+        };
+        let archive = config.continuous.then(start);
+        Self { archive, ..self }
+    }
+
+    /// Returns the continuous archive, if the node has one.
+    pub const fn archive(&self) -> Option<&Past> {
+        self.archive.as_ref()
+    }
+
+    /// Archives the last changes, and ends all waits for a disk or a bucket.
+    pub(crate) async fn close(&self) {
+        if let Some(archive) = &self.archive {
+            archive.flush().await;
+        }
+        self.repository.close();
+    }
+
+    /// Returns the interval of scheduled backups, if there is a schedule.
+    pub const fn interval(&self) -> Option<std::time::Duration> {
+        self.interval
+    }
+
+    pub(crate) fn arriving(&self) -> &Path {
+        &self.arriving
+    }
+
+    /// Returns how many backups this node has made.
+    pub const fn counts(&self) -> &BackupCounts {
+        &self.counts
+    }
+}
+
+impl S3Config {
+    /// Returns the stored backups, for programs without a running node: to verify them or to restore one to a data
+    /// directory. Its methods block, so do not call them in an async task. This sends no request to a bucket yet.
+    ///
+    /// # Errors
+    ///
+    /// The error in the configuration. This includes a bucket in a program without the feature `s3`.
+    pub fn backups(&self) -> Result<BackupRepository, ConfigError> {
+        #[cfg(feature = "s3")]
+        return Ok(BackupRepository::new(Arc::new(crate::backups::s3::Bucket::open(
+            self,
+        )?)));
+        #[cfg(not(feature = "s3"))]
+        return Err(crate::configuration::settings::s3::no_s3());
+    }
+}
+
+/// The results of the backup runs of this node.
+#[derive(Debug, Default)]
+pub struct BackupCounts {
+    /// The number of successful backups.
+    pub made: AtomicU64,
+    /// The number of failed backups.
+    pub failed: AtomicU64,
+    /// When the newest backup of this cluster was created that this node has created or, with a schedule, found. 0 if
+    /// there is none.
+    pub made_at_ms: AtomicU64,
+}
+
+impl BackupCounts {
+    /// Records that a backup of this time exists.
+    pub(crate) fn found(&self, made_at: Timestamp) {
+        self.made_at_ms.fetch_max(made_at.get(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn count<T>(&self, made: &Result<T, Error>) {
+        match made {
+            Ok(_) => {
+                self.made.fetch_add(1, Ordering::Relaxed);
+                self.found(OsClock.now());
+            }
+            Err(_) => {
+                self.failed.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+    }
+}

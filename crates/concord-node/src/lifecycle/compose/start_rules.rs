@@ -1,0 +1,196 @@
+//! Gives the settings of a node to the life cycle of `concord-raft`, which alone decides how the node gets its cluster.
+
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::time::Duration;
+
+use concord_auth::Policy;
+use concord_core::Store;
+use concord_core::ids::{NodeId, Revision};
+use concord_core::view::ReadView;
+use concord_net::gossip::Gossip;
+use concord_raft::config::StartRules;
+use concord_raft::offline::SurvivorFacts;
+use concord_raft::{Node, StartError, StartMode};
+use futures::future::{BoxFuture, FutureExt as _};
+use tokio::time::Instant;
+
+use crate::configuration::config::{Config, ConfigError, Start, peer_tls};
+use crate::lifecycle::local::running::Running;
+use crate::surroundings::{Step, Surroundings};
+
+/// How long a node waits after a rejection before it tries again.
+const REFUSED_PAUSE: Duration = Duration::from_secs(30);
+/// How long a start waits until a seed has an address. A new name appears in DNS some seconds after its first container.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(60);
+const RESOLVE_PAUSE: Duration = Duration::from_millis(500);
+
+pub(super) fn rules(config: &Config) -> StartRules {
+    let mut rules = StartRules::default();
+    let Some(peers) = &config.peers else { return rules };
+    rules.rejoins = config.voters.is_some() && !peers.members_only;
+    rules.founders = peers.founders.or(config.voters).map(usize::from);
+    rules.resolves_seeds = config.resolves_seeds();
+    rules.has_fixed_address = peers.advertise.is_some() || !peers.listen.ends_with(":0");
+    rules.listens = rules.has_fixed_address
+        && peers
+            .founder
+            .as_ref()
+            .is_none_or(|founder| founder.may_have_peers);
+    rules.members_only = peers.members_only;
+    if config.node_id.is_none() {
+        rules.takes_member_id = peers.members_only;
+        rules
+            .founder_ids
+            .extend(peers.founder.iter().flat_map(|founder| &founder.ids));
+    }
+    rules.token = peers.founder.as_ref().map(|founder| founder.token);
+    rules
+}
+
+/// Returns the id of a new directory without a configured one.
+pub(super) fn first_id(config: &Config) -> Option<NodeId> {
+    config.peers.as_ref()?.founder.as_ref()?.ids.first().copied()
+}
+
+/// Returns `None` if the node waits until an administrator adds it.
+fn mode(config: &Config, node: &Node<Store>, gossip: Option<&Gossip>) -> Option<StartMode> {
+    match config.peers.as_ref().map_or(&Start::Alone, |peers| &peers.start) {
+        Start::Alone => Some(StartMode::Alone),
+        // It knows the addresses of its cluster from its lost data.
+        Start::Wait => node.has_returned().then_some(StartMode::Alone),
+        Start::Seeds(seeds) => Some(StartMode::Seeds(seeds.clone())),
+        Start::Join(member) => Some(StartMode::Join(member.clone())),
+        Start::Discover => gossip.map(|gossip| StartMode::Discover(gossip.discovery())),
+    }
+}
+
+/// Tells a node how it was started, before it answers peers.
+pub(super) fn prepare(config: &Config, node: &Node<Store>, gossip: Option<&Gossip>) {
+    if config.peers.as_ref().is_some_and(|peers| peers.learner) {
+        node.stay_learner();
+    }
+    node.prepare(mode(config, node, gossip), has_writes);
+}
+
+/// Returns whether a store has more than a node writes by itself: settings, records of members and the first token.
+fn has_writes(view: &ReadView) -> bool {
+    let policy = Policy::of(view);
+    let is_unused = view.revision() <= Revision::EMPTY
+        && view.is_vacant()
+        && view.subscriptions().next().is_none()
+        && view.restore().is_none()
+        && !policy.requires_tokens()
+        && policy.role_names().is_ok_and(|roles| roles.is_empty())
+        && policy.tenants(None, 1).is_ok_and(|tenants| tenants.is_empty())
+        && policy
+            .tokens(None, 2)
+            .is_ok_and(|tokens| match tokens.as_slice() {
+                [] => true,
+                [first] => {
+                    first.name.as_ref().is_some_and(|name| name.as_str() == "root")
+                        && !policy.has_password(first.id)
+                }
+                _ => false,
+            });
+    !is_unused
+}
+
+/// Makes the decisions that must precede the first client. Waits for peers in the background, because they may start after
+/// this node.
+pub(super) async fn begin(
+    config: &Config,
+    around: &Arc<dyn Surroundings>,
+    node: Node<Store>,
+    running: &Running,
+) -> Result<(), StartError> {
+    node.begin().boxed().await?;
+    let Some(mode) = mode(config, &node, running.gossip.as_ref()) else {
+        return Ok(());
+    };
+    let (trouble, around) = (Arc::clone(&running.trouble), Arc::clone(around));
+    let task = tokio::spawn(async move {
+        loop {
+            let formed = node.form(mode.clone()).boxed().await;
+            around.reached(Step::Formed(formed.as_ref().copied()));
+            *trouble.lock() = formed.as_ref().err().map(ToString::to_string);
+            match formed {
+                // The node has logged why it stops.
+                Ok(()) | Err(StartError::Stopped(_)) => return,
+                // Another node may release its id or address, or the cluster may be upgraded.
+                Err(error @ StartError::Refused { .. }) => {
+                    tracing::error!(%error, again_in = ?REFUSED_PAUSE, "cannot form or join the cluster");
+                }
+                Err(error) => return tracing::error!(%error, "cannot form or join the cluster"),
+            }
+            tokio::time::sleep(REFUSED_PAUSE).await;
+        }
+    });
+    *running.forming.lock() = Some(task);
+    Ok(())
+}
+
+/// Returns the peer address of a node that listens on all addresses: the one from which it reaches its seeds.
+pub(super) async fn own_address(seeds: &[String], bound: SocketAddr) -> Result<String, ConfigError> {
+    let (began, names) = (Instant::now(), seeds.join(", "));
+    let mut has_warned = false;
+    loop {
+        let mut routes = Vec::new();
+        for seed in seeds {
+            let targets = tokio::net::lookup_host(seed).await.into_iter().flatten();
+            let targets = targets.filter(|target| target.is_ipv4() || bound.is_ipv6());
+            routes.extend(targets.filter_map(|target| Some((source_towards(target)?, target.ip()))));
+        }
+        // Many systems resolve their own name to a loopback address, which is of no use to the other seeds.
+        let rank = |(own, target): &(IpAddr, IpAddr)| {
+            (
+                own.is_loopback(),
+                own.is_ipv6() != bound.is_ipv6(),
+                own != target,
+                *own,
+            )
+        };
+        if let Some((own, _)) = routes.into_iter().min_by_key(rank) {
+            return Ok(SocketAddr::new(own, bound.port()).to_string());
+        }
+        let reason = format!(
+            "has no address that this machine has a route to: {names}. Check DNS, or set peers.advertise"
+        );
+        if began.elapsed() >= RESOLVE_TIMEOUT {
+            return Err(ConfigError::invalid("peers.seeds", reason));
+        }
+        if !std::mem::replace(&mut has_warned, true) {
+            tracing::warn!("this node waits: peers.seeds {reason}");
+        }
+        tokio::time::sleep(RESOLVE_PAUSE).await;
+    }
+}
+
+/// Asks the system for the source address of a route. Sends nothing.
+fn source_towards(target: SocketAddr) -> Option<IpAddr> {
+    let any = if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
+    let socket = UdpSocket::bind(any).ok()?;
+    socket.connect(target).ok()?;
+    Some(socket.local_addr().ok()?.ip()).filter(|own| !own.is_unspecified())
+}
+
+/// Asks the other members of a stopped node. Returns the addresses of those that answer, if they can continue without it.
+///
+/// # Errors
+///
+/// Names the setting whose secret or certificate is unusable.
+#[inline(never)]
+pub fn running_majority<'a>(
+    config: &'a Config,
+    survivor: &'a SurvivorFacts,
+) -> BoxFuture<'a, Result<Option<Vec<String>>, ConfigError>> {
+    async move {
+        let Some(peers) = &config.peers else {
+            return Ok(None);
+        };
+        let (identity, tls) = (survivor.identity, peer_tls(config)?.map(Arc::new));
+        let transport = super::transport(Arc::new(move || identity), super::addresses::secret(peers)?, tls);
+        Ok(survivor.running_majority(&transport).await)
+    }
+    .boxed()
+}

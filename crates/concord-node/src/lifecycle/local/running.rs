@@ -1,0 +1,277 @@
+//! The parts that run beside a node, and the shutdown of all of them.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use concord_core::Store;
+use concord_core::ids::NodeId;
+use concord_net::gossip::Gossip;
+use concord_net::{Serving, TcpTransport};
+use concord_raft::log::Host;
+use concord_raft::{Node, StopReason};
+use futures::FutureExt as _;
+use parking_lot::Mutex;
+use tokio::sync::{OnceCell, oneshot};
+use tokio::task::JoinHandle;
+
+use crate::configuration::certificates::Certificates;
+use crate::configuration::settings::temporary::Temporary;
+use crate::error::Error;
+use concord_auth::Secret;
+use futures::future::BoxFuture;
+
+/// The first phase of a shutdown, in which clients switch to other nodes.
+#[derive(Debug, Default)]
+pub(crate) struct Leave {
+    /// Whether this phase has begun.
+    has_begun: AtomicBool,
+    is_over: OnceCell<()>,
+}
+
+/// The parts that run beside the node, and their state.
+pub struct Running {
+    pub(crate) node_id: NodeId,
+    pub(crate) peer_address: Option<String>,
+    pub(crate) data_dir: std::path::PathBuf,
+    pub(crate) started_at: std::time::SystemTime,
+    pub(crate) host: Host,
+    pub(crate) leave: Leave,
+    pub(crate) transport: Option<Arc<TcpTransport>>,
+    pub(crate) serving: Mutex<Option<Serving>>,
+    pub(crate) gossip: Option<Gossip>,
+    pub(crate) forming: Mutex<Option<JoinHandle<()>>>,
+    pub(crate) trouble: Arc<Mutex<Option<String>>>,
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) comparisons: Arc<super::comparisons::Comparisons>,
+    /// The task that checks certificate files for changes.
+    pub(crate) renewing: Mutex<Option<JoinHandle<()>>>,
+    /// Receives the first token if this node creates it, or `None` if not.
+    pub(crate) root: Mutex<Option<oneshot::Receiver<Option<Secret>>>>,
+    /// Whether all interfaces accept connections.
+    pub(crate) is_serving: AtomicBool,
+    /// Whether the store may still have no tokens.
+    pub(crate) waits_for_root: AtomicBool,
+    /// The running interfaces.
+    pub(crate) servers: Mutex<Vec<Box<dyn Server>>>,
+    /// The addresses of the interfaces, by name. They stay known after the interfaces have stopped.
+    pub(crate) addresses: Mutex<Vec<(&'static str, SocketAddr)>>,
+    pub(crate) stopped: OnceCell<Result<(), Error>>,
+    /// The temporary data directory, removed when the last handle is gone and the node has stopped.
+    pub(crate) temporary: Option<Arc<Temporary>>,
+}
+
+impl fmt::Debug for Running {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Running")
+            .field("node_id", &self.node_id)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Running {
+    /// Returns the id of the node.
+    pub fn node_id(&self) -> NodeId {
+        self.node_id
+    }
+
+    /// Runs a read that may take long enough to delay other tasks of the runtime.
+    ///
+    /// # Errors
+    ///
+    /// `shutting_down` if the runtime ends first.
+    pub async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        match self.host {
+            Host::Task => Ok(work()),
+            Host::Thread => crate::requests::compression::blocking(work).await,
+        }
+    }
+
+    /// Returns the address at which other nodes reach this one.
+    pub fn peer_address(&self) -> Option<&str> {
+        self.peer_address.as_deref()
+    }
+
+    /// Returns the address of the peer listener, if there is one. The address that it advertises may be another one.
+    pub fn peers_listen_on(&self) -> Option<SocketAddr> {
+        self.serving.lock().as_ref().map(Serving::local_addr)
+    }
+
+    /// Returns the statistics of connections with other nodes, both outgoing and incoming.
+    pub fn peer_stats(&self) -> Vec<(&'static str, concord_net::NetStats)> {
+        let out = self
+            .transport
+            .as_ref()
+            .map(|transport| ("out", transport.stats()));
+        let serving = self.serving.lock();
+        let taken = serving.as_ref().map(|serving| ("in", serving.stats()));
+        out.into_iter().chain(taken).collect()
+    }
+
+    /// Returns the address at which this node gossips, if it does.
+    pub fn gossip_address(&self) -> Option<SocketAddr> {
+        self.gossip.as_ref().map(Gossip::local_addr)
+    }
+
+    /// Returns the statistics of gossip, if it is enabled.
+    pub fn gossip_stats(&self) -> Option<concord_net::gossip::GossipStats> {
+        self.gossip.as_ref().map(Gossip::stats)
+    }
+
+    /// Returns the address of the interface of this name, if there is one.
+    pub fn interface_address(&self, name: &str) -> Option<SocketAddr> {
+        let addresses = self.addresses.lock();
+        addresses
+            .iter()
+            .find_map(|(found, address)| (*found == name).then_some(*address))
+    }
+
+    /// Returns why the node cannot join a cluster, if it was rejected.
+    pub(crate) fn trouble(&self) -> Option<String> {
+        self.trouble.lock().clone()
+    }
+
+    /// Returns the certificates of all listeners.
+    pub fn certificates(&self) -> &Arc<Certificates> {
+        &self.certificates
+    }
+
+    /// Returns the receiver of the first token, to the first caller only.
+    pub fn take_root(&self) -> Option<oneshot::Receiver<Option<Secret>>> {
+        self.root.lock().take()
+    }
+
+    /// Returns which part of the start clients still need, if there is one.
+    pub(crate) fn unfinished_start(&self) -> Option<&'static str> {
+        if !self.is_serving.load(Ordering::Acquire) {
+            return Some("this node starts its listeners");
+        }
+        let is_rootless = self.waits_for_root.load(Ordering::Relaxed);
+        is_rootless.then_some("the first token does not exist yet")
+    }
+
+    /// Records that the store has tokens.
+    pub(crate) fn root_is_there(&self) {
+        self.waits_for_root.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns the temporary data directory, which exists until this value is dropped, if the node has one.
+    pub(crate) fn temporary(&self) -> Option<Arc<Temporary>> {
+        self.temporary.clone()
+    }
+
+    /// Returns the data directory.
+    pub fn data_dir(&self) -> &std::path::Path {
+        &self.data_dir
+    }
+
+    /// Returns the start time of the node.
+    pub fn started_at(&self) -> std::time::SystemTime {
+        self.started_at
+    }
+
+    /// Whether a shutdown has begun, so that clients should switch to other nodes.
+    pub fn is_stopping(&self) -> bool {
+        self.leave.has_begun.load(Ordering::Relaxed)
+    }
+
+    /// Announces the shutdown, and gives clients and load balancers time to switch to other nodes. The node continues
+    /// to serve all requests in this time.
+    pub(crate) async fn drain(&self, node: &Node<Store>) {
+        self.leave.has_begun.store(true, Ordering::Relaxed);
+        node.announce_stop();
+        let Some(drain) = self.drain_time() else { return };
+        let wait = async || {
+            tracing::info!(
+                "no longer ready; serving requests for another {} ms",
+                drain.as_millis()
+            );
+            // A failed node serves no requests, so it does not wait.
+            let mut stopped = node.stopped();
+            drop(tokio::time::timeout(drain, stopped.wait_for(Option::is_some)).await);
+        };
+        self.leave.is_over.get_or_init(wait).await;
+    }
+
+    /// Returns how long the node continues to serve requests after a shutdown has begun. `None`: not at all.
+    pub fn drain_time(&self) -> Option<Duration> {
+        let servers = self.servers.lock();
+        servers.iter().filter_map(|server| server.drain()).max()
+    }
+
+    /// Returns the number of open connections of an interface, such as `etcd`, and their limit. `None`: it does not
+    /// run, or does not report them here.
+    pub fn connections(&self, interface: &str) -> Option<(usize, usize)> {
+        let servers = self.servers.lock();
+        servers
+            .iter()
+            .find(|server| server.name() == interface)?
+            .connections()
+    }
+
+    /// Whether a shutdown has completed.
+    pub fn is_stopped(&self) -> bool {
+        self.stopped.initialized()
+    }
+
+    /// Stops all parts once. Later callers wait for the first call.
+    pub(crate) async fn shutdown(&self, node: &Node<Store>) -> Result<(), Error> {
+        self.stopped.get_or_init(|| self.stop(node)).await.clone()
+    }
+
+    async fn stop(&self, node: &Node<Store>) -> Result<(), Error> {
+        // Requests in flight need the node, so the interfaces stop first.
+        let servers = std::mem::take(&mut *self.servers.lock());
+        for server in servers {
+            server.shutdown().await;
+        }
+        for task in [&self.forming, &self.renewing] {
+            if let Some(task) = task.lock().take() {
+                task.abort();
+            }
+        }
+        if let Some(gossip) = &self.gossip {
+            gossip.stop();
+        }
+        let stopped = node.stopped();
+        // Boxed, like every call into the engine, because its futures are too deep to nest.
+        node.shutdown().boxed().await;
+        let serving = self.serving.lock().take();
+        if let Some(serving) = serving {
+            serving.shutdown().await;
+        }
+        if let Some(transport) = &self.transport {
+            transport.close();
+        }
+        let reason = stopped.borrow().clone();
+        match reason {
+            None | Some(StopReason::Shutdown | StopReason::RuntimeEnded) => Ok(()),
+            Some(reason) => Err(reason.into()),
+        }
+    }
+}
+
+/// A running listener.
+pub trait Server: Send + Sync {
+    /// The name of the interface, such as `http`.
+    fn name(&self) -> &'static str;
+
+    /// The address that it listens on.
+    fn local_addr(&self) -> SocketAddr;
+
+    /// How long it continues to serve requests after a shutdown has begun.
+    fn drain(&self) -> Option<Duration>;
+
+    /// The number of open connections, and their limit. `None`: it does not report them here.
+    fn connections(&self) -> Option<(usize, usize)> {
+        None
+    }
+
+    /// Accepts no more requests, and waits for those in flight.
+    fn shutdown(self: Box<Self>) -> BoxFuture<'static, ()>;
+}

@@ -1,0 +1,311 @@
+//! The budget of a node for work whose memory grows with the data: large writes, undos, and replays of the archive.
+//!
+//! ```text
+//!   0                                      two stores at their limit      + half a capacity
+//!   | the store | work of any kind ....................... | only writes ........ |
+//! ```
+//!
+//! Work reserves its memory before it starts. Writes have a part of their own, so that a long replay does not stop
+//! them. Not here: the bodies and answers of clients ([`crate::memory::room`]), whose pace the clients decide.
+
+mod footprint;
+mod old_view;
+#[cfg(test)]
+mod tests;
+mod writes;
+
+use std::fmt;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use tokio::sync::{Mutex, Notify};
+use tokio::time::{Instant, timeout_at};
+
+pub use self::old_view::{OldView, Underway, UndoName, Undos};
+use crate::error::{Error, ErrorKind};
+
+const MIB: u64 = 1 << 20;
+
+/// Returns the size of two stores, each at its limit and with its margin for history.
+const fn two_stores(capacity: u64) -> u64 {
+    (capacity / 4).saturating_mul(9)
+}
+
+const fn part_of_writes(capacity: u64) -> u64 {
+    capacity / 2
+}
+
+/// What a reservation is for.
+#[derive(Clone, Copy, Debug)]
+enum Part {
+    /// Replays and old views.
+    Long,
+    Writes,
+}
+
+/// The budget of one node. Cloning is cheap.
+#[derive(Clone)]
+pub struct Budget(Arc<Shared>);
+
+struct Shared {
+    /// Returns the counted size of the store.
+    store_bytes: Box<dyn Fn() -> u64 + Send + Sync>,
+    /// The size of a store that the memory of this node is sufficient for. 0: it is not known.
+    capacity: AtomicU64,
+    members: AtomicU64,
+    /// The reserved bytes of each [`Part`].
+    long: AtomicU64,
+    writes: AtomicU64,
+    /// Writes get their memory in order, so that a large one is not passed for ever.
+    line: Mutex<()>,
+    undos: Undos,
+    waiting: AtomicU64,
+    refused: AtomicU64,
+    freed: Notify,
+}
+
+impl fmt::Debug for Budget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Budget")
+            .field("used", &self.used_bytes())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Budget {
+    pub(crate) fn new(capacity: Option<u64>, store_bytes: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+        Self(Arc::new(Shared {
+            store_bytes: Box::new(store_bytes),
+            capacity: AtomicU64::new(capacity.unwrap_or(0)),
+            members: AtomicU64::new(1),
+            long: AtomicU64::new(0),
+            writes: AtomicU64::new(0),
+            line: Mutex::new(()),
+            undos: Undos::default(),
+            waiting: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+            freed: Notify::new(),
+        }))
+    }
+
+    pub(crate) fn set_capacity(&self, bytes: Option<u64>) {
+        self.0.capacity.store(bytes.unwrap_or(0), SeqCst);
+    }
+
+    pub(crate) fn set_members(&self, count: usize) {
+        self.0.members.store(count as u64, SeqCst);
+    }
+
+    pub(crate) fn capacity(&self) -> Option<u64> {
+        Some(self.0.capacity.load(SeqCst)).filter(|bytes| *bytes > 0)
+    }
+
+    /// Returns the largest reservation that is possible beside the present store. `u64::MAX`: the memory of the node is
+    /// not known. A second store as large as a full one fits.
+    pub fn bytes_max(&self) -> u64 {
+        self.capacity().map_or(u64::MAX, |capacity| {
+            two_stores(capacity).saturating_sub((self.0.store_bytes)())
+        })
+    }
+
+    /// Returns the size of the budget, with the part that only writes get.
+    pub fn total_bytes(&self) -> u64 {
+        self.sizes(Part::Writes).0
+    }
+
+    /// Returns the undos that have more batches to write.
+    pub fn undos(&self) -> &Undos {
+        &self.0.undos
+    }
+
+    /// Returns the bytes that are reserved.
+    pub fn used_bytes(&self) -> u64 {
+        self.0
+            .long
+            .load(SeqCst)
+            .saturating_add(self.0.writes.load(SeqCst))
+    }
+
+    /// Returns how often work was refused for lack of memory.
+    pub fn refused(&self) -> u64 {
+        self.0.refused.load(SeqCst)
+    }
+
+    /// Whether work waits for memory. Caches and work in the background should then release theirs.
+    pub fn is_wanted(&self) -> bool {
+        self.0.waiting.load(SeqCst) > 0
+    }
+
+    /// Reserves memory if it is free now. `work` is the subject of the error's sentence, such as "the replay".
+    ///
+    /// # Errors
+    ///
+    /// `overloaded`, with the needed and the free size.
+    pub fn try_reserve(&self, work: &'static str, bytes: u64) -> Result<Reserved, Error> {
+        let mut reserved = self.nothing(work, Part::Long);
+        reserved.resize(bytes)?;
+        Ok(reserved)
+    }
+
+    /// Reserves memory, and waits for it until the deadline if other work has it.
+    ///
+    /// # Errors
+    ///
+    /// `overloaded`, with the needed and the free size.
+    pub async fn reserve(
+        &self,
+        work: &'static str,
+        bytes: u64,
+        deadline: Instant,
+    ) -> Result<Reserved, Error> {
+        if bytes > self.bytes_max() {
+            return Err(self.refuse(work, Part::Long, bytes, self.bytes_max()));
+        }
+        let mut reserved = self.nothing(work, Part::Long);
+        reserved.wait(bytes, deadline).await?;
+        Ok(reserved)
+    }
+
+    fn nothing(&self, work: &'static str, part: Part) -> Reserved {
+        Reserved {
+            budget: self.clone(),
+            work,
+            part,
+            bytes: 0,
+        }
+    }
+
+    fn used(&self, part: Part) -> &AtomicU64 {
+        match part {
+            Part::Long => &self.0.long,
+            Part::Writes => &self.0.writes,
+        }
+    }
+
+    /// Returns the size of a part if it is alone, and beside what the other one has now.
+    fn sizes(&self, part: Part) -> (u64, u64) {
+        let (shared, own) = (self.bytes_max(), self.capacity().map_or(0, part_of_writes));
+        match part {
+            Part::Long => (
+                shared,
+                shared.saturating_sub(self.0.writes.load(SeqCst).saturating_sub(own)),
+            ),
+            Part::Writes => (
+                shared.saturating_add(own),
+                shared
+                    .saturating_sub(self.0.long.load(SeqCst))
+                    .saturating_add(own),
+            ),
+        }
+    }
+
+    fn refuse(&self, work: &str, part: Part, bytes: u64, free: u64) -> Error {
+        self.0.refused.fetch_add(1, SeqCst);
+        let remedy = match bytes > self.sizes(part).0 {
+            true => "ask for less at once, or give the node more memory",
+            false => "try again when other large requests have ended",
+        };
+        let (needed, free) = (bytes.div_ceil(MIB), free / MIB);
+        let message =
+            format!("{work} needs {needed} MiB of memory, and this node can spare {free} MiB: {remedy}");
+        Error::new(ErrorKind::Overloaded, message)
+    }
+}
+
+/// Counts work for as long as it waits.
+struct Waiting<'a>(&'a AtomicU64);
+
+impl<'a> Waiting<'a> {
+    fn new(count: &'a AtomicU64) -> Self {
+        count.fetch_add(1, SeqCst);
+        Self(count)
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, SeqCst);
+    }
+}
+
+/// Reserved memory. Dropping this value releases it.
+#[derive(Debug)]
+#[must_use]
+pub struct Reserved {
+    budget: Budget,
+    work: &'static str,
+    part: Part,
+    bytes: u64,
+}
+
+impl Reserved {
+    /// Returns the size of the reservation.
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Sets the size of the reservation. Never waits, because two reservations could wait for each other. Writes in
+    /// flight do not make it fail: they end soon, and the next ones wait.
+    ///
+    /// # Errors
+    ///
+    /// `overloaded` if the memory is not free. The reservation then stays as it was.
+    pub fn resize(&mut self, bytes: u64) -> Result<(), Error> {
+        if bytes <= self.bytes {
+            self.shrink(bytes);
+            return Ok(());
+        }
+        let grown = self.grow(bytes, self.budget.bytes_max());
+        grown.map_err(|free| self.budget.refuse(self.work, self.part, bytes, free))
+    }
+
+    /// Waits until the reservation has `bytes`, or all of its part if that is less.
+    async fn wait(&mut self, bytes: u64, deadline: Instant) -> Result<(), Error> {
+        let budget = self.budget.clone();
+        let mut waiting = None;
+        loop {
+            let mut freed = pin!(budget.0.freed.notified());
+            freed.as_mut().enable();
+            let (whole, size) = budget.sizes(self.part);
+            let bytes = bytes.min(whole);
+            if bytes <= self.bytes {
+                return Ok(());
+            }
+            let Err(free) = self.grow(bytes, size) else {
+                return Ok(());
+            };
+            // A write that waits only for other writes is no reason to end a replay.
+            if matches!(self.part, Part::Long) || bytes > size {
+                waiting.get_or_insert_with(|| Waiting::new(&budget.0.waiting));
+            }
+            if timeout_at(deadline, freed).await.is_err() {
+                return Err(budget.refuse(self.work, self.part, bytes, free));
+            }
+        }
+    }
+
+    /// Raises the reservation if all reservations then fit into `size`. The error is the size that would fit.
+    fn grow(&mut self, bytes: u64, size: u64) -> Result<(), u64> {
+        let held = self.bytes;
+        let fits = |used: u64| (used - held).checked_add(bytes).filter(|sum| *sum <= size);
+        let grown = self.budget.used(self.part).fetch_update(SeqCst, SeqCst, fits);
+        grown.map_err(|used| size.saturating_sub(used - held))?;
+        self.bytes = bytes;
+        Ok(())
+    }
+
+    fn shrink(&mut self, bytes: u64) {
+        if bytes < self.bytes {
+            self.budget.used(self.part).fetch_sub(self.bytes - bytes, SeqCst);
+            self.bytes = bytes;
+            self.budget.0.freed.notify_waiters();
+        }
+    }
+}
+
+impl Drop for Reserved {
+    fn drop(&mut self) {
+        self.shrink(0);
+    }
+}

@@ -1,0 +1,259 @@
+//! Tests the level that each problem gets.
+
+use concord_raft::MemberStatus;
+use concord_raft::inquiry::InquiryError;
+
+use super::HealthLevel::{Degraded, Unavailable, Warning};
+use super::checks::Cluster;
+use super::*;
+use crate::lifecycle::local::comparisons::Comparison;
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// Three voters, of which node 1 leads, and node 4 without a vote.
+fn healthy() -> Cluster {
+    let vitals = Vitals {
+        memory: Some((80 << 20, 100 << 20)),
+        disk_free_bytes: Some(1 << 30),
+        backup_age_ms: Some(2 * HOUR_MS),
+        backup_interval_ms: Some(HOUR_MS),
+        secret_marks: vec![1],
+        ..Vitals::default()
+    };
+    let member = |id| {
+        (
+            MemberStatus::seat(NodeId::new(id), id < 4, None),
+            Ok(vitals.clone()),
+        )
+    };
+    Cluster {
+        comparison: Some(compared([7; 4])),
+        recoveries: Vec::new(),
+        own: NodeId::new(2),
+        leader: Some(NodeId::new(1)),
+        voters_wanted: Some(3),
+        store: Some((80, 100)),
+        members: (1..=4).map(member).collect(),
+    }
+}
+
+/// A comparison with these checksums. 0: the member has none.
+fn compared(checksums: [u64; 4]) -> Comparison {
+    let member = |(id, sum)| {
+        (
+            MemberStatus::seat(NodeId::new(id), id < 4, None),
+            (sum > 0).then_some(sum),
+        )
+    };
+    Comparison {
+        index: concord_core::ids::LogIndex::new(9),
+        began: tokio::time::Instant::now(),
+        members: (1..).zip(checksums).map(member).collect(),
+        is_pending: false,
+    }
+}
+
+#[test]
+fn only_most_of_all_voters_decide_which_state_is_right() {
+    for (checksums, majority, differing) in [
+        ([7, 7, 0, 0], Some(7), &[][..]),
+        ([8, 7, 7, 8], Some(7), &[1, 4]),
+        ([8, 7, 0, 7], None, &[1, 2, 4]),
+        ([6, 7, 8, 0], None, &[1, 2, 3]),
+    ] {
+        assert_eq!(compared(checksums).majority(), majority);
+        let expected = differing
+            .iter()
+            .map(|id| ("state", if *id < 4 { Degraded } else { Warning }, *id));
+        let found = problems(|cluster| cluster.comparison = Some(compared(checksums)));
+        assert_eq!(found, expected.collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn fewer_voters_than_wanted_are_a_warning() {
+    assert_eq!(
+        problems(|cluster| cluster.voters_wanted = Some(5)),
+        [("quorum", Warning, 0)]
+    );
+}
+
+#[test]
+fn an_unknown_figure_is_a_warning() {
+    assert_eq!(
+        problems(|cluster| cluster.comparison = None),
+        [("state", Warning, 0)]
+    );
+    assert_eq!(
+        of_node(2, |vitals| vitals.memory = None),
+        [("memory", Warning, 2)]
+    );
+}
+
+/// Returns the check, the level and the node, or 0, of each problem after a change.
+fn problems(change: impl FnOnce(&mut Cluster)) -> Vec<(&'static str, HealthLevel, u64)> {
+    let mut cluster = healthy();
+    change(&mut cluster);
+    let found = cluster.findings().into_iter();
+    let found =
+        found.inspect(|one| assert_eq!(one.advice.is_none(), one.level == HealthLevel::Ok, "{one:?}"));
+    let found = found.filter(|one| one.level != HealthLevel::Ok);
+    found
+        .map(|one| (one.check, one.level, one.node_id.map_or(0, NodeId::get)))
+        .collect()
+}
+
+fn of_node(id: usize, change: impl FnOnce(&mut Vitals)) -> Vec<(&'static str, HealthLevel, u64)> {
+    problems(|cluster| change(cluster.members[id - 1].1.as_mut().unwrap()))
+}
+
+fn of_all(change: impl Fn(usize, &mut Vitals)) -> Vec<(&'static str, HealthLevel, u64)> {
+    problems(|cluster| {
+        for (id, (_, vitals)) in (1..).zip(&mut cluster.members) {
+            change(id, vitals.as_mut().unwrap());
+        }
+    })
+}
+
+#[test]
+fn only_voters_count_for_the_quorum() {
+    let without = |ids: &[usize]| {
+        problems(|cluster| {
+            for id in ids {
+                cluster.members[id - 1].1 = Err(InquiryError::Silent("refused".to_owned()));
+            }
+        })
+    };
+    assert_eq!(without(&[]), []);
+    assert_eq!(without(&[4]), [("members", Warning, 4)]);
+    assert_eq!(
+        without(&[3, 4]),
+        [("members", Degraded, 3), ("members", Warning, 4)]
+    );
+    assert_eq!(without(&[1, 3])[0], ("quorum", Unavailable, 0));
+    assert_eq!(
+        problems(|cluster| cluster.leader = None),
+        [("quorum", Unavailable, 0)]
+    );
+    let older = problems(|cluster| {
+        cluster.members[0].1 = Err(InquiryError::Older);
+        cluster.members[2].1 = Err(InquiryError::Older);
+    });
+    assert_eq!(older, [("members", Warning, 1), ("members", Warning, 3)]);
+}
+
+#[test]
+fn each_resource_of_a_node_has_its_threshold() {
+    assert_eq!(
+        of_node(3, |node| node.memory = Some((85, 100))),
+        [("memory", Warning, 3)]
+    );
+    assert_eq!(
+        of_node(3, |node| node.memory = Some((95, 100))),
+        [("memory", Degraded, 3)]
+    );
+    assert_eq!(
+        of_node(4, |node| node.memory = Some((95, 100))),
+        [("memory", Warning, 4)]
+    );
+    assert_eq!(
+        of_node(2, |node| node.snapshot_bytes = 400 << 20),
+        [("disk", Warning, 2)]
+    );
+    assert_eq!(
+        of_node(2, |node| node.is_disk_full = true),
+        [("disk", Degraded, 2)]
+    );
+    assert_eq!(
+        of_node(2, |node| node.unready = Some(String::new())),
+        [("members", Degraded, 2)]
+    );
+    assert_eq!(
+        of_node(2, |node| node.audit_failure = Some(String::new())),
+        [("audit", Degraded, 2)]
+    );
+    let lags = vec![(NodeId::new(2), 10_000), (NodeId::new(3), 10_001)];
+    assert_eq!(of_node(1, |node| node.lags = lags), [("lag", Degraded, 3)]);
+    for (has_expired, level) in [(false, Warning), (true, Degraded)] {
+        let found = of_node(1, |node| {
+            node.certificate_warnings = vec![String::new()];
+            node.has_expired_certificate = has_expired;
+        });
+        assert_eq!(found, [("certificates", level, 1)]);
+    }
+    for (bytes, level) in [(81, Warning), (100, Degraded)] {
+        assert_eq!(
+            problems(|cluster| cluster.store = Some((bytes, 100))),
+            [("store", level, 0)]
+        );
+    }
+}
+
+#[test]
+fn the_newest_backup_of_any_node_counts() {
+    assert_eq!(of_node(1, |node| node.backup_age_ms = None), []);
+    for (age, interval, failed, level) in [
+        (Some(2 * HOUR_MS + 1), Some(HOUR_MS), 0, Some(Degraded)),
+        (None, Some(HOUR_MS), 1, Some(Degraded)),
+        (None, Some(HOUR_MS), 0, Some(Warning)),
+        (None, None, 0, Some(Warning)),
+        (Some(200 * HOUR_MS), None, 0, Some(Warning)),
+        (Some(100 * HOUR_MS), None, 0, None),
+    ] {
+        let found = of_all(|_, node| {
+            (node.backup_age_ms, node.backup_interval_ms, node.backups_failed) = (age, interval, failed);
+        });
+        assert_eq!(found, Vec::from_iter(level.map(|level| ("backups", level, 0))));
+    }
+}
+
+#[test]
+fn an_archive_stands_in_for_backups_only_while_it_is_proven() {
+    let unproven = [("backups", Warning, 0), ("archive", Warning, 0)];
+    for (proven, warns, is_failing, clock_ahead_ms, expected) in [
+        (Some((7, 5)), false, false, 0, &[][..]),
+        (Some((7, 5)), false, false, HOUR_MS, &[("clock", Warning, 1)]),
+        (Some((7, 5)), true, false, 0, &[("archive", Warning, 1)]),
+        (None, false, false, 0, &unproven),
+        (
+            Some((7, 5)),
+            true,
+            true,
+            0,
+            &[unproven[0], ("archive", Degraded, 1), unproven[1]],
+        ),
+    ] {
+        let found = problems(|cluster| {
+            for (member, vitals) in &mut cluster.members {
+                let node = vitals.as_mut().unwrap();
+                (node.backup_age_ms, node.backup_interval_ms, node.archive_lag_ms) = (None, None, Some(5));
+                node.archive_warning = (warns && member.node_id.get() == 1).then(String::new);
+            }
+            let recovery = Recovery {
+                proven,
+                is_failing,
+                risks: Vec::new(),
+                clock_ahead_ms,
+            };
+            cluster.recoveries = vec![(cluster.members[0].0.clone(), recovery)];
+        });
+        assert_eq!(found, expected);
+    }
+}
+
+#[test]
+fn a_node_that_is_behind_in_a_change_of_the_secret_is_named() {
+    for (others, third, found) in [
+        (vec![1, 2], vec![1, 2], (Warning, 0)),
+        (vec![1, 2], vec![1], (Warning, 3)),
+        (vec![1, 2], vec![1, 9], (Warning, 3)),
+        (vec![2, 1], vec![1, 2], (Warning, 3)),
+        (vec![2, 1], vec![1], (Degraded, 3)),
+    ] {
+        let marks = |id| if id == 3 { third.clone() } else { others.clone() };
+        assert_eq!(
+            of_all(|id, node| node.secret_marks = marks(id)),
+            [("secret", found.0, found.1)]
+        );
+    }
+}

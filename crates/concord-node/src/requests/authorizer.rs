@@ -1,0 +1,444 @@
+//! Authenticates callers and authorizes their requests, in the same way for every interface.
+//!
+//! ```text
+//!   Caller ── token's hash or name ──> policy of the view ──> Principal ── authorize ──> AuthorizedView, or denied
+//!                                                              └ cached until the policy changes (bounded)
+//! ```
+//!
+//! Whether a client needs a token at all is decided here, too: by the setting of this node, and by the policy, which
+//! can require tokens on all nodes.
+//!
+//! Each operation looks its caller up again, by the policy of the view that the operation reads. A revoked right
+//! therefore ends with the next view. Not here: the rights that each request needs (`concord_auth`), and the execution
+//! of requests (`service`).
+
+pub(crate) mod uses;
+mod view;
+mod visibility;
+
+use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hasher};
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use concord_auth::{
+    LoggedIn, Name, Policy, Principal, Request, Secret, SharedRights, ShownLogin, TokenHash, authorize,
+};
+use concord_core::ids::{Millis, Timestamp};
+use concord_core::view::ReadView;
+use concord_raft::Views;
+use concord_raft::os::OsClock;
+use concord_raft::ports::Clock;
+use parking_lot::RwLock;
+
+use self::uses::{LastUsed, Uses};
+pub use self::view::{AuthorizedView, CursorSeal};
+pub use self::visibility::{KeyVisibility, keys_of};
+use crate::configuration::settings::AuthMode;
+use crate::error::{Error, ErrorKind};
+use crate::limits::PRINCIPALS_KEPT_MAX;
+
+/// The caller of a handle.
+#[derive(Clone, Debug)]
+pub enum Caller {
+    /// The process that embeds the node. It has access to the data anyway, so it may do everything.
+    Embedder,
+    /// A client of a listener that is open to everyone, such as public metrics. It may do everything that the listener
+    /// offers, also if tokens are required.
+    Public,
+    /// A client that needs no token. It may do everything, unless tokens are required by now.
+    Anonymous,
+    /// A client whose credentials cannot be a token.
+    Nobody,
+    /// A client that has sent the secret with this hash.
+    Token(TokenHash),
+    /// A client with a verified certificate, which names the token of this name.
+    Certificate(Arc<Name>),
+    /// A client that has sent the token of a login with a password.
+    Login(ShownLogin),
+    /// A client that has logged in as this user before: see `Service::admit`.
+    User(LoggedIn),
+}
+
+impl Caller {
+    /// Returns the caller that has sent this text as its token.
+    pub fn showing(token: &str) -> Self {
+        match Secret::parse(token) {
+            Ok(secret) => Self::Token(secret.hash()),
+            Err(_) => ShownLogin::parse(token).map_or(Self::Nobody, Self::Login),
+        }
+    }
+
+    /// Returns the caller that the credentials of a request name, and `None` if there are no credentials. A token is
+    /// `None` if its header has another format. `certified` is the name in a verified certificate.
+    ///
+    /// - A token takes precedence over a certificate, so a token can narrow the rights of a certificate.
+    /// - An invalid token is rejected even with a valid certificate.
+    /// - Two different tokens in one request do not authenticate it.
+    pub fn presenting<'a>(
+        mut tokens: impl Iterator<Item = Option<&'a str>>,
+        certified: Option<&str>,
+    ) -> Option<Self> {
+        let Some(first) = tokens.next() else {
+            return certified.map(Self::called);
+        };
+        let token = first.filter(|token| tokens.all(|other| other == Some(*token)));
+        Some(token.map_or(Self::Nobody, Self::showing))
+    }
+
+    /// Returns the caller whose verified certificate has this name.
+    pub fn called(name: &str) -> Self {
+        Name::new(name).map_or(Self::Nobody, |name| Self::Certificate(Arc::new(name)))
+    }
+
+    /// Whether the caller has the rights of a token, not all rights.
+    pub const fn is_restricted(&self) -> bool {
+        match self {
+            Self::Embedder | Self::Public | Self::Anonymous => false,
+            Self::Nobody | Self::Token(_) | Self::Certificate(_) | Self::Login(_) | Self::User(_) => true,
+        }
+    }
+
+    /// Whether a change of the policy can end the caller's rights.
+    pub(crate) const fn depends_on_policy(&self) -> bool {
+        self.is_restricted() || matches!(self, Self::Anonymous)
+    }
+
+    /// Whether another policy could give the caller other rights.
+    pub(crate) const fn may_become_known(&self) -> bool {
+        match self {
+            Self::Embedder | Self::Public | Self::Nobody => false,
+            Self::Anonymous | Self::Token(_) | Self::Certificate(_) | Self::Login(_) | Self::User(_) => true,
+        }
+    }
+}
+
+/// A cache of recent callers, for one revision of the policy.
+#[derive(Debug, Default)]
+struct Kept {
+    policy_revision: u64,
+    by_hash: HashMap<[u8; 32], Known, BuildHasherDefault<FirstBytes>>,
+    by_name: HashMap<Arc<Name>, Known>,
+    by_login: HashMap<LoggedIn, Known>,
+    rights: SharedRights,
+}
+
+/// A hasher for SHA-256 hashes, which are already evenly distributed. No client can choose hashes with equal first
+/// bytes among the valid ones.
+#[derive(Debug, Default)]
+struct FirstBytes(u64);
+
+impl Hasher for FirstBytes {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = bytes
+            .first_chunk()
+            .map_or(self.0, |first| u64::from_le_bytes(*first));
+    }
+
+    fn write_usize(&mut self, _: usize) {
+        // The length of the hash, which is always the same.
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
+
+#[derive(Debug)]
+struct Known {
+    principal: Arc<Principal>,
+    noted: LastUsed,
+}
+
+/// The key by which a caller is looked up.
+#[derive(Clone, Copy)]
+enum Shown<'a> {
+    Secret(&'a TokenHash),
+    Certificate(&'a Arc<Name>),
+    Login(&'a ShownLogin),
+    User(&'a LoggedIn),
+}
+
+impl Kept {
+    fn get(&self, shown: Shown<'_>) -> Option<&Known> {
+        match shown {
+            Shown::Secret(hash) => self.by_hash.get(hash.as_bytes()),
+            Shown::Certificate(name) => self.by_name.get(name),
+            Shown::Login(login) => self.by_hash.get(login.hash().as_bytes()),
+            Shown::User(login) => self.by_login.get(login),
+        }
+    }
+
+    fn keep(&mut self, shown: Shown<'_>, mut principal: Principal, noted: LastUsed) -> Arc<Principal> {
+        if self.by_hash.len() + self.by_name.len() + self.by_login.len() >= PRINCIPALS_KEPT_MAX {
+            self.clear();
+        }
+        self.rights.share(&mut principal);
+        let principal = Arc::new(principal);
+        let known = Known {
+            principal: Arc::clone(&principal),
+            noted,
+        };
+        match shown {
+            Shown::Secret(hash) => self.by_hash.insert(*hash.as_bytes(), known),
+            Shown::Certificate(name) => self.by_name.insert(Arc::clone(name), known),
+            Shown::Login(login) => self.by_hash.insert(*login.hash().as_bytes(), known),
+            Shown::User(login) => self.by_login.insert(*login, known),
+        };
+        principal
+    }
+
+    fn clear(&mut self) {
+        self.by_hash.clear();
+        self.by_name.clear();
+        self.by_login.clear();
+        self.rights.clear();
+    }
+}
+
+/// An authenticated principal for a short time. The principals that are the same for all callers are borrowed: if each
+/// request counted a reference, all threads would contend for one counter.
+#[derive(Debug)]
+pub(crate) enum Identified<'a> {
+    Fixed(&'a Arc<Principal>),
+    Known(Arc<Principal>),
+}
+
+impl Identified<'_> {
+    pub(crate) fn into_shared(self) -> Arc<Principal> {
+        match self {
+            Self::Fixed(principal) => Arc::clone(principal),
+            Self::Known(principal) => principal,
+        }
+    }
+}
+
+impl Deref for Identified<'_> {
+    type Target = Principal;
+
+    fn deref(&self) -> &Principal {
+        match self {
+            Self::Fixed(principal) => principal,
+            Self::Known(principal) => principal,
+        }
+    }
+}
+
+/// Authenticates callers and authorizes their requests.
+#[derive(Debug)]
+pub(crate) struct Authorizer {
+    embedder: Arc<Principal>,
+    anonymous: Arc<Principal>,
+    mode: AuthMode,
+    shares_leases: bool,
+    /// Whether the policy requires tokens, for the revision of the policy that was looked at last: twice the revision,
+    /// plus 1 if it does.
+    required: AtomicU64,
+    views: Views<ReadView>,
+    /// The replicated clock at the start of this node.
+    recovered: Timestamp,
+    clock: Arc<dyn Clock>,
+    kept: RwLock<Kept>,
+    uses: Arc<Uses>,
+}
+
+impl Authorizer {
+    pub(crate) fn new(
+        views: Views<ReadView>,
+        mode: AuthMode,
+        shares_leases: bool,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        Self {
+            embedder: Arc::new(Principal::embedder()),
+            anonymous: Arc::new(Principal::anonymous()),
+            mode,
+            shares_leases,
+            required: AtomicU64::new(0),
+            recovered: views.peek(|latest| latest.view.now()),
+            views,
+            kept: RwLock::default(),
+            uses: Arc::new(Uses::new(Arc::clone(&clock))),
+            clock,
+        }
+    }
+
+    /// Returns the replicated clock, advanced by the time since its last update, so that tokens also expire on time in
+    /// a store without writes. Until the replicated clock moves for the first time, the node's wall clock is used as
+    /// well. It may be wrong, but it is the only source for how long the node was down.
+    pub(crate) fn present(&self, view: &ReadView) -> Timestamp {
+        let shown = self.views.peek(|latest| latest.view.now());
+        if shown == self.recovered {
+            return view.now().max(self.wall_clock());
+        }
+        let age = u64::try_from(self.views.clock_age().as_millis()).unwrap_or(u64::MAX);
+        view.now().max(shown.plus(Millis::new(age)))
+    }
+
+    pub(crate) fn wall_clock(&self) -> Timestamp {
+        self.clock.now()
+    }
+
+    pub(crate) fn uses(&self) -> Arc<Uses> {
+        Arc::clone(&self.uses)
+    }
+
+    /// Returns the setting of this node.
+    pub(crate) const fn mode(&self) -> AuthMode {
+        self.mode
+    }
+
+    /// Whether clients need a token by the policy of a view.
+    pub(crate) fn requires_tokens(&self, view: &ReadView) -> bool {
+        if self.mode == AuthMode::On {
+            return true;
+        }
+        let revision = view.policy_revision();
+        let known = self.required.load(Ordering::Relaxed);
+        if known >> 1 == revision {
+            return known & 1 == 1;
+        }
+        let is_required = Policy::of(view).requires_tokens();
+        self.required
+            .store(revision << 1 | u64::from(is_required), Ordering::Relaxed);
+        is_required
+    }
+
+    /// Returns the principal of a caller whose principal does not depend on the policy, and `None` for others. An
+    /// anonymous caller may have lost its rights: see [`Authorizer::principal`].
+    pub(crate) const fn fixed_principal(&self, caller: &Caller) -> Option<&Arc<Principal>> {
+        match caller {
+            Caller::Embedder => Some(&self.embedder),
+            Caller::Public | Caller::Anonymous => Some(&self.anonymous),
+            Caller::Nobody
+            | Caller::Token(_)
+            | Caller::Certificate(_)
+            | Caller::Login(_)
+            | Caller::User(_) => None,
+        }
+    }
+
+    /// Returns the principal of the caller by the policy of a view.
+    pub(crate) fn principal(&self, caller: &Caller, view: &ReadView) -> Result<Arc<Principal>, Error> {
+        self.identify(caller, view).map(Identified::into_shared)
+    }
+
+    /// Does the same as [`Authorizer::principal`], for a short time.
+    #[inline]
+    pub(crate) fn identify(&self, caller: &Caller, view: &ReadView) -> Result<Identified<'_>, Error> {
+        let shown = match caller {
+            Caller::Embedder => return Ok(Identified::Fixed(&self.embedder)),
+            Caller::Public => return Ok(Identified::Fixed(&self.anonymous)),
+            // Without authentication, the name in a certificate needs no token.
+            Caller::Anonymous | Caller::Certificate(_) if !self.requires_tokens(view) => {
+                return Ok(Identified::Fixed(&self.anonymous));
+            }
+            Caller::Anonymous | Caller::Nobody => return Err(unauthorized()),
+            Caller::Token(hash) => Shown::Secret(hash),
+            Caller::Certificate(name) => Shown::Certificate(name),
+            Caller::Login(login) => Shown::Login(login),
+            Caller::User(login) => Shown::User(login),
+        };
+        self.recognize(shown, view).map(Identified::Known)
+    }
+
+    /// Returns the principal of a caller with credentials.
+    fn recognize(&self, shown: Shown<'_>, view: &ReadView) -> Result<Arc<Principal>, Error> {
+        let (principal, is_news) = match self.kept(shown, view) {
+            Some(kept) => kept,
+            None => self.look_up(shown, view)?,
+        };
+        match principal.expires_at() {
+            Some(end) if self.present(view) >= end => self.extended(shown, view),
+            Some(_) | None => {
+                if is_news {
+                    self.uses.note(&principal);
+                }
+                Ok(principal)
+            }
+        }
+    }
+
+    /// Returns the principal of a caller whose cached principal has expired. A login can have been extended since,
+    /// because that does not change the revision of the policy.
+    #[cold]
+    fn extended(&self, shown: Shown<'_>, view: &ReadView) -> Result<Arc<Principal>, Error> {
+        let Shown::Login(_) = shown else {
+            return Err(unauthorized());
+        };
+        let (principal, _) = self.look_up(shown, view)?;
+        let is_valid = principal.expires_at().is_none_or(|end| self.present(view) < end);
+        is_valid.then_some(principal).ok_or_else(unauthorized)
+    }
+
+    /// Removes a login from the cache.
+    pub(crate) fn forget_login(&self, login: &ShownLogin) {
+        self.kept.write().by_hash.remove(login.hash().as_bytes());
+    }
+
+    /// Authorizes a request by the policy of a view. Returns the principal.
+    pub(crate) fn authorize<T: Request>(
+        &self,
+        caller: &Caller,
+        request: T,
+        view: &ReadView,
+    ) -> Result<Arc<Principal>, Error> {
+        let principal = self.principal(caller, view)?;
+        authorize(&principal, request)?;
+        Ok(principal)
+    }
+
+    /// Returns the cached principal, and whether this is its first use today.
+    fn kept(&self, shown: Shown<'_>, view: &ReadView) -> Option<(Arc<Principal>, bool)> {
+        let kept = self.kept.read();
+        if kept.policy_revision != view.policy_revision() {
+            return None;
+        }
+        let known = kept.get(shown)?;
+        Some((Arc::clone(&known.principal), self.uses.is_first(&known.noted)))
+    }
+
+    fn look_up(&self, shown: Shown<'_>, view: &ReadView) -> Result<(Arc<Principal>, bool), Error> {
+        let policy = Policy::of(view);
+        let known = match shown {
+            Shown::Secret(hash) => policy.recognize(hash, view.now()),
+            Shown::Certificate(name) => policy.recognize_named(name, view.now()),
+            Shown::Login(login) => policy.recognize_login(login, view.now()),
+            Shown::User(login) => policy.recognize_user(login, view.now()),
+        };
+        let mut principal = known.map_err(|_| unauthorized())?;
+        if self.shares_leases {
+            principal = principal.sharing_leases();
+        }
+        let mut kept = self.kept.write();
+        if kept.policy_revision < view.policy_revision() {
+            kept.policy_revision = view.policy_revision();
+            kept.clear();
+        }
+        // An old view is read only now and then, and does not use the cache.
+        if kept.policy_revision != view.policy_revision() {
+            return Ok((Arc::new(principal), true));
+        }
+        let noted = Uses::never();
+        self.uses.is_first(&noted);
+        Ok((kept.keep(shown, principal, noted), true))
+    }
+}
+
+/// Returns the time after this duration. Saturates at the greatest time.
+pub fn later(now: Timestamp, by: Duration) -> Timestamp {
+    now.plus(Millis::new(u64::try_from(by.as_millis()).unwrap_or(u64::MAX)))
+}
+
+/// Returns the later of the replicated clock and this node's wall clock, for display. Decisions use
+/// `Authorizer::present`, which ignores the wall clock once the replicated clock has moved.
+pub fn present(view: &ReadView) -> Timestamp {
+    view.now().max(OsClock.now())
+}
+
+/// Returns the same error for every failed authentication. It does not say why.
+pub fn unauthorized() -> Error {
+    Error::new(ErrorKind::Unauthorized, concord_auth::Unauthorized.to_string())
+}

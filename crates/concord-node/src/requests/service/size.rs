@@ -1,0 +1,259 @@
+//! The limit of the store's size: reports the capacity of this node, lets an operator set the limit, and warns.
+//!
+//! ```text
+//!   memory of the process ──> capacity ──> log ──> state: the smallest capacity of a voter is the default limit
+//! ```
+//!
+//! Not here: counting the size and rejecting requests, which apply does.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use concord_audit::{Audited, Facts};
+use concord_auth::{Action, Permissions, Place, Request};
+use concord_core::ids::NodeId;
+use concord_core::limits::STORE_BYTES_MIN;
+use concord_core::settings::{LimitChange, Settings};
+use concord_core::view::{ReadView, StoreSize};
+use concord_core::{Command, Machine as _, MachineVersion, Store};
+use concord_raft::NodeStatus;
+use concord_raft::node::Node;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::observe::Kind;
+use super::{FRESH, Service};
+use crate::error::Error;
+use crate::limits::REQUEST_TIMEOUT;
+use crate::memory::budget::{Budget, OldView};
+use crate::observability::metrics::Operation;
+use crate::requests::authorizer::Caller;
+use crate::surroundings::Surroundings;
+
+const MIB: u64 = 1 << 20;
+/// The memory of a node without data: stacks, buffers, the tail of the log, and remembered replies.
+const BASE_BYTES: u64 = 128 * MIB;
+/// How often a node compares the reported capacities with the voters.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The shortest pause between two looks.
+const PAUSE: Duration = Duration::from_millis(5);
+/// How often a node reads the limits of its memory, which can change while it runs.
+const MEASURE_EVERY: Duration = Duration::from_secs(10);
+
+/// Returns the size of a store that fits into this memory.
+///
+/// A store takes a third. The second third is for a second version of the data: a restore builds one, and a slow backup
+/// keeps one while clients replace the data. The rest is for requests in flight, history and the allocator.
+pub fn capacity_of(memory_bytes: u64) -> u64 {
+    let bytes = (memory_bytes.saturating_sub(BASE_BYTES) / 3).max(memory_bytes / 8);
+    (bytes / MIB * MIB).max(STORE_BYTES_MIN)
+}
+
+/// Returns a budget that follows the size of this node's store.
+pub(crate) fn budget_of(node: &Node<Store>, around: &dyn Surroundings) -> Budget {
+    let views = node.views();
+    let store_bytes = move || views.peek(|latest| Store::size_of(&latest.view)).unwrap_or(0);
+    Budget::new(around.memory_bytes().map(capacity_of), store_bytes)
+}
+
+/// Keeps the capacities in the state up to date and logs warnings, until the node stops.
+pub(super) async fn report(node: Node<Store>, budget: Budget, around: Arc<dyn Surroundings>) {
+    let mut stopped = node.stopped();
+    tokio::select! {
+        biased;
+        _ = stopped.wait_for(Option::is_some) => {}
+        () = keep_reporting(&node, &budget, &*around) => {}
+    }
+}
+
+async fn keep_reporting(node: &Node<Store>, budget: &Budget, around: &dyn Surroundings) {
+    let (mut views, mut measured, mut level) = (node.views(), None::<Instant>, Level::Low);
+    loop {
+        if measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY) {
+            let bytes = around.memory_bytes().map(capacity_of);
+            budget.set_capacity(bytes);
+            node.announce_capacity(bytes);
+            measured = Some(Instant::now());
+        }
+        let status = node.status();
+        budget.set_members(status.members.len());
+        let (is_supported, change) = {
+            let view = &views.load().view;
+            level = level.log_change(view);
+            let is_supported = view.version().version >= MachineVersion::FOURTH;
+            (
+                is_supported,
+                is_supported
+                    .then(|| correction(view, &status, budget.capacity()))
+                    .flatten(),
+            )
+        };
+        let is_settled = match change {
+            Some(change) => {
+                let proposed = node
+                    .propose(change.to_bytes(), Instant::now() + REQUEST_TIMEOUT)
+                    .await;
+                tracing::debug!(
+                    ?change,
+                    is_done = proposed.is_ok(),
+                    "reported the capacity of a voter"
+                );
+                false
+            }
+            None => is_supported && views.peek(|latest| latest.view.capacities().next().is_some()),
+        };
+        if is_settled || budget.capacity().is_none() {
+            sleep(LOOK_EVERY).await;
+        } else {
+            // A new cluster gets its limit with its first entries.
+            sleep(PAUSE).await;
+            drop(timeout(LOOK_EVERY, views.changed()).await);
+        }
+    }
+}
+
+/// Returns what this node must correct in the reported capacities. Each voter reports its own, and the leader removes
+/// those of other nodes.
+fn correction(view: &ReadView, status: &NodeStatus, bytes: Option<u64>) -> Option<LimitChange> {
+    let is_voter = |node: NodeId| status.voters().any(|voter| voter.node_id == node);
+    let (leader, own) = (status.leader?, status.node_id);
+    let mut nodes = view.capacities().map(|(node, _)| node);
+    if let Some(node) = nodes.find(|node| leader == own && !is_voter(*node)) {
+        return Some(LimitChange::Capacity { node, bytes: None });
+    }
+    let reported = view.capacities().find(|(node, _)| *node == own);
+    (is_voter(own) && reported.map(|(_, bytes)| bytes) != bytes)
+        .then_some(LimitChange::Capacity { node: own, bytes })
+}
+
+/// How full the store is.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Level {
+    Low,
+    High,
+    Full,
+}
+
+impl Level {
+    fn of(size: &StoreSize) -> Self {
+        match (size.is_full(), size.is_nearly_full()) {
+            (true, _) => Self::Full,
+            (false, true) => Self::High,
+            (false, false) => Self::Low,
+        }
+    }
+
+    /// Logs a change of the level, and returns the new level.
+    fn log_change(self, view: &ReadView) -> Self {
+        let size = view.size();
+        let level = Self::of(&size);
+        if level > self {
+            tracing::warn!("{}", fullness(&size).unwrap_or_default());
+        } else if self == Self::Full && level < self {
+            tracing::info!("the store accepts new data again");
+        }
+        level
+    }
+}
+
+fn fullness(size: &StoreSize) -> Option<String> {
+    let state = match Level::of(size) {
+        Level::Low => return None,
+        Level::High => "the store is nearly full",
+        Level::Full => "the store is full and rejects new data",
+    };
+    let remedy = match size.limited_by {
+        Some(node) => format!("give node {node} and the other voters more memory"),
+        None => "raise the limit with `concord cluster limit`".to_owned(),
+    };
+    let (data, limit) = (size.data_bytes / MIB, size.limit_bytes? / MIB);
+    Some(format!(
+        "{state}: its data takes {data} MiB, and its limit is {limit} MiB. Delete data, or {remedy}"
+    ))
+}
+
+/// Returns the warnings about the size of the store, for the status.
+pub(super) fn warnings(view: &ReadView, capacity: Option<u64>) -> impl Iterator<Item = String> {
+    let size = view.size();
+    // A default limit follows a voter by itself, so only data that already exists can be too much for it.
+    let expected = size.limit_bytes.filter(|_| size.limited_by.is_none());
+    let expected = expected.unwrap_or(0).max(size.data_bytes - size.data_bytes / 8);
+    let shortage = capacity.filter(|capacity| expected > *capacity).map(|capacity| {
+        format!(
+            "the memory of this node is sufficient for a store of {} MiB, but the store or its limit is larger: the \
+             node may run out of memory",
+            capacity / MIB
+        )
+    });
+    fullness(&size).into_iter().chain(shortage)
+}
+
+/// The request to set the limit. It is a change of the cluster's settings for rights, metrics and the audit log.
+struct SetLimit(Option<u64>);
+
+const CONFIGURE: Command = Command::Configure(Settings::INITIAL);
+
+impl Request for SetLimit {
+    fn action(&self) -> Action {
+        Action::Configure
+    }
+
+    fn demands(&self, ask: &mut dyn FnMut(Place<'_>, Permissions)) {
+        CONFIGURE.demands(ask);
+    }
+}
+
+impl Audited for SetLimit {
+    fn facts(&self) -> Facts {
+        let limit = self.0.map_or_else(|| "default".to_owned().into(), Into::into);
+        vec![("store_limit_bytes", limit)]
+    }
+}
+
+impl Service {
+    /// Begins to count the memory of a view that `work` keeps while the store moves on.
+    pub fn old_view(&self, work: &'static str, view: &ReadView) -> OldView {
+        OldView::new(&self.budget, work, self.views.clone(), view)
+    }
+
+    /// Sets the limit of the store's size, and returns the size afterwards.
+    pub(crate) async fn set_store_limit(
+        &self,
+        caller: &Caller,
+        bytes: Option<u64>,
+        timeout: Duration,
+    ) -> Result<StoreSize, Error> {
+        let observed = self.observe(
+            caller,
+            Kind::Write(Operation(CONFIGURE.facts().kind), None),
+            &SetLimit(bytes),
+        )?;
+        let deadline = observed.began + timeout;
+        let change = async {
+            let fresh = self.node.read(FRESH, deadline).await?;
+            self.authorizer.authorize(caller, SetLimit(bytes), &fresh.view)?;
+            if bytes.is_some_and(|bytes| bytes < STORE_BYTES_MIN) {
+                let message = format!("the limit of the store must be at least {STORE_BYTES_MIN} bytes");
+                return Err(Error::invalid_request(message));
+            }
+            let request = LimitChange::Configure(bytes).to_bytes();
+            self.node.propose(request, deadline).await?.into_result()?;
+            // The limit is set, even if this node does not catch up in time.
+            let after = self.node.read(FRESH, deadline).await;
+            Ok(after.unwrap_or_else(|_| self.views.load()).view.size())
+        };
+        observed.finish(change.await, |_| None).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `docs/operations/cluster.md` has these figures.
+    #[test]
+    fn the_capacity_is_about_a_third_of_the_memory() {
+        for (memory, capacity) in [(1, 1), (128, 16), (512, 128), (2_048, 640), (8_192, 2_688)] {
+            assert_eq!(capacity_of(memory * MIB), capacity * MIB, "{memory} MiB");
+        }
+    }
+}

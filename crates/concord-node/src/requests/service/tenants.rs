@@ -1,0 +1,56 @@
+//! Request counts and limits of tenants.
+
+use concord_auth::{Principal, Read, authorize};
+use concord_core::PrincipalId;
+use concord_core::view::ReadView;
+
+use super::{Service, is_refusal};
+use crate::error::Error;
+use crate::observability::metrics::TenantRequests;
+use crate::requests::authorizer::Caller;
+use crate::requests::rates::Allowance;
+
+impl Service {
+    /// Counts an authorized request, if its token belongs to a tenant.
+    pub(super) fn count_tenant(&self, principal: &Principal, error: Option<&Error>) {
+        if let Some(tenant) = principal.tenant()
+            && error.is_none_or(|error| !is_refusal(error))
+        {
+            self.tenants.answered(tenant, error.map(Error::kind));
+        }
+    }
+
+    /// Whether the caller may see the policy, as far as this node knows. The result selects one of two requests, and
+    /// each is authorized by itself.
+    pub fn is_administrator(&self, caller: &Caller) -> bool {
+        let view = &self.views.load().view;
+        let principal = self.authorizer.principal(caller, view);
+        principal.is_ok_and(|principal| authorize(&principal, Read::Policy).is_ok())
+    }
+
+    /// Returns the id under which the store keeps the leases and idempotency keys of a caller.
+    pub fn principal_id(&self, caller: &Caller, view: &ReadView) -> Result<PrincipalId, Error> {
+        Ok(self.authorizer.principal(caller, view)?.id())
+    }
+
+    /// Returns the number of watches that a tenant has open on this node, and how many it may have at most.
+    pub fn tenant_watches(&self, tenant: &[u8], view: &ReadView) -> (u64, u64) {
+        let quota = view.shared_quota(tenant).max_watches_per_node;
+        (
+            self.watches.open_by(tenant),
+            quota.unwrap_or_else(|| self.watches.largest_share()),
+        )
+    }
+
+    /// Returns how many requests the caller may still send, if its rate is limited. The call itself does not count.
+    pub fn allowance(&self, caller: &Caller) -> Option<Allowance> {
+        let view = &self.views.load().view;
+        let principal = self.authorizer.principal(caller, view).ok()?;
+        self.rates.allowance(&principal, view)
+    }
+
+    /// Returns the metrics of tenants' requests to this node.
+    pub const fn tenant_requests(&self) -> &TenantRequests {
+        &self.tenants
+    }
+}

@@ -1,0 +1,178 @@
+//! The rights of a watcher for as long as it is open.
+
+use std::future::Future as _;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::Context;
+use std::time::Duration;
+
+use bytes::Bytes;
+use concord_audit::LateRefusals;
+use concord_auth::{Place, Principal, Read};
+use concord_core::Keys;
+use concord_core::ids::{Revision, Timestamp};
+use concord_core::key::KeyRange;
+use concord_core::mutant;
+use concord_core::view::{KeyFilter, ReadView};
+use concord_query::watch::Selector;
+use tokio::time::Sleep;
+
+use super::Hub;
+use crate::error::Error;
+use crate::requests::authorizer::AuthorizedView;
+use crate::requests::authorizer::{Authorizer, Caller, KeyVisibility};
+use crate::requests::rates::shares::Share;
+
+/// The key or range that contains all watched keys, as the request states it for authorization and the audit log.
+#[derive(Clone, Debug)]
+pub struct Watched {
+    keys: Keys,
+    /// Whether the caller must have the right to read all of these keys. Otherwise the watch omits the keys that the
+    /// caller may not read.
+    is_whole: bool,
+}
+
+impl Watched {
+    /// Returns the keys of a selector.
+    pub fn new(selector: &Selector, is_whole: bool) -> Self {
+        let prefix = |prefix: &Bytes| Keys::Range(KeyRange::prefix(prefix.clone()));
+        let keys = match selector {
+            Selector::Key(key) => Keys::One(key.clone()),
+            Selector::Range(range) => Keys::Range(range.clone()),
+            Selector::Prefix(begins) => prefix(begins),
+            Selector::Glob(glob) => prefix(glob.literal_prefix()),
+            Selector::Pattern(pattern) => prefix(pattern.literal_prefix()),
+        };
+        Self { keys, is_whole }
+    }
+
+    /// Returns the request to authorize.
+    pub fn read(&self) -> Read<'_> {
+        match &self.keys {
+            Keys::One(key) => Read::Watch(Place::Key(key.as_bytes())),
+            Keys::Range(range) if self.is_whole => Read::WatchAll(range),
+            Keys::Range(range) => Read::Watch(Place::Range(range)),
+        }
+    }
+}
+
+/// The caller of a watch, and the keys that it may currently see.
+pub(crate) struct WatchAccess {
+    authorizer: Arc<Authorizer>,
+    caller: Caller,
+    refusals: LateRefusals,
+    /// The keys that the caller must always have the right to read. `None`: the watch omits the keys that the caller
+    /// may not read.
+    whole: Option<Watched>,
+    sight: KeyVisibility,
+    /// The revision of the policy that gives these rights.
+    authorized_by: u64,
+    /// A timer for the expiry of the token.
+    end: Option<Pin<Box<Sleep>>>,
+    /// Counts the watch for the tenant of its caller.
+    _share: Option<Share<Box<[u8]>>>,
+}
+
+impl WatchAccess {
+    /// Creates the access of a caller that was authorized to watch.
+    pub(crate) fn new(
+        authorizer: &Arc<Authorizer>,
+        caller: Caller,
+        seen: &AuthorizedView,
+        refusals: LateRefusals,
+    ) -> Self {
+        Self {
+            authorizer: Arc::clone(authorizer),
+            caller,
+            refusals,
+            whole: None,
+            sight: seen.sight().clone(),
+            authorized_by: seen.view().policy_revision(),
+            end: sleep_until_end(seen.principal(), authorizer.present(seen.view())),
+            _share: None,
+        }
+    }
+
+    /// Counts the watch for the tenant of its caller, or rejects it because of the tenant's quota.
+    pub(crate) fn counted(self, hub: &Hub, view: &ReadView) -> Result<Self, Error> {
+        let Some(tenant) = self.sight.principal().tenant() else {
+            return Ok(self);
+        };
+        let share = hub.share(tenant, view.shared_quota(tenant).max_watches_per_node)?;
+        Ok(Self {
+            _share: Some(share),
+            ..self
+        })
+    }
+
+    /// Ends the watch as soon as the caller may not read all of these keys.
+    pub(super) fn require(&mut self, whole: Watched) {
+        self.whole = Some(whole);
+    }
+
+    /// Whether the caller's rights depend on the policy.
+    pub(super) const fn is_restricted(&self) -> bool {
+        self.caller.depends_on_policy()
+    }
+
+    /// Returns the filter of visible keys. `None`: all keys are visible.
+    pub(super) fn filter(&self) -> Option<&dyn KeyFilter> {
+        if self.whole.is_some() {
+            return None;
+        }
+        self.sight.filter()
+    }
+
+    /// Returns the oldest revision that the caller may currently read.
+    pub(super) fn past_begins(&self) -> Revision {
+        self.sight.principal().past_begins()
+    }
+
+    /// Writes an audit line if the watch has ended for lack of rights. It names the principal that has lost them.
+    pub(super) fn record_end(&self, selector: &Selector, error: &Error) {
+        let principal: &Principal = self.sight.principal();
+        self.refusals.record(
+            Some(principal),
+            &Watched::new(selector, false).read(),
+            error.kind(),
+        );
+    }
+
+    /// Authorizes the watch again if the view has another policy. Returns whether it has.
+    pub(super) fn renew(&mut self, view: &ReadView) -> Result<bool, Error> {
+        if !self.is_restricted()
+            || view.policy_revision() == self.authorized_by
+            || mutant!("watch-ignores-revoked-rights")
+        {
+            return Ok(false);
+        }
+        let request = match &self.whole {
+            Some(watched) => watched.read(),
+            None => Read::Watch(Place::Anywhere),
+        };
+        let principal = self.authorizer.authorize(&self.caller, request, view)?;
+        self.end = sleep_until_end(&principal, self.authorizer.present(view));
+        self.sight = KeyVisibility::of(principal);
+        self.authorized_by = view.policy_revision();
+        Ok(true)
+    }
+
+    /// Registers the task to be polled when the token expires. Returns an error after that.
+    pub(super) fn poll_end(&mut self, view: &ReadView, context: &mut Context<'_>) -> Result<(), Error> {
+        while let Some(end) = &mut self.end {
+            if end.as_mut().poll(context).is_pending() {
+                return Ok(());
+            }
+            let principal = self.authorizer.principal(&self.caller, view)?;
+            // The replicated clock is behind the timer, so the token is still valid.
+            self.end = sleep_until_end(&principal, self.authorizer.present(view));
+        }
+        Ok(())
+    }
+}
+
+fn sleep_until_end(principal: &Principal, now: Timestamp) -> Option<Pin<Box<Sleep>>> {
+    let left = principal.expires_at()?.since(now);
+    let left = Duration::from_millis(left.get().max(1));
+    Some(Box::pin(tokio::time::sleep(left)))
+}

@@ -1,0 +1,7 @@
+//! Copies of the state outside the data directory: whole backups, and the continuous archive of committed entries.
+//!
+//! A module belongs here if it defines, writes, checks or reads such a copy. `concord-node` decides when to make one, and
+//! provides the target for buckets.
+
+pub mod archive;
+pub mod backup;

@@ -1,0 +1,119 @@
+//! The addresses of members: those in the membership, and newer ones at which members were found.
+//!
+//! If a member returns at another address, the leader records it in the membership. Until then, and while there is no
+//! leader because several members have moved, the node uses the addresses at which it found them
+//! (`membership/address_tracker.rs`). These addresses only decide where to connect; each connection still proves which
+//! node answers.
+
+use std::collections::BTreeMap;
+
+use parking_lot::RwLock;
+
+use crate::consensus::types::Peer;
+
+/// The addresses of members by node id.
+#[derive(Debug, Default)]
+pub(crate) struct AddressBook(RwLock<Entries>);
+
+#[derive(Debug, Default)]
+struct Entries {
+    /// The members of the effective membership, which the engine updates.
+    recorded: BTreeMap<u64, Peer>,
+    /// Members that were found at an address other than the recorded one.
+    met: BTreeMap<u64, String>,
+    /// Other addresses that members have reported, not tried yet.
+    hinted: BTreeMap<u64, String>,
+}
+
+impl AddressBook {
+    /// Updates the recorded members. A changed entry replaces other knowledge about that member.
+    pub(crate) fn replace(&self, peers: BTreeMap<u64, Peer>) {
+        let mut entries = self.0.write();
+        let Entries {
+            recorded,
+            met,
+            hinted,
+        } = &mut *entries;
+        let is_as_before = |id: &u64| recorded.contains_key(id) && recorded.get(id) == peers.get(id);
+        met.retain(|id, _| is_as_before(id));
+        hinted.retain(|id, _| is_as_before(id));
+        *recorded = peers;
+    }
+
+    /// Returns a member with the address at which it can be reached.
+    pub(crate) fn get(&self, id: u64) -> Option<Peer> {
+        let entries = self.0.read();
+        let mut peer = entries.recorded.get(&id)?.clone();
+        if let Some(address) = entries.met.get(&id) {
+            peer.address.clone_from(address);
+        }
+        Some(peer)
+    }
+
+    /// Records the members that were found at an address other than the recorded one.
+    pub(crate) fn meet(&self, met: BTreeMap<u64, String>) {
+        let mut entries = self.0.write();
+        let recorded = &entries.recorded;
+        let of_members = met.into_iter().filter(|(id, _)| recorded.contains_key(id));
+        let of_members = of_members.collect();
+        entries.met = of_members;
+    }
+
+    /// Records an address that a member has reported. It is tried when no leader can be found.
+    pub(crate) fn hint(&self, id: u64, store_id: u128, address: &str) {
+        let mut entries = self.0.write();
+        let is_elsewhere = |peer: &Peer| peer.store_id == store_id && peer.address != address;
+        if !address.is_empty() && entries.recorded.get(&id).is_some_and(is_elsewhere) {
+            entries.hinted.insert(id, address.to_owned());
+        }
+    }
+
+    /// Returns the addresses that members have reported.
+    pub(crate) fn hints(&self) -> Vec<String> {
+        self.0.read().hinted.values().cloned().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn peers(addresses: &[&str]) -> BTreeMap<u64, Peer> {
+        let peer = |(id, address): (u64, &&str)| {
+            let store_id = u128::from(id);
+            let address = (*address).to_owned();
+            (id, Peer { address, store_id })
+        };
+        (1..).zip(addresses).map(peer).collect()
+    }
+
+    fn address(book: &AddressBook, id: u64) -> Option<String> {
+        book.get(id).map(|peer| peer.address)
+    }
+
+    #[test]
+    fn a_member_is_where_it_was_met_until_the_membership_says_more() {
+        let book = AddressBook::default();
+        book.replace(peers(&["a:1", "b:1"]));
+        book.meet(BTreeMap::from([(2, "c:1".to_owned()), (9, "d:1".to_owned())]));
+        assert_eq!(address(&book, 2).as_deref(), Some("c:1"));
+        assert_eq!(address(&book, 9), None, "it is no member");
+        book.replace(peers(&["x:1", "b:1"]));
+        assert_eq!(address(&book, 2).as_deref(), Some("c:1"), "nothing new of it");
+        book.replace(peers(&["x:1", "e:1"]));
+        assert_eq!(address(&book, 2).as_deref(), Some("e:1"));
+    }
+
+    #[test]
+    fn only_the_directory_of_a_member_hints_at_another_address() {
+        let book = AddressBook::default();
+        book.replace(peers(&["a:1", "b:1"]));
+        book.hint(1, 1, "a:1");
+        book.hint(2, 7, "c:1");
+        book.hint(3, 3, "d:1");
+        assert!(book.hints().is_empty());
+        book.hint(2, 2, "c:1");
+        assert_eq!(book.hints(), ["c:1"]);
+        assert_eq!(address(&book, 2).as_deref(), Some("b:1"), "nobody has tried it");
+    }
+}

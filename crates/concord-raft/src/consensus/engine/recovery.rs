@@ -1,0 +1,275 @@
+//! Startup: opens a data directory and creates a Raft node from it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use concord_core::ids::LogIndex;
+use concord_core::machine::Machine;
+use futures::FutureExt;
+use openraft::{Config, SnapshotPolicy};
+use tokio::sync::watch;
+
+use super::reconcile::reconcile;
+use super::{Engine, VoteGate, server_changes, watcher};
+use crate::blocking::Blocking;
+use crate::config::NodeConfig;
+use crate::consensus::adapter::backlog::Backlog;
+use crate::consensus::adapter::commit_pace::News;
+use crate::consensus::adapter::copy_detector::{CopyDetector, Marker, Terms};
+use crate::consensus::adapter::gated_log::GatedLog;
+use crate::consensus::adapter::network::{AddressBook, Network};
+use crate::consensus::adapter::serve::SnapshotInbox;
+use crate::consensus::adapter::state_machine::{Deadline, Files, StateMachine};
+use crate::consensus::checksum::Checksums;
+use crate::consensus::interface::{Leadership, Publisher};
+use crate::consensus::leader_contact::LeaderContact;
+use crate::consensus::sole_voter::SoleVoter;
+use crate::consensus::tasks::TaskGroup;
+use crate::consensus::tasks::spawn_alone;
+use crate::consensus::versions::Versions;
+use crate::error::{StartError, StopReason};
+use crate::lifecycle::removed_ids::RemovedIds;
+use crate::lifecycle::serving_gate::ServingGate;
+use crate::limits;
+use crate::observe::Watching;
+use crate::ports::Ports;
+use crate::stop::Stop;
+use crate::storage::identity::DataDirectory;
+use crate::storage::log::{self, Host, LogHandle, LogOptions, LogStore};
+use crate::storage::snapshot_store::SnapshotStore;
+
+/// The parts of a started node.
+pub(crate) struct Started<M: Machine> {
+    pub(crate) engine: Arc<Engine<M>>,
+    pub(crate) inbox: Arc<SnapshotInbox>,
+    pub(crate) log: LogHandle,
+}
+
+struct Opened {
+    snapshots: SnapshotStore,
+    roster: RemovedIds,
+    history: Arc<CopyDetector>,
+}
+
+/// Opens the data directory and recovers the state machine. openraft is created but does not run yet, so the node
+/// cannot vote or lead until the owner of [`Engine`] allows it.
+pub(crate) async fn start<M: Machine>(
+    config: &NodeConfig,
+    directory: &DataDirectory,
+    ports: &Ports,
+    stop: &Stop,
+) -> Result<Started<M>, StartError> {
+    let (blocking, identity) = (Blocking::new(config.host), directory.identity());
+    let opened = open(config, directory, ports, stop).await?;
+    let publisher = Publisher::new(M::empty().view(), LogIndex::new(0));
+    let (views, checksums) = (publisher.views(), Checksums::default());
+    let files = Files {
+        store: opened.snapshots.clone(),
+        identity: Arc::clone(&identity),
+        blocking,
+        stop: stop.clone(),
+        stats: Arc::default(),
+        checksums: checksums.clone(),
+        known: config.machine_known::<M>(),
+        watching: config.observer.clone().map(Watching::new).map(Arc::new),
+    };
+    let (watching, versions) = (files.watching.clone(), Versions::new(files.known));
+    let (deadline, roster) = (Arc::new(Deadline::default()), Arc::new(opened.roster));
+    let (node_id, stats) = (identity.current().node_id, Arc::clone(&files.stats));
+    let sole_voter = Arc::new(SoleVoter::new(node_id));
+    let backlog = Arc::new(Backlog::new(config.snapshot));
+    let machine = StateMachine::<M>::new(
+        publisher,
+        Arc::clone(&deadline),
+        Arc::clone(&roster),
+        Arc::clone(&sole_voter),
+        Arc::clone(&backlog),
+        files,
+    );
+    let (log, log_handle, machine) = read_back(config, directory, ports, machine, stop).await?;
+    let (book, news) = (Arc::new(AddressBook::default()), Arc::new(News::default()));
+    let tasks = TaskGroup::new(draw_seed(ports));
+    let log = GatedLog::new(log, &sole_voter, watching.clone(), &opened.history, &news, &tasks);
+    let network = Network::<M>::new(&ports.transport, &book, &news, backlog.retention(), config);
+    let settings = Arc::new(raft_config(config)?);
+    let building = openraft::Raft::build(node_id.get(), settings, network, log, machine);
+    let built = tasks.scope(building).boxed().await;
+    let raft = built.map_err(|fatal| start_error(stop, &fatal))?;
+    let engine = Arc::new(Engine {
+        node_id,
+        identity,
+        metrics: raft.metrics(),
+        server: raft.server_metrics(),
+        server_changes: server_changes::subscribe::<M>(&tasks, raft.server_metrics()),
+        confirmer: super::Confirmer::new(&raft, &ports.transport, &book, &tasks),
+        raft,
+        book,
+        roster,
+        backlog,
+        versions,
+        stop: stop.clone(),
+        tasks,
+        news,
+        votes: VoteGate::default(),
+        gate: ServingGate::new(directory.may_rejoin()),
+        sole_voter,
+        contact: LeaderContact::new(),
+        history: Arc::clone(&opened.history),
+        checksums,
+        views,
+        deadline,
+        stats,
+        watching,
+        leadership: watch::Sender::new(Leadership::default()),
+    });
+    spawn_alone(watcher::run(Arc::clone(&engine), log_handle.health()));
+    Ok(Started {
+        engine,
+        inbox: Arc::new(SnapshotInbox::new(opened.snapshots, opened.history, blocking)),
+        log: log_handle,
+    })
+}
+
+/// Reads the log and the snapshot, and applies the log entries after the snapshot.
+async fn read_back<M: Machine>(
+    config: &NodeConfig,
+    directory: &DataDirectory,
+    ports: &Ports,
+    machine: StateMachine<M>,
+    stop: &Stop,
+) -> Result<(LogStore, LogHandle, StateMachine<M>), StartError> {
+    // The log may be long and the snapshot large, so each is read on a thread of its own.
+    let (log, machine) = futures::join!(
+        open_log(config, directory, ports),
+        machine.recover_snapshot(config.host)
+    );
+    let (mut log, mut log_handle) = log?;
+    let recovering = async {
+        let machine = machine.map_err(|error| start_error(stop, &error))?;
+        reconcile(&mut log, machine.recovered_upto(), directory.root()).await?;
+        recovered(machine, &log, config.host, stop).await
+    };
+    match recovering.await {
+        Ok(machine) => Ok((log, log_handle, machine)),
+        Err(error) => {
+            // A repair may follow, so the log must not create a segment any more.
+            drop(log);
+            log_handle.closed().await;
+            Err(error)
+        }
+    }
+}
+
+/// Recovers the state machine before openraft uses it. openraft would do the same, but more slowly.
+async fn recovered<M: Machine>(
+    machine: StateMachine<M>,
+    log: &LogStore,
+    host: Host,
+    stop: &Stop,
+) -> Result<StateMachine<M>, StartError> {
+    let recovering = machine.recover_log(log.reader(), log.committed(), host);
+    recovering.await.map_err(|error| start_error(stop, &error))
+}
+
+fn draw_seed(ports: &Ports) -> u64 {
+    let mut seed = [0; 8];
+    ports.entropy.fill(&mut seed);
+    u64::from_le_bytes(seed)
+}
+
+async fn open(
+    config: &NodeConfig,
+    directory: &DataDirectory,
+    ports: &Ports,
+    stop: &Stop,
+) -> Result<Opened, StartError> {
+    let (root, snapshots) = (directory.root().to_path_buf(), directory.snapshots());
+    let (disk, blocking) = (Arc::clone(&ports.disk), Blocking::new(config.host));
+    let store_id = directory.stored().identity.store_id;
+    let marker = Marker::new(&root, store_id, Arc::clone(&disk), blocking);
+    marker.check().await?;
+    let (log, stop) = (directory.log(), stop.clone());
+    let opened = blocking.run(move || {
+        let terms = Terms::open(&root, Arc::clone(&disk), blocking)?;
+        Ok(Opened {
+            history: Arc::new(CopyDetector::new(marker, terms, log, stop)),
+            snapshots: SnapshotStore::open(&snapshots, Arc::clone(&disk))?,
+            roster: RemovedIds::open(&root, disk)?,
+        })
+    });
+    opened
+        .await
+        .map_err(|error: crate::storage::storage_error::StorageError| error.into())
+}
+
+async fn open_log(
+    config: &NodeConfig,
+    directory: &DataDirectory,
+    ports: &Ports,
+) -> Result<(LogStore, LogHandle), StartError> {
+    let identity = directory.stored().identity;
+    let mut options = LogOptions::new(identity.store_id, config.log.segment_bytes);
+    options.expect_existing = identity.cluster_id.is_some();
+    options.host = config.host;
+    let (log, disk) = (directory.log(), Arc::clone(&ports.disk));
+    // With the task host the log spawns a task, which must run in this runtime.
+    let opened = Blocking::new(config.host).run(move || log::open(&log, options, disk));
+    Ok(opened.await?)
+}
+
+fn start_error(stop: &Stop, fatal: &impl std::fmt::Display) -> StartError {
+    // The adapter reports the cause more precisely than openraft, which wraps it.
+    match stop.reason() {
+        Some(StopReason::Corrupt { reason }) => StartError::Corrupt { reason },
+        Some(StopReason::TooOld { reason }) => StartError::TooOld { reason },
+        Some(StopReason::Storage { reason }) => StartError::Storage { reason },
+        _ => StartError::Corrupt {
+            reason: fatal.to_string(),
+        },
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Returns the settings of openraft. The reasons are in `docs/adr/0002-openraft-pinned.md`.
+fn raft_config(config: &NodeConfig) -> Result<Config, StartError> {
+    let timing = config.timing;
+    let settings = Config {
+        cluster_name: "concord".to_owned(),
+        heartbeat_interval: millis(timing.heartbeat).max(1),
+        election_timeout_min: millis(timing.election_min),
+        election_timeout_max: millis(timing.election_max),
+        // After a network partition, a node that cannot win an election must not disturb a working leader.
+        enable_pre_vote: Some(true),
+        // A restarted leader must be elected again, because its state machine may be behind.
+        enable_leader_restore: Some(false),
+        // A leader without a quorum stops sending, so that the other nodes can elect a new leader.
+        quorum_loss_probe_interval: Some(millis(timing.election_max * 5 / 2)),
+        max_payload_entries: limits::APPEND_ENTRIES_MAX as u64,
+        max_append_entries: Some(4_096),
+        api_batch_capacity: Some(4_096),
+        // `node::snapshots` alone decides when a snapshot is due.
+        snapshot_policy: SnapshotPolicy::Never,
+        // `node::snapshots` alone decides what to purge. openraft's own rule could take back a purge that waits for a
+        // follower, because the rule keeps more entries.
+        max_in_snapshot_log_to_keep: u64::MAX,
+        replication_lag_threshold: replication_lag_threshold(config),
+        install_snapshot_timeout: 600_000,
+        ..Config::default()
+    };
+    settings.validate().map_err(|error| StartError::InvalidConfig {
+        reason: error.to_string(),
+    })
+}
+
+/// Returns how many entries a follower may be behind before it gets a snapshot instead of entries. This is more than
+/// the entries between two snapshots, because otherwise a snapshot would not help it.
+pub(crate) const fn replication_lag_threshold(config: &NodeConfig) -> u64 {
+    let snapshot = config.snapshot;
+    snapshot
+        .after_entries
+        .saturating_add(snapshot.log_entries_kept)
+        .saturating_mul(2)
+}

@@ -1,0 +1,248 @@
+//! The leader's entry builder. It combines groups of this node and of other nodes into log entries.
+//!
+//! Only a few entries are in flight at a time, and new groups are collected meanwhile. Under load an entry therefore
+//! carries many requests, while an idle leader proposes the first request immediately.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use concord_core::batch::{Batch, Group};
+use concord_core::ids::SessionId;
+use concord_core::machine::Machine;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::forward::{ForwardedGroup, ForwardedReplies};
+use super::session::{Budget, Session};
+use super::time::Stamp;
+use crate::consensus::interface::{AppendError, AppendOutcome, BatchReplies};
+use crate::limits;
+
+/// The destination of the replies to a group.
+#[derive(Debug)]
+pub(super) enum Origin<M: Machine> {
+    /// This node's session.
+    Local,
+    /// The stream of another node.
+    Forwarded(mpsc::UnboundedSender<ForwardedReplies<M>>),
+}
+
+/// An entry in flight: its groups, and a future for its outcome.
+pub(super) struct Entry<M: Machine> {
+    groups: Vec<(Origin<M>, usize)>,
+    outcome: AppendOutcome<M>,
+    began: Instant,
+    bytes: usize,
+}
+
+/// The outcome of an entry.
+pub(super) struct Finished<M: Machine> {
+    /// The groups in the entry, each with its number of requests.
+    pub(super) groups: Vec<(Origin<M>, usize)>,
+    pub(super) outcome: Result<BatchReplies<M>, AppendError>,
+}
+
+/// Builds entries and tracks those in flight, in log order.
+pub(super) struct Entries<M: Machine> {
+    in_flight: VecDeque<Entry<M>>,
+    /// Groups from other nodes, in order of arrival.
+    forwarded: VecDeque<ForwardedGroup<M>>,
+    /// Whether the next entry begins with this node's group. The sides alternate, so that neither can always take all
+    /// the space.
+    local_first: bool,
+    /// Whether the last entry was answered within [`QUICK`].
+    is_quick: bool,
+    /// The requests of the last entry, or half of this number before it, whichever is more.
+    recent_requests: usize,
+}
+
+/// A batch that is ready to be proposed, and the origins of its groups.
+pub(super) struct Built<M: Machine> {
+    pub(super) batch: Batch,
+    pub(super) groups: Vec<(Origin<M>, usize)>,
+}
+
+impl<M: Machine> Entries<M> {
+    pub(super) fn new() -> Self {
+        Self {
+            in_flight: VecDeque::new(),
+            forwarded: VecDeque::new(),
+            local_first: true,
+            is_quick: false,
+            recent_requests: 0,
+        }
+    }
+
+    /// Adds a group from another node.
+    pub(super) fn enqueue(&mut self, group: ForwardedGroup<M>) {
+        self.forwarded.push_back(group);
+    }
+
+    /// Returns how many more groups from other nodes can be accepted now.
+    pub(super) fn room(&self) -> usize {
+        limits::FORWARDED_GROUPS_MAX.saturating_sub(self.forwarded.len())
+    }
+
+    pub(super) fn has_in_flight(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
+    /// Returns whether several callers have been writing at once.
+    pub(super) const fn has_many_callers(&self) -> bool {
+        self.recent_requests > 2
+    }
+
+    /// Returns how many requests must wait before another entry is worth its cost, which is that of dozens of requests.
+    ///
+    /// While entries are quick, requests lose little by waiting for the one in flight. With a slow disk or a far network,
+    /// a second entry begins at once. If the entry in flight is late, it begins at the next check of the deadlines.
+    pub(super) fn requests_wanted(&self) -> usize {
+        // Every node holds several copies of an entry in flight. So large requests take turns, from whichever node.
+        if self.in_flight.iter().map(|entry| entry.bytes).sum::<usize>() >= limits::APPEND_IN_FLIGHT_BYTES {
+            return usize::MAX;
+        }
+        let is_in_time = |entry: &Entry<M>| entry.began.elapsed() <= QUICK;
+        match self.in_flight.len() {
+            1 if self.is_quick && self.in_flight.iter().all(is_in_time) => SECOND_ENTRY_REQUESTS,
+            0 | 1 => 1,
+            limits::ENTRIES_IN_FLIGHT_MAX.. => usize::MAX,
+            _ => WELL_FILLED_REQUESTS,
+        }
+    }
+
+    /// Returns the number of waiting requests, given that of the unsent local ones.
+    pub(super) fn waiting(&self, local_unsent: usize) -> usize {
+        let forwarded = self
+            .forwarded
+            .iter()
+            .map(|group| group.group.requests.len().max(1));
+        forwarded.sum::<usize>() + local_unsent
+    }
+
+    /// Returns whether another entry should be proposed now, given the number of unsent local requests.
+    pub(super) fn wants_entry(&self, local_unsent: usize) -> bool {
+        self.waiting(local_unsent) >= self.requests_wanted()
+    }
+
+    /// Collects waiting groups into a batch, which may be empty.
+    pub(super) fn build(
+        &mut self,
+        session: &mut Session<M>,
+        stamp: Stamp,
+        now: Instant,
+        fresh_id: impl FnOnce() -> SessionId,
+    ) -> Built<M> {
+        let mut budget = Budget::FULL;
+        if self.forwarded.is_empty() {
+            budget.requests = budget.requests.min(self.share(session.unsent()));
+        }
+        let mut built = Built {
+            batch: stamp.batch(),
+            groups: Vec::new(),
+        };
+        let local_first = self.local_first;
+        self.local_first = !local_first;
+        if !local_first {
+            self.take_forwarded(&mut budget, &mut built);
+        }
+        if let Some(group) = session.next_group(&mut budget, now, fresh_id) {
+            built.push(Origin::Local, group);
+        }
+        if local_first {
+            self.take_forwarded(&mut budget, &mut built);
+        }
+        built
+    }
+
+    /// Returns how many of the waiting requests the next entry may take.
+    ///
+    /// Many requests are divided among the entries that can be proposed now. The callers of the first entry then continue
+    /// on another core while the next one is applied. Each entry is well filled, so no request stays behind.
+    fn share(&self, waiting: usize) -> usize {
+        let free = limits::ENTRIES_IN_FLIGHT_MAX.saturating_sub(self.in_flight.len());
+        match free.min(waiting / WELL_FILLED_REQUESTS) {
+            0 | 1 => usize::MAX,
+            entries => waiting.div_ceil(entries),
+        }
+    }
+
+    fn take_forwarded(&mut self, budget: &mut Budget, built: &mut Built<M>) {
+        while let Some(next) = self.forwarded.front() {
+            if !budget.take_group(next.group.requests.len(), next.request_bytes) {
+                return;
+            }
+            let Some(next) = self.forwarded.pop_front() else {
+                return;
+            };
+            built.push(Origin::Forwarded(next.replies), next.group);
+        }
+    }
+
+    /// Records that consensus has accepted the entry.
+    pub(super) fn begun(&mut self, groups: Vec<(Origin<M>, usize)>, bytes: usize, outcome: AppendOutcome<M>) {
+        let requests: usize = groups.iter().map(|(_, requests)| requests).sum();
+        self.recent_requests = requests.max(self.recent_requests / 2);
+        let began = Instant::now();
+        self.in_flight.push_back(Entry {
+            groups,
+            outcome,
+            began,
+            bytes,
+        });
+    }
+
+    /// Waits for the oldest entry to finish. Cancel safe.
+    pub(super) async fn finished(&mut self) -> Finished<M> {
+        let Some(oldest) = self.in_flight.front_mut() else {
+            return std::future::pending().await;
+        };
+        let outcome = (&mut oldest.outcome).await;
+        self.is_quick = oldest.began.elapsed() <= QUICK;
+        let groups = self
+            .in_flight
+            .pop_front()
+            .map(|entry| entry.groups)
+            .unwrap_or_default();
+        Finished { groups, outcome }
+    }
+
+    /// Abandons all entries and notifies the other nodes. The caller resets this node's session.
+    pub(super) fn abandon(&mut self) {
+        for entry in self.in_flight.drain(..) {
+            close(entry.groups);
+        }
+        for group in self.forwarded.drain(..) {
+            // The send fails if the stream has already ended.
+            let _ = group.replies.send(None);
+        }
+    }
+}
+
+impl<M: Machine> Built<M> {
+    fn push(&mut self, origin: Origin<M>, group: Group) {
+        self.groups.push((origin, group.requests.len()));
+        self.batch.groups.push(group);
+    }
+}
+
+/// Returns whether one of the groups belongs to this node's session.
+pub(super) fn has_local<M: Machine>(groups: &[(Origin<M>, usize)]) -> bool {
+    groups.iter().any(|(origin, _)| matches!(origin, Origin::Local))
+}
+
+/// Notifies other nodes that this node will not answer their groups.
+pub(super) fn close<M: Machine>(groups: Vec<(Origin<M>, usize)>) {
+    for (origin, _) in groups {
+        if let Origin::Forwarded(replies) = origin {
+            // The send fails if the stream has already ended.
+            let _ = replies.send(None);
+        }
+    }
+}
+
+/// The longest time of an entry for which other requests wait.
+const QUICK: Duration = Duration::from_millis(4);
+/// The number of requests that justifies a second entry in flight while entries are quick.
+const SECOND_ENTRY_REQUESTS: usize = 32;
+/// The number of requests that justifies a third or fourth entry or group in flight.
+pub(super) const WELL_FILLED_REQUESTS: usize = 256;

@@ -1,0 +1,655 @@
+//! The proposer task, which connects requests, groups, entries and replies.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use concord_core::batch::Batch;
+use concord_core::ids::SessionId;
+use concord_core::machine::Machine;
+use futures::future::{BoxFuture, FutureExt as _};
+use tokio::sync::mpsc::error::TrySendError;
+use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
+
+use super::entries::{self, Entries, Finished, Origin};
+use super::forward::{self, ForwardedGroup};
+use super::frame;
+use super::reach::Reach;
+use super::session::{Budget, Pending, Session};
+use super::time::{LeaderTime, Mark, Moment};
+use crate::consensus::deadline_timer::DeadlineTimer;
+use crate::consensus::interface::{AppendError, Consensus, LeaderRef, Leadership, Views};
+use crate::consensus::request_queue;
+use crate::limits;
+use crate::mutants::mutant;
+use crate::ports::{Clock, Duplex, Entropy, Lane, Ports, Transport, TransportError};
+use crate::storage::identity;
+
+/// How often deadlines are checked. A caller may learn this much later that its deadline has passed.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
+/// The longest time without an entry while a key, lease or token can expire.
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest pause before the task checks again whether upkeep is due.
+const UPKEEP_PAUSE_MAX: Duration = Duration::from_secs(3_600);
+/// The first pause after a leader rejected a group. It doubles up to the maximum.
+const RETRY_PAUSE_FIRST: Duration = Duration::from_millis(5);
+const RETRY_PAUSE_LAST: Duration = Duration::from_millis(200);
+/// How long a stopping node waits for the answers to requests that it has sent.
+const STOP_PATIENCE: Duration = Duration::from_secs(1);
+/// How often the task yields to callers before it proposes an entry, at most.
+const GATHER_TURNS_MAX: usize = 9;
+/// The largest number of groups taken from the queue at once.
+const TAKE_AT_ONCE: usize = 1_024;
+
+/// The destination of groups.
+enum Route {
+    /// No leader is known, or the leader rejected a group. The task waits for `retry_at` or a change of leader.
+    Nowhere { retry_at: Option<Instant> },
+    /// This node leads, and waits for the entries of earlier leaders: see [`Consensus::inherited`].
+    Inheriting(BoxFuture<'static, Duration>),
+    /// This node leads, and proposes entries.
+    Local,
+    /// A stream to the leader is being opened.
+    Connecting(BoxFuture<'static, Result<Duplex, TransportError>>),
+    /// A stream to the leader is open.
+    Connected(Link),
+}
+
+/// A stream to the leader.
+struct Link {
+    duplex: Duplex,
+    /// A message that did not fit into the stream's buffer.
+    outbox: Option<Bytes>,
+}
+
+/// The event that woke the task.
+enum Event<M: Machine> {
+    Stop,
+    LeaderChanged,
+    /// The entries of earlier leaders are applied. Contains the time since the last message of a leader.
+    Inherited(Duration),
+    Finished(Finished<M>),
+    Opened(Result<Duplex, TransportError>),
+    /// A message from the leader. `None` if the stream has ended.
+    Received(Option<Bytes>),
+    /// Whether the stream has room again (`true`) or has ended (`false`).
+    Room(bool),
+    Forwarded,
+    Requests,
+    Timer,
+}
+
+/// The requests of this node, and the groups of others.
+type Queues<M> = (
+    request_queue::Receiver<Pending<<M as Machine>::Reply>>,
+    mpsc::Receiver<ForwardedGroup<M>>,
+);
+
+/// The state of the task.
+pub(super) struct Task<M: Machine, C> {
+    consensus: Arc<C>,
+    transport: Arc<dyn Transport>,
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
+    requests: request_queue::Receiver<Pending<M::Reply>>,
+    forwarded: mpsc::Receiver<ForwardedGroup<M>>,
+    stop: watch::Receiver<bool>,
+    leadership: watch::Receiver<Leadership>,
+    leader: Leadership,
+    /// Whether this node leads and knows the clock that it continues.
+    has_inherited: bool,
+    /// Whether another node has led since the start.
+    has_followed: bool,
+    route: Route,
+    reach: Arc<Reach>,
+    retry_pause: Duration,
+    session: Session<M>,
+    entries: Entries<M>,
+    views: Views<M::View>,
+    started: Instant,
+    time: LeaderTime,
+    request_buffer: Vec<Pending<M::Reply>>,
+    forwarded_buffer: Vec<ForwardedGroup<M>>,
+    last_entry_at: Instant,
+    next_sweep_at: Instant,
+    alarm: DeadlineTimer,
+    /// When a stopping task ends, even if callers still wait.
+    ends_at: Option<Instant>,
+}
+
+impl<M: Machine, C> fmt::Debug for Task<M, C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Task")
+            .field("leader", &self.leader)
+            .field("session", &self.session)
+            .finish_non_exhaustive()
+    }
+}
+
+fn fresh_session(entropy: &dyn Entropy) -> SessionId {
+    if mutant!("nodes-share-a-session") {
+        return SessionId::new(1);
+    }
+    SessionId::new(identity::random_id(entropy))
+}
+
+impl<M: Machine, C: Consensus<M>> Task<M, C> {
+    pub(super) fn new(
+        consensus: Arc<C>,
+        ports: &Ports,
+        (requests, forwarded): Queues<M>,
+        reach: Arc<Reach>,
+        stop: watch::Receiver<bool>,
+    ) -> Self {
+        let leadership = consensus.leadership();
+        let now = Instant::now();
+        let views = consensus.views();
+        Self {
+            consensus,
+            transport: Arc::clone(&ports.transport),
+            clock: Arc::clone(&ports.clock),
+            entropy: Arc::clone(&ports.entropy),
+            requests,
+            forwarded,
+            stop,
+            leadership,
+            leader: Leadership::default(),
+            has_inherited: false,
+            has_followed: false,
+            route: Route::Nowhere { retry_at: None },
+            reach,
+            retry_pause: RETRY_PAUSE_FIRST,
+            session: Session::new(fresh_session(&*ports.entropy)),
+            entries: Entries::new(),
+            views,
+            started: now,
+            time: LeaderTime::default(),
+            request_buffer: Vec::new(),
+            forwarded_buffer: Vec::with_capacity(TAKE_AT_ONCE),
+            last_entry_at: now,
+            next_sweep_at: now,
+            alarm: DeadlineTimer::default(),
+            ends_at: None,
+        }
+    }
+
+    /// Runs until `stop` becomes true or consensus has stopped. After `stop`, it first completes the requests that it
+    /// has sent, because their outcome would otherwise be unknown.
+    pub(super) async fn run(mut self) {
+        self.leader_changed();
+        loop {
+            self.gather().await;
+            self.look_at_the_time();
+            if self.has_finished() || self.pump().await.is_err() {
+                break;
+            }
+            match self.next_event().await {
+                Event::Stop if self.ends_at.is_none() => self.begin_stop(),
+                Event::Stop => break,
+                Event::LeaderChanged => self.leader_changed(),
+                Event::Inherited(silence) => self.begin_to_lead(silence),
+                Event::Finished(finished) => {
+                    if self.entry_finished(finished).is_err() {
+                        break;
+                    }
+                }
+                Event::Opened(opened) => self.stream_opened(opened),
+                Event::Received(message) => self.message_received(message),
+                Event::Room(true) => self.send_outbox(),
+                Event::Room(false) => self.route_failed(),
+                Event::Forwarded => self.groups_arrived(),
+                Event::Requests | Event::Timer => {}
+            }
+        }
+        self.shut_down();
+    }
+
+    async fn next_event(&mut self) -> Event<M> {
+        let timer = self.next_timer();
+        let enough = self.enough_requests();
+        let forwarded_room = self.entries.room().min(TAKE_AT_ONCE);
+        let is_stopping = self.ends_at.is_some();
+        let (inheriting, opening, link) = match &mut self.route {
+            Route::Nowhere { .. } | Route::Local => (None, None, None),
+            Route::Inheriting(inheriting) => (Some(inheriting), None, None),
+            Route::Connecting(opening) => (None, Some(opening), None),
+            Route::Connected(link) => (None, None, Some(link)),
+        };
+        let (sender, receiver) = match link {
+            Some(Link {
+                duplex: Duplex { sender, receiver },
+                outbox,
+            }) => (outbox.is_some().then_some(sender), Some(receiver)),
+            None => (None, None),
+        };
+        // Order of the branches: events that end a state come before events within it, and events that complete work
+        // come before those that start new work.
+        tokio::select! {
+            biased;
+            _ = self.stop.wait_for(|stop| *stop), if !is_stopping => Event::Stop,
+            changed = self.leadership.changed() => match changed {
+                Ok(()) => Event::LeaderChanged,
+                Err(_) => Event::Stop,
+            },
+            silence = optional(inheriting, |inheriting| inheriting) => Event::Inherited(silence),
+            finished = self.entries.finished() => Event::Finished(finished),
+            message = optional(receiver, |receiver| receiver.recv()) => Event::Received(message),
+            permit = optional(sender, |sender| sender.reserve()) => Event::Room(permit.is_ok()),
+            opened = optional(opening, |opening| opening) => Event::Opened(opened),
+            taken = self.forwarded.recv_many(&mut self.forwarded_buffer, forwarded_room), if forwarded_room > 0 => match taken {
+                0 => Event::Stop,
+                _ => Event::Forwarded,
+            },
+            is_open = self.requests.wait(enough), if !is_stopping => if is_open { Event::Requests } else { Event::Stop },
+            () = self.alarm.at(timer) => Event::Timer,
+        }
+    }
+
+    /// Returns how many requests must wait before they alone wake the task. This is the number at which the task
+    /// would send something. Any other event, including a deadline, also makes the task take waiting requests.
+    fn enough_requests(&self) -> usize {
+        if !self.session.has_callers() {
+            return 1;
+        }
+        let unsent = self.session.unsent();
+        let (wanted, waiting) = match &self.route {
+            // The requests wait for an event of another kind.
+            Route::Nowhere { .. } | Route::Inheriting(_) | Route::Connecting(_) => return usize::MAX,
+            Route::Local => (self.entries.requests_wanted(), self.entries.waiting(unsent)),
+            Route::Connected(_) => (self.group_requests_wanted(), unsent),
+        };
+        wanted.saturating_sub(waiting).max(1)
+    }
+
+    /// Returns how many requests must wait before another group goes to the leader.
+    fn group_requests_wanted(&self) -> usize {
+        match self.session.groups_in_flight() {
+            0 | 1 => 1,
+            limits::ENTRIES_IN_FLIGHT_MAX.. => usize::MAX,
+            _ => entries::WELL_FILLED_REQUESTS,
+        }
+    }
+
+    /// Takes the waiting requests from the queue.
+    ///
+    /// Under load the task first yields to callers that are about to send. An answered entry wakes many callers, and
+    /// their next requests then share one entry. If no entry is in flight, the task yields again as long as that brings
+    /// more requests. It never waits for a timer.
+    async fn gather(&mut self) {
+        let is_loaded = self.session.has_callers() || self.entries.has_many_callers();
+        let may_repeat = is_loaded && matches!(self.route, Route::Local) && !self.entries.has_in_flight();
+        for _ in 0..GATHER_TURNS_MAX {
+            if is_loaded {
+                tokio::task::yield_now().await;
+            }
+            self.requests.take(&mut self.request_buffer);
+            let has_more = !self.request_buffer.is_empty();
+            for pending in self.request_buffer.drain(..) {
+                self.session.enqueue(pending);
+            }
+            if !may_repeat || !has_more || self.session.unsent() >= entries::WELL_FILLED_REQUESTS {
+                return;
+            }
+        }
+    }
+
+    /// Returns when the task must wake if no event occurs.
+    fn next_timer(&self) -> Option<Instant> {
+        let sweep = self.session.has_callers().then_some(self.next_sweep_at);
+        let route = match &self.route {
+            Route::Nowhere { retry_at } => *retry_at,
+            Route::Local => self.next_tick_at(),
+            Route::Inheriting(_) | Route::Connecting(_) | Route::Connected(_) => None,
+        };
+        [sweep, route].into_iter().flatten().min()
+    }
+
+    /// Returns when an entry without requests is due, for the replicated clock or for work of the state machine.
+    fn next_tick_at(&self) -> Option<Instant> {
+        if self.entries.has_in_flight() {
+            return None;
+        }
+        let soon = self.last_entry_at + TICK_INTERVAL;
+        let uptime = self.uptime();
+        if self.consensus.next_deadline().is_some() || self.time.has_stood(uptime, self.clock.now()) {
+            // Requests do not wait for this work: it has one entry in flight, and none while there are others.
+            let is_urgent = self.views.peek(|latest| M::has_urgent_work(&latest.view));
+            return Some(if is_urgent { self.last_entry_at } else { soon });
+        }
+        let upkeep = self.views.peek(|latest| M::next_upkeep(&latest.view))?;
+        let left = upkeep.since(self.time.present(uptime));
+        match Duration::from_millis(left.get()) {
+            Duration::ZERO => Some(soon),
+            left => Some(soon.max(Instant::now() + left.min(UPKEEP_PAUSE_MAX))),
+        }
+    }
+
+    fn look_at_the_time(&mut self) {
+        let now = Instant::now();
+        if now >= self.next_sweep_at {
+            self.session.sweep(now, self.leader.leader.is_some());
+            self.next_sweep_at = now + SWEEP_INTERVAL;
+        }
+        if matches!(self.route, Route::Nowhere { retry_at: Some(retry_at) } if now >= retry_at) {
+            self.choose_route();
+        }
+    }
+
+    fn leader_changed(&mut self) {
+        let now_leading = self.leadership.borrow_and_update().clone();
+        if now_leading == self.leader {
+            return;
+        }
+        let was_led = self.leader.leader.is_some();
+        self.time.observe(self.moment().shown, was_led);
+        self.leader = now_leading;
+        self.time.end();
+        self.has_inherited = false;
+        self.leave_route();
+        self.reach.end();
+        self.retry_pause = RETRY_PAUSE_FIRST;
+        self.has_followed |= matches!(self.leader.leader, Some(LeaderRef::Remote(_)));
+        let is_first = self.leader.leader == Some(LeaderRef::Local) && !self.has_followed;
+        if is_first && self.time.finds_a_stop(self.uptime(), self.clock.now()) {
+            // The first entry after a stop has the time of the wall clock, so it need not wait for older ones.
+            self.begin_to_lead(Duration::ZERO);
+        } else {
+            self.choose_route();
+        }
+    }
+
+    fn choose_route(&mut self) {
+        self.route = match &self.leader.leader {
+            None => Route::Nowhere { retry_at: None },
+            Some(LeaderRef::Local) if self.has_inherited => Route::Local,
+            Some(LeaderRef::Local) => {
+                let (consensus, term) = (Arc::clone(&self.consensus), self.leader.term);
+                Route::Inheriting(async move { consensus.inherited(term).await }.boxed())
+            }
+            Some(LeaderRef::Remote(peer)) => {
+                self.reach.begin();
+                Route::Connecting(self.transport.open(peer, Lane::Forward))
+            }
+        };
+    }
+
+    /// Starts to propose entries, this long after the last message of another leader.
+    fn begin_to_lead(&mut self, silence: Duration) {
+        let Moment { uptime, shown, .. } = self.moment();
+        self.time.begin(shown, uptime.saturating_sub(silence));
+        self.has_inherited = true;
+        self.choose_route();
+    }
+
+    fn uptime(&self) -> Duration {
+        self.clock.uptime().unwrap_or_else(|| self.started.elapsed())
+    }
+
+    fn moment(&self) -> Moment {
+        let (at, keeps_leases) = self
+            .views
+            .peek(|latest| (M::clock_of(&latest.view), M::keeps_leases(&latest.view)));
+        let age = self.views.clock_age();
+        let uptime = self.uptime();
+        Moment {
+            uptime,
+            wall: self.clock.now(),
+            shown: Mark {
+                at,
+                uptime: uptime.saturating_sub(age),
+            },
+            keeps_leases,
+            expects_entries: self.consensus.next_deadline().is_some() && !self.clock.is_skipping(),
+        }
+    }
+
+    /// Leaves the current route. Its unanswered requests are sent again later.
+    fn leave_route(&mut self) {
+        self.entries.abandon();
+        self.session.reset(Instant::now());
+        self.reach.answered(false);
+        self.route = Route::Nowhere { retry_at: None };
+    }
+
+    /// Handles a leader that rejected a group or cannot be reached any more.
+    fn route_failed(&mut self) {
+        self.leave_route();
+        self.route = Route::Nowhere {
+            retry_at: Some(Instant::now() + self.retry_pause),
+        };
+        self.retry_pause = (self.retry_pause * 2).min(RETRY_PAUSE_LAST);
+    }
+
+    /// Sends everything that can be sent now.
+    async fn pump(&mut self) -> Result<(), Stopped> {
+        match self.route {
+            Route::Nowhere { .. } | Route::Inheriting(_) | Route::Connecting(_) => Ok(()),
+            Route::Local => self.propose_entries().await,
+            Route::Connected(_) => {
+                self.send_groups();
+                Ok(())
+            }
+        }
+    }
+
+    async fn propose_entries(&mut self) -> Result<(), Stopped> {
+        let now = Instant::now();
+        while self.entries.wants_entry(self.session.unsent()) {
+            let stamp = self.time.stamp(self.moment());
+            let entropy = &*self.entropy;
+            let built = self
+                .entries
+                .build(&mut self.session, stamp, now, || fresh_session(entropy));
+            if built.groups.is_empty() {
+                break;
+            }
+            if !self.append(built.batch, built.groups).await? {
+                return Ok(());
+            }
+        }
+        if self.next_tick_at().is_some_and(|at| now >= at) {
+            let stamp = self.time.stamp(self.moment());
+            self.append(stamp.batch(), Vec::new()).await?;
+        }
+        Ok(())
+    }
+
+    /// Proposes one entry. Returns `false` if the route was left.
+    async fn append(&mut self, batch: Batch, groups: Vec<(Origin<M>, usize)>) -> Result<bool, Stopped> {
+        self.last_entry_at = Instant::now();
+        let bytes = batch.encoded_len_max();
+        let appended = self.consensus.append(batch).await;
+        match appended {
+            Ok(outcome) => {
+                self.entries.begun(groups, bytes, outcome);
+                Ok(true)
+            }
+            Err(error) => {
+                if error == AppendError::NotLeader && entries::has_local(&groups) {
+                    self.session.take_back_newest();
+                }
+                entries::close(groups);
+                self.entry_failed(error).map(|()| false)
+            }
+        }
+    }
+
+    fn entry_finished(&mut self, finished: Finished<M>) -> Result<(), Stopped> {
+        let replies = match finished.outcome {
+            Ok(replies) => replies,
+            Err(error) => {
+                if error == AppendError::NotLeader && entries::has_local(&finished.groups) {
+                    self.session.take_back_oldest();
+                }
+                entries::close(finished.groups);
+                return self.entry_failed(error);
+            }
+        };
+        self.retry_pause = RETRY_PAUSE_FIRST;
+        self.time.applied();
+        let now = Instant::now();
+        let mut replies = replies.into_iter();
+        for (origin, requests) in finished.groups {
+            let group = replies.by_ref().take(requests);
+            match origin {
+                Origin::Local => {
+                    let taken = self
+                        .session
+                        .answer(group, now)
+                        .and_then(|()| self.session.end_group());
+                    // The state machine must return one reply for each request.
+                    debug_assert!(taken.is_ok(), "replies match the requests");
+                }
+                Origin::Forwarded(stream) => {
+                    // If the stream has ended, the other proposer sends the group again.
+                    let _ = stream.send(Some(group.collect()));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn entry_failed(&mut self, error: AppendError) -> Result<(), Stopped> {
+        match error {
+            AppendError::NotLeader | AppendError::Unknown => {
+                self.route_failed();
+                Ok(())
+            }
+            AppendError::Stopped => Err(Stopped),
+        }
+    }
+
+    fn stream_opened(&mut self, opened: Result<Duplex, TransportError>) {
+        match opened {
+            Ok(duplex) => {
+                self.reach.end();
+                self.route = Route::Connected(Link { duplex, outbox: None });
+            }
+            Err(error) => {
+                tracing::debug!(%error, "no forward stream to the leader");
+                self.reach.fail(error);
+                self.route_failed();
+            }
+        }
+    }
+
+    fn send_groups(&mut self) {
+        let now = Instant::now();
+        while self.session.unsent() >= self.group_requests_wanted()
+            && let Route::Connected(link) = &mut self.route
+        {
+            if link.outbox.is_some() {
+                return;
+            }
+            let entropy = &*self.entropy;
+            let mut budget = Budget::FULL;
+            let Some(group) = self
+                .session
+                .next_group(&mut budget, now, || fresh_session(entropy))
+            else {
+                return;
+            };
+            link.outbox = Some(frame::encode_group(&group));
+            self.reach.sent(now);
+            self.send_outbox();
+        }
+    }
+
+    fn send_outbox(&mut self) {
+        let Route::Connected(link) = &mut self.route else {
+            return;
+        };
+        let Some(message) = link.outbox.take() else { return };
+        match link.duplex.sender.try_send(message) {
+            Ok(()) => {}
+            Err(TrySendError::Full(message)) => link.outbox = Some(message),
+            Err(TrySendError::Closed(_)) => self.route_failed(),
+        }
+    }
+
+    fn message_received(&mut self, message: Option<Bytes>) {
+        let Some(message) = message else {
+            self.route_failed();
+            return;
+        };
+        match frame::decode_replies::<M>(message.clone()) {
+            Ok((replies, complete)) => {
+                let mut taken = self.session.answer(replies, Instant::now());
+                if complete && taken.is_ok() {
+                    taken = self.session.end_group();
+                }
+                self.reach.answered(self.session.groups_in_flight() > 0);
+                self.retry_pause = RETRY_PAUSE_FIRST;
+                if taken.is_err() {
+                    tracing::warn!("the leader's replies do not match the requests");
+                    self.route_failed();
+                }
+            }
+            Err(error) => {
+                // The leader repeats this refusal until this node detects its removal and logs it itself. `debug` is
+                // therefore sufficient.
+                match forward::refusal(&message) {
+                    Some(refusal) => {
+                        tracing::debug!(%refusal, "the leader rejects requests from this node")
+                    }
+                    None => tracing::warn!(%error, "forward stream to the leader closed"),
+                }
+                self.route_failed();
+            }
+        }
+    }
+
+    fn groups_arrived(&mut self) {
+        let leads = matches!(self.route, Route::Inheriting(_) | Route::Local);
+        for group in self.forwarded_buffer.drain(..) {
+            if leads {
+                self.entries.enqueue(group);
+            } else {
+                // The send fails if the stream has already ended.
+                let _ = group.replies.send(None);
+            }
+        }
+    }
+
+    /// Accepts no more requests, and rejects those that were not sent.
+    fn begin_stop(&mut self) {
+        let now = Instant::now();
+        self.ends_at = Some(now + STOP_PATIENCE);
+        self.close_queue();
+        self.session.reject_unsent();
+    }
+
+    /// Whether the task is stopping and no caller waits any more, or not for much longer.
+    fn has_finished(&self) -> bool {
+        self.ends_at
+            .is_some_and(|at| !self.session.has_callers() || Instant::now() >= at)
+    }
+
+    /// Closes the queue, so that later callers get an error immediately, and takes the rest of it.
+    fn close_queue(&mut self) {
+        self.requests.close();
+        self.requests.take(&mut self.request_buffer);
+        for pending in self.request_buffer.drain(..) {
+            self.session.enqueue(pending);
+        }
+    }
+
+    fn shut_down(mut self) {
+        self.close_queue();
+        self.entries.abandon();
+        self.session.shut_down(Instant::now());
+    }
+}
+
+/// The error that consensus has stopped on this node.
+struct Stopped;
+
+/// Waits for the value's future, or for ever if there is no value.
+async fn optional<T, F: IntoFuture>(maybe: Option<T>, wait: impl FnOnce(T) -> F) -> F::Output {
+    match maybe {
+        Some(there) => wait(there).await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,264 @@
+//! Takes the steps by which a node gets its cluster. [`crate::lifecycle::decision`] chooses them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use concord_core::machine::Machine;
+use openraft::errors::{InitializeError, RaftError};
+
+use super::{Formation, Joining, Setback, promise};
+use crate::consensus::message::admin::{Join, Joined, PromiseRequest, Return, Seat, VersionsKnown};
+use crate::consensus::message::{self, Empty, Kind, UNKNOWN_KIND};
+use crate::consensus::types::Peer;
+use crate::error::StopReason;
+use crate::lifecycle::decision::reasons::{self, WIPED};
+use crate::lifecycle::decision::{Inputs, Place, Restart, Step};
+use crate::lifecycle::membership::REPLICAS_SINCE;
+use crate::limits::SUGGESTIONS_ASKED_MAX;
+use crate::ports::PeerAddress;
+use crate::storage::identity::RejoinState;
+
+impl<M: Machine> Formation<M> {
+    pub(super) async fn take(&self, step: Step, inputs: &Inputs) -> Result<(), Setback> {
+        match step {
+            Step::Propose(founders) => self.collect_promises(founders).await.map(drop),
+            Step::Form(founders) => self.initiate(founders).await,
+            Step::Release => {
+                let (promises, void) = (Arc::clone(&self.promises), inputs.promise.clone());
+                let released = self
+                    .blocking
+                    .run(move || void.map_or(Ok(()), |void| promises.release(&void)));
+                released.await.map_err(|error| Setback::Wait(error.to_string()))
+            }
+            Step::Belong(cluster_id) => self.belong(cluster_id).await.map_err(Setback::Refused),
+            Step::Join(through) => {
+                match self.join(&through).await {
+                    // The members that have answered the survey were behind the leader.
+                    Err(Setback::Refused(reason)) if inputs.may_return && reason.contains(WIPED) => {
+                        Err(Setback::Wait(reason))
+                    }
+                    joined => joined,
+                }
+            }
+            Step::Return { place, was_removed } => match self.return_to(&place, was_removed).await {
+                Err(Setback::Wait(reason)) => Err(Setback::Wait(reasons::cannot_return(&reason))),
+                returned => returned,
+            },
+        }
+    }
+
+    async fn return_to(&self, place: &Place, was_removed: bool) -> Result<(), Setback> {
+        let directory = self.directory();
+        let directory = directory.ok_or_else(|| Setback::Wait("the node is shutting down".to_owned()))?;
+        let (node_id, cluster_id, rejoin_state) =
+            (self.engine.node_id, place.cluster_id, rejoin_state(place));
+        // I14: from now on, the node forms no cluster.
+        let begun = self
+            .blocking
+            .run(move || directory.begin_return(node_id, cluster_id, rejoin_state));
+        begun.await.map_err(|error| Setback::Wait(error.to_string()))?;
+        self.engine.wait_for_seat();
+        self.ask_for_place(&place.through, was_removed).await
+    }
+
+    /// Asks members to add this node again with its directory. Returns why they have not.
+    pub(crate) async fn rejoin(&self, through: &[PeerAddress], was_removed: bool) -> Result<(), String> {
+        let joined = match was_removed {
+            true => self.ask_for_place(through, true).await,
+            false => self.join(through).await,
+        };
+        joined.map_err(Setback::into_reason)
+    }
+
+    async fn join(&self, through: &[PeerAddress]) -> Result<(), Setback> {
+        self.enter(
+            through,
+            &message::encode(Kind::Join, &Join { joiner: self.seat() }),
+        )
+        .await
+    }
+
+    async fn ask_for_place(&self, through: &[PeerAddress], was_removed: bool) -> Result<(), Setback> {
+        if was_removed {
+            *self.rejoined_at.lock() = Some(tokio::time::Instant::now());
+        }
+        let rejoin_state = self.stored().and_then(|stored| stored.rejoin_state);
+        let request = Return {
+            seat: self.seat(),
+            has_predecessor: !was_removed
+                && rejoin_state.is_some_and(|rejoin_state| rejoin_state.has_predecessor),
+            was_removed,
+        };
+        self.enter(through, &message::encode(Kind::Return, &request))
+            .await
+    }
+
+    /// Sends a request to one member after the other, until one has added this node.
+    async fn enter(&self, through: &[PeerAddress], request: &Bytes) -> Result<(), Setback> {
+        let (mut waiting, mut refused) = (None, None);
+        for member in through.iter().take(SUGGESTIONS_ASKED_MAX) {
+            match self.enter_through(member, request.clone()).await {
+                Ok(()) => return Ok(()),
+                Err(Setback::Wait(reason)) => {
+                    if self.waits_for().is_none() {
+                        // Each further member may take seconds.
+                        self.wait_for(Some(reason.clone()));
+                    }
+                    waiting = waiting.or(Some(Setback::Wait(reason)));
+                }
+                Err(no @ Setback::Refused(_)) => refused = refused.or(Some(no)),
+            }
+        }
+        // The node waits as long as one of the members may still accept it.
+        Err(waiting
+            .or(refused)
+            .unwrap_or_else(|| Setback::Wait("no member was asked".to_owned())))
+    }
+
+    async fn enter_through(&self, member: &PeerAddress, request: Bytes) -> Result<(), Setback> {
+        let address = &member.address;
+        if self.is_replica() && message::kind_of(&request) == Ok(Kind::Join) {
+            self.check_knows_replicas(member).await?;
+        }
+        let _joining = Joining::begin(&self.joining);
+        let joined: Joined = match self.ask(address, member.node_id, request).await {
+            Err(Setback::Refused(reason)) if reason.contains(UNKNOWN_KIND) => {
+                return Err(Setback::Wait(format!(
+                    "{address} has a release before 0.3.0. Upgrade it"
+                )));
+            }
+            answer => answer?,
+        };
+        let noted = self.note_removed(joined.removed).await;
+        noted.map_err(|error| Setback::Wait(error.to_string()))?;
+        self.belong(joined.cluster_id).await.map_err(Setback::Refused)
+    }
+
+    /// Waits while a member has a release that would take a replica for an ordinary learner. A later release checks the
+    /// other members.
+    async fn check_knows_replicas(&self, member: &PeerAddress) -> Result<(), Setback> {
+        let (own, address) = (self.engine.versions.own(), &member.address);
+        let asked = self.ask::<VersionsKnown>(address, member.node_id, message::encode(Kind::Versions, own));
+        match asked.await {
+            Ok(known) if known.machine >= REPLICAS_SINCE.min(own.machine) => Ok(()),
+            Err(Setback::Refused(reason)) if !reason.contains(UNKNOWN_KIND) => Err(Setback::Refused(reason)),
+            Ok(_) | Err(Setback::Refused(_)) => Err(Setback::Wait(format!(
+                "{address} has a release before 0.3.0, which knows no read replicas. Upgrade it"
+            ))),
+            Err(wait) => Err(wait),
+        }
+    }
+
+    /// Forms the cluster with these founders, which include this node.
+    async fn initiate(&self, founders: Vec<Seat>) -> Result<(), Setback> {
+        let has_log = self.engine.raft.is_initialized().await;
+        if has_log.map_err(|error| Setback::Refused(error.to_string()))? {
+            let reason = "there is a log, but no record of the cluster that it belongs to";
+            return Err(Setback::Refused(reason.to_owned()));
+        }
+        let promise = self.collect_promises(founders).await?;
+        // I14: all members have promised this cluster and no other.
+        let nodes = promise
+            .members
+            .iter()
+            .map(|seat| (seat.node_id.get(), seat.peer.clone()));
+        let (raft, nodes) = (self.engine.raft.clone(), nodes.collect::<BTreeMap<u64, Peer>>());
+        match self
+            .engine
+            .tasks
+            .scope(async move { raft.initialize(nodes).await })
+            .await
+        {
+            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
+            Err(error) => return Err(Setback::Refused(error.to_string())),
+        }
+        self.has_served.store(true, Ordering::Release);
+        self.belong(promise.cluster_id).await.map_err(Setback::Refused)
+    }
+
+    async fn collect_promises(&self, founders: Vec<Seat>) -> Result<PromiseRequest, Setback> {
+        let promise = self.own_promise(founders).await?;
+        for seat in promise
+            .members
+            .iter()
+            .filter(|seat| seat.node_id != promise.initiator)
+        {
+            let request = message::encode(Kind::Promise, &promise);
+            self.ask::<Empty>(&seat.peer.address, Some(seat.node_id), request)
+                .await?;
+        }
+        Ok(promise)
+    }
+
+    /// Returns this node's promise as the initiator: the stored promise if it has the same members, else the next
+    /// round.
+    async fn own_promise(&self, members: Vec<Seat>) -> Result<PromiseRequest, Setback> {
+        let (own, held) = (self.identity().node_id, self.promises.held());
+        if let Some(held) = &held
+            && held.initiator == own
+            && held.members == members
+        {
+            return Ok(held.clone());
+        }
+        let promise = PromiseRequest {
+            initiator: own,
+            round: held.map_or(1, |held| held.round.saturating_add(1)),
+            cluster_id: self.draw(),
+            members,
+        };
+        // The initiator's own promise is checked like any other. A node that has promised itself to another initiator
+        // must not initiate.
+        let (promises, seat, asked) = (Arc::clone(&self.promises), self.seat(), promise.clone());
+        let seeds = promise::addresses(&asked.members);
+        self.blocking
+            .run(move || promises.promise(&seat, None, Some(&seeds), &asked))
+            .await?;
+        Ok(promise)
+    }
+
+    /// Stops the node. Its shutdown gives the directory the new identity.
+    pub(crate) fn restart(&self, restart: Restart) {
+        let reason = restart.reason.clone();
+        self.engine.gate.hold(Some(reason.clone()));
+        *self.restart.lock() = Some(restart);
+        self.engine.stop.set(StopReason::Restart { reason });
+    }
+
+    /// Releases the data directory. If the log is closed, it first prepares the restart that the life cycle has decided.
+    /// Otherwise the next start decides again.
+    pub(crate) async fn release(&self, is_log_closed: bool) {
+        let directory = self.directory.write().take();
+        let restart = self.restart.lock().take().filter(|_| is_log_closed);
+        let Some((directory, Restart { node_id, place, .. })) = directory.zip(restart) else {
+            return;
+        };
+        let is_member = self.identity().cluster_id.is_some();
+        // I5: a write may have been in flight at the decision.
+        if is_member && self.has_writes() && !crate::mutants::mutant!("sole-voter-gives-up-its-writes") {
+            return;
+        }
+        let entropy = Arc::clone(&self.entropy);
+        let prepare = move || match is_member {
+            true => directory.leave_for(place.cluster_id, rejoin_state(&place), &*entropy),
+            false => directory.begin_return(node_id, place.cluster_id, rejoin_state(&place)),
+        };
+        if let Err(error) = self.blocking.run(prepare).await {
+            tracing::error!(error = %error.with_cause(), "cannot prepare the data directory for the next start");
+        }
+    }
+}
+
+fn rejoin_state(place: &Place) -> RejoinState {
+    RejoinState {
+        generation: place.generation,
+        was_voter: place.was_voter,
+        addresses: place
+            .through
+            .iter()
+            .map(|member| member.address.clone())
+            .collect(),
+        ..RejoinState::default()
+    }
+}

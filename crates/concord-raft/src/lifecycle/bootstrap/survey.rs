@@ -1,0 +1,398 @@
+//! Collects the inputs for [`crate::lifecycle::decision`], and answers the surveys of other nodes.
+//!
+//! A start mode only says which addresses to ask, and with whom a cluster may be formed. A name in DNS, a suggestion of
+//! discovery or a call only causes a question: the node at the address must prove the secret and answer itself (I14).
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use concord_core::ids::NodeId;
+use concord_core::machine::Machine;
+use futures::future::join_all;
+use tokio::time::timeout;
+
+use super::{ANSWER_TIMEOUT, CALL_TIMEOUT, Formation, Setback};
+use crate::config::StartMode;
+use crate::consensus::interface::Consensus as _;
+use crate::consensus::message::admin::{Acquaintance, Describe, Seat};
+use crate::consensus::message::profile::Profile;
+use crate::consensus::message::{self, Kind, UNKNOWN_KIND};
+use crate::lifecycle::decision::{Answer, Founding, Inputs, Source};
+use crate::limits::{MEMBERS_MAX, SUGGESTIONS_ASKED_MAX, VOTERS_MAX};
+use crate::ports::{Discovery, PeerIdentity, Suggestion, Transport};
+
+/// The most addresses of members that one survey asks.
+const MEMBERS_ASKED_MAX: usize = 64;
+/// The most addresses of other clusters that a node remembers.
+const CALLERS_MAX: usize = 16;
+/// The longest time for which a node listens for a cluster that misses it.
+const LISTEN_MAX: Duration = Duration::from_secs(5);
+
+/// What a node remembers between two surveys.
+#[derive(Debug, Default)]
+pub(super) struct Memory {
+    /// The nodes of other clusters that have called since the last survey.
+    callers: BTreeSet<String>,
+    /// The addresses whose last answer has shown another cluster that this node belongs in.
+    had_cluster: BTreeSet<String>,
+}
+
+/// What the start mode says at this moment.
+struct Plan {
+    founding: Founding,
+    /// The addresses to ask, or the names that have none.
+    contacts: Vec<(String, Result<(), String>)>,
+    suggestions: Vec<Suggestion>,
+}
+
+/// Returns the seeds that form a cluster. All of them become voters. The list is sorted, so all nodes choose the same.
+pub(super) fn founders_among(seeds: &[String]) -> &[String] {
+    seeds.get(..VOTERS_MAX).unwrap_or(seeds)
+}
+
+impl Plan {
+    fn new(founding: Founding, addresses: &[String], own: &str) -> Self {
+        let others = addresses.iter().filter(|address| *address != own);
+        Self {
+            founding,
+            contacts: others.map(|address| (address.clone(), Ok(()))).collect(),
+            suggestions: Vec::new(),
+        }
+    }
+
+    fn of_seeds(seeds: &[String], own: &str) -> Self {
+        let founders = founders_among(seeds);
+        let founding = if founders.iter().any(|seed| seed == own) {
+            Founding::Listed(founders.to_vec())
+        } else if seeds.iter().any(|seed| seed == own) {
+            Founding::Never(format!(
+                "a cluster has at most {VOTERS_MAX} voters, so this node joins the cluster of its other seeds"
+            ))
+        } else {
+            Founding::Never(format!(
+                "the address of this node, {own}, is not among its seeds {}, so it joins their cluster",
+                seeds.join(", ")
+            ))
+        };
+        Self::new(founding, seeds, own)
+    }
+
+    fn of_discovery(discovery: &dyn Discovery, own: &str, asked_max: usize) -> Self {
+        let suggestions = discovery.members();
+        let mut waits_for = "no member of a cluster was found yet".to_owned();
+        if suggestions.is_empty() {
+            if let Some(seeds) = discovery.first_members() {
+                return Self::of_seeds(&seeds, own);
+            }
+            if let Some(obstacle) = discovery.obstacle() {
+                waits_for = format!("{waits_for}: {obstacle}");
+            }
+        }
+        let addresses = suggestions.iter().take(asked_max);
+        let addresses: Vec<String> = addresses.map(|member| member.address.clone()).collect();
+        Self {
+            suggestions,
+            ..Self::new(Founding::Never(waits_for), &addresses, own)
+        }
+    }
+}
+
+impl<M: Machine> Formation<M> {
+    /// Asks all nodes that the settings lead to or that have called, and these members.
+    pub(crate) async fn survey(&self, members: Vec<String>) -> Inputs {
+        let (engine, seat, promise) = (&self.engine, self.seat(), self.promises.held());
+        let promise = promise.filter(|_| self.identity().cluster_id.is_none());
+        let plan = self.plan(&seat.peer.address).await;
+        let founders = promise.iter().flat_map(|promise| &promise.members);
+        let members = members
+            .into_iter()
+            .chain(founders.map(|founder| founder.peer.address.clone()));
+        let answers = self.ask_all(&plan, members.collect()).await;
+        if engine.is_sole_voter() && answers.iter().any(|answer| answer.profile.is_ok()) {
+            // The state shows all writes only when the node has elected itself.
+            let elected = engine.until(|_| engine.sole_voter.decides());
+            drop(timeout(self.timing.election_max * 2, elected).await);
+        }
+        let is_complete = engine.sole_voter.decides();
+        let mut own = self.profile(&Describe { asker: seat });
+        own.has_writes |= !is_complete;
+        let listen = LISTEN_MAX.min(self.timing.election_max * 2);
+        let inputs = Inputs {
+            own,
+            has_log: promise.is_some() && engine.raft.is_initialized().await.unwrap_or(false),
+            promise,
+            returns_to: self.returns_to(),
+            is_sole_voter: engine.is_sole_voter(),
+            has_moved: self.old_address().is_some(),
+            is_removed: engine.is_removed(&engine.server_metrics()),
+            is_held: engine.gate.held().is_some(),
+            is_listening: self.listens.load(Ordering::Acquire) && self.started.elapsed() < listen,
+            rules: self.rules.clone(),
+            founding: plan.founding,
+            may_return: self.directory().is_some_and(|directory| directory.may_return()),
+            may_rejoin: engine.gate.may_rejoin(),
+            suggested: plan.suggestions.iter().map(|member| member.cluster_id).collect(),
+            answers,
+        };
+        self.remember(&inputs);
+        inputs
+    }
+
+    async fn plan(&self, own: &str) -> Plan {
+        let mode = self.mode.read().clone();
+        let never =
+            |waits_for: String, addresses: &[String]| Plan::new(Founding::Never(waits_for), addresses, own);
+        let mut plan = match mode {
+            None => never(format!("it waits for `concord cluster add {own}`"), &[]),
+            Some(StartMode::Alone) => Plan::of_seeds(&[own.to_owned()], own),
+            Some(StartMode::Join(member)) => never(
+                format!("it joins as soon as {member} runs as a member"),
+                &[member],
+            ),
+            Some(StartMode::Seeds(seeds)) if self.resolves(&seeds) => self.resolve(&seeds, own).await,
+            Some(StartMode::Seeds(seeds)) => Plan::of_seeds(&seeds, own),
+            Some(StartMode::Discover(discovery)) => {
+                let asked_max = self
+                    .identity()
+                    .cluster_id
+                    .map_or(SUGGESTIONS_ASKED_MAX, |_| MEMBERS_ASKED_MAX);
+                Plan::of_discovery(&*discovery, own, asked_max)
+            }
+        };
+        // A node that has set its data aside knows the addresses of its former members.
+        let former = self
+            .stored()
+            .and_then(|stored| stored.rejoin_state)
+            .unwrap_or_default()
+            .addresses;
+        let former = former
+            .into_iter()
+            .filter(|address| address != own)
+            .take(MEMBERS_ASKED_MAX);
+        plan.contacts.extend(former.map(|address| (address, Ok(()))));
+        plan
+    }
+
+    /// Returns whether each seed stands for all addresses of its name.
+    fn resolves(&self, seeds: &[String]) -> bool {
+        self.rules.resolves_seeds && !seeds.iter().any(|seed| Some(seed.as_str()) == self.address())
+    }
+
+    /// Returns how many of the nodes that the seeds resolve to form a cluster, if this node can be one of them.
+    pub(super) fn founder_count(&self) -> Option<usize> {
+        let resolves = matches!(&*self.mode.read(), Some(StartMode::Seeds(seeds)) if self.resolves(seeds));
+        self.rules.founders.filter(|_| resolves && !self.is_replica())
+    }
+
+    /// The node also asks its own address, so that it is a founder only when the other nodes can find it.
+    async fn resolve(&self, seeds: &[String], own: &str) -> Plan {
+        let is_ipv4 = |address: &str| address.parse().ok().as_ref().map(SocketAddr::is_ipv4);
+        let lookups = seeds
+            .iter()
+            .map(|seed| timeout(CALL_TIMEOUT, self.transport.resolve(seed)));
+        let mut contacts = Vec::new();
+        for (seed, found) in seeds.iter().zip(join_all(lookups).await) {
+            match found.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into())) {
+                Ok(mut addresses) => {
+                    // A name may have each node in both families, although the nodes listen in one.
+                    if addresses.iter().any(|address| is_ipv4(address) == is_ipv4(own)) {
+                        addresses.retain(|address| is_ipv4(address) == is_ipv4(own));
+                    }
+                    addresses.sort();
+                    contacts.extend(
+                        addresses
+                            .into_iter()
+                            .take(MEMBERS_MAX)
+                            .map(|address| (address, Ok(()))),
+                    );
+                }
+                Err(error) => contacts.push((seed.clone(), Err(format!("cannot resolve {seed}: {error}")))),
+            }
+        }
+        let never = || {
+            Founding::Never(format!(
+                "it joins the cluster of its seeds {}. Only nodes with cluster.voters or peers.expect that are no \
+                 replicas form one",
+                seeds.join(", ")
+            ))
+        };
+        Plan {
+            founding: self.founder_count().map_or_else(never, Founding::Counted),
+            contacts,
+            suggestions: Vec::new(),
+        }
+    }
+
+    async fn ask_all(&self, plan: &Plan, members: Vec<String>) -> Vec<Answer> {
+        let own = self.seat();
+        let (callers, had_cluster) = {
+            let mut memory = self.memory.lock();
+            (std::mem::take(&mut memory.callers), memory.had_cluster.clone())
+        };
+        let mut seen = BTreeSet::from([String::new()]);
+        let mut asked = Vec::new();
+        for (address, resolved) in &plan.contacts {
+            if seen.insert(address.clone()) {
+                asked.push((address.clone(), Source::Settings, resolved.clone()));
+            }
+        }
+        seen.insert(own.peer.address.clone());
+        for (addresses, source) in [
+            (callers.union(&had_cluster).cloned().collect(), Source::Caller),
+            (members, Source::Member),
+        ] {
+            let new = addresses
+                .into_iter()
+                .filter(|address| seen.insert(address.clone()));
+            asked.extend(
+                new.take(MEMBERS_ASKED_MAX)
+                    .map(|address| (address, source, Ok(()))),
+            );
+        }
+        let (had_cluster, limit) = (&had_cluster, ANSWER_TIMEOUT.max(self.timing.election_max));
+        let ask = |(address, source, resolved): (String, Source, Result<(), String>)| async move {
+            let profile = match resolved {
+                Ok(()) => ask_profile(&*self.transport, &address, self.seat(), limit).await,
+                Err(reason) => Err(reason),
+            };
+            Answer {
+                profile: profile.and_then(|profile| check_suggested(&plan.suggestions, &address, profile)),
+                had_cluster: had_cluster.contains(&address),
+                address,
+                source,
+            }
+        };
+        let mut answers = join_all(asked.into_iter().map(&ask)).await;
+        // The member with this node's id may still run.
+        let same_id = answers.iter().find_map(|answer| address_of(own.node_id, answer));
+        if let Some(address) = same_id.filter(|address| !seen.contains(address)) {
+            answers.push(ask((address, Source::Member, Ok(()))).await);
+        }
+        answers
+    }
+
+    fn remember(&self, inputs: &Inputs) {
+        let has_cluster = |answer: &&Answer| match &answer.profile {
+            Ok(profile) => inputs.shows_other_cluster(answer, profile),
+            Err(_) => answer.had_cluster,
+        };
+        let address = |answer: &Answer| answer.address.clone();
+        let mut memory = self.memory.lock();
+        memory.had_cluster = inputs
+            .answers
+            .iter()
+            .filter(has_cluster)
+            .take(CALLERS_MAX)
+            .map(address)
+            .collect();
+    }
+
+    /// Records the question of a node. If that node belongs to another cluster, the next survey asks it.
+    pub(crate) fn note_question(&self, peer: &PeerIdentity, asked: &Describe) {
+        if peer.cluster_id.is_some() && peer.cluster_id != self.identity().cluster_id {
+            self.note_caller(asked.asker.peer.address.clone());
+        }
+    }
+
+    pub(crate) fn note_caller(&self, address: String) {
+        let callers = &mut self.memory.lock().callers;
+        if self.rules.has_fixed_address && callers.len() < CALLERS_MAX {
+            callers.insert(address);
+        }
+    }
+
+    /// Returns whether a node of another cluster has called, and may miss this node.
+    pub(crate) fn is_called(&self) -> bool {
+        let memory = self.memory.lock();
+        !memory.callers.is_empty() || !memory.had_cluster.is_empty()
+    }
+
+    /// Answers a survey.
+    pub(crate) fn profile(&self, asked: &Describe) -> Profile {
+        let (engine, asker) = (&self.engine, &asked.asker);
+        let membership = engine.membership();
+        let is_voter = |id: u64| membership.voter_ids().any(|voter| voter == id);
+        let at_address = membership.nodes().filter(|(_, peer)| {
+            !peer.address.is_empty()
+                && peer.address == asker.peer.address
+                && peer.store_id != asker.peer.store_id
+        });
+        let at_address = at_address.max_by_key(|(id, _)| is_voter(**id));
+        let same_id = membership.nodes().find(|(id, _)| **id == asker.node_id.get());
+        let seeks_asker = match &*self.mode.read() {
+            Some(StartMode::Seeds(seeds)) => self.resolves(seeds) || seeds.contains(&asker.peer.address),
+            Some(StartMode::Join(member)) => *member == asker.peer.address,
+            Some(StartMode::Discover(_)) => true,
+            Some(StartMode::Alone) | None => false,
+        };
+        let knows_leader = engine.leadership().borrow().leader.is_some();
+        Profile {
+            description: self.describe(asked),
+            at_address: at_address.map(|(id, peer)| Seat {
+                node_id: NodeId::new(*id),
+                peer: peer.clone(),
+            }),
+            asker_votes: same_id.or(at_address).is_some_and(|(id, _)| is_voter(*id)),
+            seeks_asker,
+            members: membership.nodes().count(),
+            has_leader: knows_leader && engine.silence() < self.timing.election_max * 2,
+            applied: engine.views().load().applied.get(),
+            has_writes: self.has_writes(),
+            has_served: self.has_served.load(Ordering::Acquire),
+            is_returning: self.returns_to().is_some(),
+            founders: self.founder_count().unwrap_or(0),
+            promised: self.promises.held().map(|promise| promise.cluster_id),
+            token: self.rules.token,
+        }
+    }
+}
+
+/// Asks a node for its profile. Returns the reason if it does not answer within the limit.
+pub(crate) async fn ask_profile(
+    transport: &dyn Transport,
+    address: &str,
+    asker: Seat,
+    limit: Duration,
+) -> Result<Profile, String> {
+    let question = Describe { asker };
+    let asking = async {
+        match super::ask(transport, address, None, message::encode(Kind::Survey, &question)).await {
+            Err(Setback::Refused(reason)) if reason.contains(UNKNOWN_KIND) => {
+                let found = super::describe(transport, address, question.asker.clone()).await?;
+                Ok(Profile::assumed(found, &question.asker))
+            }
+            answer => answer.map_err(Setback::into_reason),
+        }
+    };
+    let answer = timeout(limit, asking).await;
+    answer.unwrap_or_else(|_| Err(format!("peer {address} does not answer")))
+}
+
+/// Rejects the answer of a node that does not belong to the cluster for which discovery has suggested it.
+fn check_suggested(suggestions: &[Suggestion], address: &str, profile: Profile) -> Result<Profile, String> {
+    let here = suggestions.iter().filter(|member| member.address == address);
+    let clusters: Vec<u128> = here.map(|member| member.cluster_id).collect();
+    match clusters.first() {
+        Some(suggested)
+            if profile
+                .description
+                .cluster_id
+                .is_none_or(|id| !clusters.contains(&id)) =>
+        {
+            Err(format!(
+                "{address} was suggested as a member of cluster {suggested:032x}, but does not belong to it"
+            ))
+        }
+        Some(_) | None => Ok(profile),
+    }
+}
+
+/// Returns the address at which the answering node knows another directory with this node id.
+fn address_of(node: NodeId, answer: &Answer) -> Option<String> {
+    let Acquaintance::Replaced(member) = &answer.profile.as_ref().ok()?.description.acquaintance else {
+        return None;
+    };
+    (member.node_id == node).then(|| member.peer.address.clone())
+}

@@ -1,0 +1,238 @@
+//! A member's part in the choice of the voters: it states its facts, says why it has no vote, and waits for the handover
+//! before it stops.
+//!
+//! Not here: the decisions (`decision/voters.rs`), and the leader's part (`reconcile.rs`).
+
+use std::sync::atomic::Ordering;
+
+use concord_core::ids::NodeId;
+use concord_core::machine::Machine;
+use concord_core::version::MachineVersion;
+use tokio::time::{Instant, timeout};
+
+use super::{CHANGE_TIMEOUT, Members};
+use crate::config::VoterSettings;
+use crate::consensus::interface::Consensus;
+use crate::consensus::message::admin::{Candidacy, MembershipChange, VersionsKnown};
+pub(super) use crate::lifecycle::decision::voters::TAKE_OVER_AFTER;
+use crate::lifecycle::decision::voters::{Step, plan};
+use crate::lifecycle::removed_ids::Record;
+use crate::limits::READY_LAG_MAX;
+
+/// How long a stopping node waits for the next step of the handover. Counted in longest election timeouts.
+const HAND_OVER: u32 = 5;
+/// From this many longest election timeouts without a leader on, a learner logs no other reason.
+const LEADERLESS: u32 = 2;
+
+/// What the program around a node has told it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Own {
+    pub(crate) settings: VoterSettings,
+    pub(crate) capacity_bytes: Option<u64>,
+    /// How many calls have announced that the node stops or leaves.
+    pub(crate) stops: u32,
+}
+
+/// Returns whether the leaders of a release choose the voters. Under earlier ones, each learner asks for its vote.
+pub(super) fn leader_chooses<M: Machine>(known: MachineVersion) -> bool {
+    known >= MachineVersion::FIFTH.min(M::NEWEST)
+}
+
+impl<M: Machine> Members<M> {
+    /// Returns what this node states about itself when another one asks.
+    pub(crate) fn stated(&self) -> VersionsKnown {
+        let (own, engine) = (self.own.lock().clone(), &self.engine);
+        let metrics = engine.metrics();
+        let has_applied_all = engine.contact.hears_leader(self.timing.election_max)
+            && metrics.last_applied >= metrics.cluster_committed.max(*metrics.membership_config.log_id());
+        let has_caught_up = engine.is_in(&metrics.membership_config)
+            && (has_applied_all || engine.contact.is_fresh(READY_LAG_MAX));
+        let candidacy = Candidacy {
+            store_id: self.formation.identity().store_id,
+            wants_vote: self.formation.wants_to_vote(),
+            stays_learner: self.formation.stays_learner.load(Ordering::Acquire),
+            is_stopping: own.stops > 0,
+            is_ready: has_caught_up && !self.log.is_full() && engine.stop.reason().is_none(),
+            capacity_bytes: own.capacity_bytes,
+            voters: own.settings.voters,
+            zone: own.settings.zone.unwrap_or_default(),
+        };
+        VersionsKnown {
+            candidacy: Some(candidacy),
+            ..engine.versions.stated()
+        }
+    }
+
+    /// Returns why a node with this capacity gets no vote.
+    pub(super) fn too_small(&self, node: NodeId, capacity_bytes: Option<u64>) -> Option<String> {
+        let (capacity, needed) = (
+            capacity_bytes?,
+            M::capacity_needed(&self.engine.views().load().view),
+        );
+        (capacity < needed).then(|| {
+            format!(
+                "node {node} gets no vote: its memory is sufficient for a store of {} MiB, and the data is larger. Give \
+                 it as much memory as the voters have, or delete data",
+                capacity >> 20
+            )
+        })
+    }
+
+    fn is_learner(&self) -> bool {
+        let (own, membership) = (self.engine.node_id.get(), self.engine.membership());
+        let has_vote = membership.voter_ids().any(|id| id == own);
+        self.engine.is_in(&membership) && !has_vote && !self.formation.seat().peer.is_replica()
+    }
+
+    /// Returns the warnings of the status about the choice of the voters.
+    pub(crate) fn warnings(&self, record: Option<&Record>) -> Vec<String> {
+        let mut warnings = self.obstacles(record);
+        let count = self.engine.membership().voter_ids().count();
+        let wanted = record.and_then(|record| record.wanted);
+        if let Some(wanted) = wanted.filter(|wanted| count < usize::from(*wanted)) {
+            warnings.push(format!(
+                "the cluster has {count} of {wanted} voters: start more nodes"
+            ));
+        }
+        let setting = self.own.lock().settings.voters;
+        if let Some(setting) = setting.filter(|_| count > 0 && setting != wanted) {
+            let why = match record {
+                None => "all members must answer, and have release 0.4.0",
+                Some(record) if record.adopted == Some(setting) => {
+                    "`concord cluster voters` has changed the number"
+                }
+                Some(_) => "not all voters have this setting",
+            };
+            warnings.push(format!("cluster.voters = {setting} is not in force: {why}"));
+        }
+        warnings
+    }
+
+    /// Returns what keeps this learner from voting, and needs an operator.
+    fn obstacles(&self, record: Option<&Record>) -> Vec<String> {
+        if !self.is_learner() {
+            return Vec::new();
+        }
+        let (own, capacity_bytes) = (self.engine.node_id, self.own.lock().capacity_bytes);
+        let mut obstacles = Vec::from_iter(self.too_small(own, capacity_bytes));
+        let has_number = record.is_some_and(|record| record.wanted.is_some());
+        if has_number || !self.formation.wants_to_vote() || self.engine.has_returned() {
+            return obstacles;
+        }
+        let membership = self.engine.membership();
+        let is_silent = |id: &u64| self.engine.versions.has_answered(*id) == Some(false);
+        obstacles.extend(membership.voter_ids().filter(is_silent).filter_map(|voter| {
+            let address = &membership.membership().get_node(&voter)?.address;
+            (!address.is_empty() && self.formation.address() != Some(address)).then(|| {
+                format!(
+                    "node {own} does not become a voter while voter {voter} at {address} does not answer: start that \
+                     voter again, or replace it with this node: `concord cluster replace {voter} {own}`"
+                )
+            })
+        }));
+        obstacles
+    }
+
+    /// Logs why this node has no vote. Runs until consensus ends.
+    pub(super) async fn stand_by(&self) {
+        self.formation.formed().await;
+        let mut logged = Vec::new();
+        while self
+            .engine
+            .until_server(|now| {
+                now.membership_config.nodes().count() != 1 || !self.engine.is_in(&now.membership_config)
+            })
+            .await
+        {
+            tokio::time::sleep(self.timing.election_min).await;
+            if self.engine.silence() < self.timing.election_max * LEADERLESS && self.is_learner() {
+                let obstacles = self.obstacles(self.engine.record().as_ref());
+                for obstacle in obstacles.iter().filter(|obstacle| !logged.contains(*obstacle)) {
+                    tracing::warn!("{obstacle}");
+                }
+                logged = obstacles;
+                self.ask_older_leader().await;
+            }
+        }
+    }
+
+    /// Plans in place of a leader that has an earlier release, and asks it for the step that gives this node a vote.
+    async fn ask_older_leader(&self) {
+        let (own, versions) = (self.engine.node_id, &self.engine.versions);
+        let leader = self
+            .engine
+            .metrics()
+            .current_leader
+            .and_then(|id| versions.of(id));
+        if leader.is_none_or(|known| leader_chooses::<M>(known.machine)) {
+            return;
+        }
+        let voters = self.engine.membership().voter_ids().collect();
+        let answers = self.ask_members(voters).await;
+        let mut cluster = self.facts(&answers);
+        // That leader knows no number of voters, and removes dead members itself.
+        (cluster.wanted, cluster.remove_dead_after) = (None, None);
+        let change = match plan(&cluster) {
+            Some(Step::Promote(_)) => MembershipChange::Promote(own),
+            Some(Step::Remove {
+                member,
+                successor: Some(new),
+            }) => MembershipChange::Replace { old: member, new },
+            Some(_) | None => return,
+        };
+        if let Err(error) = self.change(change).await {
+            tracing::debug!(%error, "not a voter yet");
+        }
+    }
+
+    /// Returns when the handover makes no progress. Many nodes that stop together need several changes.
+    async fn stalled(&self) -> &'static str {
+        let progress = || (self.engine.term(), *self.engine.membership().log_id());
+        let (mut seen, mut changed_at, mut led_at) = (progress(), Instant::now(), Instant::now());
+        loop {
+            tokio::time::sleep(self.timing.heartbeat).await;
+            if progress() != seen {
+                (seen, changed_at) = (progress(), Instant::now());
+            }
+            if self.engine.silence() < self.timing.election_max * LEADERLESS {
+                led_at = Instant::now();
+            }
+            // One look is not enough: a leader that has just stepped down has heard no other leader for long.
+            if led_at.max(changed_at).elapsed() >= self.timing.election_min {
+                return "there is no leader";
+            }
+            if changed_at.elapsed() >= self.timing.election_max * HAND_OVER {
+                return "the leader has not finished";
+            }
+        }
+    }
+
+    /// Waits until the leader has given the vote of this stopping node to another member, or has found none.
+    ///
+    /// A learner waits too, because the leader may be promoting it. The leader asks before each step, so it gives this node
+    /// no vote after its answer.
+    pub(crate) async fn hand_vote_over(&self) {
+        let membership = self.engine.membership();
+        let members = membership.nodes().filter(|(_, peer)| !peer.is_replica()).count();
+        let is_concerned = members > 1 && !self.formation.seat().peer.is_replica();
+        let Some(record) = self.engine.record().filter(|_| is_concerned) else {
+            return;
+        };
+        let all_vote = members == membership.voter_ids().count();
+        let is_needed = !members.is_multiple_of(2) || (members == 2 && record.wanted.is_none());
+        if (all_vote && is_needed) || self.engine.stop.reason().is_some() {
+            return;
+        }
+        let why = tokio::select! {
+            biased; // an answer is better than a timeout
+            answer = self.change(MembershipChange::HandOver(self.engine.node_id)) => match answer {
+                Ok(()) => return,
+                Err(error) => error.to_string(),
+            },
+            why = timeout(CHANGE_TIMEOUT, self.stalled()) => why.unwrap_or("the time is over").to_owned(),
+        };
+        if !self.is_learner() {
+            tracing::warn!("this node stops with its vote: {why}");
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! A file that keeps a temporary name until it is complete.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::mutants::mutant;
+use crate::ports::{Disk, DiskFile, OpenMode};
+use crate::storage::small_file::sync_parent;
+use crate::storage::storage_error::StorageError;
+
+/// Dirty pages are flushed after this many bytes. The final sync, and the log's syncs meanwhile, are then short.
+const SYNC_EVERY_BYTES: u64 = 8 << 20;
+
+/// A file with a temporary name. It is removed if it is dropped before it is complete.
+#[derive(Debug)]
+pub(crate) struct Draft {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    file: Box<dyn DiskFile>,
+    offset: u64,
+    synced: u64,
+    landed: bool,
+}
+
+impl Draft {
+    /// Creates the file. No file with this name may exist.
+    pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Self, StorageError> {
+        let file = disk
+            .open(&path, OpenMode::Create)
+            .map_err(|e| StorageError::io("create", &path, 0, e))?;
+        Ok(Self {
+            disk,
+            path,
+            file,
+            offset: 0,
+            synced: 0,
+            landed: false,
+        })
+    }
+
+    /// Returns the temporary path.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the disk that holds the file.
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        &*self.disk
+    }
+
+    /// Returns the present length.
+    pub(crate) const fn len(&self) -> u64 {
+        self.offset
+    }
+
+    pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
+        self.file
+            .write_all_at(bytes, self.offset)
+            .map_err(|e| StorageError::io("write", &self.path, self.offset, e))?;
+        self.offset += bytes.len() as u64;
+        if self.offset - self.synced >= SYNC_EVERY_BYTES {
+            self.sync()
+        } else {
+            Ok(())
+        }
+    }
+
+    fn sync(&mut self) -> Result<(), StorageError> {
+        self.file
+            .sync_data()
+            .map_err(|e| StorageError::io("sync", &self.path, self.offset, e))?;
+        self.synced = self.offset;
+        Ok(())
+    }
+
+    /// Syncs the file and gives it its final name. Both are durable when this returns.
+    pub(crate) fn land(mut self, path: &Path) -> Result<(), StorageError> {
+        if !mutant!("file-gets-its-name-before-sync") {
+            self.sync()?;
+        }
+        self.disk
+            .rename(&self.path, path)
+            .map_err(|e| StorageError::io("rename to", path, 0, e))?;
+        self.landed = true;
+        if mutant!("name-of-a-file-is-not-synced") {
+            return Ok(());
+        }
+        sync_parent(&*self.disk, path)
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        if !self.landed {
+            // If the removal fails, the file remains until a later clean-up.
+            let _ = self.disk.remove(&self.path);
+        }
+    }
+}

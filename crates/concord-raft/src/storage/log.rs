@@ -1,0 +1,348 @@
+//! The write-ahead log: entries, votes, truncations and purges as records in one sequence of segment files with one
+//! writer.
+//!
+//! The meaning of entries, the decision when to purge, and snapshots are not part of this module.
+//!
+//! ```text
+//!   openraft ──> LogStore ── queue ──> Writer (one thread) ──> segment files
+//!                   │ immediately          │ per round: write, sync once, then all callbacks
+//!                   ▼                      ▼
+//!                 State: newest entries, positions of the older ones <── LogReader (many)
+//! ```
+//!
+//! - An entry can be read when `append` returns. It is acknowledged when it is durable (I12).
+//! - After a failed write or sync, the log acknowledges nothing more. To continue, the log must be opened again,
+//!   which reads what the disk really holds.
+//! - The vote is durable before `save_vote` returns (I13).
+//! - Each segment begins with the vote, the purge position and the last log id. Older segments can therefore be
+//!   deleted when their entries are purged.
+//! - A torn tail is cut off; any other damage is an error (I18). The reasons are in `recover.rs`, the byte format is
+//!   in `docs/internals/log-format.md`.
+
+#[cfg(test)]
+mod fuzz;
+mod inspect;
+mod inventory;
+mod preallocator;
+mod reader;
+mod record;
+mod recover;
+mod scan;
+mod segment;
+mod state;
+mod store;
+#[cfg(test)]
+mod tests;
+mod verify;
+mod writer;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use tokio::sync::{mpsc, oneshot, watch};
+
+pub(crate) use inspect::{Survey, survey};
+pub(crate) use inventory::{Inventory, owner};
+pub(crate) use reader::LogPieces;
+pub use reader::LogReader;
+pub use store::LogStore;
+
+use crate::limits;
+use crate::ports::{Disk, DiskLock};
+use crate::stats::LogStats;
+use crate::storage::storage_error::StorageError;
+use preallocator::{Maker, Preallocator};
+use state::Shared;
+use writer::{Request, Writer};
+
+/// How long the writer waits for a request before it writes what can wait. The next request usually comes sooner, and
+/// then one write stores both.
+const REST_AFTER: Duration = Duration::from_millis(5);
+
+/// Where the log's blocking work runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Host {
+    /// On its own threads and the blocking pool. For production.
+    Thread,
+    /// In tasks of the runtime that opens the log. For single-threaded runtimes in which all steps must happen in one
+    /// fixed order.
+    Task,
+}
+
+/// The settings for opening a log.
+#[derive(Clone, Debug)]
+pub struct LogOptions {
+    /// The data directory that the log belongs to.
+    pub store_id: u128,
+    /// Whether the node belongs to a cluster. A missing log is then damage, because a vote would be lost with it
+    /// (I13).
+    pub expect_existing: bool,
+    /// The size at which a segment is closed. A segment for one larger entry may exceed it.
+    pub segment_bytes: u64,
+    /// The size of the newest entries that stay in memory.
+    pub tail_bytes: usize,
+    /// Where the blocking work runs.
+    pub host: Host,
+}
+
+impl LogOptions {
+    /// Returns the production settings for the log of a data directory.
+    pub const fn new(store_id: u128, segment_bytes: u64) -> Self {
+        let tail_bytes = limits::LOG_TAIL_BYTES;
+        Self {
+            store_id,
+            expect_existing: false,
+            segment_bytes,
+            tail_bytes,
+            host: Host::Thread,
+        }
+    }
+}
+
+/// The condition of the log.
+#[derive(Clone, Debug)]
+pub enum LogHealth {
+    /// The log accepts writes.
+    Healthy,
+    /// There is no space for the next segment. Records that fit into the current segment are still written, so
+    /// deletes and compaction can continue. New data should be rejected. The log recovers by itself when space is
+    /// available.
+    DiskFull(StorageError),
+    /// The log has failed, and acknowledges nothing until the process restarts (I12).
+    Failed(StorageError),
+}
+
+/// Observes the log independently of openraft.
+#[derive(Clone, Debug)]
+pub struct LogHandle {
+    shared: Arc<Shared>,
+    health: watch::Receiver<LogHealth>,
+    closed: watch::Receiver<()>,
+    /// Weak, because the writer ends with [`LogStore`].
+    queue: mpsc::WeakSender<Request>,
+}
+
+impl LogHandle {
+    /// Returns the condition of the log and its future changes.
+    pub fn health(&self) -> watch::Receiver<LogHealth> {
+        self.health.clone()
+    }
+
+    /// Returns whether there is no space for the next segment: see [`LogHealth::DiskFull`]. Takes no lock.
+    pub fn is_full(&self) -> bool {
+        self.shared.is_full()
+    }
+
+    /// Returns how long the disk has taken so far for the current write.
+    pub(crate) fn busy_for(&self) -> Duration {
+        self.shared.busy_for()
+    }
+
+    /// Reads everything that was written, and returns the first part that cannot be read. Blocks.
+    pub(crate) fn verify(&self) -> Result<(), verify::Unreadable> {
+        self.shared.verify()
+    }
+
+    /// Ends this segment if entries are still written to it, so that it can be deleted when they are purged. Returns the
+    /// last of its entries.
+    pub(crate) async fn end_segment(&self, number: u64) -> Option<u64> {
+        if let Some(queue) = self.queue.upgrade() {
+            let (done, ended) = oneshot::channel();
+            let sent = queue.send(Request::EndSegment { number, done }).await;
+            drop(queue);
+            if sent.is_ok() {
+                // It is dropped when the segment has ended.
+                let _ = ended.await;
+            }
+        }
+        let state = self.shared.state.lock();
+        state.segments.get(&number).and_then(|kept| kept.last_index)
+    }
+
+    /// Sets how many bytes of the disk must stay free when a segment is created in advance. A snapshot needs this
+    /// space to free the log.
+    pub(crate) fn keep_free(&self, bytes: u64) {
+        self.shared.keep_free(bytes);
+    }
+
+    /// Reads entries in pieces of bounded size. Blocks.
+    pub(crate) fn pieces_blocking(&self, range: std::ops::Range<u64>) -> LogPieces {
+        LogReader::new(Arc::clone(&self.shared), Host::Task).pieces_blocking(range)
+    }
+
+    /// Returns the counters of the log.
+    pub fn stats(&self) -> &LogStats {
+        &self.shared.stats
+    }
+
+    /// Returns the size of the records on disk.
+    pub fn kept_bytes(&self) -> u64 {
+        self.shared.state.lock().kept_bytes()
+    }
+
+    /// Returns the last entry that can be purged. Only segments that end at or before entry `upto` are considered,
+    /// and the newest `kept_bytes` of them are kept.
+    pub fn purgeable(&self, upto: u64, kept_bytes: u64) -> Option<u64> {
+        self.shared.state.lock().purgeable(upto, kept_bytes)
+    }
+
+    /// Keeps the data directory locked until the writer has ended. The writer has a thread of its own, which may still
+    /// write when the runtime of the node and all its tasks are gone. Another node would then read an unfinished log.
+    pub(crate) fn hold(&self, lock: Arc<dyn DiskLock>) {
+        *self.shared.lock.lock() = Some(lock);
+    }
+
+    /// Waits until the writer has ended. It ends after [`LogStore`] is dropped, when all accepted records are
+    /// durable.
+    pub async fn closed(&mut self) {
+        while self.closed.changed().await.is_ok() {}
+    }
+}
+
+/// Opens the log in `directory`, creates it if it does not exist, and recovers its content. Blocks. With
+/// [`Host::Task`] it must be called inside the runtime.
+///
+/// # Errors
+///
+/// Returns [`StorageError::Corrupt`] with file and offset for any damage except a torn tail (I18); nothing was
+/// changed in that case. Other errors are [`StorageError::Version`], [`StorageError::Foreign`], [`StorageError::Io`]
+/// and [`StorageError::Full`].
+pub fn open(
+    directory: &Path,
+    options: LogOptions,
+    disk: Arc<dyn Disk>,
+) -> Result<(LogStore, LogHandle), StorageError> {
+    let segment_limits = limits::LOG_SEGMENT_BYTES_MIN..=limits::LOG_SEGMENT_BYTES_MAX;
+    if !segment_limits.contains(&options.segment_bytes) {
+        return Err(StorageError::Misuse {
+            what: format!("segments of {} bytes", options.segment_bytes),
+        });
+    }
+    disk.create_dir_all(directory)
+        .map_err(|e| StorageError::io("create directory", directory, 0, e))?;
+    disk.overwrite_in_place(directory);
+    let beginning = LogOptions {
+        segment_bytes: options.segment_bytes.min(segment::FIRST_BYTES),
+        ..options.clone()
+    };
+    let mut recovered = recover::recover(&disk, directory, &beginning)?;
+    recover::repair(&*disk, directory, &recovered)?;
+    let state = std::mem::take(&mut recovered.state);
+    let shared = Arc::new(Shared::new(state));
+    let maker = Maker::new(
+        Arc::clone(&disk),
+        directory.to_path_buf(),
+        &options,
+        Arc::clone(&shared),
+    );
+    let preallocator = Preallocator::start(options.host, maker, recovered.ready.take())?;
+    let writer = Writer::start(recovered, Arc::clone(&shared), preallocator)?;
+
+    let (queue, requests) = mpsc::channel(limits::LOG_QUEUE_REQUESTS);
+    let (alive, closed) = watch::channel(());
+    let health = shared.health();
+    let weak_queue = queue.downgrade();
+    let end = WriterEnd {
+        shared: Arc::clone(&shared),
+        _alive: alive,
+    };
+    run_writer(options.host, directory, disk, writer, requests, end)?;
+    let reader = LogReader::new(Arc::clone(&shared), options.host);
+    Ok((
+        LogStore {
+            reader,
+            queue,
+            ticket: 0,
+        },
+        LogHandle {
+            shared,
+            health,
+            closed,
+            queue: weak_queue,
+        },
+    ))
+}
+
+/// Reports the end of the writer when it is dropped.
+struct WriterEnd {
+    shared: Arc<Shared>,
+    _alive: watch::Sender<()>,
+}
+
+impl Drop for WriterEnd {
+    fn drop(&mut self) {
+        // Before `_alive` is dropped, because a task that waits for the end can then open the directory again.
+        self.shared.lock.lock().take();
+    }
+}
+
+/// Runs the writer. `end` is dropped when the writer has ended.
+fn run_writer(
+    host: Host,
+    directory: &Path,
+    disk: Arc<dyn Disk>,
+    writer: Writer,
+    queue: mpsc::Receiver<Request>,
+    end: WriterEnd,
+) -> Result<(), StorageError> {
+    let run = async move {
+        write_requests(host, &*disk, &end.shared, writer, queue).await;
+        drop(end);
+    };
+    if host == Host::Task {
+        tokio::spawn(run);
+        return Ok(());
+    }
+    let failed = |error| StorageError::io("start a thread for", directory, 0, error);
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build();
+    let runtime = runtime.map_err(failed)?;
+    std::thread::Builder::new()
+        .name("concord-log".to_owned())
+        .spawn(move || runtime.block_on(run))
+        .map(drop)
+        .map_err(failed)
+}
+
+/// Gives the writer all requests that have arrived, until the queue is closed.
+async fn write_requests(
+    host: Host,
+    disk: &dyn Disk,
+    shared: &Shared,
+    mut writer: Writer,
+    mut queue: mpsc::Receiver<Request>,
+) {
+    let mut requests = Vec::with_capacity(limits::LOG_QUEUE_REQUESTS);
+    loop {
+        let next = queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS);
+        let soon = match host {
+            Host::Thread => tokio::time::timeout(REST_AFTER, next).await.ok(),
+            // The runtime of the caller may have no timers.
+            Host::Task => next.now_or_never(),
+        };
+        let received = match soon {
+            Some(received) => received,
+            None => {
+                writer.rest();
+                queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS).await
+            }
+        };
+        if received == 0 {
+            return writer.finish();
+        }
+        if host == Host::Task && disk.is_stalled() {
+            shared.note_busy(true);
+            while disk.is_stalled() {
+                tokio::time::sleep(REST_AFTER).await;
+            }
+        }
+        writer.drain(&mut requests);
+        if host == Host::Thread {
+            // The answers may have run tasks of consensus. Those that have yielded must not wait for the next sync.
+            tokio::task::yield_now().await;
+        }
+    }
+}
