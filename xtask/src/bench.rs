@@ -13,8 +13,9 @@ use std::process::{Command, Stdio};
 use crate::args::Args;
 use crate::{Failure, shell};
 
-/// Lets cargo build the load generator.
-pub(crate) const GENERATOR: &str = "--features=concord-benches/generator";
+/// Lets cargo build the load generator. `concord-benches/generator` would name the feature of the dependency by which the
+/// tests of that package enable it.
+pub(crate) const GENERATOR: &str = "--features=generator";
 
 /// The `bench` command.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
