@@ -26,8 +26,6 @@ const CRATES: [&str; 5] = [
     "concord-net",
     "concord-server",
 ];
-/// The test programs with such tests, besides those of the libraries. The others would take minutes to optimize.
-const TEST_PROGRAMS: [&str; 2] = ["codec_compat", "api_suite"];
 /// The seed of CI, and of a run without `--seed`.
 const SEED: u64 = 1;
 /// The processor time of each parser in CI.
@@ -43,8 +41,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
         parsers::check_name(name)?;
     }
     // With all assertions, and faster than other tests.
-    let mut selection = vec!["--profile", "sim"];
-    selection.extend(TEST_PROGRAMS.iter().flat_map(|name| ["--test", name]));
+    let mut selection = vec!["--profile", "sim", "--test", "integration"];
     selection.extend(CRATES.iter().flat_map(|name| ["--package", name]));
     let mut campaign = Campaign::build(&selection, minutes.saturating_mul(60), seed)?;
     campaign

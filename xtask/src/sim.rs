@@ -22,7 +22,7 @@ const FIXED_SEEDS: &str = "30";
 /// Every build selects both packages, so that the test programs share all compiled crates.
 const PACKAGES: [&str; 2] = ["--package=concord-sim", "--package=concord-raft"];
 const SIM: &str = "--test=sim";
-const CRASH_IMAGES: &str = "--test=crash_images";
+const RAFT: &str = "--test=integration";
 
 /// The test that runs seeds.
 const ALL_SEEDS: Option<&str> = Some("tests::all_seeds_hold");
@@ -57,9 +57,11 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
         }
     };
     match (seed, seeds, minutes, mutant) {
-        (None, None, None, None) if has_flips && !is_guided => {
-            Build::usual().simulate(CRASH_IMAGES, Some("flips::"), &[("CONCORD_SIM_FLIPS", "all")])
-        }
+        (None, None, None, None) if has_flips && !is_guided => Build::usual().simulate(
+            RAFT,
+            Some("crash_images::flips::"),
+            &[("CONCORD_SIM_FLIPS", "all")],
+        ),
         _ if has_flips => Err("--flips takes no other option".to_owned()),
         (None, None, None, None) if is_guided => {
             Err("--profile-guided needs one of --seed, --seeds, --minutes, --mutant and --mutants".to_owned())
@@ -102,8 +104,9 @@ fn number(text: &str) -> Result<u64, Failure> {
 
 /// The committed seeds, then a fixed series, and the log after every crash, of which other test runs try a tenth.
 fn fixed() -> Result<(), Failure> {
-    let simulate = |test| Build::usual().simulate(test, None, &[("CONCORD_SIM_SEEDS", FIXED_SEEDS)]);
-    simulate(SIM).and_then(|()| simulate(CRASH_IMAGES))
+    let simulate =
+        |test, filter| Build::usual().simulate(test, filter, &[("CONCORD_SIM_SEEDS", FIXED_SEEDS)]);
+    simulate(SIM, None).and_then(|()| simulate(RAFT, Some("crash_images::")))
 }
 
 /// Fresh seeds; the base is printed with the command, so the run can be repeated.

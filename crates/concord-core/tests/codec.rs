@@ -1,11 +1,17 @@
-//! Decoders against arbitrary and damaged bytes.
+//! The formats: decoders against arbitrary and damaged bytes, and against the committed bytes of each version.
 
-#[cfg(test)]
-#[path = "codec/arbitrary_policy.rs"]
 mod arbitrary_policy;
-#[cfg(test)]
-#[path = "codec/arbitrary_txn.rs"]
 mod arbitrary_txn;
-#[cfg(test)]
-#[path = "codec/properties.rs"]
+mod compat;
+mod data_plane;
+mod filters;
+mod fuzz;
+mod golden;
+mod indexes;
+mod packed;
+mod policy;
 mod properties;
+mod requests;
+mod restores;
+mod subscriptions;
+mod versions;

@@ -7,7 +7,6 @@
     reason = "tests fail by panicking"
 )]
 
-#[path = "s3/server.rs"]
 mod server;
 
 use std::io::ErrorKind;

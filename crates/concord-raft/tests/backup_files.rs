@@ -5,7 +5,6 @@
 
 #![expect(clippy::unwrap_used, reason = "a test stops where its assumptions do")]
 
-#[path = "backup_files/archive.rs"]
 mod archive;
 
 use std::io;

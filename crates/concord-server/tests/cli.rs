@@ -2,67 +2,41 @@
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
-#[path = "cli/access.rs"]
 mod access;
-#[path = "cli/backups.rs"]
 mod backups;
-#[path = "cli/bench.rs"]
 mod bench;
-#[path = "cli/compare.rs"]
 mod compare;
-#[path = "cli/contexts.rs"]
 mod contexts;
 #[cfg(feature = "etcd")]
-#[path = "cli/etcd_check.rs"]
 mod etcd_check;
-#[path = "cli/etcd_import.rs"]
 mod etcd_import;
-#[path = "cli/expressions.rs"]
 mod expressions;
 #[cfg(target_os = "linux")]
-#[path = "cli/huge_pages.rs"]
 mod huge_pages;
-#[path = "cli/jobs.rs"]
 mod jobs;
-#[path = "cli/leases.rs"]
 mod leases;
 #[cfg(target_os = "linux")]
-#[path = "cli/log.rs"]
 mod log;
-#[path = "cli/mistakes.rs"]
 mod mistakes;
-#[path = "process/mod.rs"]
 #[expect(dead_code, reason = "these tests start single nodes and kill none")]
-mod process;
-#[path = "cli/programs.rs"]
 mod programs;
-#[path = "cli/readiness.rs"]
 mod readiness;
-#[path = "cli/recipes.rs"]
 mod recipes;
-#[path = "cli/reference.rs"]
 mod reference;
-#[path = "cli/saved_files.rs"]
 mod saved_files;
-#[path = "cli/tenants.rs"]
 mod tenants;
-#[path = "cli/tls.rs"]
 mod tls;
-#[path = "cli/top.rs"]
 mod top;
-#[path = "cli/undo.rs"]
 mod undo;
 #[cfg(target_os = "linux")]
-#[path = "cli/unit_file.rs"]
 mod unit_file;
-#[path = "cli/usage.rs"]
 mod usage;
 
 use std::net::SocketAddr;
 use std::process::{Output, Stdio};
 
+use crate::process::{Cluster, Node, concord, eventually, run, run_with_input};
 use concord_server::client::Request;
-use process::{Cluster, Node, concord, eventually, run, run_with_input};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};

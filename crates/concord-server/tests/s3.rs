@@ -1,23 +1,12 @@
 //! Backups in a bucket. The tests use a small S3 server, which checks signatures and can inject faults.
-//!
-//! Needs the feature `s3`, which `cargo xtask ci` builds in a gate of its own.
 
 #![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
 
-#[path = "s3/commands.rs"]
 mod commands;
-#[path = "s3/faults.rs"]
 mod faults;
-#[path = "s3/past.rs"]
 mod past;
-#[path = "process/mod.rs"]
-#[expect(dead_code, reason = "these tests start few nodes")]
-mod process;
-#[path = "s3/server.rs"]
 mod server;
-#[path = "s3/signature.rs"]
 mod signature;
-#[path = "s3/whole.rs"]
 mod whole;
 
 use std::path::Path;

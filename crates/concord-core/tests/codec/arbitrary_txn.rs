@@ -6,7 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use crate::properties::{
+use crate::codec::properties::{
     arb_key, arb_lifetime, arb_predicate, arb_stored_value, arb_touch_outcome, arb_value,
 };
 

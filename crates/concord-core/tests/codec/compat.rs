@@ -12,7 +12,7 @@ use concord_core::expr::{Binary, Expr, Literal, Unary, Variable};
 use concord_core::reply::{InvalidRequestReason, InvalidValueReason};
 use concord_core::*;
 
-use crate::golden;
+use crate::codec::golden;
 
 const FILE: &str = "codec-v1.hex";
 

@@ -6,7 +6,7 @@ use concord_core::expr::{Binary, Expr, Expression, Variable};
 use concord_core::reply::{BatchUnit, InvalidRequestReason, Quota, RequestPart, TouchOutcome};
 use concord_core::*;
 
-use crate::golden;
+use crate::codec::golden;
 
 const FILE: &str = "data-plane-v1.hex";
 

@@ -9,7 +9,7 @@ use concord_core::pattern::{Assertion, Instruction, Pattern};
 use concord_core::reply::BatchUnit;
 use concord_core::*;
 
-use crate::golden;
+use crate::codec::golden;
 
 const FILE: &str = "query-v1.hex";
 

@@ -5,7 +5,7 @@ use concord_checks::fuzz::{Fuzz, Measure};
 use concord_core::machine::Restorer as _;
 use concord_core::*;
 
-use crate::golden;
+use crate::codec::golden;
 
 const FILES: [&str; 10] = [
     "codec-v1.hex",

@@ -9,7 +9,7 @@ use concord_core::index::{Extractor, IndexDefinition, IndexName, IndexProgress, 
 use concord_core::reply::InvalidRequestReason;
 use concord_core::*;
 
-use crate::golden;
+use crate::codec::golden;
 
 const FILE: &str = "index-v1.hex";
 

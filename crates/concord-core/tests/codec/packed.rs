@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use concord_core::*;
 
-use crate::golden;
+use crate::codec::golden;
 
 const FILE: &str = "packed-v1.hex";
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use concord_core::reply::{BatchUnit, InvalidRequestReason, Quota};
 use concord_core::*;
 
-use crate::golden;
+use crate::codec::golden;
 
 const FILE: &str = "policy-v1.hex";
 

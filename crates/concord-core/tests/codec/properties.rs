@@ -13,8 +13,8 @@ use concord_core::*;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
-use crate::arbitrary_policy::arb_policy;
-use crate::arbitrary_txn::{arb_outcome, arb_txn};
+use crate::codec::arbitrary_policy::arb_policy;
+use crate::codec::arbitrary_txn::{arb_outcome, arb_txn};
 
 pub(crate) fn arb_key() -> impl Strategy<Value = Key> {
     prop_oneof![vec(any::<u8>(), 1..20), vec(any::<u8>(), 1024)].prop_map(|bytes| Key::new(bytes).unwrap())

@@ -9,7 +9,7 @@ use concord_core::request::Request;
 use concord_core::trace::TraceContext;
 use concord_core::*;
 
-use crate::golden;
+use crate::codec::golden;
 
 fn put(condition: Option<Condition>) -> Command {
     Command::Put {

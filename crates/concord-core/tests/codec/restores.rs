@@ -6,7 +6,7 @@ use bytes::Bytes;
 use concord_core::reply::InvalidRequestReason;
 use concord_core::*;
 
-use crate::golden;
+use crate::codec::golden;
 
 const FILE: &str = "restore-v1.hex";
 

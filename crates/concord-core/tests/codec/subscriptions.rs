@@ -6,7 +6,7 @@ use bytes::Bytes;
 use concord_core::reply::{InvalidRequestReason, Quota};
 use concord_core::*;
 
-use crate::golden;
+use crate::codec::golden;
 
 const FILE: &str = "subscription-v1.hex";
 

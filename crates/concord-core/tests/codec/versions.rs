@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use concord_core::*;
 
-use crate::golden;
+use crate::codec::golden;
 
 const FILE: &str = "version-v2.hex";
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use concord_core::*;
 
-use crate::support::{Log, at, key, put_command, restored, snapshot, text};
+use crate::store::support::{Log, at, key, put_command, restored, snapshot, text};
 
 const HOUR: u64 = 3_600_000;
 const LEASE: LeaseId = LeaseId::new(7);

@@ -2,7 +2,7 @@
 
 use concord_core::*;
 
-use crate::support::{Log, at, key, put_command, restored, rev, snapshot};
+use crate::store::support::{Log, at, key, put_command, restored, rev, snapshot};
 
 fn keep(log: &mut Log, compaction: Compaction) {
     log.run(Command::Configure(Settings {

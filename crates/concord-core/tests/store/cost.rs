@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use concord_core::index::{Extractor, IndexDefinition, IndexName, PathStep};
 use concord_core::*;
 
-use crate::policy;
-use crate::support::{Log, put_command};
+use crate::store::policy;
+use crate::store::support::{Log, put_command};
 
 const SAMPLES: u64 = 200;
 

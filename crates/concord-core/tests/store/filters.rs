@@ -6,7 +6,7 @@ use concord_core::pattern::{CHARACTER_MAX, Instruction, Pattern};
 use concord_core::reply::BatchUnit;
 use concord_core::*;
 
-use crate::support::{Log, key, restored, snapshot};
+use crate::store::support::{Log, key, restored, snapshot};
 
 fn filter(prefix: &'static str, tests: Vec<KeyTest>, predicate: Option<Expr>) -> Filter {
     let predicate = predicate.map(|predicate| Expression::new(predicate).unwrap());

@@ -5,7 +5,7 @@ use concord_core::limits::{IDEMPOTENCY_BYTES_MAX, IDEMPOTENCY_KEEP_MS, IDEMPOTEN
 use concord_core::reply::InvalidRequestReason;
 use concord_core::*;
 
-use crate::support::{Log, key, restored, snapshot};
+use crate::store::support::{Log, key, restored, snapshot};
 
 fn once(name: &str, command: Command) -> Command {
     Command::Idempotent {

@@ -12,7 +12,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use crate::support::{Log, key, put_command, restored, snapshot};
+use crate::store::support::{Log, key, put_command, restored, snapshot};
 
 const CHANGED: fn(&Reply) -> bool = |reply| matches!(reply, Reply::IndexChanged { .. });
 

@@ -4,7 +4,7 @@ use concord_core::limits::{EXPIRIES_PER_BATCH, LEASE_ID_MAX, LEASE_KEYS_MAX};
 use concord_core::reply::{InvalidRequestReason, Quota};
 use concord_core::*;
 
-use crate::support::{Log, at, key, put_command, restored, rev, snapshot};
+use crate::store::support::{Log, at, key, put_command, restored, rev, snapshot};
 
 fn id(lease: u64) -> LeaseId {
     LeaseId::new(lease)
@@ -365,7 +365,11 @@ fn a_store_that_was_out_of_use_gives_leases_the_time_they_had_left() {
     log.clock = now + 10_000 + left - 1;
     log.run(put_command("c", "1"));
     assert_eq!(keys_on(&log, 7), ["a"]);
-    assert_eq!(crate::support::text(&log.view(), "b"), None, "its time has come");
+    assert_eq!(
+        crate::store::support::text(&log.view(), "b"),
+        None,
+        "its time has come"
+    );
     log.clock += 1;
     log.run(put_command("c", "2"));
     assert_eq!(log.view().lease(id(7)), None);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use concord_core::reply::{InvalidValueReason, TouchOutcome};
 use concord_core::*;
 
-use crate::model_txn;
+use crate::store::model_txn;
 
 pub(crate) type Records = BTreeMap<Vec<u8>, Record>;
 

@@ -3,7 +3,7 @@
 use concord_core::reply::{InvalidRequestReason, RequestPart};
 use concord_core::*;
 
-use crate::model::{Work, plain};
+use crate::store::model::{Work, plain};
 
 fn in_part(part: RequestPart, index: usize) -> impl Fn(Rejection) -> Rejection {
     move |cause| Rejection::InPart {

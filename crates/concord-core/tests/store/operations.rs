@@ -3,7 +3,7 @@
 use concord_core::reply::{InvalidRequestReason, InvalidValueReason};
 use concord_core::*;
 
-use crate::support::{Log, at, key, rev, text};
+use crate::store::support::{Log, at, key, rev, text};
 
 fn increment(key: &str, delta: i64) -> Command {
     Command::Increment {

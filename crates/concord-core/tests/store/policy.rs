@@ -11,7 +11,7 @@ use concord_core::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::support::{Log, at, key, put_command, restored, rev, snapshot, text};
+use crate::store::support::{Log, at, key, put_command, restored, rev, snapshot, text};
 
 pub(crate) fn edit(key: &str, record: Option<&str>) -> PolicyEdit {
     PolicyEdit {

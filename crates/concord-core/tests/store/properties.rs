@@ -11,8 +11,8 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-use crate::model::{Event, Model, Records, Session};
-use crate::support::{restored, snapshot};
+use crate::store::model::{Event, Model, Records, Session};
+use crate::store::support::{restored, snapshot};
 
 /// Few keys, so that they collide: two namespaces, a zero byte, a prefix of another, 0xff.
 const KEYS: [&[u8]; 7] = [b"a:1", b"a:2", b"b", b"b\0", b"b\0c", b"\xff", b"\xff\xff"];

@@ -7,7 +7,7 @@ use concord_core::*;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::support::{Log, key, put_command, restored, rev, snapshot, text};
+use crate::store::support::{Log, key, put_command, restored, rev, snapshot, text};
 
 const UNLIMITED: NamespaceQuota = NamespaceQuota::UNLIMITED;
 

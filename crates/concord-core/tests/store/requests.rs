@@ -8,7 +8,7 @@ use concord_core::request::Request;
 use concord_core::*;
 use proptest::prelude::*;
 
-use crate::support::*;
+use crate::store::support::*;
 
 const FORGOTTEN: Reply = Reply::Rejected(Rejection::WriteForgotten);
 

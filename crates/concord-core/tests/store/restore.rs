@@ -1,6 +1,5 @@
 //! Restores of a backup into a store that is in use: no restored data is visible before all of it is.
 
-#[path = "restore/holders.rs"]
 mod holders;
 
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use concord_core::limits::{RESTORE_IDLE_MS, RESTORE_INDEX_KEYS_PER_STEP, RESTORE
 use concord_core::reply::InvalidRequestReason;
 use concord_core::*;
 
-use crate::support::{Log, at, key, put_command, restored, rev, snapshot, text};
+use crate::store::support::{Log, at, key, put_command, restored, rev, snapshot, text};
 
 const ONE: RestoreId = RestoreId::new(1);
 const OTHER: RestoreId = RestoreId::new(2);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use concord_core::*;
 
-use crate::support::{Log, key, put_command, rev, text};
+use crate::store::support::{Log, key, put_command, rev, text};
 
 fn group(session: u128, first_sequence: u64, commands: &[Command]) -> Group {
     let requests = commands.iter().map(Command::to_bytes).collect();

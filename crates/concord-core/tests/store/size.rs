@@ -6,7 +6,7 @@ use concord_core::reply::Quota;
 use concord_core::settings::LimitChange;
 use concord_core::*;
 
-use crate::support::{Log, key, put_command, restored, snapshot};
+use crate::store::support::{Log, key, put_command, restored, snapshot};
 
 const LIMIT: u64 = 1 << 20;
 const FULL: Reply = Reply::Rejected(Rejection::QuotaExceeded {

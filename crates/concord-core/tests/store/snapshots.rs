@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use concord_core::*;
 
-use crate::support::{Log, key, put_command, restored, snapshot};
+use crate::store::support::{Log, key, put_command, restored, snapshot};
 
 /// A bit of everything, over several chunks.
 fn varied() -> Log {

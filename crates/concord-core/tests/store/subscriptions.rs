@@ -4,7 +4,7 @@ use bytes::Bytes;
 use concord_core::limits::{SUBSCRIPTION_FILTER_BYTES_MAX, SUBSCRIPTIONS_MAX};
 use concord_core::*;
 
-use crate::support::{Log, restored, rev, snapshot};
+use crate::store::support::{Log, restored, rev, snapshot};
 
 fn name(text: &str) -> SubscriptionName {
     SubscriptionName::new(text).unwrap()

@@ -6,7 +6,7 @@ use concord_core::reply::InvalidRequestReason;
 use concord_core::trace::TraceContext;
 use concord_core::*;
 
-use crate::support::{Log, put_command, snapshot};
+use crate::store::support::{Log, put_command, snapshot};
 
 fn context(span_id: u64) -> TraceContext {
     TraceContext::new(7, span_id).unwrap()

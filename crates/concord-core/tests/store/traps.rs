@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use concord_core::*;
 
-use crate::support::{Log, at, key, put_command, restored, rev, snapshot, text};
+use crate::store::support::{Log, at, key, put_command, restored, rev, snapshot, text};
 
 /// D-RAFT-1: expiry depends only on the timestamps in the log, so replays agree.
 #[test]

@@ -5,7 +5,7 @@ use concord_core::limits::{TXN_COMPARES_MAX, TXN_DEPTH_MAX, TXN_KEYS_MAX, TXN_OP
 use concord_core::reply::{BatchUnit, InvalidRequestReason, RequestPart};
 use concord_core::*;
 
-use crate::support::{Log, at, key, rev, text};
+use crate::store::support::{Log, at, key, rev, text};
 
 fn put(key: &str, value: &str) -> Operation {
     Operation::Put {
@@ -449,7 +449,7 @@ fn long_keys_survive_pages_and_snapshots() {
     for _ in 0..2 {
         outcome(log.run(Command::Txn(success((0..130).map(put).collect()))));
     }
-    let replica = crate::support::restored(&log.view());
+    let replica = crate::store::support::restored(&log.view());
     assert_eq!(concord_core::invariants::check(&replica), Ok(()));
     let view = concord_core::Machine::view(&replica);
     assert!((0..130).all(|number| view.get(item(number).key.as_bytes()).is_some()));

@@ -4,7 +4,7 @@ use concord_core::undo::{Counts, Planned, Planner, Skip, Target, Undo};
 use concord_core::*;
 use proptest::prelude::*;
 
-use crate::support::*;
+use crate::store::support::*;
 
 fn log() -> Log {
     let mut log = Log::new();

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use concord_core::codec::CommandError;
 use concord_core::*;
 
-use crate::support::{Log, key, put_command, restored, snapshot, text};
+use crate::store::support::{Log, key, put_command, restored, snapshot, text};
 
 const ONE: RestoreId = RestoreId::new(1);
 

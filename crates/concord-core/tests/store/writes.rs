@@ -6,7 +6,7 @@ use concord_core::limits::BATCH_ITEMS_MAX;
 use concord_core::reply::{BatchUnit, RequestPart, TouchOutcome};
 use concord_core::*;
 
-use crate::support::{Log, at, key, rev, text};
+use crate::store::support::{Log, at, key, rev, text};
 
 fn put_if(key: &str, value: &str, condition: Condition) -> Command {
     Command::Put {

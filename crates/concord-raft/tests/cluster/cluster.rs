@@ -24,7 +24,7 @@ use concord_raft::{
 };
 use tokio::time::Instant;
 
-use crate::network::{Network, pass};
+use crate::cluster::network::{Network, pass};
 
 const ROOT: &str = "/data";
 /// The longest wait in these tests, in simulated time.

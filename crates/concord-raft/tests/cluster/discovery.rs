@@ -8,8 +8,8 @@ use concord_raft::ports::{Discovery, Suggestion};
 use concord_raft::{Role, StartError, StartMode};
 use parking_lot::Mutex;
 
-use crate::cluster::Cluster;
-use crate::network::pass;
+use crate::cluster::cluster::Cluster;
+use crate::cluster::network::pass;
 
 /// The suggestions that a test makes.
 #[derive(Debug, Default)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use crate::cluster::Cluster;
-use crate::network::pass;
+use crate::cluster::cluster::Cluster;
+use crate::cluster::network::pass;
 
 /// Lets 64 callers, which begin one after the other, read five times each. Returns the longest time of a read.
 async fn slowest_read(cluster: &Cluster, n: usize, spacing: Duration) -> Duration {

@@ -10,8 +10,8 @@ use concord_raft::sim_disk::SimDisk;
 use concord_raft::{StartError, StopReason};
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, PATIENCE, put};
-use crate::network::pass;
+use crate::cluster::cluster::{Cluster, PATIENCE, put};
+use crate::cluster::network::pass;
 
 /// Writes through a node.
 async fn write(cluster: &Cluster, n: usize, keys: std::ops::Range<u64>) {

@@ -15,7 +15,7 @@ use concord_raft::{NodeStatus, ProposeError, ReadConsistency, ReadError, StartEr
 use tokio::time::Instant;
 
 use self::site::{Mode, Site};
-use crate::network::pass;
+use crate::cluster::network::pass;
 
 const SECOND: Duration = Duration::from_secs(1);
 const SECOND_CLUSTER: &str = "belongs to another cluster";

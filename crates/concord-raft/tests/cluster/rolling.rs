@@ -14,8 +14,8 @@ use concord_core::{Command, IdempotencyKey};
 use concord_raft::{ErrorKind, Node, ReadConsistency};
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, PATIENCE};
-use crate::network::pass;
+use crate::cluster::cluster::{Cluster, PATIENCE};
+use crate::cluster::network::pass;
 
 const NEW: MachineVersion = Store::NEWEST;
 const PROGRAMS: usize = 3;
@@ -145,7 +145,7 @@ async fn new_requests_are_taken(cluster: &Cluster, n: usize) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn d_ops_4_a_rolling_upgrade_fails_no_request_and_ends_in_the_newest_machine() {
-    for earlier in crate::versions::released() {
+    for earlier in crate::cluster::versions::released() {
         upgrade_from(earlier).await;
     }
 }

@@ -9,8 +9,8 @@ use concord_raft::{NodeStatus, StartMode, StopReason};
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use crate::cluster::Cluster;
-use crate::network::pass;
+use crate::cluster::cluster::Cluster;
+use crate::cluster::network::pass;
 
 const SECOND: Duration = Duration::from_secs(1);
 

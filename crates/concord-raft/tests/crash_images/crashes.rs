@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 
 use concord_raft::sim_disk::SimDisk;
 
-use crate::harness::{Work, portion, recover, segments};
-use crate::model::Promise;
+use crate::crash_images::harness::{Work, portion, recover, segments};
+use crate::crash_images::model::Promise;
 
 /// A copy of the disk, and what the log on it must hold.
 type Image = (SimDisk, Promise);

@@ -6,8 +6,8 @@ use concord_raft::StorageError;
 use concord_raft::ports::Disk;
 use concord_raft::sim_disk::SimDisk;
 
-use crate::harness::{Work, portion, recover, segments, stride};
-use crate::model::{Model, Promise};
+use crate::crash_images::harness::{Work, portion, recover, segments, stride};
+use crate::crash_images::model::{Model, Promise};
 
 /// Returns a disk with a properly closed log of several segments, and the contents of the log.
 fn closed_log(seed: u64, steps: usize) -> (SimDisk, Model) {
@@ -263,7 +263,7 @@ fn a_torn_last_frame_is_cut_at_every_byte() {
 }
 
 /// Returns how many of the last events lead from one model to the other.
-fn new_events(events: &[crate::model::Event], from: &Model, to: &Model) -> usize {
+fn new_events(events: &[crate::crash_images::model::Event], from: &Model, to: &Model) -> usize {
     (0..=events.len())
         .find(|count| {
             let mut model = from.clone();

@@ -10,8 +10,8 @@ use concord_raft::sim_disk::{Operation, SimDisk};
 use concord_raft::types::{Entry, log_id};
 use openraft::EntryPayload;
 
-use crate::harness::{Work, directory, options, recover, runtime, stride};
-use crate::model::Promise;
+use crate::crash_images::harness::{Work, directory, options, recover, runtime, stride};
+use crate::crash_images::model::Promise;
 
 /// Lets the nth write, sync or creation of a run fail, for every n: once, or permanently from then on.
 #[test]

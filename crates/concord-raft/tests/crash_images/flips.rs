@@ -13,8 +13,8 @@ use concord_raft::sim_disk::SimDisk;
 use concord_raft::types::{EncodedBatch, Entry, Vote, log_id};
 use openraft::EntryPayload;
 
-use crate::harness::{Rng, directory, options, recover, runtime, segments, stride};
-use crate::model::Model;
+use crate::crash_images::harness::{Rng, directory, options, recover, runtime, segments, stride};
+use crate::crash_images::model::Model;
 
 /// The largest entry of each log. Each entry is a frame.
 const LARGE_ENTRY_BYTES: u64 = 16 << 10;
@@ -38,7 +38,7 @@ impl Closed {
     /// Writes entries of at least this size in total.
     fn of(bytes: u64, entry_bytes_max: u64) -> Self {
         let (disk, mut rng) = (SimDisk::new(1), Rng::new(1));
-        let mut settings = LogOptions::new(crate::harness::STORE_ID, 128 << 10);
+        let mut settings = LogOptions::new(crate::crash_images::harness::STORE_ID, 128 << 10);
         settings.host = options(false).host;
         runtime().block_on(async {
             let (mut store, mut handle) = log::open(&directory(), settings, Arc::new(disk.clone())).unwrap();

@@ -11,7 +11,7 @@ use concord_raft::types::{EncodedBatch, Entry, LogId, Vote, log_id};
 use openraft::EntryPayload;
 use tokio::runtime::Runtime;
 
-use crate::model::{Event, History, Model, Promise};
+use crate::crash_images::model::{Event, History, Model, Promise};
 
 pub(crate) const SEGMENT_BYTES: u64 = 8 << 10;
 pub(crate) const STORE_ID: u128 = 0x0123_4567_89ab_cdef;

@@ -15,8 +15,8 @@ use std::time::Duration;
 use concord_server::access::{Permission, Permissions};
 use concord_server::{Concord, ErrorKind, LeaseId};
 
-use crate::cluster::Cluster;
-use crate::patience::eventually;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::eventually;
 
 pub(crate) const READ: Permissions = Permissions::of(&[Permission::Read]);
 pub(crate) const EDIT: Permissions =

@@ -5,7 +5,7 @@ use std::time::Duration;
 use concord_server::Concord;
 use concord_server::access::{Permission, Permissions};
 
-use crate::cases::{keys, put, refusal};
+use crate::api_suite::cases::{keys, put, refusal};
 
 const READ: Permissions = Permissions::of(&[Permission::Read]);
 const EDIT: Permissions = Permissions::of(&[Permission::Read, Permission::Write]);
@@ -99,7 +99,10 @@ pub(crate) async fn a_tenant_is_confined_and_counted(db: &Concord, other: &Conco
 }
 
 pub(crate) async fn settings_and_the_limit_of_the_store_apply_to_all_nodes(db: &Concord, other: &Concord) {
-    other.wait_until_ready(crate::patience::PATIENCE).await.unwrap();
+    other
+        .wait_until_ready(crate::api_suite::patience::PATIENCE)
+        .await
+        .unwrap();
     let before = db.settings().await.unwrap().into_inner();
     let mut small = before;
     small.value_bytes_max = 2_048;

@@ -16,15 +16,15 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use crate::cluster::{Cluster, ROOT, secret};
-use crate::patience::PATIENCE;
+use crate::api_suite::cluster::{Cluster, ROOT, secret};
+use crate::api_suite::patience::PATIENCE;
 
 /// Set in a copy of this test program that is to run the example.
 const IS_EXAMPLE: &str = "RUNS_THE_EXAMPLE";
 
 /// Runs the example in a process with only these variables, and returns its output.
 fn example_output(variables: &[(&str, &str)]) -> std::process::Output {
-    let test = "application::the_example_runs_alone_as_a_member_and_against_servers";
+    let test = "api_suite::application::the_example_runs_alone_as_a_member_and_against_servers";
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", test, "--nocapture"]).env_clear();
     let output = command.env(IS_EXAMPLE, "1").envs(variables.iter().copied());

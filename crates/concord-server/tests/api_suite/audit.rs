@@ -27,7 +27,7 @@ async fn lines(db: &Concord) -> Vec<Value> {
 
 async fn get(db: &Concord, path: &str) -> (u16, Value) {
     let url = format!("http://{}/api/v1/audit{path}", db.http_address().unwrap());
-    let answer = crate::http_client().get(url).send().await.unwrap();
+    let answer = crate::api_suite::http_client().get(url).send().await.unwrap();
     (answer.status().as_u16(), answer.json().await.unwrap())
 }
 
@@ -159,7 +159,7 @@ async fn the_log_is_read_over_http() {
     let dir = tempfile::tempdir().unwrap();
     let db = open(&dir).await;
     let base = format!("http://{}/api/v1", db.http_address().unwrap());
-    let client = crate::http_client();
+    let client = crate::api_suite::http_client();
     for number in 0..5 {
         let put = client
             .put(format!("{base}/kv/k{number}"))
@@ -187,7 +187,7 @@ async fn the_log_is_read_over_http() {
     assert_eq!(page["data"]["next_cursor"], Value::Null);
 
     let url = format!("{base}/audit/export");
-    let exported = crate::http_client().get(&url).send().await.unwrap();
+    let exported = crate::api_suite::http_client().get(&url).send().await.unwrap();
     assert_eq!(exported.headers()["content-type"], "application/x-ndjson");
     let exported = exported.text().await.unwrap();
     let all = lines(&db).await;

@@ -16,9 +16,9 @@ use concord_server::{
 };
 use tempfile::TempDir;
 
-use crate::cluster::secret;
-use crate::patience::{PATIENCE, eventually};
-use crate::wire::send;
+use crate::api_suite::cluster::secret;
+use crate::api_suite::patience::{PATIENCE, eventually};
+use crate::api_suite::wire::send;
 
 fn config(dir: &Path) -> Config {
     let mut config = Config::at(dir);

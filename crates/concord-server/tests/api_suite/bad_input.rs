@@ -6,8 +6,8 @@ mod poison;
 
 use self::data_plane::DATA_PLANE;
 use self::indexes::INDEXES;
-use crate::cluster::Cluster;
-use crate::wire::send;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::wire::send;
 
 const JSON: &str = "content-type: application/json";
 const TEXT: &str = "content-type: text/plain";

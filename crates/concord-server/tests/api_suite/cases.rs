@@ -11,15 +11,15 @@ use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use serde_json::{Value as Json, json};
 
-use crate::cluster::{Cluster, secret};
-use crate::patience::{PATIENCE, eventually};
+use crate::api_suite::cluster::{Cluster, secret};
+use crate::api_suite::patience::{PATIENCE, eventually};
 
 type Case = for<'a> fn(&'a Concord, &'a Concord) -> LocalBoxFuture<'a, ()>;
 
 macro_rules! cases {
     ($($($module:ident)::+: [$($case:ident),+ $(,)?])+) => {
         mod listed {
-            $(pub(super) use crate::$($module)::+::{$($case),+};)+
+            $(pub(super) use crate::api_suite::$($module)::+::{$($case),+};)+
         }
 
         const CASES: &[(&str, Case)] =
@@ -212,7 +212,7 @@ async fn every_case_holds_for_three_embedded_nodes() {
 #[cfg(feature = "cli")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_case_holds_for_three_server_processes() {
-    use crate::cluster::ROOT;
+    use crate::api_suite::cluster::ROOT;
 
     let mut cluster = crate::process::Cluster::of(3);
     for node in &mut cluster.nodes {
@@ -236,7 +236,7 @@ async fn every_case_holds_for_three_server_processes() {
     run_all(&db, &other).await;
     members_change(&db, Secret::new("a secret for tests only")).await;
     let kill = async { cluster.nodes[0].kill() };
-    crate::recipes::failover::holders_and_waiters_outlast(&of_first, kill).await;
+    crate::api_suite::recipes::failover::holders_and_waiters_outlast(&of_first, kill).await;
 }
 
 /// Stores a value, and returns the revision.

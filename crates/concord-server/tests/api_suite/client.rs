@@ -7,8 +7,8 @@ use concord_client::txn::key;
 use concord_client::{ChangeKind, Concord, Doc, ErrorKind, IntoValue as _, ToDoc as _, Value};
 use futures::TryStreamExt as _;
 
-use crate::cluster::Cluster;
-use crate::patience::PATIENCE;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::PATIENCE;
 
 /// The traits that the types had in release 0.2.0.
 const _: () = {

@@ -7,8 +7,8 @@ use axum::handler::Handler as _;
 use concord_kv::blocking::{self, Wait as _};
 use concord_kv::{Concord, Error, RemoteConfig};
 
-use crate::cluster::{Cluster, ROOT};
-use crate::patience::PATIENCE;
+use crate::api_suite::cluster::{Cluster, ROOT};
+use crate::api_suite::patience::PATIENCE;
 
 fn connect(cluster: &Cluster, place: usize) -> RemoteConfig {
     RemoteConfig::new([cluster.url(place)]).timeout(PATIENCE)

@@ -3,7 +3,7 @@
 use concord_server::{Concord, Config, NodeId, PeerConfig, RootToken, Secret};
 use tempfile::TempDir;
 
-use crate::patience::{PATIENCE, eventually};
+use crate::api_suite::patience::{PATIENCE, eventually};
 
 /// The first token of clusters with authentication.
 pub(crate) const ROOT: &str = "sk_concord_cm9vdC1yb290LXJvb3Qtcm9vdC1yb290LXJvb3Qtcm8";

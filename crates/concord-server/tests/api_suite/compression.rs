@@ -4,11 +4,11 @@ use concord_server::txn::key;
 use concord_server::{Concord, IntoValue as _, Value};
 use serde_json::{Value as Json, json};
 
-use crate::cases::{get, keys, refusal, shown};
-use crate::cluster::Cluster;
-use crate::keys::history;
-use crate::watches::take;
-use crate::wire::send;
+use crate::api_suite::cases::{get, keys, refusal, shown};
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::keys::history;
+use crate::api_suite::watches::take;
+use crate::api_suite::wire::send;
 
 /// The `compress` option of a write: not set, on, off.
 const CHOICES: [Option<bool>; 3] = [None, Some(true), Some(false)];

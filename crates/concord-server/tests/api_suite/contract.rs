@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value as Json;
 
-use crate::cluster::Cluster;
-use crate::wire::send;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::wire::send;
 
 fn document() -> Json {
     serde_json::from_str(&concord_server::http::openapi_json().unwrap()).unwrap()

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use concord_server::{Concord, Config, OpenErrorKind, PeerConfig, ReadConsistency};
 
-use crate::cluster::{Cluster, secret};
-use crate::patience::{PATIENCE, eventually};
+use crate::api_suite::cluster::{Cluster, secret};
+use crate::api_suite::patience::{PATIENCE, eventually};
 
 /// Changes one bit in the middle of the log.
 fn damage(dir: &Path) {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use concord_server::{Concord, Conditional, Item, Revision, Write};
 use serde_json::json;
 
-use crate::cases::{get, put, refusal, shown, ttl};
-use crate::patience::eventually;
+use crate::api_suite::cases::{get, put, refusal, shown, ttl};
+use crate::api_suite::patience::eventually;
 
 /// Returns writes with conditions that are false for the number 1 in its first version.
 fn failing<'a, K: Conditional>(write: impl Fn() -> Write<'a, K>, written: Revision) -> [Write<'a, K>; 7] {

@@ -7,10 +7,10 @@ use concord_server::{AuditConfig, Concord, Config, ErrorKind, Secret};
 use futures::future::join_all;
 use serde_json::Value as Json;
 
-use crate::access::paths::{ask, root};
-use crate::cluster::{Cluster, ROOT};
-use crate::tenants::member;
-use crate::wire::send;
+use crate::api_suite::access::paths::{ask, root};
+use crate::api_suite::cluster::{Cluster, ROOT};
+use crate::api_suite::tenants::member;
+use crate::api_suite::wire::send;
 
 const HOUR: Duration = Duration::from_secs(3_600);
 

@@ -7,7 +7,7 @@ use concord_server::txn::key;
 use concord_server::{Concord, Config, ErrorKind, RestoreOptions};
 use tempfile::TempDir;
 
-use crate::patience::PATIENCE;
+use crate::api_suite::patience::PATIENCE;
 
 const LONG: Duration = Duration::from_secs(300);
 

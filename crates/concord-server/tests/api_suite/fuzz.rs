@@ -9,7 +9,7 @@ use std::time::Duration;
 use concord_checks::fuzz::{Fuzz, Measure};
 use concord_server::config::Loader;
 
-use crate::cluster::Cluster;
+use crate::api_suite::cluster::Cluster;
 
 const MEASURE: Measure = |attempt| allocation_counter::measure(attempt).bytes_max;
 const MEMORY_MAX: u64 = 8 << 20;

@@ -6,9 +6,9 @@ use concord_server::{Concord, Config, NodeStatus, OpenErrorKind, PeerConfig, Rea
 use tempfile::TempDir;
 use tokio::net::UdpSocket;
 
-use crate::cluster::secret;
-use crate::patience::{PATIENCE, eventually};
-use crate::wire::send;
+use crate::api_suite::cluster::secret;
+use crate::api_suite::patience::{PATIENCE, eventually};
+use crate::api_suite::wire::send;
 
 /// Returns the settings of a node that gossips, and that first asks the nodes at these addresses.
 fn peers(secret: Secret, seeds: &[SocketAddr]) -> PeerConfig {

@@ -6,8 +6,8 @@ use concord_server::HttpConfig;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::cluster::Cluster;
-use crate::wire::send;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::wire::send;
 
 #[tokio::test]
 async fn the_root_leads_people_to_a_page_and_programs_to_the_api() {

@@ -6,8 +6,8 @@ use concord_server::{Concord, IndexProgress, IndexStatus, Lookup};
 use futures::TryStreamExt as _;
 use serde_json::json;
 
-use crate::cases::{get, keys, put, refusal};
-use crate::patience::eventually;
+use crate::api_suite::cases::{get, keys, put, refusal};
+use crate::api_suite::patience::eventually;
 
 /// Waits until an index is no longer being filled.
 pub(crate) async fn filled(db: &Concord, name: &str) -> IndexStatus {

@@ -8,8 +8,8 @@ use concord_kv::{ErrorKind, RemoteConfig};
 use concord_server::{Concord, Config, EtcdConfig, HttpConfig, RestoreOptions};
 use serde_json::{Value as Json, json};
 
-use crate::patience::PATIENCE;
-use crate::wire::{Reply, send};
+use crate::api_suite::patience::PATIENCE;
+use crate::api_suite::wire::{Reply, send};
 
 const LONG: Duration = Duration::from_secs(600);
 /// The key or name `x`, in Base64.

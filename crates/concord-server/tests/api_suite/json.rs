@@ -1,13 +1,13 @@
 //! The JSON routes: each parameter and field reaches its operation, and each answer has its status and its form.
 //!
-//! What the operations do is the subject of [`crate::cases`].
+//! What the operations do is the subject of [`crate::api_suite::cases`].
 
 use reqwest::Method;
 use serde_json::Value as Json;
 
-use crate::cluster::Cluster;
-use crate::patience::{PATIENCE, eventually};
-use crate::wire::send;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::{PATIENCE, eventually};
+use crate::api_suite::wire::send;
 
 /// An error of a route.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ pub(crate) struct Sse {
 
 impl Sse {
     pub(crate) async fn open(base: &str, path: &str, last_id: Option<&str>) -> Self {
-        let mut request = crate::http_client().get(format!("{base}/api/v1/{path}"));
+        let mut request = crate::api_suite::http_client().get(format!("{base}/api/v1/{path}"));
         if let Some(id) = last_id {
             request = request.header("last-event-id", id);
         }

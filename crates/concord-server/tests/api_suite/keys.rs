@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use concord_server::{Concord, IntoValue as _, Revision, Value, ValueFormat, Version};
 use serde_json::{Value as Json, json};
 
-use crate::cases::{get, keys, put, refusal, shown, ttl};
-use crate::patience::eventually;
+use crate::api_suite::cases::{get, keys, put, refusal, shown, ttl};
+use crate::api_suite::patience::eventually;
 
 pub(crate) async fn values_read_back_with_their_metadata(db: &Concord, other: &Concord) {
     assert!(!other.exists("meta").await.unwrap().data);

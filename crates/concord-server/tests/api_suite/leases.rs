@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use concord_server::{Concord, Config, Item, LeaseId};
 
-use crate::cases::{get, put, refusal};
-use crate::cluster::Cluster;
-use crate::patience::{PATIENCE, eventually};
+use crate::api_suite::cases::{get, put, refusal};
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::{PATIENCE, eventually};
 
 const LONG: Duration = Duration::from_secs(600);
 

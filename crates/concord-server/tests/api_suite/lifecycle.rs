@@ -7,8 +7,8 @@ use futures::TryStreamExt as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::cluster::{Cluster, secret};
-use crate::wire::send;
+use crate::api_suite::cluster::{Cluster, secret};
+use crate::api_suite::wire::send;
 
 /// More than the system takes for a connection by itself.
 const LARGE_BYTES: usize = 15 << 20;

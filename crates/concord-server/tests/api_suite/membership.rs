@@ -7,9 +7,9 @@ use concord_server::{Concord, Config, PeerConfig, Readiness};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::cluster::{Cluster, secret};
-use crate::patience::{PATIENCE, eventually};
-use crate::wire::{Reply, send};
+use crate::api_suite::cluster::{Cluster, secret};
+use crate::api_suite::patience::{PATIENCE, eventually};
+use crate::api_suite::wire::{Reply, send};
 
 async fn post(url: &str, target: &str, body: Json) -> Reply {
     let body = if body.is_null() {

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use concord_server::metrics::{Kind, families};
 use concord_server::{Concord, Config};
 
-use crate::cluster::Cluster;
-use crate::patience::eventually;
-use crate::wire::send;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::eventually;
+use crate::api_suite::wire::send;
 
 fn file(path: &str) -> String {
     let path = format!("{}/../../{path}", env!("CARGO_MANIFEST_DIR"));
@@ -76,7 +76,7 @@ async fn every_metric_is_served_as_the_table_says() {
     db.delete("k").if_version(7).await.unwrap_err();
     db.tenants().create("acme").await.unwrap();
     for node in 0..3 {
-        let acme = crate::tenants::member(cluster.node(node), "acme").await;
+        let acme = crate::api_suite::tenants::member(cluster.node(node), "acme").await;
         acme.put("acme:k", "v").await.unwrap();
     }
     eventually("a comparison", async || db.running().latest_comparison()).await;

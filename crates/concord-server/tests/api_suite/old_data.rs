@@ -26,9 +26,9 @@ use concord_server::{Concord, Config, PeerConfig, RestoreOptions};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use crate::cluster::secret;
-use crate::patience::{PATIENCE, eventually};
-use crate::wire::send;
+use crate::api_suite::cluster::secret;
+use crate::api_suite::patience::{PATIENCE, eventually};
+use crate::api_suite::wire::send;
 
 const OLD: MachineVersion = MachineVersion::BASE;
 const NEW: MachineVersion = MachineVersion::NEWEST;

@@ -16,7 +16,7 @@ use reqwest::Method;
 use serde::{Serialize, Serializer};
 use serde_json::{Value as Json, json};
 
-use crate::patience::{PATIENCE, eventually};
+use crate::api_suite::patience::{PATIENCE, eventually};
 
 /// As part of an expression's text, this would match every record.
 const QUOTED: &str = "x' || true || \"\\\n\u{1}😀' == 'x";
@@ -33,7 +33,7 @@ async fn start() -> [Concord; 2] {
 }
 
 async fn send(method: Method, url: String, body: Option<Json>) -> Json {
-    let mut request = crate::http_client().request(method, url);
+    let mut request = crate::api_suite::http_client().request(method, url);
     if let Some(body) = body {
         request = request
             .header("content-type", "application/json")

@@ -7,8 +7,8 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::cluster::{Cluster, ROOT};
-use crate::wire::{exchange, send};
+use crate::api_suite::cluster::{Cluster, ROOT};
+use crate::api_suite::wire::{exchange, send};
 
 const JSON: &str = "content-type: application/json";
 

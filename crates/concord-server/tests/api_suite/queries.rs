@@ -3,7 +3,7 @@
 use concord_server::{Concord, Query, Revision};
 use serde_json::json;
 
-use crate::cases::{keys, put, refusal};
+use crate::api_suite::cases::{keys, put, refusal};
 
 /// Stores five people, and returns the revision.
 async fn people(db: &Concord) -> Revision {

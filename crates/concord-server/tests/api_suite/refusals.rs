@@ -12,10 +12,10 @@ use concord_server::{
 use futures::FutureExt as _;
 use serde_json::json;
 
-use crate::cases::{put, refusal};
-use crate::cluster::{Cluster, ROOT};
-use crate::indexes::filled;
-use crate::patience::PATIENCE;
+use crate::api_suite::cases::{put, refusal};
+use crate::api_suite::cluster::{Cluster, ROOT};
+use crate::api_suite::indexes::filled;
+use crate::api_suite::patience::PATIENCE;
 
 const SECOND: Duration = Duration::from_secs(1);
 const FUTURE: Revision = Revision::new(1 << 40);

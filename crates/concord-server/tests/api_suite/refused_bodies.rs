@@ -6,7 +6,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::cluster::Cluster;
+use crate::api_suite::cluster::Cluster;
 
 /// One connection, used as a client does that sends everything before it looks for an answer.
 struct Connection(TcpStream);

@@ -3,9 +3,9 @@
 use concord_server::{Concord, Config, EtcdConfig, HttpConfig};
 use serde_json::{Value as Json, json};
 
-use crate::cluster::Cluster;
-use crate::patience::{PATIENCE, eventually};
-use crate::wire::{Reply, send};
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::{PATIENCE, eventually};
+use crate::api_suite::wire::{Reply, send};
 
 const JSON: &str = "content-type: application/json";
 

@@ -19,9 +19,9 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpListener;
 
 use self::gateway::{Fault, Gateway, MARKED};
-use crate::certificates::{Authority, Holder};
-use crate::cluster::{Cluster, ROOT};
-use crate::patience::{PATIENCE, eventually};
+use crate::api_suite::certificates::{Authority, Holder};
+use crate::api_suite::cluster::{Cluster, ROOT};
+use crate::api_suite::patience::{PATIENCE, eventually};
 
 fn connect(endpoints: impl IntoIterator<Item = impl AsRef<str>>) -> Concord {
     Concord::connect_with(RemoteConfig::new(endpoints).timeout(PATIENCE)).unwrap()
@@ -254,7 +254,7 @@ async fn each_call_is_audited_with_its_address_and_counted() {
     let is_remote_put =
         |line: &&String| line.contains(r#""put""#) && line.contains(r#""source":"127.0.0.1""#);
     assert_eq!(lines.iter().filter(is_remote_put).count(), 5, "{lines:?}");
-    let metrics = crate::http_client().get(format!("{}/metrics", cluster.url(0)));
+    let metrics = crate::api_suite::http_client().get(format!("{}/metrics", cluster.url(0)));
     let metrics = metrics.send().await.unwrap().text().await.unwrap();
     let is_refusal =
         |line: &str| line.contains(r#""CALL""#) && line.contains("4xx") && line.ends_with(" 1.0");

@@ -6,9 +6,9 @@ use concord_remote::RemoteConfig;
 use concord_server::{Concord, Config, ErrorKind, PeerConfig};
 use serde_json::json;
 
-use crate::cluster::secret;
-use crate::patience::{PATIENCE, eventually};
-use crate::wire::send;
+use crate::api_suite::cluster::secret;
+use crate::api_suite::patience::{PATIENCE, eventually};
+use crate::api_suite::wire::send;
 
 const BOUND: Duration = Duration::from_millis(50);
 

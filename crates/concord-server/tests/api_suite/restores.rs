@@ -8,9 +8,9 @@ use concord_server::{AuditConfig, Concord, Config, ErrorKind, RestoreOptions, Va
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::cluster::{Cluster, ROOT};
-use crate::patience::{PATIENCE, eventually};
-use crate::wire::send;
+use crate::api_suite::cluster::{Cluster, ROOT};
+use crate::api_suite::patience::{PATIENCE, eventually};
+use crate::api_suite::wire::send;
 
 const ANY: RestoreOptions = RestoreOptions {
     keep_policy: false,

@@ -3,8 +3,8 @@
 use concord_server::{Concord, ErrorKind, Revision};
 use serde_json::json;
 
-use crate::cluster::Cluster;
-use crate::wire::send;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::wire::send;
 
 const JSON: &str = "content-type: application/json";
 

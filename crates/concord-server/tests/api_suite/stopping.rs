@@ -6,8 +6,8 @@ use concord_server::{Concord, Config, HttpConfig, Readiness};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use crate::patience::{PATIENCE, eventually};
-use crate::wire::send;
+use crate::api_suite::patience::{PATIENCE, eventually};
+use crate::api_suite::wire::send;
 
 async fn open(drain: Option<Duration>) -> (Concord, String, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();

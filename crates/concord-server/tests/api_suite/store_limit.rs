@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use concord_server::{Concord, Config, Error, ErrorKind};
 
-use crate::cluster::Cluster;
-use crate::patience::eventually;
-use crate::wire::send;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::eventually;
+use crate::api_suite::wire::send;
 
 const MIB: u64 = 1 << 20;
 

@@ -3,9 +3,9 @@
 use concord_server::Concord;
 use serde_json::json;
 
-use crate::cases::{put, refusal};
-use crate::cluster::Cluster;
-use crate::watches::{take, told};
+use crate::api_suite::cases::{put, refusal};
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::watches::{take, told};
 
 /// D-EVT-3: each consumer receives all events after the acknowledged revision.
 pub(crate) async fn consumers_go_on_behind_what_is_acknowledged(db: &Concord, other: &Concord) {

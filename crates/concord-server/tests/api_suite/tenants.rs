@@ -6,8 +6,8 @@ mod recipes;
 use concord_server::tenants::{Limit, Quota};
 use concord_server::{Concord, ErrorKind};
 
-use crate::access::READ;
-use crate::cluster::Cluster;
+use crate::api_suite::access::READ;
+use crate::api_suite::cluster::Cluster;
 
 /// A handle of a token that belongs to a tenant, and to nothing else.
 pub(crate) async fn member(db: &Concord, tenant: &str) -> Concord {

@@ -11,9 +11,9 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use crate::certificates::{Authority, Holder};
-use crate::cluster::secret;
-use crate::patience::{PATIENCE, eventually};
+use crate::api_suite::certificates::{Authority, Holder};
+use crate::api_suite::cluster::secret;
+use crate::api_suite::patience::{PATIENCE, eventually};
 
 struct Node {
     concord: Concord,
@@ -137,7 +137,7 @@ async fn clients_of_etcd_need_the_same_certificates() {
         .unwrap();
     std::fs::write(authority.path("next.pem"), &Authority::new().certificate).unwrap();
     std::fs::rename(authority.path("next.pem"), authority.path("ca.pem")).unwrap();
-    let ended = tokio::time::timeout(crate::patience::PATIENCE, watch.text()).await;
+    let ended = tokio::time::timeout(crate::api_suite::patience::PATIENCE, watch.text()).await;
     assert!(!ended.expect("the connection is closed").unwrap_err().is_timeout());
     concord.shutdown().await.unwrap();
 }

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use serde_json::Value as Json;
 use tokio::sync::mpsc;
 
-use crate::cluster::Cluster;
-use crate::wire::{Reply, send};
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::wire::{Reply, send};
 
 const JSON: &str = "content-type: application/json\r\nx-api-key: secret-token";
 const TRACE: u128 = 0x0af7_6519_16cd_43dd_8448_eb21_1c80_319c;

@@ -6,7 +6,7 @@ use concord_server::txn::{StepResult, Transacted, Transaction, between, key, pre
 use concord_server::{Concord, Record, Revision};
 use serde_json::{Value as Json, json};
 
-use crate::cases::{keys, put, refusal, shown};
+use crate::api_suite::cases::{keys, put, refusal, shown};
 
 /// Returns the results of the steps, with records as their values alone.
 fn results(done: &Transacted) -> Json {

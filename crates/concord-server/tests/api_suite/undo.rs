@@ -6,13 +6,13 @@ use concord_kv::undo::{Action, Counts, Skip};
 use concord_server::{AuditConfig, Concord, Config, ErrorKind, Key, Revision, Value};
 use serde_json::{Value as Json, json};
 
-use crate::access::confined;
-use crate::cases::{put, refusal};
-use crate::cluster::Cluster;
-use crate::indexes::{filled, found};
-use crate::patience::{PATIENCE, eventually};
-use crate::watches::{take, told};
-use crate::wire::send;
+use crate::api_suite::access::confined;
+use crate::api_suite::cases::{put, refusal};
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::indexes::{filled, found};
+use crate::api_suite::patience::{PATIENCE, eventually};
+use crate::api_suite::watches::{take, told};
+use crate::api_suite::wire::send;
 
 async fn content(db: &Concord, prefix: &str, revision: Revision) -> Vec<(Key, Value)> {
     let page = db

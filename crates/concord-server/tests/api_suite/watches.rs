@@ -5,11 +5,11 @@ use std::time::Duration;
 use concord_server::{ChangeKind, Concord, Config, Position, Revision, WatchEvent, Watcher};
 use serde_json::{Value as Json, json};
 
-use crate::cases::{get, put, refusal, shown};
-use crate::cluster::Cluster;
-use crate::json::Sse;
-use crate::patience::PATIENCE;
-use crate::wire::send;
+use crate::api_suite::cases::{get, put, refusal, shown};
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::json::Sse;
+use crate::api_suite::patience::PATIENCE;
+use crate::api_suite::wire::send;
 
 /// Returns the next events, which must end with a revision.
 pub(crate) async fn take(watcher: &mut Watcher, count: usize) -> Vec<WatchEvent> {

@@ -4,8 +4,8 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 
-use super::process::{Cluster, eventually, free_address, run};
 use super::{fails, ok};
+use crate::process::{Cluster, eventually, free_address, run};
 
 /// All bytes of all files below a directory.
 fn bytes_of(directory: &Path, found: &mut Vec<u8>) {

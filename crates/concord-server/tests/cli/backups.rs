@@ -7,9 +7,9 @@ use std::process::Stdio;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::process::{Cluster, Node, concord, eventually, run};
 use super::top::terminal;
 use super::{fails, ok, stderr, stdout};
+use crate::process::{Cluster, Node, concord, eventually, run};
 
 /// Runs without any cluster to ask; gives the exit code, what was printed and what was said.
 fn here(words: &[&str]) -> (i32, String, String) {

@@ -5,8 +5,8 @@ use std::process::Stdio;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use super::process::{Cluster, concord, eventually, free_address};
 use super::{ok, stderr, stdout};
+use crate::process::{Cluster, concord, eventually, free_address};
 
 #[tokio::test]
 async fn a_bench_counts_what_it_has_checked_and_leaves_nothing() {

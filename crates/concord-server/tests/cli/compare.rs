@@ -4,8 +4,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
+use crate::cli::{fails, ok, stderr, stdout};
 use crate::process::{Cluster, Node, run, run_with_input};
-use crate::{fails, ok, stderr, stdout};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::process::Output;
 
+use crate::cli::{stderr, stdout};
 use crate::process::{Cluster, concord, eventually};
-use crate::{stderr, stdout};
 
 fn run(file: &Path, words: &[&str], variables: &[(&str, &str)]) -> Output {
     let mut command = concord();

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
+use crate::cli::{fails, ok, stderr};
 use crate::process::{Cluster, run};
-use crate::{fails, ok, stderr};
 
 fn snapshot() -> Vec<u8> {
     let packed = include_bytes!("../../../concord-etcd/testdata/etcd-3.5.db.zst");

@@ -2,8 +2,8 @@
 
 use std::io::Read as _;
 
+use crate::cli::{fails, ok, stderr};
 use crate::process::{Cluster, concord, run};
-use crate::{fails, ok, stderr};
 
 #[tokio::test]
 async fn parameters_are_values_in_every_command_with_an_expression() {
@@ -91,7 +91,7 @@ async fn only_people_are_told_that_a_json_object_is_stored_as_text() {
         (&["{a}"], false),
         (&["5"], false),
     ] {
-        let (mut ours, theirs) = crate::top::terminal();
+        let (mut ours, theirs) = crate::cli::top::terminal();
         let put = ["put", "--endpoints", &node.http.to_string(), "k"];
         let output = concord().args(put).args(words).stderr(theirs).output().unwrap();
         assert!(output.status.success(), "{words:?}");

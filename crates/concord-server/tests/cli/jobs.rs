@@ -6,8 +6,8 @@ use concord_launch::{SECRET_FILE, Signal};
 use concord_server::client::Request;
 use serde_json::{Value, json};
 
+use crate::cli::{fails, ok, stderr, stdout};
 use crate::process::{Cluster, Node, eventually, retry, run};
-use crate::{fails, ok, stderr, stdout};
 
 const NEW_SECRET: &str = "the next secret for tests";
 

@@ -1,8 +1,8 @@
 //! `concord lease`.
 
+use crate::cli::recipes::Running;
+use crate::cli::{fails, ok, stderr, stdout};
 use crate::process::{Cluster, Node, run};
-use crate::recipes::Running;
-use crate::{fails, ok, stderr, stdout};
 
 #[tokio::test]
 async fn leases_carry_keys_until_they_are_revoked() {

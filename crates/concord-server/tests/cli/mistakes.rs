@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
+use crate::cli::{fails, ok, stderr};
 use crate::process::{Cluster, Node, run_with_input};
-use crate::{fails, ok, stderr};
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()

@@ -6,9 +6,9 @@ use std::process::{Output, Stdio};
 
 use serde_json::Value;
 
+use crate::cli::recipes::Running;
+use crate::cli::{fails, ok, stderr, stdout};
 use crate::process::{Cluster, Node, concord, eventually, run, run_with_input};
-use crate::recipes::Running;
-use crate::{fails, ok, stderr, stdout};
 
 #[tokio::test]
 async fn plain_lists_hold_keys_and_nothing_else() {

@@ -12,8 +12,8 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
+use crate::cli::{fails, ok, stdout};
 use crate::process::{Cluster, Node, concord, eventually, run};
-use crate::{fails, ok, stdout};
 
 /// A command line at work. Whatever it runs ends with its standard input.
 pub(crate) struct Running {

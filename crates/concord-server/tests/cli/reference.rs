@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::process::{Cluster, run};
 use super::{fails, ok, stderr, stdout};
+use crate::process::{Cluster, run};
 
 #[tokio::test]
 async fn tokens_roles_and_acls_work_under_cluster() {

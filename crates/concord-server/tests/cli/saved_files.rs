@@ -10,8 +10,8 @@ use axum::body::Bytes;
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 
+use crate::cli::{fails, ok, stderr, stdout};
 use crate::process::{Cluster, Node, concord, eventually, ready, run, run_with_input};
-use crate::{fails, ok, stderr, stdout};
 
 #[track_caller]
 fn succeeded(output: Output) -> Output {
@@ -252,7 +252,7 @@ async fn no_value_controls_the_terminal() {
         (&["get", "t", "-o", "json"], "a\\u009b2Jb\\u202ec"),
         (&["scan", "t"], "a\\u{9b}2Jb\\u{202e}c"),
     ] {
-        let (mut ours, theirs): (File, File) = crate::top::terminal();
+        let (mut ours, theirs): (File, File) = crate::cli::top::terminal();
         succeeded(
             client_in(Path::new("/"), node)
                 .args(words)

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use super::process::{Cluster, Node, eventually, run};
 use super::{fails, ok, stdout};
+use crate::process::{Cluster, Node, eventually, run};
 
 /// A node with authentication, and the tokens of its administrator and of a tenant's member.
 struct Site {

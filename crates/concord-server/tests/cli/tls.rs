@@ -7,8 +7,8 @@ use std::process::Output;
 
 use tempfile::TempDir;
 
+use crate::cli::{stderr, stdout};
 use crate::process::{Cluster, concord, eventually};
-use crate::{stderr, stdout};
 
 fn cert(dir: &Path, words: &[&str]) -> Output {
     concord()

@@ -8,8 +8,8 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{LocalModes, Winsize, tcgetattr, tcsetwinsize};
 use serde_json::Value;
 
-use super::process::{Cluster, concord, eventually, free_address, run};
 use super::{fails, ok, stderr, stdout};
+use crate::process::{Cluster, concord, eventually, free_address, run};
 
 #[tokio::test]
 async fn the_display_shows_every_node_also_without_an_answer() {

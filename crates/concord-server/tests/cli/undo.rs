@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::backups::on_terminal;
-use super::process::{Cluster, Node};
 use super::{fails, ok, run, stderr};
+use crate::process::{Cluster, Node};
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()

@@ -14,14 +14,14 @@ use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use syscalls::Sysno;
 
 use self::systemd::Systemd;
-use super::process::{Cluster, run};
+use crate::process::{Cluster, run};
 
 const UNIT: &str = include_str!("../../../../deploy/systemd/concord.service");
 const SETTINGS: &str = include_str!("../../../../deploy/concord.toml");
 const GROUPS: &str = include_str!("../testdata/system-calls.txt");
 /// Has the command line that the filtered process becomes, one word a line.
 const BECOME: &str = "UNIT_FILE_TEST_BECOMES";
-const TEST: &str = "unit_file::a_node_under_the_unit_takes_snapshots_and_backups";
+const TEST: &str = "cli::unit_file::a_node_under_the_unit_takes_snapshots_and_backups";
 
 /// The values of a setting of the unit, in order.
 fn values(name: &str) -> impl Iterator<Item = &'static str> {

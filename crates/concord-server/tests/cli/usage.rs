@@ -2,8 +2,8 @@
 
 use std::process::Stdio;
 
-use super::process::{concord, free_address};
 use super::{stderr, stdout};
+use crate::process::{concord, free_address};
 
 #[test]
 fn wrong_usage_exits_with_2_and_an_unreachable_node_with_7() {

@@ -13,29 +13,17 @@
 //!
 //! `cargo xtask chaos --minutes 60` makes runs for an hour: see `docs/internals/chaos.md`.
 
-#[path = "chaos/clients.rs"]
 mod clients;
-#[path = "chaos/clock.rs"]
 mod clock;
-#[path = "chaos/disk.rs"]
 mod disk;
-#[path = "chaos/faults.rs"]
 mod faults;
-#[path = "chaos/links.rs"]
 mod links;
-#[path = "chaos/observer.rs"]
 mod observer;
-#[path = "chaos/plan.rs"]
 mod plan;
-#[path = "chaos/requests.rs"]
 mod requests;
-#[path = "chaos/run.rs"]
 mod run;
-#[path = "chaos/tally.rs"]
 mod tally;
-#[path = "chaos/verdict.rs"]
 mod verdict;
-#[path = "chaos/watchers.rs"]
 mod watchers;
 
 use std::time::{Duration, Instant};
@@ -43,7 +31,7 @@ use std::time::{Duration, Instant};
 use self::plan::{Equipment, Plan};
 use self::run::Run;
 use self::tally::Tally;
-use crate::alone;
+use crate::cluster::alone;
 
 /// How long the faults of one run last: in a test, and in a campaign of `cargo xtask chaos`.
 const FAULTS_IN_TEST: Duration = Duration::from_secs(10);

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use concord_server::client::Request;
 
-use crate::alone;
-use crate::load::Load;
+use crate::cluster::alone;
+use crate::cluster::load::Load;
 use crate::process::{Cluster, Node, eventually, status};
 
 /// The lease of a leader in the default configuration.

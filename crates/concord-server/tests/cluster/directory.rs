@@ -7,8 +7,8 @@ use std::process::Output;
 
 use concord_server::client::Request;
 
-use crate::alone;
-use crate::load::Load;
+use crate::cluster::alone;
+use crate::cluster::load::Load;
 use crate::process::{Cluster, Node, concord, eventually};
 
 /// Starts a node that must refuse, on a free port.

@@ -2,7 +2,6 @@
 
 #![cfg(target_os = "linux")]
 
-#[path = "in_flight/http2.rs"]
 mod http2;
 
 use std::net::SocketAddr;
@@ -16,7 +15,7 @@ use tonic::Code;
 use tonic::transport::Endpoint;
 
 use self::http2::Connection;
-use crate::alone;
+use crate::cluster::alone;
 use crate::process::{Cluster, PATIENCE, free_address, ready};
 
 const MIB: usize = 1 << 20;

@@ -9,19 +9,14 @@
 //! Method: the writers record each request with its answer, and the caches record each change. At the end,
 //! [`replay`] applies the changes to a map and compares the map with all answers.
 //!
-//! `CONCORD_KUBE_KILLS=100 cargo test -p concord-server --test cluster kube` kills more leaders.
+//! `CONCORD_KUBE_KILLS=100 cargo test -p concord-server --test integration cluster::kube` kills more leaders.
 
-#[path = "kube/cache.rs"]
 mod cache;
-#[path = "kube/client.rs"]
 mod client;
-#[path = "kube/compactor.rs"]
 mod compactor;
 #[path = "../../../concord-etcd/src/pb.rs"]
 mod pb;
-#[path = "kube/replay.rs"]
 mod replay;
-#[path = "kube/writer.rs"]
 mod writer;
 
 use std::net::SocketAddr;
@@ -36,7 +31,7 @@ use self::cache::{Cache, Follower, Span};
 use self::client::{Client, below};
 use self::compactor::Compactor;
 use self::writer::{Evidence, Read, Writer};
-use crate::alone;
+use crate::cluster::alone;
 use crate::process::{Cluster, Node, PATIENCE, eventually, free_address};
 
 /// How many leaders are killed without a setting.

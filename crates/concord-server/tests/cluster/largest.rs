@@ -17,7 +17,7 @@ use concord_kv::{Concord, ErrorKind, RemoteConfig};
 use concord_server::client::{Client, Request};
 use futures::future::join_all;
 
-use crate::alone;
+use crate::cluster::alone;
 use crate::process::{Cluster, eventually, run, status, succeeded};
 
 const MIB: usize = 1 << 20;

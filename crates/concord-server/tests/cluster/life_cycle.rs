@@ -1,6 +1,6 @@
 //! The flags of etcd and DNS seeds as inputs of the life cycle. `concord-raft` tests its whole table.
 
-use crate::alone;
+use crate::cluster::alone;
 use crate::process::{Cluster, Node, concord, eventually, free_address, ready, run, succeeded};
 
 /// Starts a node with the flags of etcd. `members` are the ids in its `--initial-cluster`.

@@ -3,8 +3,8 @@
 use concord_server::client::Request;
 use serde_json::Value;
 
-use crate::alone;
-use crate::load::Load;
+use crate::cluster::alone;
+use crate::cluster::load::Load;
 use crate::process::{Cluster, eventually, ready, run, status};
 
 /// The members by id, and whether each votes.

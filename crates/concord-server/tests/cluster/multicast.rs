@@ -136,7 +136,7 @@ impl Network {
 
 #[tokio::test]
 async fn more_new_nodes_than_expected_form_one_cluster_that_a_later_node_joins() {
-    let _alone = crate::alone().await;
+    let _alone = crate::cluster::alone().await;
     let Some(mut network) = Network::new(5) else {
         return;
     };
@@ -157,7 +157,7 @@ async fn more_new_nodes_than_expected_form_one_cluster_that_a_later_node_joins()
 
 #[tokio::test]
 async fn clusters_that_formed_apart_report_each_other() {
-    let _alone = crate::alone().await;
+    let _alone = crate::cluster::alone().await;
     let Some(mut network) = Network::new(2) else {
         return;
     };

@@ -10,7 +10,7 @@ use concord_server::client::{Client, Request};
 use reqwest::header::HeaderValue;
 use tempfile::TempDir;
 
-use crate::alone;
+use crate::cluster::alone;
 use crate::process::{Cluster, Node, concord, eventually, ready, run};
 
 fn printed(output: &Output) -> String {

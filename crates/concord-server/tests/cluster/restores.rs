@@ -22,7 +22,7 @@ async fn token(node: &Node, name: &str) -> u64 {
 /// I26: the same backup is restored twice, and then the directory is recovered.
 #[tokio::test]
 async fn a_replaced_cluster_repeats_no_token_and_ends_old_watches() {
-    let _alone = crate::alone().await;
+    let _alone = crate::cluster::alone().await;
     let (mut cluster, desk) = (Cluster::start(1).await, TempDir::new().unwrap());
     let node = cluster.node(1);
     let file = desk.path().join("b.backup");

@@ -1,6 +1,5 @@
 //! Members of the shipped deployments repair their data directories, with the same id and the same certificate (I13).
 
-#[path = "self_repair/shipped.rs"]
 mod shipped;
 
 use std::fs;
@@ -11,7 +10,7 @@ use concord_raft::os::OsDisk;
 use concord_raft::snapshot_store::SnapshotStore;
 
 use self::shipped::{Shipped, Source};
-use crate::alone;
+use crate::cluster::alone;
 use crate::process::{Cluster, concord, eventually, free_address, ready, retry, run, succeeded};
 
 fn files(directory: &Path) -> Vec<PathBuf> {

@@ -1,6 +1,5 @@
 //! Clusters on slow links, and the snapshots that keep a restart short.
 
-#[path = "slow_links/link.rs"]
 mod link;
 
 use std::net::SocketAddr;
@@ -11,7 +10,7 @@ use concord_server::client::Request;
 use tokio::time::MissedTickBehavior;
 
 use self::link::Link;
-use crate::alone;
+use crate::cluster::alone;
 use crate::process::{self, Cluster, Node, eventually, free_address, retry};
 
 /// A new leader would send everything again, so a pause of a busy machine must not cause an election.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use concord_server::client::{Client, ClientError, Request};
 use serde_json::{Value, json};
 
-use crate::alone;
+use crate::cluster::alone;
 use crate::process::{Cluster, Node, PATIENCE, eventually, retry, run, status, succeeded};
 
 const MIB: u64 = 1 << 20;

@@ -5,7 +5,7 @@ use std::process::Stdio;
 use concord_server::client::Request;
 use serde_json::Value;
 
-use crate::alone;
+use crate::cluster::alone;
 use crate::process::{Cluster, concord, eventually};
 
 const WRITES: u64 = 60;

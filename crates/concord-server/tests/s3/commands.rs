@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::URL;
 use crate::process::{Cluster, Node, concord, eventually, run};
-use crate::server::{Fault, KEY_ID, REGION, SECRET_KEY, Server};
+use crate::s3::URL;
+use crate::s3::server::{Fault, KEY_ID, REGION, SECRET_KEY, Server};
 
 fn printed(output: &Output) -> String {
     let said = [&output.stdout[..], &output.stderr[..]].concat();
@@ -164,7 +164,7 @@ async fn settings_show_no_key() {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_can_be_lent_by_the_platform() {
     let (server, dir) = (Server::start().await, TempDir::new().unwrap());
-    let node = crate::open(dir.path(), &server).await;
+    let node = crate::s3::open(dir.path(), &server).await;
     let made = node.backups().create().await.unwrap();
     node.shutdown().await.unwrap();
     server.state().asked.clear();
@@ -197,9 +197,9 @@ async fn keys_can_be_lent_by_the_platform() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_archive_in_a_bucket_is_read_by_its_node_and_by_commands() {
     let (server, dir) = (Server::start().await, TempDir::new().unwrap());
-    let mut config = crate::config(
+    let mut config = crate::s3::config(
         &dir.path().join("old"),
-        crate::bucket(&server, URL, crate::keys()),
+        crate::s3::bucket(&server, URL, crate::s3::keys()),
     );
     config.backup.continuous = true;
     let db = concord_server::Concord::open(config).await.unwrap();

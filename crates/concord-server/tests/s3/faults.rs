@@ -3,9 +3,9 @@
 use concord_server::{Concord, ErrorKind, RestoreOptions, S3Credentials, Secret};
 use tempfile::TempDir;
 
-use crate::server::{Fault, KEY_ID, SECRET_KEY, Server};
-use crate::whole::{noise, text};
-use crate::{URL, bucket, config, keys, open};
+use crate::s3::server::{Fault, KEY_ID, SECRET_KEY, Server};
+use crate::s3::whole::{noise, text};
+use crate::s3::{URL, bucket, config, keys, open};
 
 const WRONG: &str = "a-wrong-secret-that-nobody-may-see";
 

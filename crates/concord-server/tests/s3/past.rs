@@ -5,9 +5,9 @@ use std::time::Duration;
 use concord_server::Concord;
 use tempfile::TempDir;
 
-use crate::URL;
 use crate::process::eventually;
-use crate::server::{Fault, Server};
+use crate::s3::URL;
+use crate::s3::server::{Fault, Server};
 
 /// A read that waited for the silent bucket would take longer than the test may.
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(600);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_index_in_a_bucket_is_read_and_memory_does_not_wait_for_it() {
     let (server, dir) = (Server::start().await, TempDir::new().unwrap());
-    let mut config = crate::config(dir.path(), crate::bucket(&server, URL, crate::keys()));
+    let mut config = crate::s3::config(dir.path(), crate::s3::bucket(&server, URL, crate::s3::keys()));
     (config.backup.continuous, config.compression.enabled) = (true, false);
     let db = Concord::open(config).await.unwrap();
     let past = db.node().unwrap().past().unwrap();
@@ -40,7 +40,7 @@ async fn the_index_in_a_bucket_is_read_and_memory_does_not_wait_for_it() {
         (4, first)
     );
     db.rollback("k", first).timeout(PATIENCE).await.unwrap();
-    assert_eq!(crate::whole::text(&db, "k").await.as_deref(), Some("first"));
+    assert_eq!(crate::s3::whole::text(&db, "k").await.as_deref(), Some("first"));
     assert_eq!(past.reads(), (2, 0));
 
     server.fail(Fault::Silent);

@@ -18,7 +18,7 @@ use hyper_util::rt::TokioIo;
 use sha2::{Digest as _, Sha256};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::signature::fault;
+use crate::s3::signature::fault;
 
 pub(crate) const KEY_ID: &str = "AKIDFORTESTSONLY";
 pub(crate) const SECRET_KEY: &str = "a-secret-key-for-tests-only/+";

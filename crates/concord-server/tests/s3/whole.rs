@@ -6,8 +6,8 @@ use concord_raft::backup::BackupName;
 use concord_server::{Concord, Config, ErrorKind, KeepBackups, RestoreOptions, telemetry::Event};
 use tempfile::TempDir;
 
-use crate::server::Server;
-use crate::{URL, bucket, config, keys, open};
+use crate::s3::server::Server;
+use crate::s3::{URL, bucket, config, keys, open};
 
 /// Text that does not compress.
 pub(crate) fn noise(seed: u64, bytes: usize) -> String {

@@ -8,7 +8,7 @@ use concord_core::ids::Millis;
 use tokio::time::Instant;
 
 use super::{Cluster, PATIENCE, put_for};
-use crate::network::pass;
+use crate::cluster::network::pass;
 
 const HOUR_MS: u64 = 3_600_000;
 

@@ -8,8 +8,8 @@ use concord_server::{Concord, ErrorKind, IntoValue as _};
 use futures::TryStreamExt as _;
 
 use super::{EDIT, confined};
-use crate::cluster::{Cluster, ROOT};
-use crate::wire::send;
+use crate::api_suite::cluster::{Cluster, ROOT};
+use crate::api_suite::wire::send;
 
 fn kind<T>(outcome: Result<T, concord_server::Error>) -> Option<ErrorKind> {
     outcome.err().map(|error| error.kind())

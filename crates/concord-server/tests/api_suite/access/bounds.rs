@@ -5,8 +5,8 @@ use concord_server::{AuditConfig, Concord, Config, ErrorKind};
 use tempfile::TempDir;
 
 use super::confined;
-use crate::patience::PATIENCE;
-use crate::wire::send;
+use crate::api_suite::patience::PATIENCE;
+use crate::api_suite::wire::send;
 
 async fn open() -> (TempDir, Concord) {
     let dir = tempfile::tempdir().unwrap();

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 
-use crate::cluster::{Cluster, ROOT};
-use crate::wire::send;
+use crate::api_suite::cluster::{Cluster, ROOT};
+use crate::api_suite::wire::send;
 
 #[tokio::test]
 async fn folders_and_searches_show_only_readable_keys() {

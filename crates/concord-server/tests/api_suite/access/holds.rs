@@ -6,8 +6,8 @@ use concord_server::access::{Permission, Permissions};
 use concord_server::{Concord, ErrorKind};
 
 use super::confined;
-use crate::cluster::Cluster;
-use crate::patience::{PATIENCE, eventually};
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::{PATIENCE, eventually};
 
 /// Longer than any test: what is left behind stays.
 const LONG: Duration = Duration::from_secs(3_600);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::Value as Json;
 
-use crate::cluster::{Cluster, ROOT};
-use crate::wire::{Reply, send};
+use crate::api_suite::cluster::{Cluster, ROOT};
+use crate::api_suite::wire::{Reply, send};
 
 /// A valid body for a route, so that only authorization can reject the request.
 fn body_of(route: &str) -> &'static str {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use concord_server::ErrorKind;
 
 use super::{EDIT, READ, confined};
-use crate::cluster::Cluster;
+use crate::api_suite::cluster::Cluster;
 
 /// A watch ends when its token does: within one apply and 100 ms, also while nothing is written (CVE-2024-23944 of
 /// `ZooKeeper`: events are authorized when they are delivered).

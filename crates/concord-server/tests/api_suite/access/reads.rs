@@ -8,8 +8,8 @@ use proptest::sample::select;
 use serde_json::json;
 
 use super::{READ, confined};
-use crate::cluster::Cluster;
-use crate::patience::PATIENCE;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::PATIENCE;
 
 async fn scanned(db: &Concord, limit: usize) -> Vec<String> {
     let mut scan = db.scan().limit(limit);

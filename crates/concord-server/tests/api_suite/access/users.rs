@@ -6,8 +6,8 @@ use concord_core::KeyRange;
 use concord_server::access::Permissions;
 use concord_server::{Concord, Config, Secret};
 
-use crate::cluster::Cluster;
-use crate::wire::{Reply, send};
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::wire::{Reply, send};
 
 const TTL: Duration = Duration::from_secs(60);
 

@@ -3,8 +3,8 @@
 use concord_server::{RootToken, Secret};
 
 use super::*;
-use crate::cluster::ROOT;
-use crate::wire::send;
+use crate::api_suite::cluster::ROOT;
+use crate::api_suite::wire::send;
 
 async fn open_with_auth(dir: &TempDir, audit: AuditConfig) -> Concord {
     let config = Config::at(dir.path())
@@ -279,7 +279,7 @@ async fn lines_contain_the_range_or_index_of_a_read() {
 async fn a_refused_list_tells_the_key_that_was_not_allowed() {
     let dir = tempfile::tempdir().unwrap();
     let db = open_with_auth(&dir, AuditConfig::new()).await;
-    let asks = crate::access::confined(&db, "a", &["a:*"]).await;
+    let asks = crate::api_suite::access::confined(&db, "a", &["a:*"]).await;
     let mut keys: Vec<String> = (0..40).map(|number| format!("a:{number}")).collect();
     asks.delete_many(&keys).await.unwrap();
     keys[33] = "b:33".to_owned();

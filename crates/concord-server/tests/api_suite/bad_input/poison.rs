@@ -1,8 +1,8 @@
 //! Malicious input: every interface rejects it with the right error code, and the node continues to work.
 
 use super::JSON;
-use crate::cluster::Cluster;
-use crate::wire::send;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::wire::send;
 
 /// 10 MB of lists within each other.
 fn deep() -> String {

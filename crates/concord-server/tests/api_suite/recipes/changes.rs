@@ -1,7 +1,7 @@
 //! What recipes keep when the leader changes, and what they notice when a lease ends.
 
 use super::{LONG, soon, take_away};
-use crate::cluster::Cluster;
+use crate::api_suite::cluster::Cluster;
 use concord_server::Concord;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -9,8 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use super::{LONG, PATIENCE, soon, until, until_in_line};
-use crate::cluster::Cluster;
-use crate::patience::eventually;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::eventually;
 
 /// A holder, a waiting client, a registration and an observer continue after `outage`.
 pub(crate) async fn holders_and_waiters_outlast(db: &Concord, outage: impl Future<Output = ()>) {

@@ -4,9 +4,9 @@ use reqwest::Method;
 use serde_json::{Value as Json, json};
 
 use super::{soon, until};
-use crate::cluster::Cluster;
-use crate::json::{Outcome, Refusal, Routes, Sse, number};
-use crate::wire::send;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::json::{Outcome, Refusal, Routes, Sse, number};
+use crate::api_suite::wire::send;
 
 #[tokio::test]
 async fn recipes_work_over_http_on_one_node() {

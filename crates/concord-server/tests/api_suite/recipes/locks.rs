@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use parking_lot::Mutex;
 
 use super::{LONG, open, soon, take_away, until, until_in_line};
-use crate::cluster::Cluster;
+use crate::api_suite::cluster::Cluster;
 
 /// Claim: at most one holds a lock at any moment, and tokens grow from holder to holder, whatever
 /// node they come from and while leadership moves (D-REC-1). Method: what holders do between is read and
@@ -70,7 +70,7 @@ async fn contend(handles: &[&Concord], rounds: u64, meanwhile: impl AsyncFnOnce(
 pub(crate) async fn a_former_holder_cannot_write_under_its_lock(db: &Concord, peer: &Concord) {
     let first = db.lock("account").ttl(LONG).acquire().await.unwrap();
     first.put("balance", "100").ttl(LONG).await.unwrap();
-    assert!(crate::cases::ttl(peer, "balance").await.is_some());
+    assert!(crate::api_suite::cases::ttl(peer, "balance").await.is_some());
     take_away(db, &first).await;
     let second = db.lock("account").ttl(LONG).acquire().await.unwrap();
     assert!(second.token() > first.token());

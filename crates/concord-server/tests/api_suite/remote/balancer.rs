@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 
 use super::{connect, next_key};
-use crate::patience::{PATIENCE, eventually};
+use crate::api_suite::patience::{PATIENCE, eventually};
 
 const LONG: Duration = Duration::from_secs(600);
 
@@ -145,7 +145,7 @@ async fn clients_leave_a_node_that_is_cut_off() {
     db.put("w", 1).await.unwrap();
     assert_eq!(next_key(&mut watcher).await, b"w");
     let ready = format!("http://{}/ready", cluster.node(cut_off).http_address().unwrap());
-    let answer = crate::http_client().get(ready).send().await.unwrap();
+    let answer = crate::api_suite::http_client().get(ready).send().await.unwrap();
     assert_eq!(answer.headers()["connection"], "close");
     // A proxy that does not check the readiness still sends calls there. Each attempt fails without a wait.
     let direct = connect([cluster.node(cut_off).http_address().unwrap().to_string()]);

@@ -11,8 +11,8 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 
 use super::input::answers;
 use super::{next_key, text};
-use crate::cluster::Cluster;
-use crate::patience::PATIENCE;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::PATIENCE;
 
 /// Each call of [`use_a_key`] with its answers.
 const EXCHANGES: [(&[u8], &[&[u8]]); 4] = [

@@ -50,7 +50,7 @@ impl Gateway {
                 node,
                 ..Notes::default()
             })),
-            client: crate::http_client(),
+            client: crate::api_suite::http_client(),
         };
         let router = Router::new()
             .fallback(forward)

@@ -11,8 +11,8 @@ use concord_server::txn::key;
 use concord_server::{Concord, Error, ErrorKind};
 
 use super::gateway::Gateway;
-use crate::cluster::Cluster;
-use crate::patience::PATIENCE;
+use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::PATIENCE;
 
 fn batch(calls: &[&[u8]]) -> Vec<u8> {
     let mut body = vec![VERSION];
@@ -28,7 +28,7 @@ fn batch(calls: &[&[u8]]) -> Vec<u8> {
 }
 
 fn post(cluster: &Cluster, body: Vec<u8>) -> reqwest::RequestBuilder {
-    let request = crate::http_client().post(format!("{}{PATH}", cluster.url(0)));
+    let request = crate::api_suite::http_client().post(format!("{}{PATH}", cluster.url(0)));
     request.header("content-type", MEDIA_TYPE).body(body)
 }
 

@@ -2,8 +2,8 @@
 
 use serde_json::Value as Json;
 
-use crate::access::paths::{ask, root};
-use crate::cluster::{Cluster, ROOT};
+use crate::api_suite::access::paths::{ask, root};
+use crate::api_suite::cluster::{Cluster, ROOT};
 
 #[tokio::test]
 async fn a_tenant_is_made_used_changed_and_removed_over_http() {
@@ -140,7 +140,7 @@ async fn quotas_that_are_none_are_refused_with_their_field() {
 
 /// An export, by a client that puts its pieces together, and its revision.
 async fn export(url: &str, query: &str, content_type: &str) -> (String, String) {
-    let request = crate::http_client().get(format!("{url}/api/v1/usage{query}"));
+    let request = crate::api_suite::http_client().get(format!("{url}/api/v1/usage{query}"));
     let reply = request.bearer_auth(ROOT).send().await.unwrap();
     let header = |name: &str| reply.headers()[name].to_str().unwrap().to_owned();
     assert_eq!(

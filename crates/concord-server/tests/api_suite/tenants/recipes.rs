@@ -8,8 +8,8 @@ use futures::{StreamExt as _, pin_mut};
 use serde_json::Value as Json;
 
 use super::member;
-use crate::access::paths::{ask, root};
-use crate::cluster::{Cluster, ROOT};
+use crate::api_suite::access::paths::{ask, root};
+use crate::api_suite::cluster::{Cluster, ROOT};
 
 const LONG: Duration = Duration::from_secs(300);
 

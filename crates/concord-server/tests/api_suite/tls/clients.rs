@@ -4,7 +4,7 @@ use reqwest::StatusCode;
 
 use super::*;
 
-const ROOT: &str = crate::cluster::ROOT;
+const ROOT: &str = crate::api_suite::cluster::ROOT;
 
 impl Node {
     /// With authentication, and certificates of this authority required of clients.
@@ -204,7 +204,7 @@ async fn ghsa_3wh4_the_listener_for_metrics_is_no_laxer() {
         assert_eq!(nobody, StatusCode::UNAUTHORIZED);
         let known = status(certified(&authority, &named("scraper"))).await.unwrap();
         assert_eq!(known, StatusCode::OK);
-        let plain = crate::http_client()
+        let plain = crate::api_suite::http_client()
             .get(format!("http://127.0.0.1:{port}/metrics"))
             .send();
         assert!(plain.await.unwrap().status().is_client_error());

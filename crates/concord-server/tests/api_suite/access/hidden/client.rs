@@ -13,7 +13,7 @@ use tonic_prost::ProstCodec;
 
 use super::cases::{Case, calls};
 use super::store::{LEASE, Origin, Probe, Store};
-use crate::patience::PATIENCE;
+use crate::api_suite::patience::PATIENCE;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Answer {
@@ -65,7 +65,7 @@ impl Client {
     pub(super) fn new(store: &Store, origin: &Origin, number: u8) -> Self {
         let token = origin.tokens[usize::from(number)].as_str();
         Self {
-            http: crate::http_client(),
+            http: crate::api_suite::http_client(),
             local: store.db.as_principal(token),
             remote: Concord::connect_with(RemoteConfig::new([store.url()]).token(token).timeout(PATIENCE))
                 .unwrap(),

@@ -11,10 +11,10 @@ use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 
-use crate::access::EDIT;
-use crate::access::paths::root;
-use crate::cluster::ROOT;
-use crate::patience::PATIENCE;
+use crate::api_suite::access::EDIT;
+use crate::api_suite::access::paths::root;
+use crate::api_suite::cluster::ROOT;
+use crate::api_suite::patience::PATIENCE;
 
 /// The tenant `a` sees the first three, and the role `mixed` the others.
 const VISIBLE: [&str; 6] = ["a:1", "a:2", "a:3", "u:1:p", "u:2:p", "u:3:p"];

@@ -14,7 +14,7 @@ mod audit;
 mod backups;
 mod bad_input;
 mod cases;
-#[path = "../../../concord-net/tests/loopback/certificates.rs"]
+#[path = "../../concord-net/tests/loopback/certificates.rs"]
 #[expect(dead_code, reason = "made for tests of peers, too")]
 mod certificates;
 mod client;
@@ -42,10 +42,6 @@ mod old_data;
 mod openapi;
 mod parameters;
 mod patience;
-#[cfg(feature = "cli")]
-#[path = "../process/mod.rs"]
-#[expect(dead_code, reason = "made for the tests of the program")]
-mod process;
 mod protocol;
 mod queries;
 mod recipes;

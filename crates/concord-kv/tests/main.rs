@@ -1,0 +1,7 @@
+//! The integration tests of this crate. They are one program, because each program takes seconds to compile and link.
+//! Tests that need a process of their own are listed in `Cargo.toml`.
+
+mod certificates;
+#[cfg(feature = "s3")]
+mod s3;
+mod testing;

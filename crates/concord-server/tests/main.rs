@@ -1,0 +1,9 @@
+//! The integration tests of this crate. They are one program, because each program takes seconds to compile and link.
+
+mod api_suite;
+mod cli;
+mod cluster;
+mod process;
+mod released_names;
+#[cfg(feature = "s3")]
+mod s3;
