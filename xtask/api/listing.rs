@@ -77,6 +77,15 @@ impl Listing {
         reached
     }
 
+    /// Returns the items that `released` lacks, or of which it lacks a fact.
+    pub(crate) fn unlisted(&self, released: &Self) -> Vec<&str> {
+        let is_listed = |item: &str, facts: &BTreeSet<String>| {
+            released.0.get(item).is_some_and(|listed| facts.is_subset(listed))
+        };
+        let unlisted = self.0.iter().filter(|(item, facts)| !is_listed(item, facts));
+        unlisted.map(|(item, _)| item.as_str()).collect()
+    }
+
     /// Returns a message for each change that can break a program of `released`, and for each new open type.
     pub(crate) fn breaks(&self, released: &Self) -> Vec<String> {
         let mut breaks = Vec::new();

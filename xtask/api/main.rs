@@ -34,7 +34,7 @@ fn main() -> ExitCode {
 
 fn run(arguments: &[String]) -> Result<(), Failure> {
     let [documents, file, flags @ ..] = arguments else {
-        return Err("usage: api DIRECTORY_WITH_JSON LISTING [--release]".into());
+        return Err("usage: api DIRECTORY_WITH_JSON LISTING [--release | --complete]".into());
     };
     let text = fs::read_to_string(file).map_err(|error| format!("cannot read {file}: {error}"))?;
     let released = Listing::parse(&text);
@@ -46,8 +46,13 @@ fn run(arguments: &[String]) -> Result<(), Failure> {
         let advice = "These changes can break programs: see docs/reference/compatibility.md.";
         return Err(format!("{}\n\n{advice}", breaks.join("\n")).into());
     }
-    if flags == ["--release"] {
-        fs::write(file, current.to_string())?;
+    if flags.iter().any(|flag| flag == "--release") {
+        return Ok(fs::write(file, current.to_string())?);
+    }
+    let unlisted = current.unlisted(&released);
+    if flags == ["--complete"] && !unlisted.is_empty() {
+        let advice = "The listing lacks these items or parts of them. Renew it: cargo xtask api --release";
+        return Err(format!("{}\n\n{advice}", unlisted.join("\n")).into());
     }
     Ok(())
 }

@@ -40,6 +40,21 @@ fn each_break_is_named() {
 }
 
 #[test]
+fn a_new_item_or_method_is_unlisted() {
+    let released = Listing::parse(RELEASED);
+    assert!(released.unlisted(&released).is_empty());
+    for (added, item) in [
+        ("  pub fn new()\n", "a::Role"),
+        ("a::Zone\n  is Copy\n", "a::Zone"),
+    ] {
+        assert_eq!(
+            Listing::parse(&format!("{RELEASED}{added}")).unlisted(&released),
+            [item]
+        );
+    }
+}
+
+#[test]
 fn a_listing_is_written_as_it_was_read() {
     assert!(Listing::parse(RELEASED).to_string().ends_with(RELEASED));
 }

@@ -8,13 +8,16 @@ use crate::{Failure, shell};
 
 /// The `api` command.
 pub(crate) fn run(mut args: Args, packages: &[&str]) -> Result<(), Failure> {
-    let is_release = args.flag("--release");
+    let flags: Vec<&str> = ["--release", "--complete"]
+        .into_iter()
+        .filter(|flag| args.flag(flag))
+        .collect();
     args.finish()?;
-    check(packages, is_release)
+    check(packages, &flags)
 }
 
-/// Runs the check. If it passes for a release, the listing then gets the current API.
-pub(crate) fn check(packages: &[&str], is_release: bool) -> Result<(), Failure> {
+/// Runs the check. With `--release`, the listing then gets the current API. With `--complete`, it must have it already.
+pub(crate) fn check(packages: &[&str], flags: &[&str]) -> Result<(), Failure> {
     let (home, target) = (shell::root().join("xtask/api"), shell::target());
     let mut rustdoc = shell::cargo(&[
         "doc",
@@ -32,5 +35,5 @@ pub(crate) fn check(packages: &[&str], is_release: bool) -> Result<(), Failure> 
     shell::run(shell::cargo(&["build", "--locked", "--quiet", "--example=api"]).args(packages))?;
     let mut compare = std::process::Command::new(target.join("debug/examples/api"));
     compare.arg(target.join("doc")).arg(home.join("released.txt"));
-    shell::run(compare.args(is_release.then_some("--release")))
+    shell::run(compare.args(flags))
 }

@@ -22,7 +22,7 @@ const GATES: [Gate; 10] = [
     ("fmt", check::fmt),
     ("ruff", ruff::run),
     ("clippy", check::clippy),
-    ("rustdoc and api", || api::check(&ALL, false)),
+    ("rustdoc and api", || api::check(&ALL, &[])),
     ("package", packages::pack),
     ("fuzz", fuzz::gate),
     ("instructions", bench::check_instructions),

@@ -22,11 +22,12 @@ use crate::{Failure, shell};
 
 type Rule = (&'static str, fn(&Tree) -> Vec<Finding>);
 
-const RULES: [Rule; 21] = [
+const RULES: [Rule; 22] = [
     ("module header", structure::module_header),
     ("file length", structure::file_length),
     ("no logic in lib.rs", structure::no_logic_in_lib),
     ("no mod.rs", structure::no_mod_rs),
+    ("undeclared test", structure::tests_are_declared),
     ("operating system", systems::one_module),
     ("unfinished", lines::unfinished),
     ("ignored test", lines::ignored_test),

@@ -1,8 +1,9 @@
-//! Raft consensus for Concord: replicates log entries in one order to all nodes and keeps them durably.
+//! One layer of Concord: for the whole database, use `concord-kv`. Replicates log entries in one order to all nodes with
+//! Raft, and keeps them durably.
 //!
 //! This crate is generic over the state machine, [`concord_core::machine::Machine`]. Other crates define keys
 //! (`concord-core`), permissions (`concord-auth`) and the connections between nodes (`concord-net`). To replicate a
-//! state machine of your own, start at [`custom`]. For a key-value store, use the crate `concord-kv`.
+//! state machine of your own, start at [`custom`].
 //!
 //! The feature `test-util` adds `sim_disk`, an in-memory disk that can lose all bytes that were not synced.
 

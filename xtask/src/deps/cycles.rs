@@ -1,4 +1,5 @@
 //! Rejects new cycles among the top modules of a crate. A module with its folder counts as one, and tests do not count.
+//! The modules in a folder for a subject count as top modules, because such a folder only groups them.
 //!
 //! A use is found by its text: a path from `crate::`, or from enough `super::` to reach the root.
 
@@ -23,9 +24,26 @@ const KNOWN: [(&str, &str); 6] = [
     ("concord-etcd", "kv maintenance node snapshot watch"),
     (
         "concord-raft",
-        "adapter bootstrap engine error identity inbound lifecycle membership message node proposer repair runtime \
-         storage_error takeover tasks versions",
+        "adapter bootstrap decision engine error fast_failover identity inbound membership message node proposer repair \
+         runtime storage_error tasks versions",
     ),
+];
+
+/// The folders for subjects, for each crate that has them.
+const SUBJECTS: [(&str, &[&str]); 3] = [
+    ("concord-listener", &["accept", "connection", "limits"]),
+    (
+        "concord-node",
+        &[
+            "backups",
+            "configuration",
+            "lifecycle",
+            "memory",
+            "observability",
+            "requests",
+        ],
+    ),
+    ("concord-raft", &["backups", "consensus", "lifecycle", "storage"]),
 ];
 
 /// For each top module of a crate, the others that it uses.
@@ -41,7 +59,8 @@ pub(super) fn findings(tree: &Tree) -> Vec<String> {
         let known = KNOWN.iter().find(|(known, _)| *known == name);
         let known: Vec<&str> =
             known.map_or_else(Vec::new, |(_, modules)| modules.split_whitespace().collect());
-        let uses = uses_of(tree, folder, root);
+        let subjects = SUBJECTS.iter().find(|(with_subjects, _)| *with_subjects == name);
+        let uses = uses_of(tree, folder, root, subjects.map_or(&[], |(_, subjects)| subjects));
         for module in uses.keys() {
             match (cycle_through(module, &uses), known.contains(module)) {
                 (Some(cycle), false) => findings.push(format!(
@@ -58,19 +77,22 @@ pub(super) fn findings(tree: &Tree) -> Vec<String> {
     findings
 }
 
-fn uses_of<'a>(tree: &'a Tree, folder: &str, root: &'a Source) -> Uses<'a> {
+fn uses_of<'a>(tree: &'a Tree, folder: &str, root: &'a Source, subjects: &[&str]) -> Uses<'a> {
     let files: Vec<(&str, usize, &Source)> = tree
         .rust()
         .filter(|source| !source.is_test_file() && source.path != root.path)
         .filter_map(|source| {
             let path = source.path.strip_prefix(folder)?;
+            let in_subject = path.split_once('/').filter(|(first, _)| subjects.contains(first));
+            let path = in_subject.map_or(path, |(_, rest)| rest);
             Some((path.split(['/', '.']).next()?, path.split('/').count(), source))
         })
         .collect();
     // A name at the root is a module, or something that the root re-exports from one.
     let mut homes: BTreeMap<&str, &str> = files.iter().map(|(module, ..)| (*module, *module)).collect();
     for export in root.text.split("\npub use ").skip(1) {
-        let mut names = words(export.split(';').next().unwrap_or_default()).filter(|name| *name != "self");
+        let mut names = words(export.split(';').next().unwrap_or_default())
+            .filter(|name| *name != "self" && !subjects.contains(name));
         if let Some(home) = names.next().and_then(|module| homes.get(module).copied()) {
             for name in names {
                 homes.entry(name).or_insert(home);
@@ -85,7 +107,8 @@ fn uses_of<'a>(tree: &'a Tree, folder: &str, root: &'a Source) -> Uses<'a> {
             .filter(|line| !line.in_test)
             .map(|line| line.code())
             .collect();
-        let code = code.join("\n");
+        let without = |code: String, subject: &&str| code.replace(&format!("crate::{subject}::"), "crate::");
+        let code = subjects.iter().fold(code.join("\n"), without);
         let named = ["crate::".to_owned(), "super::".repeat(depth)].map(|start| names_behind(&code, &start));
         let used = named.iter().flatten().filter_map(|name| homes.get(name).copied());
         uses.entry(module)

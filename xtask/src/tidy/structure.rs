@@ -89,9 +89,37 @@ pub(super) fn no_mod_rs(tree: &Tree) -> Vec<Finding> {
         .collect()
 }
 
+/// Requires that each file beside `tests/main.rs` is a module of it, or a test program in `Cargo.toml`. Cargo does not
+/// search these crates for tests, so any other file would never run.
+pub(super) fn tests_are_declared(tree: &Tree) -> Vec<Finding> {
+    let has = |path: String, text: String| tree.file(&path).map(|file| file.text.contains(&text));
+    let undeclared = |file: &Source| {
+        let (package, name) = file.path.strip_suffix(".rs")?.split_once("/tests/")?;
+        let is_module = has(format!("{package}/tests/main.rs"), format!("mod {name};"))?;
+        let is_program = has(format!("{package}/Cargo.toml"), format!("name = \"{name}\"")) == Some(true);
+        (name != "main" && !name.contains('/') && !is_module && !is_program)
+            .then(|| file.finding(1, format!("never runs: add `mod {name};` to tests/main.rs")))
+    };
+    tree.rust().filter_map(undeclared).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_test_file_that_no_program_contains_is_found() {
+        let tree = Tree::of(&[
+            ("a/Cargo.toml", "[[test]]\nname = \"own\"\n"),
+            ("a/tests/main.rs", "mod listed;\n"),
+            ("a/tests/listed.rs", ""),
+            ("a/tests/listed/part.rs", ""),
+            ("a/tests/own.rs", ""),
+            ("a/tests/forgotten.rs", ""),
+            ("b/tests/found_by_cargo.rs", ""),
+        ]);
+        assert_eq!(tests_are_declared(&tree).len(), 1);
+    }
 
     #[test]
     fn files_without_a_header_are_found() {

@@ -8,6 +8,7 @@
 //! configuration (`config`).
 
 mod log_filter;
+mod log_targets;
 mod raw;
 mod shown;
 mod values;

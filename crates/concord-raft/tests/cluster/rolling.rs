@@ -145,7 +145,8 @@ async fn new_requests_are_taken(cluster: &Cluster, n: usize) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn d_ops_4_a_rolling_upgrade_fails_no_request_and_ends_in_the_newest_machine() {
-    for earlier in crate::cluster::versions::released() {
+    // The last release may have the newest machine version. Its clusters are then upgraded without a raise.
+    for earlier in crate::cluster::versions::released().chain([NEW]) {
         upgrade_from(earlier).await;
     }
 }
@@ -175,12 +176,13 @@ async fn upgrade_from(earlier: MachineVersion) {
         })
         .collect();
     pass(Duration::from_secs(1)).await;
-    // The leader is the last one, as docs/operations/cluster.md says, so that leadership moves only once.
+    // The leader is the last one, as docs/operations/upgrade.md says, so that leadership moves only once.
     let leader = cluster.leader().await;
     for n in [(leader + 1) % 3, (leader + 2) % 3, leader] {
         for (of, node) in cluster.nodes.iter().enumerate() {
             let is_new = node.config.machine_upto.is_none();
-            assert!(!new_requests_are_taken(&cluster, of).await, "{of}, new: {is_new}");
+            let is_taken = new_requests_are_taken(&cluster, of).await;
+            assert_eq!(is_taken, earlier == NEW, "{of}, new: {is_new}");
         }
         nodes.lock().unwrap()[n] = None;
         cluster.stop(n).await;

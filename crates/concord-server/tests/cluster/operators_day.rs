@@ -1,4 +1,4 @@
-//! A day of an operator, by the command line alone, as docs/operations/cluster.md and docs/operations/backup.md tell it.
+//! A day of an operator, by the command line alone, as docs/operations/members.md and docs/operations/backup.md tell it.
 
 use std::path::Path;
 use std::process::Output;

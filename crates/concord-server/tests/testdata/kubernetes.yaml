@@ -16,7 +16,7 @@
 #     --from-file=concord-2.pem=certs/node-2.pem --from-file=concord-2-key.pem=certs/node-2-key.pem \
 #     --from-file=concord-3.pem=certs/node-3.pem --from-file=concord-3-key.pem=certs/node-3-key.pem
 #
-# docs/operations/cluster.md says how to add and remove nodes, and how to replace a volume.
+# docs/operations/members.md says how to add and remove nodes, and how to replace a volume.
 # Never put certs/ca-key.pem into a secret: it can make nodes and clients. In another namespace, replace `default` here
 # and in CONCORD_HTTP_ALLOWED_HOSTS. docs/operations/tls.md explains the certificates.
 

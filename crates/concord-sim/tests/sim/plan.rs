@@ -228,9 +228,12 @@ pub(crate) struct Plan {
     pub(crate) old_version: MachineVersion,
 }
 
+/// The machine version of the last release.
+const LAST_RELEASED: MachineVersion = MachineVersion::FIFTH;
+
 /// Returns the machine version of an earlier release. The first release has version 2, and each later one the next.
 fn released_version(seed: u64) -> MachineVersion {
-    let offset = seed / 2 % u64::from(MachineVersion::NEWEST.get() - 2);
+    let offset = seed / 2 % u64::from(LAST_RELEASED.get() - 1);
     MachineVersion::new(2 + u8::try_from(offset).expect("it is below a version"))
 }
 

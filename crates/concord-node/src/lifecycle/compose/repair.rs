@@ -135,14 +135,14 @@ async fn with_loss(
     if let Ok(Ok(loss)) = blocking(around, move || offline::loss::<Store>(&root, disk)).await {
         let remedy = match (may_be_only_copy, loss.intact) {
             (false, _) => {
-                "The other members may have all data: see docs/operations/cluster.md, \"Damaged data\""
+                "The other members may have all data: see docs/operations/members.md, \"Damaged data\""
             }
             (true, Some(_)) => {
                 "If this is the only node, restore a backup, or keep the intact data with `concord recover \
-                 --force-new-cluster --up-to-damage`. Otherwise see docs/operations/cluster.md, \"Damaged data\""
+                 --force-new-cluster --up-to-damage`. Otherwise see docs/operations/members.md, \"Damaged data\""
             }
             (true, None) => {
-                "If this is the only node, restore a backup. Otherwise see docs/operations/cluster.md, \"Damaged data\""
+                "If this is the only node, restore a backup. Otherwise see docs/operations/members.md, \"Damaged data\""
             }
         };
         *text = format!("{text}. In this directory, {loss}. {remedy}");

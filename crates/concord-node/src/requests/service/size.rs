@@ -249,7 +249,7 @@ impl Service {
 mod tests {
     use super::*;
 
-    /// `docs/operations/cluster.md` has these figures.
+    /// `docs/operations/memory.md` has these figures.
     #[test]
     fn the_capacity_is_about_a_third_of_the_memory() {
         for (memory, capacity) in [(1, 1), (128, 16), (512, 128), (2_048, 640), (8_192, 2_688)] {

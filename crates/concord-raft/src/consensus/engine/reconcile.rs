@@ -14,7 +14,7 @@ use crate::storage::log::LogStore;
 use crate::storage::storage_error::StorageError;
 
 /// What an operator must do about an unusable data directory.
-const REPLACE: &str = "keep the directory, and replace this node: docs/operations/cluster.md, \"Replace a node whose disk is lost\"";
+const REPLACE: &str = "keep the directory, and replace this node: docs/operations/members.md, \"Replace a node whose disk is lost\"";
 
 /// Makes the log match the snapshot, whose last entry is `snapshot`.
 pub(super) async fn reconcile(
