@@ -16,9 +16,10 @@ const SHELLS: [(&str, &str); 3] = [
 ];
 
 /// Files of the repository, with their paths in the archive.
-const FILES: [(&str, &str); 7] = [
+const FILES: [(&str, &str); 8] = [
     ("README.md", "README.md"),
     ("CHANGELOG.md", "CHANGELOG.md"),
+    ("docs/operations/upgrade.md", "UPGRADE.md"),
     ("LICENSE-MIT", "LICENSE-MIT"),
     ("LICENSE-APACHE", "LICENSE-APACHE"),
     ("deploy/systemd/concord.service", "systemd/concord.service"),
@@ -159,6 +160,7 @@ fn debian(staged: &Path, dist: &Path, version: &str) -> Result<PathBuf, Failure>
     for name in [
         "README.md",
         "CHANGELOG.md",
+        "UPGRADE.md",
         "concord.toml",
         "prometheus/concord.rules.yml",
     ] {

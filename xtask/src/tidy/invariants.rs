@@ -103,7 +103,8 @@ fn references(tree: &Tree, document: &Source, section: &Section<'_>) -> Vec<Find
 /// A comment in production code and a test name the number.
 fn uses(tree: &Tree, document: &Source, section: &Section<'_>) -> Vec<Finding> {
     let (mut upheld, mut tested) = (false, false);
-    for file in tree.rust().filter(|file| file.path.starts_with("crates/")) {
+    let may_name_it = |file: &&Source| file.path.starts_with("crates/") && file.text.contains(section.name);
+    for file in tree.rust().filter(may_name_it) {
         for line in file.lines() {
             if line.in_test {
                 tested |= has_word(line.text, section.name);

@@ -36,9 +36,9 @@ pub(super) fn sleep(tree: &Tree) -> Vec<Finding> {
         "wait for the event itself, with a deadline",
         |file, line| {
             // With paused time, or inside the simulator, a sleep is exact and costs nothing.
-            let is_virtual = file.text.contains("start_paused") || file.path.contains("/tests/sim/");
+            let is_virtual = || file.text.contains("start_paused") || file.path.contains("/tests/sim/");
             let blocks = line.code().contains("thread::sleep(");
-            let hopes = line.in_test && !is_virtual && line.code().contains("time::sleep(");
+            let hopes = line.in_test && line.code().contains("time::sleep(") && !is_virtual();
             (blocks || hopes) && !file.is_excused(line, "sleep")
         },
     )

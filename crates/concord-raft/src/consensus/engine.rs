@@ -62,7 +62,7 @@ pub(crate) struct Engine<M: Machine> {
     identity: Arc<Identity>,
     pub(crate) raft: Raft<M>,
     pub(crate) book: Arc<AddressBook>,
-    pub(crate) roster: Arc<RemovedIds>,
+    pub(crate) removed_ids: Arc<RemovedIds>,
     pub(crate) backlog: Arc<Backlog>,
     pub(crate) versions: Versions,
     pub(crate) stop: Stop,

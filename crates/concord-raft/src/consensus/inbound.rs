@@ -323,7 +323,7 @@ impl<M: Machine> Server<M> {
         }
         // Without a leader, the node gets the reason before its call times out.
         match added.map_err(|_| Refusal::for_now(NO_LEADER))? {
-            Ok(()) => Ok(invitation(&self.formation, &self.engine.roster.removed())),
+            Ok(()) => Ok(invitation(&self.formation, &self.engine.removed_ids.removed())),
             Err(MembershipError::Conflict { reason } | MembershipError::Invalid { reason }) => {
                 Err(Refusal::for_good(reason))
             }
@@ -356,7 +356,7 @@ impl<M: Machine> Server<M> {
         // The node asks again, so it need not wait long for the reason why there is no answer.
         let change = self.members.change(MembershipChange::TakeBack(request));
         match tokio::time::timeout(bootstrap::CALL_TIMEOUT * 4 / 5, change).await {
-            Ok(Ok(())) => Ok(invitation(&self.formation, &self.engine.roster.removed())),
+            Ok(Ok(())) => Ok(invitation(&self.formation, &self.engine.removed_ids.removed())),
             Ok(Err(MembershipError::Conflict { reason })) => Err(Refusal::for_good(reason)),
             Ok(Err(error)) => Err(Refusal::for_now(error.to_string())),
             Err(_) => Err(Refusal::for_now(NO_LEADER)),

@@ -437,12 +437,12 @@ impl<M: Machine> Formation<M> {
 
     /// Records removed node ids durably. The write does not delay the task group of the caller, which may send heartbeats.
     pub(crate) async fn note_removed(&self, mut ids: Vec<u64>) -> Result<(), StorageError> {
-        let roster = Arc::clone(&self.engine.roster);
-        ids.retain(|id| !roster.is_removed(NodeId::new(*id)));
+        let removed_ids = Arc::clone(&self.engine.removed_ids);
+        ids.retain(|id| !removed_ids.is_removed(NodeId::new(*id)));
         if ids.is_empty() {
             return Ok(());
         }
-        self.blocking.run(move || roster.note(ids)).await
+        self.blocking.run(move || removed_ids.note(ids)).await
     }
 
     /// Records durably and permanently that the node belongs to a cluster.

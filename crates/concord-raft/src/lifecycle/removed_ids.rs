@@ -142,18 +142,18 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let root = Path::new("/data");
         disk.create_dir_all(root).unwrap();
-        let roster = RemovedIds::open(root, Arc::clone(&disk)).unwrap();
-        roster
+        let removed_ids = RemovedIds::open(root, Arc::clone(&disk)).unwrap();
+        removed_ids
             .observe(&membership(&[1, 2]), &membership(&[1, 2, 3]), &Record::default())
             .unwrap();
-        assert!(roster.removed().is_empty());
-        roster
+        assert!(removed_ids.removed().is_empty());
+        removed_ids
             .observe(&membership(&[1, 2, 3]), &membership(&[1, 3]), &Record::default())
             .unwrap();
-        drop(roster);
-        let roster = RemovedIds::open(root, disk).unwrap();
-        assert!(roster.is_removed(NodeId::new(2)));
-        assert!(!roster.is_removed(NodeId::new(3)));
+        drop(removed_ids);
+        let removed_ids = RemovedIds::open(root, disk).unwrap();
+        assert!(removed_ids.is_removed(NodeId::new(2)));
+        assert!(!removed_ids.is_removed(NodeId::new(3)));
     }
 
     /// An autoscaler that gives each node a new id removes hundreds of thousands of them in a year.
@@ -163,19 +163,19 @@ mod tests {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         let root = Path::new("/data");
         disk.create_dir_all(root).unwrap();
-        let roster = RemovedIds::open(root, Arc::clone(&disk)).unwrap();
-        roster.note(1..=EARLIER_LIMIT).unwrap();
+        let removed_ids = RemovedIds::open(root, Arc::clone(&disk)).unwrap();
+        removed_ids.note(1..=EARLIER_LIMIT).unwrap();
         let (gone, rest) = (EARLIER_LIMIT + 1, EARLIER_LIMIT + 2);
-        roster
+        removed_ids
             .observe(
                 &membership(&[gone, rest]),
                 &membership(&[rest]),
                 &Record::default(),
             )
             .unwrap();
-        drop(roster);
-        let roster = RemovedIds::open(root, disk).unwrap();
-        assert_eq!(roster.removed().len() as u64, EARLIER_LIMIT + 1);
-        assert!(roster.is_removed(NodeId::new(gone)) && !roster.is_removed(NodeId::new(rest)));
+        drop(removed_ids);
+        let removed_ids = RemovedIds::open(root, disk).unwrap();
+        assert_eq!(removed_ids.removed().len() as u64, EARLIER_LIMIT + 1);
+        assert!(removed_ids.is_removed(NodeId::new(gone)) && !removed_ids.is_removed(NodeId::new(rest)));
     }
 }

@@ -61,10 +61,10 @@ impl<M: Machine> Inner<M> {
         let Some(directory) = self.formation.directory() else {
             return true;
         };
-        let roster = Arc::clone(&self.engine.roster);
+        let removed_ids = Arc::clone(&self.engine.removed_ids);
         let check = move || {
             directory.drop_cached();
-            [directory.rewrite_identity(), roster.rewrite()]
+            [directory.rewrite_identity(), removed_ids.rewrite()]
         };
         let mut is_intact = true;
         for checked in Blocking::new(self.config.host).run(check).await {

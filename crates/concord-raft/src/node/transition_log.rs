@@ -29,9 +29,9 @@ const RESTART: Duration = Duration::from_secs(5);
 
 /// Runs until the node stops.
 pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
-    let mut story = TransitionLog::new(Instant::now());
+    let mut log = TransitionLog::new(Instant::now());
     while inner.engine.stop.reason().is_none() {
-        for line in story.go_on(&inner.report(), Instant::now()) {
+        for line in log.go_on(&inner.report(), Instant::now()) {
             line.log();
         }
         inner.pause(LOOK_INTERVAL).await;

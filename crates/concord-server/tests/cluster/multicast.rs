@@ -98,7 +98,7 @@ impl Network {
         &self.machines[usize::try_from(id).unwrap() - 1]
     }
 
-    /// Starts a node as the README does.
+    /// Starts a node as the manual does.
     fn start(&mut self, id: u64, expect: &str) {
         let mut command = self.machine(id).concord();
         let node = self.cluster.node(id);

@@ -75,7 +75,7 @@ impl Shipped {
 #[tokio::test]
 async fn two_members_rewrite_damage_that_their_snapshots_cover() {
     let _alone = alone().await;
-    let mut shipped = Shipped::start(Source::Readme).await;
+    let mut shipped = Shipped::start(Source::Tutorial).await;
     shipped.write("covered-value").await;
     for id in [2, 3] {
         shipped.ask(id, &["cluster", "snapshot"]).await;
@@ -115,7 +115,7 @@ fn alter_snapshot(data_dir: &Path, value: &str) {
 #[tokio::test]
 async fn a_member_with_another_state_keeps_its_files_and_returns() {
     let _alone = alone().await;
-    let mut shipped = Shipped::start(Source::Readme).await;
+    let mut shipped = Shipped::start(Source::Tutorial).await;
     shipped.ask(1, &["put", "day", "tuesday"]).await;
     shipped.write("the-value").await;
     shipped.ask(3, &["cluster", "snapshot"]).await;
@@ -205,7 +205,7 @@ async fn a_pod_returns_with_an_empty_volume_and_two_wait() {
 #[tokio::test]
 async fn an_older_copy_returns_and_a_second_process_does_not() {
     let _alone = alone().await;
-    let mut shipped = Shipped::start(Source::Readme).await;
+    let mut shipped = Shipped::start(Source::Tutorial).await;
     let id = shipped.leader().await % 3 + 1;
     let (data_dir, other) = (shipped.data_dir(id), id % 3 + 1);
     let (copy, twin) = (data_dir.with_extension("copy"), data_dir.with_extension("twin"));

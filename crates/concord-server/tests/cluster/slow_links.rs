@@ -16,7 +16,7 @@ use crate::process::{self, Cluster, Node, eventually, free_address, retry};
 /// A new leader would send everything again, so a pause of a busy machine must not cause an election.
 const TIMING: &str = "[timing]\nelection_min = \"1s\"\nelection_max = \"2s\"\n";
 
-/// Starts three nodes like those of the README, each behind a link.
+/// Starts three nodes like those of the tutorial, each behind a link.
 async fn start(settings: &str) -> (Cluster, Vec<Link>) {
     let peers: Vec<SocketAddr> = (0..3).map(|_| free_address()).collect();
     let links = futures::future::join_all(peers.iter().copied().map(Link::open)).await;

@@ -194,7 +194,7 @@ pub(crate) struct StateMachine<M: Machine> {
     membership: StoredMembership,
     publisher: Publisher<M::View>,
     deadline: Arc<Deadline>,
-    roster: Arc<RemovedIds>,
+    removed_ids: Arc<RemovedIds>,
     sole_voter: Arc<SoleVoter>,
     backlog: Arc<Backlog>,
     builders: Builders<M::View>,
@@ -272,7 +272,7 @@ impl<M: Machine> StateMachine<M> {
     pub(crate) fn new(
         publisher: Publisher<M::View>,
         deadline: Arc<Deadline>,
-        roster: Arc<RemovedIds>,
+        removed_ids: Arc<RemovedIds>,
         sole_voter: Arc<SoleVoter>,
         backlog: Arc<Backlog>,
         files: Files,
@@ -283,7 +283,7 @@ impl<M: Machine> StateMachine<M> {
             membership: StoredMembership::default(),
             publisher,
             deadline,
-            roster,
+            removed_ids,
             sole_voter,
             backlog,
             builders: Builders::new(),
@@ -381,17 +381,17 @@ impl<M: Machine> StateMachine<M> {
     /// Records durably which members are missing from a new membership. Waits if the disk is full. Afterwards
     /// [`Self::adopt`] has nothing left to write.
     async fn note_leavers(&mut self, next: &Membership) -> Result<(), io::Error> {
-        let roster = Arc::clone(&self.roster);
+        let removed_ids = Arc::clone(&self.removed_ids);
         let (before, next) = (self.membership.clone(), next.clone());
         let record = self.record();
-        let note = move || roster.observe(before.membership(), &next, &record);
+        let note = move || removed_ids.observe(before.membership(), &next, &record);
         self.files.persist(note).await
     }
 
     /// Adopts a membership and records durably which members it no longer contains.
     fn adopt(&mut self, membership: StoredMembership) -> Result<(), io::Error> {
         let record = self.record();
-        self.roster
+        self.removed_ids
             .observe(self.membership.membership(), membership.membership(), &record)
             .map_err(|error| self.files.failed(error))?;
         self.membership = membership;

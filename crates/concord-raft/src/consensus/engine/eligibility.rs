@@ -43,9 +43,9 @@ impl<M: Machine> Engine<M> {
     /// Returns whether a node that is no member was removed. One that has joined again and was then forgotten was not.
     pub(crate) fn has_removed(&self, node: NodeId) -> bool {
         if concord_core::mutant!("forgotten-member-counts-as-removed") {
-            return self.roster.is_removed(node);
+            return self.removed_ids.is_removed(node);
         }
-        self.roster.is_removed(node)
+        self.removed_ids.is_removed(node)
             && self
                 .record()
                 .is_none_or(|record| record.get(node.get()).is_none())

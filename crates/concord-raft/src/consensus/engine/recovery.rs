@@ -47,7 +47,7 @@ pub(crate) struct Started<M: Machine> {
 
 struct Opened {
     snapshots: SnapshotStore,
-    roster: RemovedIds,
+    removed_ids: RemovedIds,
     history: Arc<CopyDetector>,
 }
 
@@ -74,14 +74,14 @@ pub(crate) async fn start<M: Machine>(
         watching: config.observer.clone().map(Watching::new).map(Arc::new),
     };
     let (watching, versions) = (files.watching.clone(), Versions::new(files.known));
-    let (deadline, roster) = (Arc::new(Deadline::default()), Arc::new(opened.roster));
+    let (deadline, removed_ids) = (Arc::new(Deadline::default()), Arc::new(opened.removed_ids));
     let (node_id, stats) = (identity.current().node_id, Arc::clone(&files.stats));
     let sole_voter = Arc::new(SoleVoter::new(node_id));
     let backlog = Arc::new(Backlog::new(config.snapshot));
     let machine = StateMachine::<M>::new(
         publisher,
         Arc::clone(&deadline),
-        Arc::clone(&roster),
+        Arc::clone(&removed_ids),
         Arc::clone(&sole_voter),
         Arc::clone(&backlog),
         files,
@@ -104,7 +104,7 @@ pub(crate) async fn start<M: Machine>(
         confirmer: super::Confirmer::new(&raft, &ports.transport, &book, &tasks),
         raft,
         book,
-        roster,
+        removed_ids,
         backlog,
         versions,
         stop: stop.clone(),
@@ -194,7 +194,7 @@ async fn open(
         Ok(Opened {
             history: Arc::new(CopyDetector::new(marker, terms, log, stop)),
             snapshots: SnapshotStore::open(&snapshots, Arc::clone(&disk))?,
-            roster: RemovedIds::open(&root, disk)?,
+            removed_ids: RemovedIds::open(&root, disk)?,
         })
     });
     opened

@@ -54,7 +54,7 @@ struct AddressTracker {
 
 /// Evaluates the answers from the point of view of a node that is not in `members`.
 fn locate(members: &BTreeMap<u64, Peer>, found: &[Found]) -> AddressTracker {
-    let mut whereabouts = AddressTracker::default();
+    let mut tracker = AddressTracker::default();
     for (id, peer) in members {
         let is_it = |seat: &Seat| seat.node_id.get() == *id && seat.peer.store_id == peer.store_id;
         let answers: Vec<&Found> = found.iter().filter(|found| is_it(&found.seat)).collect();
@@ -67,12 +67,12 @@ fn locate(members: &BTreeMap<u64, Peer>, found: &[Found]) -> AddressTracker {
             .map(|found| found.seat.peer.address.clone())
             .collect();
         match answers.first() {
-            None => drop(whereabouts.missing.insert(*id)),
-            Some(found) if places.len() == 1 => drop(whereabouts.met.insert(*id, found.asked.clone())),
-            Some(_) => drop(whereabouts.copied.insert(*id, places)),
+            None => drop(tracker.missing.insert(*id)),
+            Some(found) if places.len() == 1 => drop(tracker.met.insert(*id, found.asked.clone())),
+            Some(_) => drop(tracker.copied.insert(*id, places)),
         }
     }
-    whereabouts
+    tracker
 }
 
 impl<M: Machine> Members<M> {
@@ -111,9 +111,9 @@ impl<M: Machine> Members<M> {
         let (own, membership) = (own.node.node_id, self.engine.membership());
         let others = membership.nodes().filter(|(id, _)| **id != own.get());
         let others: BTreeMap<u64, Peer> = others.map(|(id, peer)| (*id, peer.clone())).collect();
-        let whereabouts = locate(&others, &found);
-        let trouble = self.trouble(&others, &whereabouts, &silent);
-        self.engine.book.meet(whereabouts.met);
+        let tracker = locate(&others, &found);
+        let trouble = self.trouble(&others, &tracker, &silent);
+        self.engine.book.meet(tracker.met);
         found.retain(|found| found.acquaintance == Acquaintance::Member && found.seat.node_id != own);
         (found.into_iter().map(|found| found.asked).collect(), trouble)
     }
@@ -123,18 +123,18 @@ impl<M: Machine> Members<M> {
     fn trouble(
         &self,
         others: &BTreeMap<u64, Peer>,
-        whereabouts: &AddressTracker,
+        tracker: &AddressTracker,
         silent: &BTreeMap<String, String>,
     ) -> Option<String> {
         let membership = self.engine.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
-        let gone = |id: &&u64| whereabouts.missing.contains(*id) || whereabouts.copied.contains_key(*id);
+        let gone = |id: &&u64| tracker.missing.contains(*id) || tracker.copied.contains_key(*id);
         let gone: Vec<&u64> = voters.iter().filter(gone).collect();
         // A node that has just joined may not know the voters yet.
         if gone.is_empty() || gone.len() * 2 < voters.len() {
             return None;
         }
-        let place = |id: &&u64| match (whereabouts.copied.get(*id), others.get(*id)) {
+        let place = |id: &&u64| match (tracker.copied.get(*id), others.get(*id)) {
             (Some(places), _) => {
                 let places: Vec<&str> = places.iter().map(String::as_str).collect();
                 format!(

@@ -162,7 +162,7 @@ impl<M: Machine> Members<M> {
         if self.check_new(&seat).await?.is_none() {
             self.check_version(&seat).await?;
         }
-        let into = invitation(&self.formation, &self.engine.roster.removed());
+        let into = invitation(&self.formation, &self.engine.removed_ids.removed());
         bootstrap::invite(&*self.transport, &seat, &into)
             .await
             .map_err(|reason| conflict(format!("the node at {address} refuses to join: {reason}")))?;

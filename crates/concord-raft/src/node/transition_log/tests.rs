@@ -45,10 +45,10 @@ fn status(role: Role, leader: Option<u64>, silent_ms: [Option<u64>; 3]) -> NodeS
 /// Returns the log lines for a sequence of statuses, each with its time in seconds after the start.
 fn lines(looks: &[(u64, NodeStatus)]) -> Vec<String> {
     let start = Instant::now();
-    let mut story = TransitionLog::new(start);
+    let mut log = TransitionLog::new(start);
     let mut logged = Vec::new();
     for (at_s, status) in looks {
-        let lines = story.go_on(status, start + Duration::from_secs(*at_s));
+        let lines = log.go_on(status, start + Duration::from_secs(*at_s));
         logged.extend(lines.iter().map(|line| format!("{at_s}: {line}")));
     }
     logged

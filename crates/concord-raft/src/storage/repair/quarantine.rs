@@ -105,8 +105,8 @@ fn has_other_copy(found: &Findings<'_>, settings: Settings) -> Result<bool, Stor
     let own = node_id(found, settings).map(NodeId::get);
     let Some(membership) = &found.membership else {
         // A member among others becomes the only one by a removal, and then elects itself.
-        let roster = unless_damaged(RemovedIds::open(found.root, Arc::clone(found.disk)))?;
-        let none_removed = roster.is_some_and(|roster| roster.removed().is_empty());
+        let removed_ids = unless_damaged(RemovedIds::open(found.root, Arc::clone(found.disk)))?;
+        let none_removed = removed_ids.is_some_and(|removed_ids| removed_ids.removed().is_empty());
         let follows = found
             .log
             .vote

@@ -22,7 +22,7 @@ const SECRET: &[u8] = b"a secret of the shipped deployments";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
     /// The commands for three machines in the tutorial.
-    Readme,
+    Tutorial,
     Systemd,
     Compose,
     Kubernetes,
@@ -106,7 +106,7 @@ impl Shipped {
 
     pub(super) fn start_node(&mut self, id: u64) {
         let (arguments, environment) = match self.source {
-            Source::Readme => Self::tutorial(id),
+            Source::Tutorial => Self::tutorial(id),
             Source::Systemd => self.systemd(id),
             Source::Compose => Self::compose(id),
             Source::Kubernetes => self.kubernetes(id),

@@ -21,14 +21,14 @@ struct Bench {
     machine: StateMachine<Store>,
     views: Views<<Store as Machine>::View>,
     stop: Stop,
-    roster: Arc<RemovedIds>,
+    removed_ids: Arc<RemovedIds>,
 }
 
 fn bench() -> Bench {
     let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
     let root = Path::new("/data");
     let directory = DataDirectory::open(root, Some(NodeId::new(1)), Arc::clone(&disk), &OsEntropy).unwrap();
-    let roster = Arc::new(RemovedIds::open(root, Arc::clone(&disk)).unwrap());
+    let removed_ids = Arc::new(RemovedIds::open(root, Arc::clone(&disk)).unwrap());
     let stop = Stop::new();
     let publisher = Publisher::new(Store::empty().view(), LogIndex::new(0));
     let views = publisher.views();
@@ -47,7 +47,7 @@ fn bench() -> Bench {
     let machine = StateMachine::new(
         publisher,
         Arc::default(),
-        Arc::clone(&roster),
+        Arc::clone(&removed_ids),
         sole_voter,
         backlog,
         files,
@@ -56,7 +56,7 @@ fn bench() -> Bench {
         machine,
         views,
         stop,
-        roster,
+        removed_ids,
     }
 }
 
@@ -329,8 +329,8 @@ async fn removed_members_are_recorded() {
     )
     .await
     .unwrap();
-    assert!(bench.roster.is_removed(NodeId::new(2)));
-    assert!(!bench.roster.is_removed(NodeId::new(1)));
+    assert!(bench.removed_ids.is_removed(NodeId::new(2)));
+    assert!(!bench.removed_ids.is_removed(NodeId::new(1)));
 }
 
 #[tokio::test]
