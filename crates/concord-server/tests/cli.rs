@@ -18,7 +18,6 @@ mod leases;
 #[cfg(target_os = "linux")]
 mod log;
 mod mistakes;
-#[expect(dead_code, reason = "these tests start single nodes and kill none")]
 mod programs;
 mod readiness;
 mod recipes;

@@ -9,7 +9,7 @@ const OTHERS: usize = 256;
 
 /// Returns the configured number of connections, or a smaller one that fits the open file limit. `listeners` share the
 /// files. `name` is the interface of this one.
-pub(super) fn connections_max(configured: usize, listeners: usize, name: &str) -> usize {
+pub(crate) fn connections_max(configured: usize, listeners: usize, name: &str) -> usize {
     let Some(files) = os::open_files_max() else {
         return configured;
     };

@@ -63,16 +63,16 @@ impl ClientCertificate {
 }
 
 /// A TLS connection.
-pub(super) struct Secured {
-    pub(super) stream: TlsServerStream<BufReader<Box<dyn Stream>>>,
-    pub(super) client: Option<ClientCertificate>,
+pub(crate) struct Secured {
+    pub(crate) stream: TlsServerStream<BufReader<Box<dyn Stream>>>,
+    pub(crate) client: Option<ClientCertificate>,
     /// Completes when the certificate of the client has expired, or its authority was removed.
-    pub(super) refused: BoxFuture<'static, ()>,
+    pub(crate) refused: BoxFuture<'static, ()>,
 }
 
 /// Performs the TLS handshake within the time limit. `None`: the connection is closed and the reason was logged.
 /// `refusal` is the JSON body of the response to a plaintext request.
-pub(super) async fn secure(
+pub(crate) async fn secure(
     tls: &Arc<Tls>,
     stream: Box<dyn Stream>,
     source: Option<IpAddr>,

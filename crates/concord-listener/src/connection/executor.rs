@@ -27,7 +27,7 @@ use crate::connection::progress::Progress;
 
 /// The requests that the HTTP library has received and that do not run yet. HTTP/1 does not use it.
 #[derive(Clone, Default)]
-pub(super) struct Requests(Arc<Received>);
+pub(crate) struct Requests(Arc<Received>);
 
 #[derive(Default)]
 struct Received {
@@ -38,7 +38,7 @@ struct Received {
 
 impl Requests {
     /// Returns an empty list that counts the open requests in `progress`.
-    pub(super) fn counted_in(progress: Progress) -> Self {
+    pub(crate) fn counted_in(progress: Progress) -> Self {
         Self(Arc::new(Received {
             progress,
             ..Received::default()
@@ -46,7 +46,7 @@ impl Requests {
     }
 
     /// Whether the connection has received a request of HTTP/2.
-    pub(super) fn are_http2(&self) -> bool {
+    pub(crate) fn are_http2(&self) -> bool {
         self.0.has_any.load(Ordering::Relaxed)
     }
 }
@@ -60,7 +60,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Requests {
 }
 
 /// The requests of a connection that wait for something, such as the disk.
-pub(super) struct Running {
+pub(crate) struct Running {
     received: Requests,
     /// Like a task of its own, a request that panics does not end the others.
     requests: FuturesUnordered<CatchUnwind<AssertUnwindSafe<BoxFuture<'static, ()>>>>,
@@ -75,7 +75,7 @@ pub(super) struct Running {
 }
 
 impl Running {
-    pub(super) fn new(received: Requests) -> Self {
+    pub(crate) fn new(received: Requests) -> Self {
         let (signal, ready) = (Arc::new(Signal::default()), Arc::new(Signal::default()));
         Self {
             received,
@@ -92,7 +92,7 @@ impl Running {
     ///
     /// The connection is polled only if it was woken, because a poll of the HTTP library costs as much as a small
     /// request. A response wakes it, and is sent in the same call.
-    pub(super) fn poll<C: Future>(
+    pub(crate) fn poll<C: Future>(
         &mut self,
         mut connection: Pin<&mut C>,
         mut send: impl FnMut(&mut Context<'_>),

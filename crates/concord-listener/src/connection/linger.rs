@@ -20,7 +20,7 @@ const READS_AT_ONCE: usize = 64;
 
 /// A stream that ends when its client has closed it too, or after a time limit.
 #[derive(Debug)]
-pub(super) struct Lingering<S> {
+pub(crate) struct Lingering<S> {
     stream: S,
     progress: Progress,
     /// The deadline for reading from the closed connection.
@@ -28,7 +28,7 @@ pub(super) struct Lingering<S> {
 }
 
 impl<S> Lingering<S> {
-    pub(super) const fn new(stream: S, progress: Progress) -> Self {
+    pub(crate) const fn new(stream: S, progress: Progress) -> Self {
         Self {
             stream,
             progress,

@@ -21,7 +21,7 @@ const COPY_STEP_BYTES: usize = 2 << 10;
 
 /// A stream that holds back small writes until [`Coalesced::poll_send`]. HTTP/1 writes each response at once.
 #[derive(Debug)]
-pub(super) struct Coalesced<S>(Arc<Mutex<Output<S>>>);
+pub(crate) struct Coalesced<S>(Arc<Mutex<Output<S>>>);
 
 struct Output<S> {
     stream: S,
@@ -49,7 +49,7 @@ impl<S> Clone for Coalesced<S> {
 
 impl<S: AsyncWrite + Unpin> Coalesced<S> {
     /// Holds back writes as soon as `requests` has requests of HTTP/2.
-    pub(super) fn new(stream: S, requests: Requests) -> Self {
+    pub(crate) fn new(stream: S, requests: Requests) -> Self {
         Self(Arc::new(Mutex::new(Output {
             stream,
             requests,
@@ -60,7 +60,7 @@ impl<S: AsyncWrite + Unpin> Coalesced<S> {
     }
 
     /// Sends everything that was held back.
-    pub(super) fn poll_send(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(crate) fn poll_send(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.0.lock().poll_send(context)
     }
 }

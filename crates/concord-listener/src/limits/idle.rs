@@ -17,19 +17,19 @@ use crate::connection::progress::Progress;
 
 /// The limits for the time between two requests of a connection.
 #[derive(Clone, Debug)]
-pub(super) struct Between {
-    pub(super) progress: Progress,
+pub(crate) struct Between {
+    pub(crate) progress: Progress,
     /// The time limit for a head after its first byte.
-    pub(super) head_timeout: Duration,
+    pub(crate) head_timeout: Duration,
     /// The time limit until a head starts.
-    pub(super) idle_timeout: Duration,
+    pub(crate) idle_timeout: Duration,
     /// The permits for new connections. If none is left, an idle connection has only the time limit of a head.
-    pub(super) permits: Arc<Semaphore>,
+    pub(crate) permits: Arc<Semaphore>,
 }
 
 impl Between {
     /// Returns the timer for the HTTP library.
-    pub(super) fn into_timer(self) -> impl Timer + Send + Sync + 'static {
+    pub(crate) fn into_timer(self) -> impl Timer + Send + Sync + 'static {
         let timer = Mutex::new(Box::pin(sleep(self.first_look())));
         Waits(Arc::new(Shared { between: self, timer }))
     }

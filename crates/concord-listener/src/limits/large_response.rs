@@ -33,7 +33,7 @@ pub struct MayPause;
 
 /// How fast a client reads its large responses.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(crate) struct Pace {
     /// The responses that are being read. HTTP/2 can have many at once.
     answers: Mutex<BTreeMap<u64, Reading>>,
     begun: Notify,
@@ -49,7 +49,7 @@ struct Reading {
 impl Pace {
     /// Returns when the client has read nothing of a response for too long. The limit is much shorter while other
     /// requests wait for memory.
-    pub(super) async fn given_up(&self) {
+    pub(crate) async fn given_up(&self) {
         loop {
             self.begun.notified().await;
             while let Some(is_late) = self.is_late() {
@@ -111,7 +111,7 @@ impl Drop for Turn {
 
 /// Returns a service that reserves memory for large responses and sends them in pieces. `reserves_streams`: see
 /// [`Application::RESERVES_STREAMS`](crate::Application::RESERVES_STREAMS).
-pub(super) fn in_pieces<S>(
+pub(crate) fn in_pieces<S>(
     service: S,
     pace: Arc<Pace>,
     progress: Progress,

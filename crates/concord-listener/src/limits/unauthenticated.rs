@@ -9,14 +9,14 @@ use tokio::sync::Semaphore;
 use crate::connection::progress::Progress;
 
 /// The bytes of request bodies that an HTTP/2 client may send before the node has read them.
-pub(super) const WINDOW_BYTES: u32 = 1 << 20;
+pub(crate) const WINDOW_BYTES: u32 = 1 << 20;
 
 /// The interval between two checks whether new connections wait.
 const LOOK: Duration = Duration::from_secs(1);
 
 /// Counts the memory of a connection while it is not trusted.
 #[derive(Debug)]
-pub(super) struct Scale {
+pub(crate) struct Scale {
     progress: Progress,
     stranger: Option<Stranger>,
     /// The bytes that have arrived since the connection last had no open request. Any of them may be in memory.
@@ -25,7 +25,7 @@ pub(super) struct Scale {
 
 impl Scale {
     /// Also returns a future that completes when the connection must be closed, because others need its memory.
-    pub(super) fn new(progress: Progress) -> (Self, impl Future<Output = ()> + Send) {
+    pub(crate) fn new(progress: Progress) -> (Self, impl Future<Output = ()> + Send) {
         let stranger = Stranger::default();
         let displaced = stranger.displaced();
         let scale = Self {
@@ -37,7 +37,7 @@ impl Scale {
     }
 
     /// Counts the open requests of HTTP/2. A connection of HTTP/1 has one request, and buffers of a fixed size.
-    pub(super) fn weigh(&mut self) {
+    pub(crate) fn weigh(&mut self) {
         let Some(stranger) = &mut self.stranger else {
             return;
         };
@@ -57,7 +57,7 @@ impl Scale {
 }
 
 /// Completes when all connections are in use, and this one has had no authenticated request for `patience`.
-pub(super) async fn outstayed(progress: &Progress, permits: &Semaphore, patience: Duration) {
+pub(crate) async fn outstayed(progress: &Progress, permits: &Semaphore, patience: Duration) {
     tokio::time::sleep(patience).await;
     while !progress.is_trusted() {
         if permits.available_permits() == 0 {

@@ -31,7 +31,7 @@ pub struct Traffic {
 
 /// A stream that fails if the client does not read.
 #[derive(Debug)]
-pub(super) struct WriteTimeout<S> {
+pub(crate) struct WriteTimeout<S> {
     stream: S,
     progress: Progress,
     traffic: Option<Arc<Traffic>>,
@@ -48,7 +48,7 @@ struct Stalled {
 }
 
 impl<S> WriteTimeout<S> {
-    pub(super) const fn new(stream: S, progress: Progress, patience: Duration) -> Self {
+    pub(crate) const fn new(stream: S, progress: Progress, patience: Duration) -> Self {
         Self {
             stream,
             progress,
@@ -59,7 +59,7 @@ impl<S> WriteTimeout<S> {
     }
 
     /// Counts the bytes in `traffic`.
-    pub(super) fn counted(mut self, traffic: Option<Arc<Traffic>>) -> Self {
+    pub(crate) fn counted(mut self, traffic: Option<Arc<Traffic>>) -> Self {
         self.traffic = traffic;
         self
     }

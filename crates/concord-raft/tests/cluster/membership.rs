@@ -502,10 +502,10 @@ async fn a_transfer_goes_on_after_another_node_has_won() {
     let address = &cluster.nodes[to].address;
     cluster.network.isolate(address, &cluster.addresses());
     let (node, id) = (cluster.node(leader).clone(), cluster.id(to));
+    let term = node.status().term;
     let transfer = tokio::spawn(async move { node.transfer_leadership(Some(id)).await });
-    cluster
-        .until(other, "leading", |status| status.role == Role::Leader)
-        .await;
+    let has_new_leader = |status: &NodeStatus| status.term > term && status.leader.is_some();
+    cluster.until(other, "led in a later term", has_new_leader).await;
     cluster.network.heal();
     transfer.await.unwrap().unwrap();
     assert_eq!(cluster.node(to).status().role, Role::Leader);

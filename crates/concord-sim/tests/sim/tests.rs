@@ -226,7 +226,7 @@ fn the_same_seed_gives_the_same_trace() {
 #[test]
 fn a_snapshot_is_safe_while_the_log_is_not_synced() {
     for (seed, mark) in [
-        (79, "skipped snapshot acknowledged"),
+        (79, "snapshot of entries that are not synced"),
         (95, "snapshot meets a stalled log"),
     ] {
         let mut totals = Totals::default();

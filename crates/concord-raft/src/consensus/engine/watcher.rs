@@ -65,6 +65,7 @@ async fn follow<M: Machine>(engine: &Arc<Engine<M>>, mut health: watch::Receiver
             engine.stop.set(engine.core_ended());
         }
         engine.observe(&now);
+        engine.adjust_heartbeats(&now);
         if engine.stop.reason().is_some() {
             return;
         }
@@ -103,8 +104,6 @@ impl<M: Machine> Engine<M> {
             .map(|(id, peer)| (*id, peer.clone()))
             .collect();
         self.contact.members(peers.keys().copied());
-        // A node that is alone needs no timer for heartbeats, and should wake up rarely.
-        self.raft.runtime_config().tick(peers.len() > 1);
         if !peers.is_empty() {
             self.book.replace(peers);
         }
@@ -130,6 +129,19 @@ impl<M: Machine> Engine<M> {
         });
         if self.is_removed(now) && !self.gate.may_rejoin() {
             self.stop.set(StopReason::Removed);
+        }
+    }
+
+    /// Sends a heartbeat after each change, because a new member accepts no entries before its first one. Stops the timer
+    /// of a node that is alone, which should wake up rarely.
+    fn adjust_heartbeats(&self, now: &RaftServerMetrics<TypeConfig<M>>) {
+        let has_followers = now.state == ServerState::Leader && now.membership_config.nodes().count() > 1;
+        self.raft.runtime_config().tick(has_followers);
+        if has_followers {
+            let raft = self.raft.clone();
+            // An error means that openraft has stopped, which the next change shows.
+            self.tasks
+                .spawn(async move { raft.trigger().heartbeat().await.ok() });
         }
     }
 

@@ -471,12 +471,14 @@ impl<M: Machine> Members<M> {
             .transfer_leader(target.get())
             .await
             .map_err(stopped)?;
-        let moved = self.engine.until(|metrics| {
-            metrics.current_leader.is_some_and(|leader| leader != own.get()) || metrics.running_state.is_err()
+        let moved = self.engine.until(|now| {
+            (now.current_leader.is_some() && now.vote != metrics.vote) || now.running_state.is_err()
         });
         match tokio::time::timeout(self.timing.election_max * 3, moved).await {
-            // Another node won the election. It is asked next.
-            Ok(_) if to.is_some_and(|to| !self.is_led_by(to)) => Err(MembershipError::NoLeader),
+            // Another node won the election, or this one won again because the target did not stand. The winner is asked next.
+            Ok(_) if self.is_led_by(own) || to.is_some_and(|to| !self.is_led_by(to)) => {
+                Err(MembershipError::NoLeader)
+            }
             Ok(_) => Ok(()),
             Err(_) => Err(MembershipError::OutcomeUnknown {
                 waited_ms: u64::try_from((self.timing.election_max * 3).as_millis()).unwrap_or(u64::MAX),

@@ -1,4 +1,4 @@
-//! A snapshot reaches a follower whose log is not synced yet. The pinned openraft has two known faults there (ADR 35).
+//! A snapshot reaches a follower whose log is not synced yet.
 
 use std::time::Duration;
 
@@ -10,10 +10,12 @@ use crate::slow::{BOUND, leader_of, status_of};
 
 /// More entries than a leader keeps before its snapshot.
 const PURGED_ENTRIES: u64 = 8;
+/// Time enough for a small snapshot and its answer.
+const ANSWER_TIME: Duration = Duration::from_secs(3);
 
 impl World {
-    /// A follower gets a snapshot of entries that it has applied but not synced. openraft skips the snapshot, and
-    /// acknowledges it at once. The follower then loses power, and must still have what it has acknowledged (I5).
+    /// A follower gets a snapshot of entries that it has applied but not synced. openraft skips such a snapshot. The
+    /// follower then loses power, and must still have what it has acknowledged (I5).
     pub(crate) fn skip_snapshot(&mut self) -> Result<(), String> {
         let (leader, _) = leader_of(self)?;
         let follower = (leader + 1 + self.random.index(2)) % 3;
@@ -31,25 +33,26 @@ impl World {
         self.run_until_applied(follower, taken.get())?;
         // The leader purges no entries that are in flight.
         self.network.reset_some(100);
-        let id = status_of(self, follower).node_id;
-        let acknowledged = |world: &Self| {
-            let mut members = status_of(world, leader).members.into_iter();
-            members.find(|member| member.node_id == id)?.matched
-        };
-        self.run_until("the snapshot is acknowledged", BOUND, |world| {
-            acknowledged(world) >= Some(taken)
-        })?;
-        if status_of(self, follower).snapshot_index < taken {
-            self.trace.mark("skipped snapshot acknowledged");
+        self.run_for(ANSWER_TIME)?;
+        let (of_leader, of_follower) = (status_of(self, leader), status_of(self, follower));
+        if of_leader.purged_index > synced && of_follower.snapshot_index < taken {
+            self.trace.mark("snapshot of entries that are not synced");
         }
+        let member = of_leader
+            .members
+            .iter()
+            .find(|member| member.node_id == of_follower.node_id);
+        let acknowledged = member
+            .and_then(|member| member.matched)
+            .unwrap_or(LogIndex::new(0));
         self.network.block(leader, follower, true);
         self.crash(follower, true);
         self.disk(follower).heal();
         self.start(follower);
         self.run_until("the follower runs", BOUND, |world| world.nodes().len() == 3)?;
         match status_of(self, follower).last_index {
-            last if last < taken => Err(format!(
-                "I5: node {follower} acknowledged entry {taken}, but has only {last}"
+            last if last < acknowledged => Err(format!(
+                "I5: node {follower} acknowledged entry {acknowledged}, but has only {last}"
             )),
             _ => Ok(()),
         }
