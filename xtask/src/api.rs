@@ -29,9 +29,9 @@ pub(crate) fn check(packages: &[&str], flags: &[&str]) -> Result<(), Failure> {
     rustdoc
         .env("RUSTDOC", home.join("rustdoc"))
         .env("RUSTDOCFLAGS", "--deny warnings");
-    // Its features are for tests, and not part of the API.
-    rustdoc.arg("--exclude=concord-features");
-    shell::run(rustdoc.args(packages).arg("--features=concord-kv/testing"))?;
+    // Without `test-util`, which is not part of the API. Other crates keep the features that clippy has checked them with.
+    rustdoc.args(["--no-default-features", "--features=concord-server/default"]);
+    shell::run(rustdoc.args(packages))?;
     shell::run(shell::cargo(&["build", "--locked", "--quiet", "--example=api"]).args(packages))?;
     let mut compare = std::process::Command::new(target.join("debug/examples/api"));
     compare.arg(target.join("doc")).arg(home.join("released.txt"));
