@@ -69,6 +69,7 @@ pub(crate) struct Engine<M: Machine> {
     pub(crate) tasks: TaskGroup,
     pub(crate) news: Arc<News>,
     pub(crate) votes: VoteGate,
+    election_timer: parking_lot::Mutex<eligibility::ElectionTimer>,
     pub(crate) gate: ServingGate,
     pub(crate) sole_voter: Arc<SoleVoter>,
     pub(crate) contact: LeaderContact,

@@ -26,7 +26,7 @@ pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {
     let inner = &node.inner;
     if is_restart {
         inner.engine.votes.withhold();
-        inner.engine.raft.runtime_config().elect(false);
+        inner.engine.allow_elections(false);
     }
     let raft = inner.engine.raft.clone();
     let running = async move {
@@ -56,6 +56,7 @@ pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {
     spawn_alone(transition_log::run(Arc::clone(inner)));
     spawn_alone(full_disk::run(Arc::clone(inner)));
     spawn_alone(election_timer::run(Arc::clone(inner)));
+    spawn_alone(election_timer::suspend_while_led(Arc::clone(inner)));
     spawn_alone(file_check::run(Arc::clone(inner)));
     spawn_alone(stalled_disk::run(Arc::clone(inner)));
     spawn_alone(supervise(Arc::clone(inner)));

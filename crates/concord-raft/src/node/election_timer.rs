@@ -54,6 +54,25 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
     }
 }
 
+/// Suspends openraft's own timeout while the node hears its leader. openraft counts only complete messages, and heartbeats can
+/// wait for seconds behind a large entry (ADR 40). Runs until the node stops.
+pub(super) async fn suspend_while_led<M: Machine>(inner: Arc<Inner<M>>) {
+    let (engine, timing) = (&inner.engine, &inner.config.timing);
+    loop {
+        let state = engine.server_metrics().state;
+        let follows = matches!(state, ServerState::Follower | ServerState::Learner);
+        let left = timing.election_max.saturating_sub(engine.contact.silence());
+        let hears_leader = follows && !left.is_zero();
+        engine.note_hears_leader(hears_leader);
+        tokio::select! {
+            biased;
+            _ = engine.stop.stopped() => return,
+            goes_on = engine.until_server(|now| now.state != state) => if !goes_on { return },
+            () = tokio::time::sleep(if hears_leader { left } else { timing.election_min }), if follows => {}
+        }
+    }
+}
+
 /// Returns the time between the last message of the leader and the pre-vote of the voter in this place.
 fn turn(timing: &Timing, place: usize) -> Duration {
     let place = u32::try_from(place).unwrap_or(u32::MAX);

@@ -16,7 +16,37 @@ use crate::consensus::tasks::spawn_alone;
 use crate::consensus::types::{StoredMembership, TypeConfig};
 use crate::lifecycle::generation;
 
+/// The two reasons for which openraft's election timer rests.
+#[derive(Debug, Default)]
+pub(super) struct ElectionTimer {
+    is_forbidden: bool,
+    hears_leader: bool,
+}
+
 impl<M: Machine> Engine<M> {
+    /// Allows or forbids the elections that openraft starts by itself.
+    pub(crate) fn allow_elections(&self, is_allowed: bool) {
+        self.switch_election_timer(|timer| timer.is_forbidden = !is_allowed);
+    }
+
+    /// Suspends these elections while the node hears its leader.
+    pub(crate) fn note_hears_leader(&self, hears_leader: bool) {
+        self.switch_election_timer(|timer| timer.hears_leader = hears_leader);
+    }
+
+    fn switch_election_timer(&self, change: impl FnOnce(&mut ElectionTimer)) {
+        // I13: the lock is held until the switch is set, so that a prohibition is never overwritten.
+        let mut timer = self.election_timer.lock();
+        change(&mut timer);
+        let (runs, switch) = (
+            !timer.is_forbidden && !timer.hears_leader,
+            self.raft.runtime_config(),
+        );
+        if switch.is_elect_enabled() != runs {
+            switch.elect(runs);
+        }
+    }
+
     /// Returns whether this node has taken, or is about to take, the place of a lost directory.
     pub(crate) fn has_returned(&self) -> bool {
         generation::of(self.identity.current().store_id) > 0
@@ -80,14 +110,14 @@ impl<M: Machine> Engine<M> {
     /// Lets openraft start elections as soon as the node is seated.
     pub(crate) async fn stand_when_seated(&self) {
         if self.is_seated() || self.until_server(|now| self.is_in(&now.membership_config)).await {
-            self.raft.runtime_config().elect(true);
+            self.allow_elections(true);
         }
     }
 
     /// Stops openraft's elections until the node is seated. Call it before the node asks to return.
     pub(crate) fn wait_for_seat(self: &Arc<Self>) {
         if !self.votes.waits_for_seat.swap(true, Ordering::AcqRel) {
-            self.raft.runtime_config().elect(false);
+            self.allow_elections(false);
             let engine = Arc::clone(self);
             spawn_alone(async move { engine.stand_when_seated().await });
         }

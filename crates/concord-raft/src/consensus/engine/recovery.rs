@@ -111,6 +111,7 @@ pub(crate) async fn start<M: Machine>(
         tasks,
         news,
         votes: VoteGate::default(),
+        election_timer: parking_lot::Mutex::default(),
         gate: ServingGate::new(directory.may_rejoin()),
         sole_voter,
         contact: LeaderContact::new(),

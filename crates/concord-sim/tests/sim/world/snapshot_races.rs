@@ -35,9 +35,6 @@ impl World {
         self.network.reset_some(100);
         self.run_for(ANSWER_TIME)?;
         let (of_leader, of_follower) = (status_of(self, leader), status_of(self, follower));
-        if of_leader.purged_index > synced && of_follower.snapshot_index < taken {
-            self.trace.mark("snapshot of entries that are not synced");
-        }
         let member = of_leader
             .members
             .iter()
@@ -45,6 +42,9 @@ impl World {
         let acknowledged = member
             .and_then(|member| member.matched)
             .unwrap_or(LogIndex::new(0));
+        if of_follower.receiving_snapshot.is_some() || acknowledged >= taken {
+            self.trace.mark("snapshot of entries that are not synced");
+        }
         self.network.block(leader, follower, true);
         self.crash(follower, true);
         self.disk(follower).heal();
