@@ -29,6 +29,7 @@ mod checks;
 mod clocks;
 mod cuts;
 mod link;
+mod livelock;
 #[cfg(concord_mutants)]
 mod mutants;
 mod network;

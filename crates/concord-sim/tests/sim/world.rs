@@ -276,7 +276,7 @@ impl World {
             }
             None => {}
         }
-        runtime.block_on(async { tokio::time::sleep(Duration::from_millis(1)).await });
+        crate::livelock::run_for_a_millisecond(runtime, number);
     }
 
     pub(crate) fn run_for(&mut self, length: Duration) -> Result<(), String> {

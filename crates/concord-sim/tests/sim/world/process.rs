@@ -185,6 +185,8 @@ pub(crate) fn new_runtime(seed: u64) -> Runtime {
     builder.enable_time().start_paused(true);
     #[cfg(tokio_unstable)]
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+    #[cfg(tokio_unstable)]
+    builder.on_before_task_poll(|_| crate::livelock::count_poll());
     #[cfg(not(tokio_unstable))]
     let _ = seed;
     builder.build().expect("a runtime")
