@@ -135,6 +135,13 @@ pub struct Timing {
     pub election_max: Duration,
 }
 
+impl Timing {
+    /// Returns how long a leader without a quorum sends nothing, so that the other voters can elect a new leader.
+    pub(crate) fn pause_without_quorum(&self) -> Duration {
+        self.election_max * 5 / 2
+    }
+}
+
 impl Default for Timing {
     fn default() -> Self {
         Self {

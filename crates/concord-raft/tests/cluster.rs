@@ -9,11 +9,11 @@
     reason = "helpers of tests fail by panicking"
 )]
 
-mod cluster;
 mod discovery;
 mod far;
 mod formation;
 mod full_disk;
+mod harness;
 mod images;
 mod life_cycle;
 mod loss;

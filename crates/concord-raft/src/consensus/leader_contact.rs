@@ -10,6 +10,7 @@ use concord_core::ids::{LogIndex, Term};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::config::Timing;
 use crate::mutants::mutant;
 use crate::ports::Lane;
 
@@ -86,6 +87,19 @@ impl LeaderContact {
     /// Returns the time since the last message from a leader, or since the start if there was none.
     pub(crate) fn silence(&self) -> Duration {
         self.state.lock().heard.unwrap_or(self.started).elapsed()
+    }
+
+    /// Returns the part of the silence that suggests the loss of the leader.
+    ///
+    /// Heartbeats may have waited behind a slow entry until the leader's lease ended. The leader then sends nothing for up to
+    /// one pause, although it works.
+    pub(crate) fn unexplained_silence(&self, timing: &Timing) -> Duration {
+        let state = self.state.lock();
+        let slow = state
+            .arriving
+            .filter(|(since, at)| at.duration_since(*since) >= timing.election_min);
+        let pause_ends = slow.map(|(_, at)| at + timing.pause_without_quorum());
+        state.heard.max(pause_ends).unwrap_or(self.started).elapsed()
     }
 
     /// Returns whether a leader was heard since the start and within this time.

@@ -40,7 +40,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         else {
             continue;
         };
-        let left = turn(timing, place).saturating_sub(engine.contact.silence());
+        let left = turn(timing, place).saturating_sub(engine.contact.unexplained_silence(timing));
         if !left.is_zero() {
             pause = left;
             continue;
@@ -61,7 +61,9 @@ pub(super) async fn suspend_while_led<M: Machine>(inner: Arc<Inner<M>>) {
     loop {
         let state = engine.server_metrics().state;
         let follows = matches!(state, ServerState::Follower | ServerState::Learner);
-        let left = timing.election_max.saturating_sub(engine.contact.silence());
+        let left = timing
+            .election_max
+            .saturating_sub(engine.contact.unexplained_silence(timing));
         let hears_leader = follows && !left.is_zero();
         engine.note_hears_leader(hears_leader);
         tokio::select! {

@@ -8,7 +8,7 @@ use concord_raft::ports::{Discovery, Suggestion};
 use concord_raft::{Role, StartError, StartMode};
 use parking_lot::Mutex;
 
-use crate::cluster::cluster::Cluster;
+use crate::cluster::harness::Cluster;
 use crate::cluster::network::pass;
 
 /// The suggestions that a test makes.

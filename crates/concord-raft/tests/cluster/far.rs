@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use crate::cluster::cluster::Cluster;
+use crate::cluster::harness::Cluster;
 use crate::cluster::network::pass;
 
 /// Lets 64 callers, which begin one after the other, read five times each. Returns the longest time of a read.

@@ -8,7 +8,7 @@ use concord_raft::ports::{Lane, PeerIdentity};
 use concord_raft::sim_disk::SimDisk;
 use concord_raft::{Role, StartError, StartMode, StopReason};
 
-use crate::cluster::cluster::Cluster;
+use crate::cluster::harness::Cluster;
 use crate::cluster::network::pass;
 
 fn refused(outcome: Result<(), StartError>) -> String {

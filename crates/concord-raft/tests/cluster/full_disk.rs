@@ -8,7 +8,7 @@ use concord_core::key::Key;
 use concord_raft::node::SnapshotError;
 use tokio::time::Instant;
 
-use crate::cluster::cluster::{Cluster, PATIENCE};
+use crate::cluster::harness::{Cluster, PATIENCE};
 use crate::cluster::network::pass;
 
 /// The status reports a full disk while there is still space for requests that free some. The node recovers by itself, and

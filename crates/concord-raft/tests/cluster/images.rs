@@ -10,7 +10,7 @@ use concord_raft::sim_disk::SimDisk;
 use concord_raft::{StartError, StopReason};
 use tokio::time::Instant;
 
-use crate::cluster::cluster::{Cluster, PATIENCE, put};
+use crate::cluster::harness::{Cluster, PATIENCE, put};
 use crate::cluster::network::pass;
 
 /// Writes through a node.

@@ -10,7 +10,7 @@ use concord_raft::os::OsEntropy;
 use concord_raft::sim_disk::SimDisk;
 use concord_raft::{StartMode, StorageError};
 
-use crate::cluster::cluster::Cluster;
+use crate::cluster::harness::Cluster;
 
 const ROOT: &str = "/data";
 /// The writes fill more than two segments.

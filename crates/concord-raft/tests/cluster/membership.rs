@@ -9,7 +9,7 @@ use concord_raft::sim_disk::SimDisk;
 use concord_raft::{MembershipError, NodeStatus, ReadConsistency, Role, StartMode, StopReason};
 use tokio::time::Instant;
 
-use crate::cluster::cluster::Cluster;
+use crate::cluster::harness::Cluster;
 use crate::cluster::network::pass;
 
 #[tokio::test(start_paused = true)]
@@ -541,10 +541,10 @@ async fn members_change_while_writes_continue() {
     let writing = tokio::spawn(async move {
         let mut acknowledged = Vec::new();
         for n in 0..200 {
-            let deadline = tokio::time::Instant::now() + crate::cluster::cluster::PATIENCE;
+            let deadline = tokio::time::Instant::now() + crate::cluster::harness::PATIENCE;
             let key = format!("w{n}");
             writer
-                .propose(crate::cluster::cluster::put(&key, "v"), deadline)
+                .propose(crate::cluster::harness::put(&key, "v"), deadline)
                 .await
                 .unwrap();
             acknowledged.push(key);

@@ -3,7 +3,7 @@
 use concord_core::ids::NodeId;
 use concord_raft::{NodeStatus, Role, StartMode, StopReason};
 
-use crate::cluster::cluster::Cluster;
+use crate::cluster::harness::Cluster;
 
 /// Changes the address of a node from its next start on.
 fn set_address(cluster: &mut Cluster, n: usize, address: &str) {

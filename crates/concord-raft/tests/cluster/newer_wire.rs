@@ -6,7 +6,7 @@ use bytes::Bytes;
 use concord_core::version::MachineVersion;
 use concord_raft::ports::{Duplex, Lane, PeerAddress};
 
-use crate::cluster::cluster::{Cluster, PATIENCE, put};
+use crate::cluster::harness::{Cluster, PATIENCE, put};
 
 const VERSION: u8 = 1;
 const VERSIONS: u8 = 21;

@@ -7,7 +7,7 @@ use concord_core::store::Store;
 use concord_core::{Command, NamespaceEdit, NamespaceQuota, PolicyChange};
 use tokio::time::Instant;
 
-use crate::cluster::cluster::{Cluster, PATIENCE, put};
+use crate::cluster::harness::{Cluster, PATIENCE, put};
 
 const WRITERS: usize = 64;
 const LIMIT: u64 = 1_000;

@@ -12,7 +12,7 @@ use concord_raft::{MembershipError, NodeStatus, ReadConsistency, ReadError, Star
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use crate::cluster::cluster::{Cluster, PATIENCE};
+use crate::cluster::harness::{Cluster, PATIENCE};
 use crate::cluster::network::pass;
 
 const SECOND: Duration = Duration::from_secs(1);

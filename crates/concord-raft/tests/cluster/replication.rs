@@ -5,7 +5,7 @@ use std::time::Duration;
 use concord_raft::{ReadConsistency, ReadError, Role};
 use tokio::time::Instant;
 
-use crate::cluster::cluster::{Cluster, PATIENCE};
+use crate::cluster::harness::{Cluster, PATIENCE};
 use crate::cluster::network::pass;
 
 #[tokio::test(start_paused = true)]
@@ -270,7 +270,7 @@ async fn a_failed_disk_stops_its_node_only() {
     drop(
         cluster
             .node(leader)
-            .propose(crate::cluster::cluster::put("y", "1"), deadline)
+            .propose(crate::cluster::harness::put("y", "1"), deadline)
             .await,
     );
     cluster
@@ -285,7 +285,7 @@ async fn a_failed_disk_stops_its_node_only() {
     cluster.put(new, "z", "1").await;
     let refused = cluster
         .node(leader)
-        .propose(crate::cluster::cluster::put("w", "1"), Instant::now() + PATIENCE)
+        .propose(crate::cluster::harness::put("w", "1"), Instant::now() + PATIENCE)
         .await;
     assert!(refused.is_err(), "{refused:?}");
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use concord_raft::{NodeStatus, Role, StartMode};
 use tokio::time::Instant;
 
-use crate::cluster::cluster::Cluster;
+use crate::cluster::harness::Cluster;
 
 /// I5, I12: an acknowledged write is durable on a majority, so it survives a power failure of all nodes.
 #[tokio::test(start_paused = true)]

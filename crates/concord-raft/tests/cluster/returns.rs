@@ -6,7 +6,7 @@ use concord_raft::sim_disk::SimDisk;
 use concord_raft::{NodeStatus, Role};
 use tokio::time::Instant;
 
-use crate::cluster::cluster::{Cluster, PATIENCE};
+use crate::cluster::harness::{Cluster, PATIENCE};
 use crate::cluster::network::pass;
 
 /// Starts a node as a process does: it forms its cluster in the background.

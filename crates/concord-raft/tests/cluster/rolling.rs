@@ -14,7 +14,7 @@ use concord_core::{Command, IdempotencyKey};
 use concord_raft::{ErrorKind, Node, ReadConsistency};
 use tokio::time::Instant;
 
-use crate::cluster::cluster::{Cluster, PATIENCE};
+use crate::cluster::harness::{Cluster, PATIENCE};
 use crate::cluster::network::pass;
 
 const NEW: MachineVersion = Store::NEWEST;

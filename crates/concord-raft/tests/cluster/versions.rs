@@ -10,7 +10,7 @@ use concord_raft::{ErrorKind, NodeStatus, ProposeError, StartError, StartMode, S
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use crate::cluster::cluster::{Cluster, PATIENCE};
+use crate::cluster::harness::{Cluster, PATIENCE};
 use crate::cluster::network::pass;
 
 const NEW: MachineVersion = Store::NEWEST;

@@ -9,7 +9,7 @@ use concord_raft::{NodeStatus, StartMode, StopReason};
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use crate::cluster::cluster::Cluster;
+use crate::cluster::harness::Cluster;
 use crate::cluster::network::pass;
 
 const SECOND: Duration = Duration::from_secs(1);

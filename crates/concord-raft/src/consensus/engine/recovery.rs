@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_core::ids::LogIndex;
+use concord_core::ids::{LogIndex, NodeId};
 use concord_core::machine::Machine;
 use futures::FutureExt;
 use openraft::{Config, SnapshotPolicy};
@@ -18,7 +18,7 @@ use crate::consensus::adapter::commit_pace::News;
 use crate::consensus::adapter::copy_detector::{CopyDetector, Marker, Terms};
 use crate::consensus::adapter::gated_log::GatedLog;
 use crate::consensus::adapter::network::{AddressBook, Network};
-use crate::consensus::adapter::serve::SnapshotInbox;
+use crate::consensus::adapter::serve::{Raft, SnapshotInbox};
 use crate::consensus::adapter::state_machine::{Deadline, Files, StateMachine};
 use crate::consensus::checksum::Checksums;
 use crate::consensus::interface::{Leadership, Publisher};
@@ -91,10 +91,7 @@ pub(crate) async fn start<M: Machine>(
     let tasks = TaskGroup::new(draw_seed(ports));
     let log = GatedLog::new(log, &sole_voter, watching.clone(), &opened.history, &news, &tasks);
     let network = Network::<M>::new(&ports.transport, &book, &news, backlog.retention(), config);
-    let settings = Arc::new(raft_config(config)?);
-    let building = openraft::Raft::build(node_id.get(), settings, network, log, machine);
-    let built = tasks.scope(building).boxed().await;
-    let raft = built.map_err(|fatal| start_error(stop, &fatal))?;
+    let raft = build(config, node_id, &tasks, (network, log, machine), stop).await?;
     let engine = Arc::new(Engine {
         node_id,
         identity,
@@ -129,6 +126,20 @@ pub(crate) async fn start<M: Machine>(
         inbox: Arc::new(SnapshotInbox::new(opened.snapshots, opened.history, blocking)),
         log: log_handle,
     })
+}
+
+/// Creates openraft from its network, log and state machine.
+async fn build<M: Machine>(
+    config: &NodeConfig,
+    node_id: NodeId,
+    tasks: &TaskGroup,
+    (network, log, machine): (Network<M>, GatedLog, StateMachine<M>),
+    stop: &Stop,
+) -> Result<Raft<M>, StartError> {
+    let settings = Arc::new(raft_config(config)?);
+    let building = openraft::Raft::build(node_id.get(), settings, network, log, machine);
+    let built = tasks.scope(building).boxed().await;
+    built.map_err(|fatal| start_error(stop, &fatal))
 }
 
 /// Reads the log and the snapshot, and applies the log entries after the snapshot.
@@ -246,8 +257,7 @@ fn raft_config(config: &NodeConfig) -> Result<Config, StartError> {
         enable_pre_vote: Some(true),
         // A restarted leader must be elected again, because its state machine may be behind.
         enable_leader_restore: Some(false),
-        // A leader without a quorum stops sending, so that the other nodes can elect a new leader.
-        quorum_loss_probe_interval: Some(millis(timing.election_max * 5 / 2)),
+        quorum_loss_probe_interval: Some(millis(timing.pause_without_quorum())),
         max_payload_entries: limits::APPEND_ENTRIES_MAX as u64,
         max_append_entries: Some(4_096),
         api_batch_capacity: Some(4_096),

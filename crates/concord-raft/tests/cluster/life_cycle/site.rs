@@ -10,7 +10,7 @@ use concord_raft::sim_disk::SimDisk;
 use concord_raft::{NodeStatus, ReadConsistency, StartMode, StopReason};
 use tokio::time::Instant;
 
-use crate::cluster::cluster::{Cluster, PATIENCE};
+use crate::cluster::harness::{Cluster, PATIENCE};
 use crate::cluster::network::{ALL_NODES, Network, pass};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
