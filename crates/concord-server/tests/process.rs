@@ -4,6 +4,8 @@
 //! which is printed when a test fails. Ports must be known before the nodes start, and stay
 //! theirs when they are restarted: see [`free_address`].
 
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
+
 use std::fmt::Debug;
 use std::fs::{self, File};
 use std::net::SocketAddr;

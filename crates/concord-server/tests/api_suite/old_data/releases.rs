@@ -1,11 +1,12 @@
-//! The data directory and a backup of each release open whole: I24. `testdata/README.md` says how they were made.
+//! The data directory and the backups of each release open whole: I24. `testdata/README.md` says how they were made.
 
 use concord_server::RestoreOptions;
 use tempfile::TempDir;
 
 use super::{answers_as_before, directory, facts, is_raised, open, replays_to_the_byte, testdata};
+use crate::process::{concord, succeeded};
 
-const RELEASES: [&str; 2] = ["release-0.1.0", "release-0.2.0"];
+const RELEASES: [&str; 3] = ["release-0.1.0", "release-0.2.0", "release-0.4.0"];
 
 #[tokio::test]
 async fn i24_the_log_of_each_release_makes_its_snapshot_to_the_byte() {
@@ -58,4 +59,25 @@ async fn the_backup_of_each_release_is_restored() {
         }
         node.shutdown().await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_archive_of_the_last_release_replays_to_the_answers_of_its_node() {
+    let (set, dir) = ("release-0.4.0", TempDir::new().unwrap());
+    let (archive, restored) = (testdata(set, "backups"), dir.path().join("data"));
+    let verified = concord()
+        .args(["backup", "verify", "--replay"])
+        .arg(&archive)
+        .output();
+    let verified = succeeded(verified.unwrap()).unwrap();
+    assert!(verified.contains("proven: a replay of history 1"), "{verified}");
+    let mut restore = concord();
+    restore.args(["backup", "restore"]).arg(&archive);
+    succeeded(restore.arg("--data-dir").arg(&restored).output().unwrap()).unwrap();
+    let node = open(&restored).await;
+    for (key, text) in [("text", "newest"), ("before-restore", "kept"), ("alone", "x")] {
+        let found = node.get(key).await.unwrap();
+        assert_eq!(found.as_ref().and_then(|entry| entry.text()), Some(text), "{key}");
+    }
+    node.shutdown().await.unwrap();
 }
