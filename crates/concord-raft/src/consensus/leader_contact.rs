@@ -18,6 +18,7 @@ use crate::ports::Lane;
 #[derive(Debug)]
 pub(crate) struct LeaderContact {
     started: Instant,
+    timing: Timing,
     state: Mutex<State>,
 }
 
@@ -35,13 +36,16 @@ struct State {
     fresh: Option<Instant>,
     /// When the first and the latest bytes of the newest incomplete append request arrived.
     arriving: Option<(Instant, Instant)>,
+    /// The end of the pause that the latest slow append request may have caused.
+    leader_may_pause_until: Option<Instant>,
     /// The commit index, and since when the log has later entries. `None` if it has none.
     uncommitted: Option<(LogIndex, Instant)>,
 }
 
 impl LeaderContact {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(timing: Timing) -> Self {
         Self {
+            timing,
             started: Instant::now(),
             state: Mutex::default(),
         }
@@ -64,6 +68,9 @@ impl LeaderContact {
         state.heard = Some(now);
         if lane == Lane::Append {
             state.arriving = Some((since, now));
+            if now.duration_since(since) >= self.timing.election_min {
+                state.leader_may_pause_until = Some(now + self.timing.pause_without_quorum());
+            }
         }
     }
 
@@ -93,13 +100,13 @@ impl LeaderContact {
     ///
     /// Heartbeats may have waited behind a slow entry until the leader's lease ended. The leader then sends nothing for up to
     /// one pause, although it works.
-    pub(crate) fn unexplained_silence(&self, timing: &Timing) -> Duration {
+    pub(crate) fn unexplained_silence(&self) -> Duration {
         let state = self.state.lock();
-        let slow = state
-            .arriving
-            .filter(|(since, at)| at.duration_since(*since) >= timing.election_min);
-        let pause_ends = slow.map(|(_, at)| at + timing.pause_without_quorum());
-        state.heard.max(pause_ends).unwrap_or(self.started).elapsed()
+        state
+            .heard
+            .max(state.leader_may_pause_until)
+            .unwrap_or(self.started)
+            .elapsed()
     }
 
     /// Returns whether a leader was heard since the start and within this time.
@@ -176,7 +183,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_just_started_has_heard_no_leader() {
-        let contact = LeaderContact::new();
+        let contact = LeaderContact::new(Timing::default());
         assert!(!contact.hears_leader(LIMIT));
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(contact.silence(), Duration::from_secs(1));
@@ -188,7 +195,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn leadership_counts_from_the_start_of_its_term() {
-        let contact = LeaderContact::new();
+        let contact = LeaderContact::new(Timing::default());
         contact.has_leader(true, Some(Term::new(3)));
         tokio::time::advance(LIMIT).await;
         contact.has_leader(true, Some(Term::new(3)));
@@ -203,7 +210,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_new_member_is_led_from_when_it_came() {
-        let contact = LeaderContact::new();
+        let contact = LeaderContact::new(Timing::default());
         contact.members([1, 2].into_iter());
         contact.has_leader(true, Some(Term::new(1)));
         tokio::time::advance(LIMIT).await;
@@ -219,7 +226,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_commit_ends_the_wait_of_entries() {
-        let contact = LeaderContact::new();
+        let contact = LeaderContact::new(Timing::default());
         let mut waits = Vec::new();
         for (committed, last) in [(5, 5), (5, 6), (5, 7), (5, 7), (6, 7), (6, 7), (6, 6), (6, 7)] {
             waits.push(
@@ -234,11 +241,25 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_was_paused_is_not_fresh() {
-        let contact = LeaderContact::new();
+        let contact = LeaderContact::new(Timing::default());
         assert!(!contact.is_fresh(LIMIT));
         contact.was_fresh(Instant::now());
         assert!(contact.is_fresh(LIMIT));
         tokio::time::advance(LIMIT).await;
         assert!(!contact.is_fresh(LIMIT));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_entry_explains_one_pause_of_the_leader() {
+        let (timing, second) = (Timing::default(), Duration::from_secs(1));
+        let (contact, since) = (LeaderContact::new(timing), Instant::now());
+        contact.receiving(Lane::Append, since);
+        tokio::time::advance(second).await;
+        assert_eq!(contact.unexplained_silence(), second);
+        contact.receiving(Lane::Append, since);
+        // A small entry follows the slow one.
+        contact.receiving(Lane::Append, Instant::now());
+        tokio::time::advance(timing.pause_without_quorum() + second).await;
+        assert_eq!(contact.unexplained_silence(), second);
     }
 }

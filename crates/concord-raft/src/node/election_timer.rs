@@ -40,7 +40,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         else {
             continue;
         };
-        let left = turn(timing, place).saturating_sub(engine.contact.unexplained_silence(timing));
+        let left = turn(timing, place).saturating_sub(engine.contact.unexplained_silence());
         if !left.is_zero() {
             pause = left;
             continue;
@@ -63,7 +63,7 @@ pub(super) async fn suspend_while_led<M: Machine>(inner: Arc<Inner<M>>) {
         let follows = matches!(state, ServerState::Follower | ServerState::Learner);
         let left = timing
             .election_max
-            .saturating_sub(engine.contact.unexplained_silence(timing));
+            .saturating_sub(engine.contact.unexplained_silence());
         let hears_leader = follows && !left.is_zero();
         engine.note_hears_leader(hears_leader);
         tokio::select! {

@@ -111,7 +111,7 @@ pub(crate) async fn start<M: Machine>(
         election_timer: parking_lot::Mutex::default(),
         gate: ServingGate::new(directory.may_rejoin()),
         sole_voter,
-        contact: LeaderContact::new(),
+        contact: LeaderContact::new(config.timing),
         history: Arc::clone(&opened.history),
         checksums,
         views,
