@@ -250,6 +250,11 @@ impl<M: Machine> RaftNetworkV2<TypeConfig<M>> for PeerClient<M> {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<M>>> + OptionalSend + Unpin + 'static,
     {
+        // Without a request, the stream ends without an answer, and openraft backs off.
+        let (book, id, store_id) = (Arc::clone(&self.book), self.target, self.known.store_id);
+        let input = input.take_while(move |request| {
+            std::future::ready(!book.is_suspended(id, store_id, request.vote.leader_id.term))
+        });
         if self.lane != Lane::Append {
             // Heartbeats are single requests, so there is nothing to pipeline.
             let answers = input.then(move |request| self.heartbeat(request));

@@ -162,6 +162,8 @@ impl<M: Machine> Members<M> {
             newest = Some(self.committed(demoting.boxed()).await?);
         }
         self.note_exchanged(node, term);
+        let store_id = request.seat.peer.store_id;
+        self.engine.book.suspend(node.get(), store_id, term.term);
         let nodes = BTreeMap::from([(node.get(), request.seat.peer.clone())]);
         let (raft, unchanged) = (self.engine.raft.clone(), unchanged(newest));
         let change = ChangeMembers::SetNodes(nodes);

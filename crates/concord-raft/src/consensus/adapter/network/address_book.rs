@@ -23,6 +23,8 @@ struct Entries {
     met: BTreeMap<u64, String>,
     /// Other addresses that members have reported, not tried yet.
     hinted: BTreeMap<u64, String>,
+    /// For each member with a new directory: its store id, and the term in which this node must not replicate to it.
+    suspended: BTreeMap<u64, (u128, u64)>,
 }
 
 impl AddressBook {
@@ -33,11 +35,24 @@ impl AddressBook {
             recorded,
             met,
             hinted,
+            suspended,
         } = &mut *entries;
+        suspended.retain(|id, _| peers.contains_key(id));
         let is_as_before = |id: &u64| recorded.contains_key(id) && recorded.get(id) == peers.get(id);
         met.retain(|id, _| is_as_before(id));
         hinted.retain(|id, _| is_as_before(id));
         *recorded = peers;
+    }
+
+    /// I13: stops replication to the new directory of a member for the rest of a term. openraft keeps what the lost directory
+    /// has acknowledged, and the new one would take itself for an older copy.
+    pub(crate) fn suspend(&self, id: u64, store_id: u128, term: u64) {
+        self.0.write().suspended.insert(id, (store_id, term));
+    }
+
+    /// Returns whether the leader of this term must send nothing to a directory.
+    pub(crate) fn is_suspended(&self, id: u64, store_id: u128, term: u64) -> bool {
+        self.0.read().suspended.get(&id) == Some(&(store_id, term))
     }
 
     /// Returns a member with the address at which it can be reached.
