@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use concord_dns::{LOOKUP_TIMEOUT, Resolver};
 use concord_raft::ports::{Duplex, Lane, PeerAddress, Transport, TransportError};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -59,6 +60,7 @@ impl TcpTransport {
             secret,
             tls,
             config,
+            resolver: Resolver::default(),
             counters: Arc::default(),
             cancel: CancellationToken::new(),
             log: LogLimiter::default(),
@@ -149,12 +151,27 @@ impl Transport for TcpTransport {
     }
 
     fn is_gone(&self, peer: &PeerAddress) -> BoxFuture<'static, bool> {
-        let address = peer.address.clone();
-        Box::pin(async move { dialer::is_refused(&address).await })
+        let (resolver, address) = (self.dialer.resolver.clone(), peer.address.clone());
+        Box::pin(async move { dialer::is_refused(&resolver, &address).await })
     }
 
     fn resolve(&self, name: &str) -> BoxFuture<'static, std::io::Result<Vec<String>>> {
-        let lookup = tokio::net::lookup_host(name.to_owned());
-        Box::pin(async move { Ok(lookup.await?.map(|address| address.to_string()).collect()) })
+        let (resolver, name) = (self.dialer.resolver.clone(), name.to_owned());
+        Box::pin(async move {
+            Ok(resolver
+                .look_up(&name)
+                .await?
+                .iter()
+                .map(ToString::to_string)
+                .collect())
+        })
+    }
+
+    fn resolve_or_recall(&self, name: &str) -> BoxFuture<'static, std::io::Result<Vec<String>>> {
+        let (resolver, name) = (self.dialer.resolver.clone(), name.to_owned());
+        Box::pin(async move {
+            let found = resolver.addresses(&name, LOOKUP_TIMEOUT).await?;
+            Ok(found.iter().map(ToString::to_string).collect())
+        })
     }
 }

@@ -4,8 +4,9 @@ use std::io;
 use std::time::Duration;
 use std::{fmt, sync::Arc};
 
+use concord_dns::Resolver;
 use concord_raft::ports::{Lane, PeerAddress, PeerIdentity, TransportError};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::NetConfig;
@@ -28,6 +29,7 @@ pub(crate) struct Dialer {
     pub(crate) secret: ClusterSecret,
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) config: NetConfig,
+    pub(crate) resolver: Resolver,
     pub(crate) counters: Arc<Counters>,
     pub(crate) cancel: CancellationToken,
     pub(crate) log: LogLimiter,
@@ -82,7 +84,7 @@ impl Dialer {
             address: peer.address.clone(),
             reason,
         };
-        let stream = connect(&peer.address, self.config.connect_timeout)
+        let stream = connect(&self.resolver, &peer.address, self.config.connect_timeout)
             .await
             .map_err(|error| unreachable(error.to_string()))?;
         let (mut stream, proven) = self
@@ -191,9 +193,9 @@ pub(crate) fn closed(address: &str) -> TransportError {
 }
 
 /// Returns whether all addresses of a peer refuse connections: its machine works, but no process listens there.
-pub(crate) async fn is_refused(address: &str) -> bool {
+pub(crate) async fn is_refused(resolver: &Resolver, address: &str) -> bool {
     let attempt = async {
-        let targets: Vec<_> = lookup_host(address).await?.collect();
+        let targets = resolver.addresses(address, REFUSAL_TIMEOUT).await?;
         let attempts = targets.iter().map(TcpStream::connect);
         let outcomes = futures::future::join_all(attempts).await;
         io::Result::Ok(!outcomes.is_empty() && outcomes.iter().all(refuses))
@@ -208,32 +210,26 @@ fn refuses(outcome: &io::Result<TcpStream>) -> bool {
     error.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
-/// Connects to a peer. Resolves its name again each time, and tries each of its addresses for an equal share of the
-/// limit.
-async fn connect(address: &str, limit: Duration) -> io::Result<TcpStream> {
+/// Connects to a peer. The lookup of its name and the connection each have this limit. Each address gets an equal share of it.
+async fn connect(resolver: &Resolver, address: &str, limit: Duration) -> io::Result<TcpStream> {
+    let targets = resolver.addresses(address, limit).await?;
+    let share = limit / u32::try_from(targets.len().max(1)).unwrap_or(u32::MAX);
     let timed_out = || {
         io::Error::new(
             io::ErrorKind::TimedOut,
             format!("no connection within {} ms", limit.as_millis()),
         )
     };
-    let attempt = async {
-        let targets: Vec<_> = lookup_host(address).await?.collect();
-        let share = limit / u32::try_from(targets.len().max(1)).unwrap_or(u32::MAX);
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-        for target in targets {
-            match tokio::time::timeout(share, TcpStream::connect(target)).await {
-                Ok(Ok(stream)) => {
-                    stream.set_nodelay(true)?;
-                    return Ok(stream);
-                }
-                Ok(Err(error)) => failure = error,
-                Err(_) => failure = timed_out(),
+    let mut failure = timed_out();
+    for target in targets {
+        match tokio::time::timeout(share, TcpStream::connect(target)).await {
+            Ok(Ok(stream)) => {
+                stream.set_nodelay(true)?;
+                return Ok(stream);
             }
+            Ok(Err(error)) => failure = error,
+            Err(_) => failure = timed_out(),
         }
-        Err(failure)
-    };
-    tokio::time::timeout(limit, attempt)
-        .await
-        .unwrap_or_else(|_| Err(timed_out()))
+    }
+    Err(failure)
 }

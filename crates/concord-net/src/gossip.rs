@@ -31,7 +31,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use concord_raft::ports::{Discovery, Suggestion};
 use parking_lot::Mutex;
-use tokio::net::{UdpSocket, lookup_host};
+use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -156,6 +156,11 @@ impl Gossip {
         self.shared
             .counters
             .read(u64::try_from(heard).unwrap_or(u64::MAX))
+    }
+
+    /// Announces another peer address from now on.
+    pub fn set_peer_address(&self, address: String) {
+        self.shared.exchange.lock().peer_address = address;
     }
 
     /// Ends gossip. The node then asks no questions and answers none.
@@ -353,11 +358,13 @@ async fn send(shared: &Shared, socket: &UdpSocket, to: SocketAddr, datagram: &[u
 
 /// Resolves the seeds repeatedly, until the receiver of the addresses is dropped.
 async fn resolve(shared: Arc<Shared>, seeds: Vec<String>, found: mpsc::Sender<Vec<SocketAddr>>) {
+    let resolver = concord_dns::Resolver::default();
     loop {
         let mut addresses = Vec::new();
         for seed in &seeds {
-            let resolved = lookup_host(seed).await.map(|all| addresses.extend(all));
-            shared.note_resolved(seed, resolved.err());
+            let resolved = resolver.addresses(seed, concord_dns::LOOKUP_TIMEOUT).await;
+            let resolved = resolved.map(|all| addresses.extend(all));
+            shared.note_resolved(seed, resolved.err().map(io::Error::from));
         }
         if found.send(addresses).await.is_err() {
             return;

@@ -5,6 +5,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use concord_dns::Resolver;
 use concord_tls::{CertificateFacts, TlsFailure};
 use futures::future::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -24,6 +25,7 @@ pub(crate) fn check_host(facts: &CertificateFacts, address: &str) -> Result<(), 
 
 /// Checks that a certificate has the address that a peer connects from, or a name that the resolver links with it.
 pub(crate) async fn check_source(
+    resolver: &Resolver,
     facts: &CertificateFacts,
     source: IpAddr,
     limit: Duration,
@@ -41,7 +43,9 @@ pub(crate) async fn check_source(
         .iter()
         .filter(|name| !name.starts_with('*'))
         .take(RESOLVED_NAMES_MAX);
-    let lookups: FuturesUnordered<_> = exact.map(|name| resolves_to(name, source).boxed()).collect();
+    let lookups: FuturesUnordered<_> = exact
+        .map(|name| resolves_to(resolver, name, source, limit).boxed())
+        .collect();
     #[cfg(feature = "reverse-lookup")]
     if !names.is_empty() {
         lookups.push(has_name_of(facts, source).boxed());
@@ -52,9 +56,9 @@ pub(crate) async fn check_source(
     }
 }
 
-async fn resolves_to(name: &str, source: IpAddr) -> bool {
-    let found = tokio::net::lookup_host((name, 0)).await;
-    found.is_ok_and(|mut found| found.any(|address| address.ip().to_canonical() == source))
+async fn resolves_to(resolver: &Resolver, name: &str, source: IpAddr, limit: Duration) -> bool {
+    let found = resolver.addresses_of_host(name, limit).await;
+    found.is_ok_and(|found| found.iter().any(|address| address.ip().to_canonical() == source))
 }
 
 /// Whether the certificate covers the name that a reverse lookup returns. Here a `*` stands for any number of labels.
@@ -103,7 +107,13 @@ mod tests {
             (&[], true),
             (&["127.0.0.2"], false),
         ] {
-            let checked = check_source(&certificate(hosts), source, Duration::from_secs(60)).await;
+            let checked = check_source(
+                &Resolver::default(),
+                &certificate(hosts),
+                source,
+                Duration::from_secs(60),
+            )
+            .await;
             assert_eq!(checked.is_ok(), is_valid, "{hosts:?}");
         }
     }

@@ -113,6 +113,7 @@ impl Listener {
             secret: self.secret,
             tls: self.tls,
             registry: Registry::new(&self.config),
+            resolver: concord_dns::Resolver::default(),
             config: self.config,
             counters: Arc::default(),
             cancel: CancellationToken::new(),
@@ -192,6 +193,7 @@ pub(crate) struct Reception {
     tls: Option<Arc<Tls>>,
     config: NetConfig,
     registry: Arc<Registry>,
+    resolver: concord_dns::Resolver,
     counters: Arc<Counters>,
     cancel: CancellationToken,
     tasks: TaskTracker,
@@ -272,7 +274,8 @@ impl Reception {
         let handshake = async {
             let (stream, facts) = tls.accept(bare.stream, self.config.handshake_timeout).await?;
             if let Some(facts) = facts.as_ref().filter(|_| tls.rules().check_source) {
-                crate::hosts::check_source(facts, remote.ip(), self.config.handshake_timeout).await?;
+                crate::hosts::check_source(&self.resolver, facts, remote.ip(), self.config.handshake_timeout)
+                    .await?;
             }
             Ok::<_, TlsFailure>((stream, facts))
         };

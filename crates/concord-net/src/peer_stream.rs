@@ -26,7 +26,7 @@ impl ProvenNode {
             ));
         }
         match (facts.cluster_id, claimed.cluster_id) {
-            (Some(named), Some(cluster)) if named != cluster => Err(format!(
+            (Some(named), Some(cluster)) if !claimed.descends_from(named) => Err(format!(
                 "its certificate is for cluster {named:032x}, but it belongs to cluster {cluster:032x}"
             )),
             _ => Ok(()),

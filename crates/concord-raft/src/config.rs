@@ -237,17 +237,17 @@ impl VoterSettings {
     /// Returns the name of the invalid setting, and the rule that it breaks.
     pub fn check(&self) -> Result<(), (&'static str, String)> {
         check_voters(self.voters).map_err(|rule| ("cluster.voters", rule))?;
-        let most = limits::ZONE_BYTES_MAX;
-        let is_name =
-            |zone: &str| (1..=most).contains(&zone.len()) && zone.bytes().all(|byte| byte.is_ascii_graphic());
-        if self.zone.as_deref().is_none_or(is_name) {
-            return Ok(());
-        }
-        Err((
-            "cluster.zone",
-            format!("must have 1 to {most} ASCII characters, without spaces"),
-        ))
+        check_name(self.zone.as_deref(), limits::ZONE_BYTES_MAX).map_err(|rule| ("cluster.zone", rule))
     }
+}
+
+fn check_name(name: Option<&str>, most: usize) -> Result<(), String> {
+    let is_name =
+        |name: &str| (1..=most).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_graphic());
+    if name.is_none_or(is_name) {
+        return Ok(());
+    }
+    Err(format!("must have 1 to {most} ASCII characters, without spaces"))
 }
 
 pub(crate) fn check_voters(count: Option<u8>) -> Result<(), String> {
@@ -294,6 +294,22 @@ pub struct StartRules {
     pub founder_ids: Vec<NodeId>,
     /// Nodes with different tokens form no cluster together.
     pub token: Option<u64>,
+    /// Whether a node without data only joins, whatever its start mode says.
+    pub forms_no_cluster: bool,
+    /// The name of the cluster. A node with a name lets only nodes with the same name in.
+    pub cluster_name: Option<String>,
+}
+
+impl StartRules {
+    /// Checks the rules.
+    ///
+    /// # Errors
+    ///
+    /// Returns the name of the invalid setting, and the rule that it breaks.
+    pub fn check(&self) -> Result<(), (&'static str, String)> {
+        check_name(self.cluster_name.as_deref(), limits::CLUSTER_NAME_BYTES_MAX)
+            .map_err(|rule| ("cluster.name", rule))
+    }
 }
 
 #[cfg(test)]

@@ -85,9 +85,9 @@ pub enum StopReason {
         /// The error of consensus.
         reason: String,
     },
-    /// The node belongs in another cluster, or under another id. After [`crate::node::Node::shutdown`], its next start
-    /// joins that cluster. No write of a client is lost.
-    #[error("{reason}: it joins at its next start")]
+    /// The node belongs in another cluster or under another id, or it recovers its cluster. It continues at its next start,
+    /// after [`crate::node::Node::shutdown`]. No write that this node has is lost.
+    #[error("{reason}: it continues at its next start")]
     Restart {
         /// What the node has found.
         reason: String,

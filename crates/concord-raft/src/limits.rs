@@ -113,6 +113,12 @@ pub const SEEDS_MAX: usize = 16;
 /// The longest name of a zone.
 pub const ZONE_BYTES_MAX: usize = 64;
 
+/// The longest name of a cluster.
+pub const CLUSTER_NAME_BYTES_MAX: usize = 128;
+
+/// The most addresses of other clusters that a node remembers.
+pub(crate) const CALLERS_MAX: usize = 16;
+
 /// The number of voter sets in a membership: one, or two during a change. An adopted cluster begins with a further one
 /// for each voter.
 pub(crate) const VOTER_SETS_MAX: usize = VOTERS_MAX + 1;

@@ -19,6 +19,7 @@ mod freshness;
 mod full_disk;
 mod inquire;
 mod member_lifecycle;
+mod readiness;
 pub(crate) mod report;
 mod rollout;
 mod snapshots;
@@ -28,7 +29,7 @@ mod voters;
 mod watchdog;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -53,7 +54,10 @@ use crate::consensus::tasks::Task;
 use crate::error::{MembershipError, StartError, StopReason};
 use crate::lifecycle::bootstrap::promise::PromiseBook;
 use crate::lifecycle::bootstrap::{Formation, markers};
+use crate::lifecycle::decision::reasons;
+use crate::lifecycle::driver::Driver;
 use crate::lifecycle::membership::Members;
+use crate::lifecycle::phase::Progress;
 use crate::ports::{Inbound, Ports};
 use crate::stats::{LogStats, NodeStats};
 use crate::status::NodeStatus;
@@ -81,10 +85,6 @@ struct Inner<M: Machine> {
     /// Becomes true when proposals and reads must end.
     quit: watch::Sender<bool>,
     log: LogHandle,
-    /// Held from a survey until its decision has taken effect.
-    checking_place: tokio::sync::Mutex<()>,
-    /// Whether the node has had the vote that it stands in for, or needs none.
-    has_place: AtomicBool,
     unread: Option<committed::Unread>,
     /// The tasks that serve proposals and reads.
     clients: Mutex<Vec<Task<()>>>,
@@ -135,24 +135,27 @@ impl<M: Machine> Node<M> {
         kept_bytes: Option<u64>,
     ) -> Result<Self, StartError> {
         config.check()?;
+        directory
+            .rules()
+            .check()
+            .map_err(|(name, rule)| StartError::InvalidConfig {
+                reason: format!("{name} {rule}"),
+            })?;
         let stop = Stop::new();
         let disk = Arc::clone(&ports.disk);
         let read = move || {
-            let other_cluster = markers::check(&directory)?;
-            Ok::<_, StartError>((
-                PromiseBook::open(directory.root(), disk)?,
-                other_cluster,
-                directory,
-            ))
+            let marks = markers::check(&directory)?;
+            Ok::<_, StartError>((PromiseBook::open(directory.root(), disk)?, marks, directory))
         };
-        let (promises, other_cluster, directory) = Blocking::new(config.host).run(read).await?;
+        let (promises, marks, directory) = Blocking::new(config.host).run(read).await?;
         let is_restart = directory.identity().current().cluster_id.is_some() || promises.held().is_some();
         let started = recovery::start::<M>(&config, &directory, &ports, &stop).await?;
         started.log.hold(directory.lock());
         let engine = started.engine;
-        let formation = Formation::new(Arc::clone(&engine), directory, promises, &ports, &config);
-        for address in other_cluster.lines() {
-            formation.note_caller(address.to_owned());
+        let replaced = marks.replaced_by.as_deref().map(reasons::replaced);
+        let formation = Formation::new(Arc::clone(&engine), directory, (promises, marks), &ports, &config);
+        if let Some(reason) = replaced {
+            formation.hold(reason);
         }
         let formation = Arc::new(formation);
         let transport = Arc::clone(&ports.transport);
@@ -161,9 +164,14 @@ impl<M: Machine> Node<M> {
             Arc::clone(&formation),
             transport,
             config.timing,
-            started.log.clone(),
         );
         let members = Arc::new(members);
+        let driver = Driver::new(
+            Arc::clone(&engine),
+            Arc::clone(&formation),
+            Arc::clone(&members),
+            config.timing,
+        );
         let quit = watch::Sender::new(false);
         let (proposer, proposing) = Proposer::new(Arc::clone(&engine), &ports, quit.subscribe());
         let (reads, reading) = Reads::new(Arc::clone(&engine), &ports, quit.subscribe());
@@ -171,6 +179,7 @@ impl<M: Machine> Node<M> {
             engine: Arc::clone(&engine),
             formation: Arc::clone(&formation),
             members: Arc::clone(&members),
+            driver: Arc::new(driver),
             inbox: started.inbox,
             proposer,
             reads,
@@ -187,8 +196,6 @@ impl<M: Machine> Node<M> {
                 server,
                 quit,
                 log: started.log,
-                checking_place: tokio::sync::Mutex::new(()),
-                has_place: AtomicBool::new(false),
                 unread: kept_bytes.map(committed::Unread::all),
                 clients: Mutex::new(clients),
                 shut_down: tokio::sync::Mutex::new(false),
@@ -233,7 +240,7 @@ impl<M: Machine> Node<M> {
     ///
     /// Returns [`StartError::Refused`], which says which node refused, why, and what to do.
     pub async fn form(&self, mode: StartMode) -> Result<(), StartError> {
-        self.inner.formation.form(mode).await
+        self.inner.server.driver.form(mode).await
     }
 
     /// Proposes an encoded request and returns the state machine's reply. The request is applied at most once, even
@@ -243,7 +250,7 @@ impl<M: Machine> Node<M> {
     ///
     /// Returns a [`ProposeError`]. Each variant says whether the request may have been applied.
     pub async fn propose(&self, request: Bytes, deadline: Instant) -> Result<M::Reply, ProposeError> {
-        if let Some(reason) = self.inner.engine.gate.held() {
+        if let Some(reason) = self.inner.engine.lifecycle.held() {
             return Err(ProposeError::NotServing { reason });
         }
         let needs = M::needs(&request);
@@ -252,7 +259,13 @@ impl<M: Machine> Node<M> {
         } else if self.inner.expects_first_upgrade() {
             Box::pin(self.inner.wait_for_first_upgrade(deadline)).await;
         }
-        self.inner.server.proposer.propose(request, deadline).await
+        let outcome = self.inner.server.proposer.propose(request, deadline).await;
+        outcome.map_err(|error| match self.inner.restarts() {
+            Some(reason) if matches!(error, ProposeError::ShuttingDown) => {
+                ProposeError::NotServing { reason }
+            }
+            Some(_) | None => error,
+        })
     }
 
     /// Returns whether the cluster has this machine version. Waits briefly if it is about to get it.
@@ -275,7 +288,12 @@ impl<M: Machine> Node<M> {
             // Boxed, so that the future of every other read stays small.
             return Box::pin(self.inner.first_read(demand, deadline)).await;
         }
-        self.inner.server.reads.read(demand, deadline).await
+        let outcome = self.inner.server.reads.read(demand, deadline).await;
+        outcome.map_err(|error| {
+            self.inner
+                .restarts()
+                .map_or(error, |reason| ReadError::NotServing { reason })
+        })
     }
 
     /// Returns the result of [`Node::read`] if it is available without waiting, else `None`.
@@ -465,7 +483,9 @@ impl<M: Machine> Node<M> {
             return;
         }
         self.announce_stop();
-        self.inner.members.hand_vote_over().await;
+        if let Some(why) = self.inner.members.hand_vote_over().await {
+            self.inner.warn_of_vote(&why);
+        }
         self.inner.hand_over().await;
         self.inner.engine.sole_voter.end();
         // Proposals and reads end before consensus, so that each of them gets an answer.
@@ -491,6 +511,25 @@ fn millis(duration: Duration) -> u64 {
 }
 
 impl<M: Machine> Inner<M> {
+    /// Returns why the node starts again, if it does. Its callers should then try again, and not give up.
+    fn restarts(&self) -> Option<String> {
+        let is_restart = matches!(self.engine.stop.reason(), Some(StopReason::Restart { .. }));
+        self.engine.lifecycle.held().filter(|_| is_restart)
+    }
+
+    fn warn_of_vote(&self, why: &str) {
+        let status = self.report();
+        let others = status.voters().filter(|voter| voter.node_id != status.node_id);
+        let running = others.filter(|voter| voter.answers != Some(false)).count();
+        if running * 2 > status.voters().count() {
+            tracing::warn!("this node stops with its vote: {why}");
+        } else {
+            tracing::warn!(
+                "this node stops with its vote: {why}. That ends the quorum: keep its data directory, and start it again"
+            );
+        }
+    }
+
     async fn hand_over(&self) {
         let leads = self.engine.leadership().borrow().leader == Some(LeaderRef::Local);
         let others = self.engine.membership().voter_ids().count() > 1;
@@ -509,7 +548,7 @@ impl<M: Machine> Inner<M> {
 
     #[inline]
     fn answers_reads(&self) -> bool {
-        let gate = &self.engine.gate;
+        let gate = &self.engine.lifecycle;
         gate.is_open() || (self.engine.sole_voter.decides() && gate.held().is_none())
     }
 
@@ -519,7 +558,7 @@ impl<M: Machine> Inner<M> {
         demand: Demand,
         deadline: Instant,
     ) -> Result<Arc<Published<M::View>>, ReadError> {
-        let (gate, reads) = (&self.engine.gate, &self.server.reads);
+        let (gate, reads) = (&self.engine.lifecycle, &self.server.reads);
         if let Some(reason) = gate.held() {
             return Err(ReadError::NotServing { reason });
         }
@@ -534,7 +573,10 @@ impl<M: Machine> Inner<M> {
                 read => drop(read?),
             }
         }
-        reads.read(demand, deadline).await.inspect(|_| gate.caught_up())
+        reads
+            .read(demand, deadline)
+            .await
+            .inspect(|_| gate.reach(Progress::CaughtUp))
     }
 
     async fn end_raft(&self) {

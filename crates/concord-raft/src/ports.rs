@@ -288,6 +288,11 @@ pub trait Transport: Debug + Send + Sync + 'static {
     fn resolve(&self, name: &str) -> BoxFuture<'static, io::Result<Vec<String>>> {
         ready(Ok(vec![name.to_owned()])).boxed()
     }
+
+    /// Does the same, but may return the last known addresses while DNS is slow or fails.
+    fn resolve_or_recall(&self, name: &str) -> BoxFuture<'static, io::Result<Vec<String>>> {
+        self.resolve(name)
+    }
 }
 
 /// The identity of a peer, proven by the handshake.
@@ -299,6 +304,14 @@ pub struct PeerIdentity {
     pub store_id: u128,
     /// The cluster id. `None` while the node belongs to no cluster (bootstrap, join).
     pub cluster_id: Option<u128>,
+}
+
+impl PeerIdentity {
+    /// Returns whether the peer belongs to this cluster, or to one that a recovery has put in its place.
+    pub fn descends_from(&self, cluster_id: u128) -> bool {
+        self.cluster_id
+            .is_some_and(|own| own == cluster_id || crate::lifecycle::cluster_id::replaces(own, cluster_id))
+    }
 }
 
 /// Handles requests from peers. The node implements it, and the transport calls it.

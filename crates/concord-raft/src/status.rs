@@ -75,6 +75,11 @@ pub struct MemberStatus {
 }
 
 impl MemberStatus {
+    /// Returns the network of its peer address, such as `10.0.1.0/24`. `None` for a name, and for a loopback address.
+    pub fn network(&self) -> Option<String> {
+        crate::lifecycle::decision::voters::network_of(&self.address)
+    }
+
     /// Returns a member with only these facts, for code that evaluates members and for its tests.
     pub const fn seat(node_id: NodeId, voter: bool, silent_ms: Option<u64>) -> Self {
         Self {
@@ -94,6 +99,18 @@ impl MemberStatus {
             client_url: None,
         }
     }
+}
+
+/// Another cluster that a member has found under its seeds, or at the address of one of its members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OtherCluster {
+    /// Its id.
+    pub cluster_id: u128,
+    /// The peer address of one of its nodes.
+    pub address: String,
+    /// Whether it has a leader, and has not yielded to another cluster.
+    pub serves: bool,
 }
 
 /// The progress of a snapshot that a node receives from the leader.
@@ -152,6 +169,12 @@ pub struct NodeStatus {
     pub disk_stalled_ms: Option<u64>,
     /// Why the node is not ready to serve. `None`: it is ready. See [`NodeStatus::is_ready`].
     pub unready: Option<String>,
+    /// Whether its cluster has had no quorum for over a minute, and may need a [recovery](crate::Node::recover).
+    pub quorum_lost: bool,
+    /// Whether it serves no client because of another cluster.
+    pub yields_to_other_cluster: bool,
+    /// The other clusters that it has found in the last seconds.
+    pub other_clusters: Vec<OtherCluster>,
     /// Conditions that need an operator's attention.
     pub warnings: Vec<String>,
     /// The machine version by which the cluster applies entries, as of the last entry that this node has applied.

@@ -36,6 +36,7 @@ use bytes::Bytes;
 use concord_api::OkBody;
 use concord_api::header::REVISION;
 use concord_core::ids::Revision;
+use concord_dns::{LOOKUP_TIMEOUT, Resolver};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
 
 pub(crate) use self::batches::{HttpLink, Prompt, Step};
@@ -66,6 +67,7 @@ pub struct Client {
     build: Arc<dyn Fn() -> reqwest::Result<reqwest::Client> + Send + Sync>,
     /// The same settings for the route of calls, which has its own connections.
     connector: connection::Connector,
+    resolver: Resolver,
     headers: HeaderMap,
     endpoints: Vec<String>,
     timeout: Duration,
@@ -123,7 +125,9 @@ impl Client {
             return Err(ClientError::no_endpoint());
         }
         let is_secure = endpoints.iter().any(|endpoint| endpoint::is_secure(endpoint));
-        let (tls, connector) = tls.configure(is_secure, CONNECT_TIMEOUT.min(timeout))?;
+        let resolver = Resolver::default();
+        let names = resolver.clone();
+        let (tls, connector) = tls.configure(is_secure, &resolver, CONNECT_TIMEOUT.min(timeout))?;
         let headers = headers_of(token)?;
         let default_headers = headers.clone();
         // The addresses of nodes are explicit, so requests bypass proxies.
@@ -131,6 +135,7 @@ impl Client {
             reqwest::Client::builder()
                 .tls_backend_preconfigured(tls.clone())
                 .no_proxy()
+                .dns_resolver(names.clone())
                 .connect_timeout(CONNECT_TIMEOUT.min(timeout))
                 .pool_idle_timeout(IDLE_MAX)
                 .default_headers(default_headers.clone())
@@ -140,6 +145,7 @@ impl Client {
             http: build().map_err(unbuilt)?,
             build,
             connector,
+            resolver,
             headers,
             endpoint_order: Arc::new(EndpointOrder::of(endpoints.len())),
             endpoints,
@@ -177,6 +183,22 @@ impl Client {
     pub fn each(&self) -> Vec<Self> {
         let one = |endpoint: &String| self.only(vec![endpoint.clone()]);
         self.endpoints.iter().map(one).collect()
+    }
+
+    /// Waits for the first lookup of the name of an endpoint. It gets a share of the timeout, and at least as much time as a
+    /// connection.
+    async fn look_up(&self, endpoint: &str) -> Result<(), ClientError> {
+        let url = reqwest::Url::parse(endpoint).ok();
+        let Some(host) = url.as_ref().and_then(reqwest::Url::domain) else {
+            return Ok(());
+        };
+        let share = self.timeout / u32::try_from(self.endpoints.len().max(1)).unwrap_or(u32::MAX);
+        // The error of the lookup must come before that of the timeout.
+        let limit = share
+            .clamp(CONNECT_TIMEOUT, LOOKUP_TIMEOUT)
+            .min(self.timeout * 9 / 10);
+        let found = self.resolver.prepare(host, limit).await;
+        found.map_err(|error| ClientError::broken(endpoint, &error, false))
     }
 
     /// Returns an empty pool of connections with the settings of this client.

@@ -3,7 +3,8 @@
 use super::graph::{Dependency, Graph, Package};
 
 /// The workspace crates, and on which of them each may depend. All other dependencies are rejected.
-const OURS: [(&str, &[&str]); 26] = [
+const OURS: [(&str, &[&str]); 27] = [
+    ("concord-dns", &[]),
     ("concord-input", &[]),
     ("concord-tls", &["concord-core", "concord-input"]),
     ("concord-value", &["concord-core"]),
@@ -12,9 +13,15 @@ const OURS: [(&str, &[&str]); 26] = [
     ("concord-auth", &["concord-core"]),
     ("concord-query", &["concord-core"]),
     ("concord-raft", &["concord-core"]),
-    ("concord-net", &["concord-tls", "concord-core", "concord-raft"]),
+    (
+        "concord-net",
+        &["concord-dns", "concord-tls", "concord-core", "concord-raft"],
+    ),
     ("concord-audit", &["concord-core", "concord-auth"]),
-    ("concord-remote", &["concord-api", "concord-core", "concord-tls"]),
+    (
+        "concord-remote",
+        &["concord-api", "concord-core", "concord-dns", "concord-tls"],
+    ),
     (
         "concord-handle",
         &[
@@ -33,6 +40,7 @@ const OURS: [(&str, &[&str]); 26] = [
     (
         "concord-node",
         &[
+            "concord-dns",
             "concord-input",
             "concord-core",
             "concord-auth",

@@ -37,7 +37,7 @@ pub(super) struct Exchange {
     identity: IdentitySource,
     secret: ClusterSecret,
     /// The peer address of this node.
-    peer_address: String,
+    pub(super) peer_address: String,
     contacts: Contacts,
     cookies: Cookies,
     group: Option<Group>,

@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use concord_core::ids::NodeId;
+use concord_dns::Resolver;
 use concord_net::tls::{Trust, client_config};
 use concord_raft::StorageError;
 use concord_raft::backup::{BackupDraft, BackupName, BackupSource, BackupTarget};
@@ -170,8 +171,11 @@ impl Bucket {
     /// Names the invalid setting.
     pub(crate) fn open(config: &S3Config) -> Result<Self, ConfigError> {
         let wrong = |error: String| ConfigError::invalid("backup.s3.url", format!("cannot be used: {error}"));
-        let http = client(config).map_err(wrong)?;
-        let store = |retries_max| store(config, &http, retries_max).map_err(|error| wrong(error.to_string()));
+        let resolver = Resolver::default();
+        let http = client(config, &resolver).map_err(wrong)?;
+        let store = |retries_max| {
+            store(config, (&http, &resolver), retries_max).map_err(|error| wrong(error.to_string()))
+        };
         let (store, patient) = (
             store(limits::S3_RETRIES_MAX)?,
             store(limits::S3_RETRIES_BEGUN_MAX)?,
@@ -195,7 +199,7 @@ impl Bucket {
 }
 
 /// Creates the HTTP client. Servers are verified against the authorities of the system.
-fn client(config: &S3Config) -> Result<reqwest::Client, String> {
+fn client(config: &S3Config, resolver: &Resolver) -> Result<reqwest::Client, String> {
     let is_plain = config
         .endpoint
         .as_ref()
@@ -209,6 +213,7 @@ fn client(config: &S3Config) -> Result<reqwest::Client, String> {
     reqwest::Client::builder()
         .tls_backend_preconfigured(tls)
         .no_proxy()
+        .dns_resolver(resolver.clone())
         // A signature is valid for one host only.
         .redirect(reqwest::redirect::Policy::none())
         .connect_timeout(limits::S3_CONNECT_TIMEOUT)
@@ -217,7 +222,11 @@ fn client(config: &S3Config) -> Result<reqwest::Client, String> {
         .map_err(|error| error.to_string())
 }
 
-fn store(config: &S3Config, http: &reqwest::Client, retries_max: usize) -> object_store::Result<AmazonS3> {
+fn store(
+    config: &S3Config,
+    (http, resolver): (&reqwest::Client, &Resolver),
+    retries_max: usize,
+) -> object_store::Result<AmazonS3> {
     let retries = RetryConfig {
         backoff: BackoffConfig {
             init_backoff: Duration::from_millis(100),
@@ -232,7 +241,7 @@ fn store(config: &S3Config, http: &reqwest::Client, retries_max: usize) -> objec
         .with_bucket_name(&config.bucket)
         .with_region(&config.region)
         .with_virtual_hosted_style_request(!config.path_style)
-        .with_http_connector(Connector(http.clone()))
+        .with_http_connector(Connector(http.clone(), resolver.clone()))
         .with_retry(retries)
         // Buckets with Object Lock require it, and the signature needs the hash anyway.
         .with_checksum_algorithm(Checksum::SHA256)

@@ -42,10 +42,11 @@ impl From<StopReason> for Error {
             StopReason::Storage { .. } => ErrorKind::StorageFailed,
             StopReason::Corrupt { .. } | StopReason::Diverged { .. } => ErrorKind::Corrupt,
             StopReason::TooOld { .. } => ErrorKind::Unsupported,
+            // The node in a handle starts again by itself.
+            StopReason::Restart { .. } => ErrorKind::NotReady,
             StopReason::Shutdown
             | StopReason::RuntimeEnded
             | StopReason::Removed
-            | StopReason::Restart { .. }
             | StopReason::Copied { .. }
             | StopReason::Defect { .. } => ErrorKind::ShuttingDown,
         };

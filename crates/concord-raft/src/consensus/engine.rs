@@ -48,13 +48,14 @@ use crate::consensus::sole_voter::SoleVoter;
 use crate::consensus::tasks::TaskGroup;
 use crate::consensus::types::{CommittedLeaderId, EncodedBatch, StoredMembership, TypeConfig};
 use crate::consensus::versions::Versions;
+use crate::lifecycle::phase::Lifecycle;
 use crate::lifecycle::removed_ids::{Record, RemovedIds};
-use crate::lifecycle::serving_gate::ServingGate;
 use crate::mutants::mutant;
 use crate::observe::Watching;
 use crate::stats::NodeStats;
 use crate::stop::Stop;
 use crate::storage::identity::Identity;
+use crate::storage::log::LogHandle;
 
 /// A running Raft node, shared by all parts that use it.
 pub(crate) struct Engine<M: Machine> {
@@ -70,7 +71,8 @@ pub(crate) struct Engine<M: Machine> {
     pub(crate) news: Arc<News>,
     pub(crate) votes: VoteGate,
     election_timer: parking_lot::Mutex<eligibility::ElectionTimer>,
-    pub(crate) gate: ServingGate,
+    pub(crate) lifecycle: Lifecycle,
+    pub(crate) log: LogHandle,
     pub(crate) sole_voter: Arc<SoleVoter>,
     pub(crate) contact: LeaderContact,
     pub(crate) history: Arc<CopyDetector>,

@@ -4,7 +4,7 @@
 //! | --- | --- | --- | --- |
 //! | control, append, snapshot | yes | no | no |
 //! | forward: describe, survey | yes | yes | yes |
-//! | forward: promise, join, return, invite, versions | yes | yes | no |
+//! | forward: promise, join, return, invite, versions, recovery | yes | yes | no |
 //! | forward: all else | yes | no | no |
 //!
 //! A node is *barred* if it belongs to another cluster, was removed, uses a member's id with a data directory that is
@@ -14,6 +14,7 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -23,14 +24,17 @@ use crate::consensus::engine::Engine;
 use crate::consensus::fast_failover;
 use crate::consensus::inquiry::{self, Responder};
 use crate::consensus::message::admin::{Join, Joined, MembershipChange, Return, Seat, VersionsKnown};
+use crate::consensus::message::recovery::Notice;
 use crate::consensus::message::{self, Body, Empty, Kind, Refusal};
 use crate::consensus::proposer::Proposer;
 use crate::consensus::read::{ReadConsistency, Reads};
-use crate::consensus::types::Peer;
 use crate::error::{MembershipError, StopReason};
 use crate::lifecycle::bootstrap::{self, Formation};
-use crate::lifecycle::generation;
+use crate::lifecycle::decision::admission::Access;
+use crate::lifecycle::decision::reasons;
+use crate::lifecycle::driver::Driver;
 use crate::lifecycle::membership::{Members, addressed, invitation};
+use crate::lifecycle::phase::{Phase, State};
 use crate::ports::{Duplex, Inbound, Lane, PeerAddress, PeerIdentity};
 
 /// Answers requests from peers.
@@ -38,6 +42,7 @@ pub(crate) struct Server<M: Machine> {
     pub(crate) engine: Arc<Engine<M>>,
     pub(crate) formation: Arc<Formation<M>>,
     pub(crate) members: Arc<Members<M>>,
+    pub(crate) driver: Arc<Driver<M>>,
     pub(crate) inbox: Arc<SnapshotInbox>,
     pub(crate) proposer: Proposer<M>,
     pub(crate) reads: Reads<M>,
@@ -48,77 +53,27 @@ pub(crate) struct Server<M: Machine> {
 /// See [`crate::Node::admit_by`].
 type IsAnnounced<M> = fn(&<M as Machine>::View, u128, &str) -> bool;
 
-/// The relation of a peer to this node's cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Relation {
-    /// The peer belongs to the same cluster, or will.
-    Member,
-    /// The peer and this node do not belong to the same cluster yet.
-    Outsider,
-    /// The peer must not take part, for this reason.
-    Barred(String),
-}
-
 const NOT_YET: &str = "this node and its peer do not belong to the same cluster yet";
 const NO_LEADER: &str = "the other voters have no leader: a majority of all voters must run with its data";
 const STOPPING: &str = "this node is stopping";
 
 impl<M: Machine> Server<M> {
-    fn relation(&self, peer: &PeerIdentity) -> Relation {
-        let own = self.formation.identity();
-        if peer.node_id == own.node_id {
-            return Relation::Barred(if peer.store_id == own.store_id {
-                format!(
-                    "node {} connects to itself, or to a copy of its data directory",
-                    own.node_id
-                )
-            } else {
-                format!("two nodes have the id {}; give each its own", own.node_id)
-            });
-        }
-        let seat = self.engine.book.get(peer.node_id.get());
-        let same_store = seat.as_ref().map(|seat| seat.store_id == peer.store_id);
-        // The member has returned, and this node has not received that entry yet. It may need the peer to get it.
-        let is_later = |seat: &Peer| generation::of(peer.store_id) > generation::of(seat.store_id);
-        let has_returned = seat.as_ref().is_some_and(is_later);
-        // The membership is newer than the list of removed nodes.
-        if seat.is_none() && self.is_removed(peer) {
-            return Relation::Barred(bootstrap::removed(peer.node_id));
-        }
-        match (own.cluster_id, peer.cluster_id, same_store) {
-            (Some(ours), Some(theirs), _) if ours != theirs => Relation::Barred(format!(
-                "node {} belongs to cluster {theirs:032x}, this one to {ours:032x}",
-                peer.node_id
-            )),
-            (Some(_), Some(_), Some(false)) if !has_returned => {
-                Relation::Barred(seat.map_or_else(String::new, |seat| wiped(peer, seat)))
-            }
-            // A member that this node does not know yet is accepted, because the leader knows it.
-            (Some(_), Some(_), _) => Relation::Member,
-            // The peer connected before it belonged to the cluster.
-            (Some(_), None, Some(true)) => Relation::Member,
-            (Some(_), None, _) => Relation::Outsider,
-            (None, _, _) if self.formation.expects(peer) => Relation::Member,
-            (None, _, _) => Relation::Outsider,
-        }
+    fn access(&self, peer: &PeerIdentity) -> Access {
+        self.formation.admit(peer, "").access
     }
 
-    /// Returns whether a peer that is not in the membership was removed. It may have joined again and lead, while this node
-    /// is behind. So only a node that hears another leader is sure. Raft itself keeps a removed node from being elected.
-    fn is_removed(&self, peer: &PeerIdentity) -> bool {
-        let engine = &self.engine;
-        let has_other_leader = || {
-            let leader = engine.server_metrics().current_leader;
-            leader.is_some_and(|leader| leader != peer.node_id.get())
-                && engine.silence() < bootstrap::ANSWER_TIMEOUT
-        };
-        engine.has_removed(peer.node_id) && (peer.cluster_id.is_none() || has_other_leader())
+    /// Rejects messages of consensus while this node is frozen for a recovery.
+    fn check_not_frozen(&self) -> Result<(), Refusal> {
+        match self.engine.is_frozen() {
+            true => self.check_serves(),
+            false => Ok(()),
+        }
     }
 
     /// Rejects requests for clients, and new members, while this node belongs in another cluster.
     fn check_serves(&self) -> Result<(), Refusal> {
         self.engine
-            .gate
+            .lifecycle
             .held()
             .map_or(Ok(()), |reason| Err(Refusal::for_now(reason)))
     }
@@ -128,9 +83,11 @@ impl<M: Machine> Server<M> {
         self.check_serves()?;
         let (membership, address) = (self.engine.membership(), &seat.peer.address);
         let member = membership.membership().get_node(&seat.node_id.get());
-        if !self.formation.rules.members_only
-            || member.is_some_and(|member| member.store_id == seat.peer.store_id)
-        {
+        if member.is_some_and(|member| member.store_id == seat.peer.store_id) {
+            return Ok(());
+        }
+        self.check_name(seat).await?;
+        if !self.formation.rules.members_only {
             return Ok(());
         }
         // The address is what an operator has admitted, so stating it is not enough.
@@ -156,9 +113,51 @@ impl<M: Machine> Server<M> {
         )))
     }
 
+    /// If this node has a name for its cluster, rejects a new node without the same one.
+    async fn check_name(&self, seat: &Seat) -> Result<(), Refusal> {
+        let Some(name) = self.formation.rules.cluster_name.as_deref() else {
+            return Ok(());
+        };
+        let (transport, address) = (&**self.members.transport(), &seat.peer.address);
+        let asked = bootstrap::ask_profile(
+            transport,
+            address,
+            self.formation.seat(),
+            bootstrap::ANSWER_TIMEOUT,
+        );
+        let node = asked.await.map_err(Refusal::for_now)?;
+        if node.is_of(seat) && node.states(|node| node.cluster_name.as_deref() == Some(name)) {
+            return Ok(());
+        }
+        Err(Refusal::for_now(reasons::other_name(address, &node, Some(name))))
+    }
+
+    /// Returns what this node states about itself when another one asks for its version.
+    fn stated(&self) -> VersionsKnown {
+        let mut stated = self.members.stated();
+        let is_unreachable = self
+            .proposer
+            .cannot_reach_leader(self.members.timing.election_max * 2)
+            .is_some();
+        if let Some(candidacy) = stated.candidacy.as_mut().filter(|_| is_unreachable) {
+            candidacy.unreachable_leader = self.engine.server_metrics().current_leader.map(NodeId::new);
+        }
+        stated
+    }
+
+    /// Makes the life cycle ask the addresses at which a member has found another cluster.
+    fn take_notice(&self, notice: Notice) {
+        for address in notice.addresses {
+            self.formation.note_caller(address);
+        }
+        if self.engine.lifecycle.held().is_none() {
+            self.driver.request_round();
+        }
+    }
+
     fn describe(&self, peer: &PeerIdentity, kind: Kind, request: &Bytes) -> Result<Bytes, Refusal> {
         let asked = read(request)?;
-        self.formation.note_question(peer, &asked);
+        self.formation.note_question(peer, &asked, kind == Kind::Survey);
         Ok(match kind == Kind::Survey {
             true => answer(Ok(self.formation.profile(&asked))),
             false => answer(Ok(self.formation.describe(&asked))),
@@ -169,25 +168,28 @@ impl<M: Machine> Server<M> {
     /// cluster.
     async fn check_member(&self, peer: &PeerIdentity) -> Result<(), Refusal> {
         if self.may_be_leader(peer) {
-            self.formation.joined().await;
+            self.engine
+                .lifecycle
+                .until(|state| state.phase != Phase::Joining)
+                .await;
         }
-        match self.relation(peer) {
-            Relation::Member => self.formation.recognise(peer).await.map_err(Refusal::for_now),
-            Relation::Outsider => Err(Refusal::for_now(NOT_YET)),
-            Relation::Barred(reason) => Err(Refusal::for_good(reason)),
+        match self.access(peer) {
+            Access::Member => self.formation.recognise(peer).await.map_err(Refusal::for_now),
+            Access::Outsider => Err(Refusal::for_now(NOT_YET)),
+            Access::Barred(refusal) => Err(refusal),
         }
     }
 
     /// Whether the peer may be the leader of the cluster that this node joins. The leader connects when it has committed
     /// the new membership. This node may receive the answer to its request to join a moment later.
     fn may_be_leader(&self, peer: &PeerIdentity) -> bool {
-        peer.cluster_id.is_some() && self.formation.is_joining()
+        peer.cluster_id.is_some() && self.engine.lifecycle.read(|state| state.phase == Phase::Joining)
     }
 
     fn check_not_barred(&self, peer: &PeerIdentity) -> Result<(), Refusal> {
-        match self.relation(peer) {
-            Relation::Member | Relation::Outsider => Ok(()),
-            Relation::Barred(reason) => Err(Refusal::for_good(reason)),
+        match self.access(peer) {
+            Access::Member | Access::Outsider => Ok(()),
+            Access::Barred(refusal) => Err(refusal),
         }
     }
 
@@ -199,9 +201,20 @@ impl<M: Machine> Server<M> {
         }
     }
 
+    /// Rejects messages after the node has stopped for another start. It only describes itself meanwhile.
+    fn check_stays(&self) -> Result<(), Refusal> {
+        match self.engine.stop.reason() {
+            Some(StopReason::Restart { .. }) => self.check_serves(),
+            None | Some(_) => Ok(()),
+        }
+    }
+
     async fn answer(&self, peer: PeerIdentity, lane: Lane, request: &Bytes) -> Result<Bytes, Refusal> {
         self.check_runs()?;
         let kind = message::kind_of(request).map_err(malformed)?;
+        if !matches!(kind, Kind::Describe | Kind::Survey) {
+            self.check_stays()?;
+        }
         match (lane, kind) {
             (Lane::Forward, Kind::Describe | Kind::Survey) => self.describe(&peer, kind, request),
             (Lane::Forward, Kind::Promise) => {
@@ -222,7 +235,16 @@ impl<M: Machine> Server<M> {
             (Lane::Forward, Kind::Versions) => {
                 self.check_not_barred(&peer)?;
                 read::<VersionsKnown>(request)?;
-                Ok(answer(Ok(self.members.stated())))
+                Ok(answer(Ok(self.stated())))
+            }
+            (Lane::Forward, Kind::Recovery) => {
+                self.check_not_barred(&peer)?;
+                Ok(answer(self.formation.take_part(read(request)?).await))
+            }
+            (Lane::Forward, Kind::Notice) => {
+                self.check_member(&peer).await?;
+                self.take_notice(read(request)?);
+                Ok(answer(Ok(Empty)))
             }
             (Lane::Forward, Kind::Membership) => {
                 self.check_member(&peer).await?;
@@ -244,6 +266,7 @@ impl<M: Machine> Server<M> {
             }
             (Lane::Control, _) => {
                 self.check_member(&peer).await?;
+                self.check_not_frozen()?;
                 let request = addressed::take(&self.formation.identity(), request)?;
                 self.control(peer, &request).await
             }
@@ -282,6 +305,8 @@ impl<M: Machine> Server<M> {
             | Kind::Addressed
             | Kind::Return
             | Kind::Survey
+            | Kind::Notice
+            | Kind::Recovery
             | Kind::Client(_) => Err(Refusal::for_good(
                 "the control lane does not accept messages of this kind",
             )),
@@ -364,13 +389,6 @@ impl<M: Machine> Server<M> {
     }
 }
 
-fn wiped(peer: &PeerIdentity, seat: Peer) -> String {
-    bootstrap::wiped(&Seat {
-        node_id: peer.node_id,
-        peer: seat,
-    })
-}
-
 fn malformed(error: concord_core::codec::DecodeError) -> Refusal {
     Refusal::for_good(format!("malformed message: {error}"))
 }
@@ -387,17 +405,17 @@ impl<M: Machine> Inbound for Server<M> {
     fn admit(&self, peer: &PeerIdentity, lane: Lane) -> Result<(), String> {
         match self.engine.stop.reason() {
             // Both sides log a rejected connection as a fault, and this is none. The listener closes in a moment.
-            None | Some(StopReason::Shutdown) => {}
+            None | Some(StopReason::Shutdown | StopReason::Restart { .. }) => {}
             Some(_) => return Err(STOPPING.to_owned()),
         }
         // Asked first: if the node has just joined, the relation below already says so.
         let may_be_leader = self.may_be_leader(peer);
-        match (self.relation(peer), lane) {
-            (Relation::Member, _) | (_, Lane::Forward) => Ok(()),
+        match (self.access(peer), lane) {
+            (Access::Member, _) | (_, Lane::Forward) => Ok(()),
             // Each of its messages waits for the answer.
-            (Relation::Outsider, _) if may_be_leader => Ok(()),
-            (Relation::Outsider, Lane::Control | Lane::Append | Lane::Snapshot) => Err(NOT_YET.to_owned()),
-            (Relation::Barred(reason), Lane::Control | Lane::Append | Lane::Snapshot) => Err(reason),
+            (Access::Outsider, _) if may_be_leader => Ok(()),
+            (Access::Outsider, Lane::Control | Lane::Append | Lane::Snapshot) => Err(NOT_YET.to_owned()),
+            (Access::Barred(refusal), Lane::Control | Lane::Append | Lane::Snapshot) => Err(refusal.reason),
         }
     }
 
@@ -417,7 +435,7 @@ impl<M: Machine> Inbound for Server<M> {
         let tasks = self.engine.tasks.clone();
         tasks
             .scope(async move {
-                let mut admitted = self.check_runs();
+                let mut admitted = self.check_runs().and_then(|()| self.check_stays()).and_then(|()| self.check_not_frozen());
                 if admitted.is_ok() {
                     admitted = self.check_member(&peer).await;
                 }
@@ -438,8 +456,11 @@ impl<M: Machine> Inbound for Server<M> {
                         // A leader that replicates continuously sends no separate heartbeats.
                         let heard = || self.engine.contact.heard();
                         let history = Arc::clone(&self.engine.history);
-                        serve::append_stream(raft, history, peer.node_id, duplex, &self.engine.tasks, heard)
-                            .await;
+                        tokio::select! {
+                            biased;
+                            () = self.engine.lifecycle.until(State::is_frozen) => return,
+                            () = serve::append_stream(raft, history, peer.node_id, duplex, &self.engine.tasks, heard) => {}
+                        }
                         fast_failover::after_stream(&self.engine, &**self.members.transport(), peer.node_id)
                             .await;
                     }
@@ -452,7 +473,7 @@ impl<M: Machine> Inbound for Server<M> {
                     }
                     Lane::Forward => tokio::select! {
                         biased;
-                        () = self.engine.gate.until_held() => {}
+                        () = self.engine.lifecycle.until_held() => {}
                         () = self.proposer.serve(duplex) => {}
                     },
                     Lane::Control => {}

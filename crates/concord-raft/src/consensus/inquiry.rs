@@ -10,7 +10,7 @@ use concord_core::codec::DecodeError;
 use futures::future::BoxFuture;
 
 use crate::consensus::message::wire::{Reader, Writer};
-use crate::consensus::message::{self, Body, Kind, Refusal};
+use crate::consensus::message::{self, Body, Cause, Kind, Refusal};
 use crate::ports::{Lane, PeerAddress, Transport};
 
 /// The maximum size of a question or an answer.
@@ -66,7 +66,7 @@ pub(crate) async fn ask(
     let answer = answer.map_err(|error| InquiryError::Silent(error.to_string()))?;
     match message::decode_answer::<Inquiry>(&answer) {
         Ok(Ok(answer)) => Ok(answer.0),
-        Ok(Err(refusal)) if refusal.reason.contains(message::UNKNOWN_KIND) => Err(InquiryError::Older),
+        Ok(Err(refusal)) if refusal.cause == Cause::UnknownKind => Err(InquiryError::Older),
         Ok(Err(refusal)) => Err(InquiryError::Refused(refusal.reason)),
         Err(error) => Err(InquiryError::Refused(format!("its answer is malformed: {error}"))),
     }

@@ -171,6 +171,15 @@ impl<V> Views<V> {
         look(&self.current.load())
     }
 
+    /// Replaces the latest view of a stopped node by one without its data, if the machine has such views.
+    pub(crate) fn release(&self, without_data: impl FnOnce(&V) -> Option<V>) {
+        let latest = self.load();
+        if let Some(view) = without_data(&latest.view) {
+            let applied = latest.applied;
+            self.current.store(Arc::new(Published { view, applied }));
+        }
+    }
+
     /// Returns how long ago the replicated clock last advanced in these views. If called after a look at a view, the
     /// result is never more than the age of that view's clock.
     pub fn clock_age(&self) -> Duration {

@@ -12,17 +12,20 @@
 //!   Snapshot                                               begin, chunks, end ⇄ answer
 //!   Forward   describe, promise, join, invite, membership,         proposals (`proposer`)
 //!             versions, term of an entry, return, survey, inquiry,
-//!             and those of `proposer` and `read`
+//!             notice, recovery, and those of `proposer` and `read`
 //! ```
 
 pub(crate) mod admin;
 pub(crate) mod profile;
 pub(crate) mod raft;
+pub(crate) mod recovery;
+mod refusal;
 pub(crate) mod wire;
 
 use bytes::Bytes;
 use concord_core::codec::DecodeError;
 
+pub(crate) use refusal::{Cause, Refusal};
 use wire::{Reader, Writer};
 
 /// The version that this code writes. A reader rejects versions that it does not know.
@@ -65,6 +68,10 @@ pub(crate) enum Kind {
     Return,
     /// [`admin::Describe`], to be answered with a [`profile::Profile`].
     Survey,
+    /// [`recovery::Notice`].
+    Notice,
+    /// [`recovery::RecoveryRequest`].
+    Recovery,
     /// [`Inquiry`](crate::consensus::inquiry::Inquiry).
     Inquiry,
     /// A message of `proposer` or `read`, which define their own encoding.
@@ -96,6 +103,8 @@ impl Kind {
             Self::Addressed => 24,
             Self::Return => 25,
             Self::Survey => 26,
+            Self::Notice => 27,
+            Self::Recovery => 28,
             Self::Inquiry => 30,
             Self::Client(byte) => byte,
         }
@@ -120,6 +129,8 @@ impl Kind {
             24 => Self::Addressed,
             25 => Self::Return,
             26 => Self::Survey,
+            27 => Self::Notice,
+            28 => Self::Recovery,
             30 => Self::Inquiry,
             Self::CLIENT_FIRST..=Self::CLIENT_LAST => Self::Client(byte),
             _ => return None,
@@ -170,11 +181,8 @@ fn version(reader: &mut Reader<'_>) -> Result<(), DecodeError> {
 
 fn kind(reader: &mut Reader<'_>) -> Result<Kind, DecodeError> {
     let byte = reader.u8()?;
-    Kind::from_byte(byte).ok_or_else(|| reader.error(UNKNOWN_KIND))
+    Kind::from_byte(byte).ok_or_else(|| reader.error(Cause::UnknownKind.phrase()))
 }
-
-/// The answer of every release to a message kind that it does not know.
-pub(crate) const UNKNOWN_KIND: &str = "unknown message kind";
 
 /// Encodes the answer to a call: a body, or the refusal.
 pub(crate) fn encode_answer<T: Body>(answer: &Result<T, Refusal>) -> Bytes {
@@ -204,48 +212,6 @@ pub(crate) fn decode_answer<T: Body>(message: &Bytes) -> Result<Result<T, Refusa
     };
     reader.end()?;
     Ok(answer)
-}
-
-/// Why a peer refused a request. The request has changed nothing.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{reason}")]
-pub(crate) struct Refusal {
-    /// Whether the same request may succeed later.
-    pub(crate) retry: bool,
-    /// The reason as text, limited to [`crate::limits::REASON_BYTES_MAX`].
-    pub(crate) reason: String,
-}
-
-impl Refusal {
-    /// Creates a refusal that a retry does not change.
-    pub(crate) fn for_good(reason: impl Into<String>) -> Self {
-        Self {
-            retry: false,
-            reason: reason.into(),
-        }
-    }
-
-    /// Creates a refusal after which a retry may succeed.
-    pub(crate) fn for_now(reason: impl Into<String>) -> Self {
-        Self {
-            retry: true,
-            reason: reason.into(),
-        }
-    }
-}
-
-impl Body for Refusal {
-    fn write(&self, out: &mut Writer) {
-        out.bool(self.retry);
-        out.text(wire::cut(&self.reason, crate::limits::REASON_BYTES_MAX));
-    }
-
-    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            retry: reader.bool()?,
-            reason: reader.text(crate::limits::REASON_BYTES_MAX)?,
-        })
-    }
 }
 
 /// A body without content.

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::consensus::message::admin::VersionsKnown;
-use crate::consensus::message::{self, Kind};
+use crate::consensus::message::{self, Cause, Kind};
 use crate::consensus::types::Peer;
 use crate::ports::{Lane, PeerAddress, Transport};
 use crate::stats::{Histogram, HistogramCounts};
@@ -123,6 +123,13 @@ impl Versions {
         self.others.lock().get(&node).map(Option::is_some)
     }
 
+    /// Returns whether another member has answered the last request. Before the first round of requests ends, an answer
+    /// that has already arrived counts.
+    pub(crate) fn is_answering(&self, node: u64) -> bool {
+        self.has_answered(node)
+            .unwrap_or_else(|| self.round_trips.lock().contains_key(&node))
+    }
+
     /// Returns for how long another member has given no answer, if it did not answer the last request.
     pub(crate) fn unanswered_for(&self, node: u64) -> Option<Duration> {
         self.silent_since.lock().get(&node).map(Instant::elapsed)
@@ -222,7 +229,7 @@ fn known_by(answer: &Bytes) -> Option<VersionsKnown> {
         Ok(Ok(known)) => Some(known),
         // A node that rejects this kind of request as unknown is older than the request: it supports only the first
         // version.
-        Ok(Err(refusal)) if refusal.reason.contains(message::UNKNOWN_KIND) => Some(VersionsKnown {
+        Ok(Err(refusal)) if refusal.cause == Cause::UnknownKind => Some(VersionsKnown {
             machine: MachineVersion::BASE,
             product: String::new(),
             client_url: String::new(),

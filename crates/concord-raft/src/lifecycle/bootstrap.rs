@@ -1,4 +1,4 @@
-//! Gets a cluster for a node: collects inputs, lets [`crate::lifecycle::decision`] decide, and takes the step (I14).
+//! The work of the life cycle beside its decisions: surveys, the steps into a cluster, and the answers to other nodes (I14).
 //!
 //! ```text
 //!   seeds, sorted: A B C        A describes B and C, promises itself, then asks
@@ -10,8 +10,10 @@
 //! leads to a decision: the node waits for a missing seed. Every decision is on disk before the node reports it, so a
 //! restart at any point continues from there.
 
+mod findings;
 pub(crate) mod markers;
 pub(crate) mod promise;
+mod restart;
 mod steps;
 mod survey;
 
@@ -22,9 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
-use futures::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::blocking::Blocking;
@@ -37,20 +37,18 @@ use crate::consensus::message::admin::{
 use crate::consensus::message::{self, Body, Kind, Refusal};
 use crate::consensus::types::Peer;
 use crate::error::{MembershipError, StartError};
-use crate::lifecycle::decision::reasons::REPLICA_JOINS;
-pub(crate) use crate::lifecycle::decision::reasons::{removed, wiped};
-use crate::lifecycle::decision::{self, Decision, Founding, Inputs, Restart, Step};
+use crate::lifecycle::decision::admission::{self, Admission, Known};
+use crate::lifecycle::decision::reasons::{self, REPLICA_JOINS};
+use crate::lifecycle::phase::Phase;
 use crate::limits::SEEDS_MAX;
-use crate::ports::{Entropy, Lane, PeerAddress, PeerIdentity, Transport};
+use crate::ports::{Clock, Entropy, Lane, PeerAddress, PeerIdentity, Transport};
 use crate::storage::identity::{self, DataDirectory, Identity, Stored};
 use crate::storage::storage_error::StorageError;
 use promise::PromiseBook;
-pub(crate) use survey::ask_profile;
+pub(crate) use survey::{Scope, ask_profile};
 
 /// How long an administrative call between nodes may take.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause before a peer that was not ready is asked again.
-const RETRY: Duration = Duration::from_millis(200);
 /// How long a node that has joined again after its removal wants no vote. A supervisor restarts a removed node at once,
 /// although its machine may be about to be deleted.
 const REJOINED_PAUSE: Duration = Duration::from_secs(60);
@@ -59,13 +57,14 @@ pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Makes a node part of a cluster, once.
 pub(crate) struct Formation<M: Machine> {
-    engine: Arc<Engine<M>>,
+    pub(super) engine: Arc<Engine<M>>,
     /// Released, and thereby unlocked, at shutdown.
     directory: RwLock<Option<Arc<DataDirectory>>>,
     identity: Arc<Identity>,
     promises: Arc<PromiseBook>,
     transport: Arc<dyn Transport>,
     entropy: Arc<dyn Entropy>,
+    clock: Arc<dyn Clock>,
     blocking: Blocking,
     /// The address at which peers reach this node.
     address: Option<String>,
@@ -73,58 +72,32 @@ pub(crate) struct Formation<M: Machine> {
     pub(crate) rules: StartRules,
     timing: Timing,
     started: Instant,
-    /// Whether the node listens for a cluster that misses it before it serves alone.
-    pub(crate) listens: AtomicBool,
-    /// Whether the node has accepted clients since its start.
-    pub(crate) has_served: AtomicBool,
-    has_writes: OnceLock<HasWrites<M>>,
-    memory: Mutex<survey::Memory>,
-    /// The identity that the directory gets at the shutdown.
-    restart: Mutex<Option<Restart>>,
-    /// When the node last asked to join again after its removal.
-    rejoined_at: Mutex<Option<Instant>>,
+    has_writes: OnceLock<Check<M>>,
+    pub(crate) requires_tokens: OnceLock<Check<M>>,
+    memory: Mutex<findings::Memory>,
+    marks: Mutex<markers::Marks>,
     /// Whether the node waits for a promotion after it has joined.
     pub(crate) stays_learner: AtomicBool,
-    formed: watch::Sender<bool>,
-    /// True while a member adds this node and has not answered yet.
-    joining: watch::Sender<bool>,
-    /// Held while a cluster is formed. Two concurrent attempts could initialise one round after promising the next
-    /// (I14).
-    turn: tokio::sync::Mutex<()>,
-    /// What the node waits for in order to get a cluster, or to find its members again.
-    waits_for: Mutex<Option<String>>,
 }
 
-/// Returns whether a state has writes of clients.
-type HasWrites<M> = fn(&<M as Machine>::View) -> bool;
-
-/// Marks an attempt to join until it is dropped, also if the attempt is cancelled.
-struct Joining<'a>(&'a watch::Sender<bool>);
-
-impl<'a> Joining<'a> {
-    fn begin(joining: &'a watch::Sender<bool>) -> Self {
-        joining.send_replace(true);
-        Self(joining)
-    }
-}
-
-impl Drop for Joining<'_> {
-    fn drop(&mut self) {
-        self.0.send_replace(false);
-    }
-}
+/// A question about a state that only the owner of the node can answer.
+type Check<M> = fn(&<M as Machine>::View) -> bool;
 
 /// Why one attempt failed.
-enum Setback {
+pub(super) enum Setback {
     /// A peer is missing or not ready yet.
     Wait(String),
     /// The attempt can never succeed.
-    Refused(String),
+    Refused(Refusal),
 }
 
 impl Setback {
-    fn into_reason(self) -> String {
-        let (Self::Wait(reason) | Self::Refused(reason)) = self;
+    pub(super) fn refused(reason: impl Into<String>) -> Self {
+        Self::Refused(Refusal::for_good(reason))
+    }
+
+    pub(super) fn into_reason(self) -> String {
+        let (Self::Wait(reason) | Self::Refused(Refusal { reason, .. })) = self;
         reason
     }
 }
@@ -134,7 +107,7 @@ impl From<Refusal> for Setback {
         if refusal.retry {
             Self::Wait(refusal.reason)
         } else {
-            Self::Refused(refusal.reason)
+            Self::Refused(refusal)
         }
     }
 }
@@ -143,36 +116,31 @@ impl<M: Machine> Formation<M> {
     pub(crate) fn new(
         engine: Arc<Engine<M>>,
         directory: DataDirectory,
-        promises: PromiseBook,
+        (promises, marks): (PromiseBook, markers::Marks),
         ports: &crate::ports::Ports,
         config: &NodeConfig,
     ) -> Self {
         let identity = directory.identity();
-        let formed = identity.current().cluster_id.is_some();
+        let callers = marks.other_cluster.lines().map(str::to_owned).collect();
         Self {
             engine,
             rules: directory.rules().clone(),
-            listens: AtomicBool::new(directory.rules().listens),
             timing: config.timing,
             started: Instant::now(),
-            has_served: AtomicBool::new(false),
             has_writes: OnceLock::new(),
-            memory: Mutex::default(),
-            restart: Mutex::new(None),
-            rejoined_at: Mutex::new(None),
+            requires_tokens: OnceLock::new(),
+            memory: Mutex::new(findings::Memory::with_callers(callers)),
+            marks: Mutex::new(marks),
             directory: RwLock::new(Some(Arc::new(directory))),
             identity,
             promises: Arc::new(promises),
             transport: Arc::clone(&ports.transport),
             entropy: Arc::clone(&ports.entropy),
+            clock: Arc::clone(&ports.clock),
             blocking: Blocking::new(config.host),
             address: config.peer_address.clone(),
             mode: RwLock::new(None),
             stays_learner: AtomicBool::new(false),
-            formed: watch::Sender::new(formed),
-            joining: watch::Sender::new(false),
-            turn: tokio::sync::Mutex::new(()),
-            waits_for: Mutex::new(None),
         }
     }
 
@@ -180,7 +148,7 @@ impl<M: Machine> Formation<M> {
         self.identity.current()
     }
 
-    pub(crate) fn prepare(&self, mode: Option<StartMode>, has_writes: HasWrites<M>) {
+    pub(crate) fn prepare(&self, mode: Option<StartMode>, has_writes: Check<M>) {
         // `form` reports an invalid mode.
         *self.mode.write() = mode.and_then(|mode| self.check_mode(mode).ok());
         self.has_writes.get_or_init(|| has_writes);
@@ -248,9 +216,8 @@ impl<M: Machine> Formation<M> {
 
     /// Returns whether the node has joined again after its removal, and must not get a vote yet.
     pub(crate) fn has_just_rejoined(&self) -> bool {
-        self.rejoined_at
-            .lock()
-            .is_some_and(|at| at.elapsed() < REJOINED_PAUSE)
+        let rejoined_at = self.engine.lifecycle.read(|state| state.rejoined_at);
+        rejoined_at.is_some_and(|at| at.elapsed() < REJOINED_PAUSE)
     }
 
     /// Returns whether this directory has taken the place of a voter's lost one.
@@ -273,115 +240,45 @@ impl<M: Machine> Formation<M> {
 
     /// Returns what the node waits for in order to get a cluster, or to find its members again.
     pub(crate) fn waits_for(&self) -> Option<String> {
-        self.waits_for.lock().clone()
+        self.engine.lifecycle.read(|state| state.waits_for.clone())
     }
 
     /// Records what the node waits for. Each reason is logged once.
     pub(crate) fn wait_for(&self, reason: Option<String>) {
-        let mut waits_for = self.waits_for.lock();
-        if *waits_for == reason {
-            return;
+        let lifecycle = &self.engine.lifecycle;
+        match (
+            lifecycle.change(|state| std::mem::replace(&mut state.waits_for, reason.clone())),
+            reason,
+        ) {
+            (before, now) if before == now => {}
+            (_, Some(reason)) => tracing::warn!("this node waits: {reason}"),
+            (_, None) => tracing::info!("this node no longer waits"),
         }
-        match &reason {
-            Some(reason) => tracing::warn!("this node waits: {reason}"),
-            None => tracing::info!("this node no longer waits"),
-        }
-        *waits_for = reason;
     }
 
-    /// Makes the node part of a cluster. Returns immediately if it already is.
-    pub(crate) async fn form(&self, mode: StartMode) -> Result<(), StartError> {
-        let _turn = self.turn.lock().await;
-        if *self.formed.borrow() {
-            // The mode only says where members may be. Anything that it says about this node may be outdated, because
-            // the node may have moved.
-            *self.mode.write() = Some(mode);
-            return Ok(());
-        }
-        let mode = self.check_mode(mode)?;
+    /// Sets how the node gets its cluster.
+    pub(crate) fn set_mode(&self, mode: StartMode) -> Result<(), StartError> {
+        // For a member, the mode only says where other members may be. Anything that it says about this node may be
+        // outdated, because the node may have moved.
+        let mode = match self.identity().cluster_id {
+            Some(_) => mode,
+            None => self.check_mode(mode)?,
+        };
         *self.mode.write() = Some(mode);
-        let formed = self.until_formed().boxed().await;
-        // A refusal remains the reported reason until the node belongs to a cluster.
-        self.wait_for(formed.as_ref().err().map(ToString::to_string));
-        formed
-    }
-
-    async fn until_formed(&self) -> Result<(), StartError> {
-        let attempts = async {
-            loop {
-                let inputs = self.survey(Vec::new()).await;
-                if let Err(refused) = self.follow(decision::decide(&inputs), &inputs).await {
-                    return refused;
-                }
-                tokio::time::sleep(RETRY).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            // Another member may add this node while it still asks its peers.
-            () = self.formed() => Ok(()),
-            reason = self.engine.stop.stopped() => Err(StartError::Stopped(reason)),
-            refused = attempts => Err(refused),
-        }
-    }
-
-    /// Forms the cluster of a node that starts alone, unless another cluster misses it. Returns whether it still listens.
-    pub(crate) async fn begin_alone(&self) -> Result<bool, StartError> {
-        if !matches!(*self.mode.read(), Some(StartMode::Alone)) || self.returns_to().is_some() {
-            return Ok(false);
-        }
-        let _turn = self.turn.lock().await;
-        let inputs = self.survey(Vec::new()).boxed().await;
-        let decision = decision::decide(&inputs);
-        let listens = decision == Decision::Listen;
-        // A request to another cluster can take long. The node first starts its interfaces, which say what it waits for.
-        if !listens && !matches!(decision, Decision::Start(Step::Join(_) | Step::Return { .. })) {
-            self.follow(decision, &inputs).boxed().await?;
-        }
-        Ok(listens)
-    }
-
-    /// Lets a node that waits for an invitation enter a cluster that already has a member at its address.
-    pub(crate) async fn follow_callers(&self) {
-        if self.mode.read().is_some() || !self.is_called() {
-            return;
-        }
-        let inputs = self.survey(Vec::new()).await;
-        let _turn = self.turn.lock().await;
-        if self.identity().cluster_id.is_none()
-            && let Err(refused) = self.follow(decision::decide(&inputs), &inputs).await
-        {
-            self.wait_for(Some(refused.to_string()));
-        }
-    }
-
-    /// Acts on a decision for a node without a cluster.
-    async fn follow(&self, decision: Decision, inputs: &Inputs) -> Result<(), StartError> {
-        let outcome = match decision {
-            Decision::Start(step) => self.take(step, inputs).await,
-            Decision::Wait(reason) => Err(Setback::Wait(reason)),
-            Decision::Refuse(reason) => Err(Setback::Refused(reason)),
-            Decision::Restart(restart) => {
-                self.restart(restart);
-                Ok(())
-            }
-            // The last three mean that the node has become a member meanwhile.
-            Decision::Listen | Decision::Serve | Decision::Rejoin { .. } | Decision::Stop(_) => Ok(()),
-        };
-        // Founders from DNS or multicast may be others at the next attempt.
-        let may_change = matches!(inputs.founding, Founding::Counted(_))
-            || matches!(*self.mode.read(), Some(StartMode::Discover(_)));
-        let has_found_cluster = inputs
-            .found()
-            .any(|(_, node)| node.description.cluster_id.is_some());
-        match outcome {
-            Ok(()) => {}
-            Err(Setback::Refused(reason)) if has_found_cluster || !may_change => {
-                return Err(StartError::Refused { reason });
-            }
-            Err(setback) => self.wait_for(Some(setback.into_reason())),
-        }
         Ok(())
+    }
+
+    /// Returns whether the node forms a cluster of its own, unless another one misses it.
+    pub(crate) fn starts_alone(&self) -> bool {
+        matches!(*self.mode.read(), Some(StartMode::Alone)) && self.returns_to().is_none()
+    }
+
+    pub(crate) fn waits_for_invitation(&self) -> bool {
+        self.mode.read().is_none()
+    }
+
+    pub(crate) fn discovers(&self) -> bool {
+        matches!(*self.mode.read(), Some(StartMode::Discover(_)))
     }
 
     fn check_mode(&self, mode: StartMode) -> Result<StartMode, StartError> {
@@ -413,25 +310,20 @@ impl<M: Machine> Formation<M> {
 
     /// Waits until the node belongs to a cluster.
     pub(crate) async fn formed(&self) {
-        let mut formed = self.formed.subscribe();
-        // This value owns the sender, so the wait cannot fail.
-        drop(formed.wait_for(|formed| *formed).await);
-    }
-
-    /// Returns whether a member adds this node at present. The leader may then connect before that member has answered.
-    pub(crate) fn is_joining(&self) -> bool {
-        *self.joining.borrow()
-    }
-
-    /// Waits until the member that adds this node has answered, or the attempt to join has ended.
-    pub(crate) async fn joined(&self) {
-        let mut joining = self.joining.subscribe();
-        // This value owns the sender, so the wait cannot fail.
-        drop(joining.wait_for(|joining| !joining).await);
+        let lifecycle = &self.engine.lifecycle;
+        let is_member = || self.identity().cluster_id.is_some();
+        lifecycle
+            .until(|state| !state.phase.is_outside() && is_member())
+            .await;
     }
 
     /// Sends one administrative request.
-    async fn ask<T: Body>(&self, address: &str, node: Option<NodeId>, request: Bytes) -> Result<T, Setback> {
+    pub(super) async fn ask<T: Body>(
+        &self,
+        address: &str,
+        node: Option<NodeId>,
+        request: Bytes,
+    ) -> Result<T, Setback> {
         ask(&*self.transport, address, node, request).await
     }
 
@@ -455,8 +347,24 @@ impl<M: Machine> Formation<M> {
             .run(move || directory.join_cluster(cluster_id))
             .await;
         joined.map_err(|error| error.to_string())?;
-        *self.memory.lock() = survey::Memory::default();
-        self.formed.send_replace(true);
+        *self.memory.lock() = findings::Memory::default();
+        if self.engine.lifecycle.enter(Phase::is_outside, Phase::Member) {
+            let is_founder = self
+                .promises
+                .held()
+                .is_some_and(|promise| promise.cluster_id == cluster_id);
+            // A node without peers is its own cluster by design.
+            if is_founder && self.address.is_some() {
+                tracing::warn!(
+                    cluster = format!("{cluster_id:032x}"),
+                    "this node has formed a new, empty cluster. If a cluster with data should exist, stop the new nodes. \
+                     In production, set cluster.allow_new to false after the first start"
+                );
+            }
+            self.note_quorum(None);
+            self.wait_for(None);
+            self.unmark_seen_cluster().await;
+        }
         Ok(())
     }
 
@@ -475,11 +383,49 @@ impl<M: Machine> Formation<M> {
         }
     }
 
-    /// Returns whether a peer is part of the cluster that this node has promised to form.
-    pub(crate) fn expects(&self, peer: &PeerIdentity) -> bool {
-        self.promises
-            .expects(peer.cluster_id, peer.node_id, peer.store_id)
-            .is_some()
+    /// Judges a peer. `address` is empty if the peer has not stated one.
+    pub(crate) fn admit(&self, peer: &PeerIdentity, address: &str) -> Admission {
+        let (engine, id) = (&self.engine, peer.node_id);
+        let (own, membership) = (self.identity(), engine.membership());
+        let member = membership.membership().get_node(&id.get()).cloned();
+        // The membership is newer than the lists of removed and forgotten nodes.
+        let is_absent = member.is_none();
+        let is_removed = is_absent && engine.has_removed(id);
+        let hears_other_leader = || {
+            let leader = engine.server_metrics().current_leader;
+            leader.is_some_and(|leader| leader != id.get()) && engine.silence() < ANSWER_TIMEOUT
+        };
+        let forgotten = || Some(engine.record()?.get(id.get())?.store_id);
+        let at_address = || {
+            let mut members = membership.nodes();
+            let (id, peer) = members.find(|(_, peer)| !address.is_empty() && peer.address == address)?;
+            let (node_id, peer) = (NodeId::new(*id), peer.clone());
+            Some(Seat { node_id, peer })
+        };
+        let known = Known {
+            own,
+            member,
+            is_removed,
+            hears_other_leader: is_removed && hears_other_leader(),
+            forgotten: is_absent.then(forgotten).flatten(),
+            at_address: is_absent.then(at_address).flatten(),
+            is_founder: own.cluster_id.is_none()
+                && self
+                    .promises
+                    .expects(peer.cluster_id, id, peer.store_id)
+                    .is_some(),
+        };
+        admission::admit(peer, address, &known)
+    }
+
+    /// Judges a node that a request names.
+    pub(crate) fn admit_seat(&self, seat: &Seat) -> Admission {
+        let peer = PeerIdentity {
+            node_id: seat.node_id,
+            store_id: seat.peer.store_id,
+            cluster_id: None,
+        };
+        self.admit(&peer, &seat.peer.address)
     }
 
     /// Answers a [`Describe`] request.
@@ -487,14 +433,13 @@ impl<M: Machine> Formation<M> {
         let cluster_id = self.identity().cluster_id;
         let Seat { node_id, peer } = &asked.asker;
         self.engine.book.hint(node_id.get(), peer.store_id, &peer.address);
-        let acquaintance = match cluster_id {
-            Some(_) => acquaintance(&self.engine, &asked.asker),
-            None => Acquaintance::Unknown,
-        };
         Description {
             node: self.seat(),
             cluster_id,
-            acquaintance,
+            acquaintance: match cluster_id {
+                Some(_) => self.admit_seat(&asked.asker).acquaintance,
+                None => Acquaintance::Unknown,
+            },
         }
     }
 
@@ -507,6 +452,12 @@ impl<M: Machine> Formation<M> {
             return Err(Refusal::for_now(
                 "it has lost its data, and returns to its cluster",
             ));
+        }
+        if self.rules.forms_no_cluster {
+            return Err(Refusal::for_now(reasons::NEW_CLUSTER_FORBIDDEN));
+        }
+        if let Some(address) = self.seen_cluster() {
+            return Err(Refusal::for_now(reasons::seen_cluster("it", &address)));
         }
         // With DNS or discovery, the node accepts the initiator's choice: its own list may be a moment older or newer.
         let chosen = |count| (count == Some(asked.members.len())).then(|| promise::addresses(&asked.members));
@@ -540,7 +491,11 @@ impl<M: Machine> Formation<M> {
             return Err(Refusal::for_good(REPLICA_JOINS));
         }
         // I14: while a node forms a cluster, it must not become part of another one.
-        let Ok(_turn) = self.turn.try_lock() else {
+        let Some(_entering) = self
+            .engine
+            .lifecycle
+            .enter_briefly(Phase::Outside, Phase::Entering)
+        else {
             return Err(Refusal::for_now("it forms or joins a cluster by itself"));
         };
         if self.promises.held().is_some() || self.mode.read().is_some() {
@@ -555,39 +510,7 @@ impl<M: Machine> Formation<M> {
     }
 }
 
-/// Returns what this node's membership says about another node.
-pub(crate) fn acquaintance<M: Machine>(engine: &Engine<M>, other: &Seat) -> Acquaintance {
-    let membership = engine.membership();
-    let known = membership.membership().get_node(&other.node_id.get());
-    if let Some(peer) = known {
-        return if peer.store_id == other.peer.store_id {
-            Acquaintance::Member
-        } else {
-            Acquaintance::Replaced(Seat {
-                node_id: other.node_id,
-                peer: peer.clone(),
-            })
-        };
-    }
-    if engine.has_removed(other.node_id) {
-        return Acquaintance::Removed;
-    }
-    if let Some(forgotten) = crate::lifecycle::membership::forgotten_instead_of(engine, other) {
-        return Acquaintance::Replaced(forgotten);
-    }
-    let same_address = membership
-        .nodes()
-        .find(|(_, peer)| !peer.address.is_empty() && peer.address == other.peer.address);
-    match same_address {
-        Some((id, peer)) => Acquaintance::Replaced(Seat {
-            node_id: NodeId::new(*id),
-            peer: peer.clone(),
-        }),
-        None => Acquaintance::Unknown,
-    }
-}
-
-async fn ask<T: Body>(
+pub(super) async fn ask<T: Body>(
     transport: &dyn Transport,
     address: &str,
     node_id: Option<NodeId>,
@@ -603,14 +526,10 @@ async fn ask<T: Body>(
     let answer = answer.map_err(|error| Setback::Wait(error.to_string()))?;
     match message::decode_answer::<T>(&answer) {
         Ok(Ok(body)) => Ok(body),
-        Ok(Err(refusal)) => {
-            let reason = format!("{address}: {}", refusal.reason);
-            Err(if refusal.retry {
-                Setback::Wait(reason)
-            } else {
-                Setback::Refused(reason)
-            })
-        }
+        Ok(Err(refusal)) => Err(Setback::from(Refusal {
+            reason: format!("{address}: {}", refusal.reason),
+            ..refusal
+        })),
         Err(error) => Err(Setback::Wait(format!(
             "{address} sent an invalid answer: {error}"
         ))),
@@ -659,7 +578,7 @@ pub(crate) async fn announce_through(
     let request = message::encode(Kind::Join, &Join { joiner: own });
     match ask::<Joined>(transport, address, None, request).await {
         Ok(_) => Ok(()),
-        Err(Setback::Refused(reason)) => Err(MembershipError::Conflict { reason }),
+        Err(Setback::Refused(Refusal { reason, .. })) => Err(MembershipError::Conflict { reason }),
         Err(Setback::Wait(reason)) => {
             tracing::debug!(%reason, "a member did not report this node's new address");
             Err(MembershipError::NoLeader)

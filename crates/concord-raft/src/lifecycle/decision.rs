@@ -6,15 +6,18 @@
 //!   other nodes ────┘
 //! ```
 //!
-//! This module is pure. `bootstrap` collects the inputs, and acts for a node without a cluster. `node/member_lifecycle.rs` acts
-//! for a member. The table of decisions is in `docs/operations/life-cycle.md`.
-//! [`voters`] is the leader's part: which members vote.
+//! This module is pure. `driver` collects the inputs, and acts on the decision. The table of decisions is in
+//! `docs/operations/life-cycle.md`. [`admission`] judges a peer, [`voters`] chooses the voters, and [`survivor`] chooses the
+//! log from which a cluster is recovered.
 
+pub(crate) mod admission;
 mod founder;
 mod inputs;
 mod joiner;
 mod member;
+mod rank;
 pub(crate) mod reasons;
+pub(crate) mod survivor;
 #[cfg(test)]
 mod tests;
 pub(crate) mod voters;
@@ -22,7 +25,10 @@ pub(crate) mod voters;
 use concord_core::ids::NodeId;
 
 pub(crate) use self::inputs::{Answer, Founding, Inputs, Source};
+pub(crate) use self::joiner::only_cluster;
+pub(crate) use self::member::{after_refusal, after_removal};
 use crate::consensus::message::admin::Seat;
+use crate::consensus::message::profile::LogPosition;
 use crate::ports::PeerAddress;
 
 /// What a node does next.
@@ -34,16 +40,20 @@ pub(crate) enum Decision {
     Serve,
     /// The node would serve alone, but a cluster that misses it may still call.
     Listen,
-    /// The node serves no client, for this reason.
+    /// A node without a cluster waits, for this reason.
     Wait(String),
     /// The same, until an operator changes settings or data.
     Refuse(String),
+    /// A member keeps its data, but serves no client because of another cluster.
+    Hold(Hold),
+    /// A member stays frozen for a recovery.
+    AwaitRecovery,
     /// A forgotten or removed member asks these members to add its directory again.
     Rejoin {
         through: Vec<PeerAddress>,
         was_removed: bool,
     },
-    /// The node starts again without data, in order to enter another cluster.
+    /// The node stops, and starts again with another identity.
     Restart(Restart),
     /// A member must not continue with its directory.
     Stop(Cause),
@@ -56,6 +66,8 @@ pub(crate) enum Step {
     Propose(Vec<Seat>),
     /// Does the same, and then forms the cluster.
     Form(Vec<Seat>),
+    /// Records that a cluster exists under the name in its seeds. From then on it founds none.
+    RecordCluster(String),
     /// Gives up its promise.
     Release,
     /// Records the cluster of which it is a founder.
@@ -81,12 +93,37 @@ pub(crate) struct Place {
     pub(crate) through: Vec<PeerAddress>,
 }
 
-/// The identity with which a node starts again.
+/// Why a member serves no client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Hold {
+    pub(crate) reason: String,
+    /// The addresses at which the other cluster has answered.
+    pub(crate) addresses: Vec<String>,
+    /// The cluster that has replaced this one for good, if a recovery on running nodes has.
+    pub(crate) replaced_by: Option<u128>,
+}
+
+/// Why and how a node starts again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Restart {
-    pub(crate) node_id: NodeId,
-    pub(crate) place: Place,
     pub(crate) reason: String,
+    pub(crate) next: NextStart,
+}
+
+/// What a node is at its next start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NextStart {
+    /// A node without data that asks for this place.
+    Enter {
+        node_id: NodeId,
+        place: Place,
+        /// The other cluster has the log of this one up to here. `None`: this one must have no writes of clients.
+        kept_upto: Option<LogPosition>,
+    },
+    /// The only member of a recovered cluster.
+    Recover,
+    /// The same member, with other settings.
+    Unchanged,
 }
 
 /// Why a member stops.
@@ -97,6 +134,8 @@ pub(crate) enum Cause {
     Copied(String),
     /// A later directory has taken the place of this one.
     Outdated(String),
+    /// The cluster does not accept its new address, for another reason.
+    Refused(String),
 }
 
 /// Decides what a node does next.
@@ -107,6 +146,9 @@ pub(crate) fn decide(inputs: &Inputs) -> Decision {
     if let Some(promise) = inputs.promise.as_ref().filter(|_| inputs.has_log) {
         // The node stopped after it formed the cluster, and before it recorded that.
         return Decision::Start(Step::Belong(promise.cluster_id));
+    }
+    if let Some(address) = founder::unrecorded_cluster(inputs) {
+        return Decision::Start(Step::RecordCluster(address.to_owned()));
     }
     // I14: a node forms a cluster only if it finds none.
     joiner::decide(inputs).unwrap_or_else(|| founder::decide(inputs))

@@ -16,7 +16,6 @@
 mod address_tracker;
 pub(crate) mod addressed;
 mod candidacy;
-mod forgotten;
 mod leader;
 mod plan_inputs;
 mod reconcile;
@@ -24,7 +23,6 @@ mod rejoin;
 mod removed;
 mod replica;
 
-pub(crate) use forgotten::forgotten_instead_of;
 pub(crate) use leader::{invitation, lag_of};
 pub(crate) use replica::REPLICAS_SINCE;
 
@@ -48,7 +46,6 @@ use crate::consensus::message::{self, Kind, Refusal};
 use crate::error::{MembershipError, StopReason};
 use crate::lifecycle::bootstrap::Formation;
 use crate::ports::{Lane, PeerAddress, Transport, TransportError};
-use crate::storage::log::LogHandle;
 
 /// How long a change may take before its outcome counts as unknown.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -62,11 +59,11 @@ pub(crate) struct Members<M: Machine> {
     engine: Arc<Engine<M>>,
     formation: Arc<Formation<M>>,
     transport: Arc<dyn Transport>,
-    timing: Timing,
+    pub(crate) timing: Timing,
     /// Held by the leader during a change, so that changes run one after the other.
     one_at_a_time: tokio::sync::Mutex<()>,
-    exchanged: parking_lot::Mutex<rejoin::Exchanged>,
-    log: LogHandle,
+    /// The members that have told this node that they stop.
+    stopping: parking_lot::Mutex<BTreeSet<u64>>,
     pub(crate) own: parking_lot::Mutex<candidacy::Own>,
     /// The number of members that this node has removed or forgotten by itself.
     pub(crate) removals: Arc<AtomicU64>,
@@ -97,7 +94,6 @@ impl<M: Machine> Members<M> {
         formation: Arc<Formation<M>>,
         transport: Arc<dyn Transport>,
         timing: Timing,
-        log: LogHandle,
     ) -> Self {
         Self {
             engine,
@@ -105,8 +101,7 @@ impl<M: Machine> Members<M> {
             transport,
             timing,
             one_at_a_time: tokio::sync::Mutex::new(()),
-            exchanged: parking_lot::Mutex::default(),
-            log,
+            stopping: parking_lot::Mutex::default(),
             own: parking_lot::Mutex::default(),
             removals: Arc::default(),
             removed_at: parking_lot::Mutex::default(),

@@ -9,7 +9,6 @@
 //! - stop the whole node when one part fails
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use concord_core::machine::Machine;
 use tokio::time::Instant;
@@ -20,6 +19,7 @@ use super::{
 };
 use crate::consensus::tasks::spawn_alone;
 use crate::error::StopReason;
+use crate::lifecycle::phase::{Progress, State};
 
 /// Starts openraft and the background tasks.
 pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {
@@ -39,15 +39,15 @@ pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {
         tracing::warn!(%error, "consensus stopped while it started");
     }
     if inner.engine.had_caught_up() {
-        inner.engine.gate.had_caught_up();
-        inner.formation.listens.store(false, Ordering::Release);
+        let reopened = |state: &mut State| (state.progress, state.was_new) = (Progress::Reopened, false);
+        inner.engine.lifecycle.change(reopened);
     }
     if is_restart {
         spawn_alone(open_votes(Arc::clone(inner)));
     }
     spawn_alone(Arc::clone(&inner.members).finish_changes());
     spawn_alone(Arc::clone(&inner.members).keep_voters());
-    spawn_alone(member_lifecycle::run(Arc::clone(inner)));
+    spawn_alone(Arc::clone(&inner.server.driver).run());
     spawn_alone(member_lifecycle::call_silent_members(Arc::clone(inner)));
     spawn_alone(snapshots::run(Arc::clone(inner)));
     spawn_alone(super::first_election::run(Arc::clone(inner)));
@@ -86,17 +86,17 @@ async fn open_votes<M: Machine>(inner: Arc<Inner<M>>) {
     let alone = membership_known && engine.is_seated() && engine.membership().voter_ids().eq([own]);
     if !alone {
         // I13: a copy of a member's directory must not vote in addition to the member.
+        let (driver, lease) = (&inner.server.driver, inner.config.timing.election_max);
         if inner.formation.old_address().is_some() {
-            let (_, inputs) = inner.check_place().await;
-            if engine.stop.reason().is_some() {
-                return;
-            }
-            inner.members.meet(&inputs);
+            driver.request_round();
+            driver.settled().await;
         }
-        engine
-            .votes
-            .leases_ended(began + inner.config.timing.election_max)
-            .await;
+        engine.votes.leases_ended(began + lease).await;
+        // I14: a recovery may have replaced this cluster. Silent addresses must not delay an election for long.
+        drop(tokio::time::timeout_at(began + lease * 3, driver.settled()).await);
+        if engine.stop.reason().is_some() {
+            return;
+        }
     }
     engine.votes.open();
     engine.stand_when_seated().await;

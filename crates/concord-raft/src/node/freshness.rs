@@ -23,6 +23,7 @@ use super::report::committed;
 use crate::consensus::interface::Consensus;
 use crate::consensus::read::{ReadConsistency, ReadError};
 use crate::consensus::types::TypeConfig;
+use crate::lifecycle::phase::Progress;
 use crate::limits::READY_LAG_MAX;
 
 /// How often an up-to-date node checks that it still is.
@@ -71,7 +72,7 @@ impl<M: Machine> Inner<M> {
     async fn keep_up(&self, asked_at: Instant) {
         let (contact, views) = (&self.engine.contact, self.engine.views());
         let committed_now = || (committed(&self.engine.metrics()), Instant::now());
-        self.engine.gate.caught_up();
+        self.engine.lifecycle.reach(Progress::CaughtUp);
         contact.was_fresh(asked_at);
         let mut mark = committed_now();
         while contact.is_fresh(READY_LAG_MAX)

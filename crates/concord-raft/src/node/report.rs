@@ -13,6 +13,7 @@ use crate::consensus::interface::Consensus;
 use crate::consensus::message::admin::VersionsKnown;
 use crate::consensus::types::{LogId, Peer, TypeConfig};
 use crate::lifecycle::membership::lag_of;
+use crate::lifecycle::phase::Phase;
 use crate::lifecycle::removed_ids::Record;
 use crate::limits::READY_LAG_MAX;
 use crate::mutants::mutant;
@@ -74,6 +75,12 @@ impl<M: Machine> Inner<M> {
             disk_full: self.log.is_full(),
             disk_stalled_ms,
             unready: None,
+            quorum_lost: self.formation.has_lost_quorum(),
+            yields_to_other_cluster: self
+                .engine
+                .lifecycle
+                .read(|state| matches!(state.phase, Phase::Held { .. })),
+            other_clusters: self.formation.other_clusters(),
             machine,
             machine_known: self.engine.versions.own().machine,
             held_back_by: self.held_back_by(machine.version),
@@ -83,6 +90,13 @@ impl<M: Machine> Inner<M> {
             .warnings
             .extend(disk_stalled_ms.map(stalled_disk::describe));
         status.warnings.extend(self.members.warnings(record.as_ref()));
+        let others = status.other_clusters.iter().map(|other| {
+            format!(
+                "{} belongs to another cluster, {:032x}: see `concord health`",
+                other.address, other.cluster_id
+            )
+        });
+        status.warnings.extend(others);
         status.unready = self.obstacle(&status);
         status
     }
@@ -95,7 +109,7 @@ impl<M: Machine> Inner<M> {
         let waiting_entries = self.waiting_entries(status);
         let reason = if let Some(stopped) = &status.stopped {
             stopped.to_string()
-        } else if let Some(reason) = self.engine.gate.held() {
+        } else if let Some(reason) = self.engine.lifecycle.held() {
             reason
         } else if let Some(stalled_ms) = status.disk_stalled_ms {
             stalled_disk::describe(stalled_ms)
@@ -103,6 +117,8 @@ impl<M: Machine> Inner<M> {
             let outside = "this node belongs to no cluster yet";
             let reason = self.formation.waits_for();
             reason.map_or_else(|| outside.to_owned(), |reason| format!("{outside}: {reason}"))
+        } else if let Some(reason) = self.formation.waits_for().filter(|_| status.quorum_lost) {
+            reason
         } else if status.receiving_snapshot.is_some() {
             "this node receives a snapshot from the leader".to_owned()
         } else if let Some(reason) = self.unfinished_adoption(status) {
@@ -133,7 +149,7 @@ impl<M: Machine> Inner<M> {
                 _ => format!("this node is catching up with the leader: {behind} entries behind"),
             }
         } else {
-            return self.missing_vote(status);
+            return self.deploy_obstacle(status);
         };
         Some(reason)
     }

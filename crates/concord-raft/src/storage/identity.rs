@@ -25,7 +25,7 @@ use parking_lot::{Mutex, RwLock};
 
 pub(crate) use self::stored::{RejoinState, Stored};
 use crate::config::StartRules;
-use crate::lifecycle::generation;
+use crate::lifecycle::{cluster_id, generation};
 use crate::ports::{Disk, DiskLock, Entropy, OpenMode, PeerIdentity};
 use crate::storage::repair;
 use crate::storage::small_file;
@@ -218,6 +218,10 @@ impl DataDirectory {
         generation::is_replica(self.identity.current().store_id) || self.rules.rejoins
     }
 
+    pub(crate) fn shared_disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.disk)
+    }
+
     pub(crate) fn disk(&self) -> &dyn Disk {
         &*self.disk
     }
@@ -255,6 +259,7 @@ impl DataDirectory {
         &self,
         cluster_id: u128,
         next: RejoinState,
+        has_caught_up: bool,
         entropy: &dyn Entropy,
     ) -> Result<(), StorageError> {
         let successor = Stored {
@@ -262,6 +267,9 @@ impl DataDirectory {
             returns_to: Some(cluster_id),
             rejoin_state: Some(next),
         };
+        if !has_caught_up && has_files(&*self.disk, &self.root.join(DAMAGED))? {
+            return repair::replace_unused(&self.root, &*self.disk, successor);
+        }
         repair::replace_identity(&self.root, &*self.disk, successor)
     }
 
@@ -355,7 +363,9 @@ pub(crate) const ANY_CLUSTER: u128 = u128::MAX;
 
 /// Returns whether a node that returns to one cluster may join another one.
 pub(crate) fn may_join(returns_to: Option<u128>, cluster_id: u128) -> bool {
-    returns_to.is_none_or(|only| only == ANY_CLUSTER || only == cluster_id)
+    returns_to.is_none_or(|only| {
+        only == ANY_CLUSTER || only == cluster_id || cluster_id::replaces(cluster_id, only)
+    })
 }
 
 /// Locks a data directory.

@@ -49,6 +49,7 @@ pub(crate) use reader::LogPieces;
 pub use reader::LogReader;
 pub use store::LogStore;
 
+use crate::consensus::message::profile::LogPosition;
 use crate::limits;
 use crate::ports::{Disk, DiskLock};
 use crate::stats::LogStats;
@@ -133,6 +134,16 @@ impl LogHandle {
     /// Returns whether there is no space for the next segment: see [`LogHealth::DiskFull`]. Takes no lock.
     pub fn is_full(&self) -> bool {
         self.shared.is_full()
+    }
+
+    /// Returns whether a read of entries has found damage.
+    pub(crate) fn has_found_damage(&self) -> bool {
+        self.shared.has_damage.load(std::sync::atomic::Ordering::Acquire)
+    }
+
+    /// Returns the place of the last entry, also if it was purged or the log is closed.
+    pub(crate) fn last(&self) -> Option<LogPosition> {
+        self.shared.state.lock().carried.last.map(LogPosition::from)
     }
 
     /// Returns how long the disk has taken so far for the current write.

@@ -32,7 +32,8 @@ use concord_core::restore::unused_revision;
 pub use adopt::{Adoption, FormerCluster, FormerMember, adopt, adoption};
 pub use doctor::{Examination, Finding, LogFacts, SegmentFacts, Severity, SnapshotFacts, examine};
 pub use loss::{Intact, Loss, loss};
-pub use recover::{Forced, Survivor, SurvivorFacts, resume_recovery};
+pub(crate) use recover::recover_running;
+pub use recover::{Forced, Survivor, SurvivorFacts, resume_own_recovery, resume_recovery};
 pub use restore::{RestoreTarget, Restored, restore, restore_to};
 
 pub use crate::storage::identity::node_files;

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use concord_core::ids::NodeId;
 
 use self::findings::Findings;
-pub(crate) use self::quarantine::{move_old_files, replace_identity};
+pub(crate) use self::quarantine::{move_old_files, replace_identity, replace_unused};
 use crate::ports::{Disk, Entropy};
 use crate::storage::identity;
 use crate::storage::storage_error::StorageError;

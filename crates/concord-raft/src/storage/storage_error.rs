@@ -9,9 +9,6 @@ use concord_core::version::{ClusterVersion, MachineVersion};
 
 use crate::os::codes::{NO_DESCRIPTOR, UNREADABLE};
 
-/// A part of the text of every [`StorageError::Corrupt`].
-pub(crate) const DAMAGED_AT: &str = "is damaged at byte";
-
 /// An error of the data directory, the log or a snapshot.
 ///
 /// An error that concerns a file or directory names it. A retry within the process can help only if
@@ -21,7 +18,7 @@ pub(crate) const DAMAGED_AT: &str = "is damaged at byte";
 #[non_exhaustive]
 pub enum StorageError {
     /// The bytes differ from those that were written, or the disk cannot read them. Nothing was changed (I18).
-    #[error("{} {DAMAGED_AT} {offset}: {what}", file.display())]
+    #[error("{} is damaged at byte {offset}: {what}", file.display())]
     Corrupt {
         /// The file.
         file: PathBuf,

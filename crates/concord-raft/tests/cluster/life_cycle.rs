@@ -1,5 +1,6 @@
 //! Each start mode against each accident, and single rules of the life cycle (I13, I14).
 
+mod deploys;
 mod site;
 
 use std::path::Path;
@@ -31,6 +32,10 @@ enum Accident {
     EarlierStartAlone,
     RestoreOnEachNode,
     AllStopped,
+    /// Two of three nodes are lost for good, and an operator recovers the cluster on the third one.
+    QuorumLost,
+    /// Three more nodes start while DNS shows them only each other, and then shows all.
+    HiddenMembers,
 }
 
 /// Returns the nodes that are not ready after an accident, and why. All others are one healthy cluster.
@@ -73,6 +78,8 @@ async fn suffer(site: &mut Site, mode: Mode, accident: Accident) {
             site.start(2).await;
         }
         Accident::Clone => clone(site).await,
+        Accident::QuorumLost => lose_quorum(site, mode).await,
+        Accident::HiddenMembers => hide_members(site, mode).await,
         Accident::EarlierStartAlone => {
             *site = Site::new(mode, 3);
             for n in 0..3 {
@@ -95,6 +102,55 @@ async fn suffer(site: &mut Site, mode: Mode, accident: Accident) {
                 site.start(n).await;
             }
         }
+    }
+}
+
+async fn lose_quorum(site: &mut Site, mode: Mode) {
+    site.crash(1).await;
+    site.lose_disk(2).await;
+    pass(3 * SECOND).await;
+    let recovered = site.recover(0).await;
+    assert_eq!(recovered.is_err(), mode == Mode::Etcd, "{recovered:?}");
+    if recovered.is_ok() {
+        site.until_recovered().await;
+    }
+    // One returns with its data, which has nothing that the recovered cluster lacks.
+    site.start(1).await;
+    site.start(2).await;
+    site.until("three voters", |status| {
+        status.is_ready() && status.voters().count() == 3
+    })
+    .await;
+}
+
+async fn hide_members(site: &mut Site, mode: Mode) {
+    let (old, new) = (site.cluster.addresses(), [(); 3].map(|()| site.add_node()));
+    let hidden = new.map(|n| site.cluster.nodes[n].address.clone());
+    site.cluster.network.cache_answer(&old, &old);
+    site.cluster.network.cache_answer(&hidden, &hidden);
+    for n in new {
+        site.start(n).await;
+    }
+    pass(3 * SECOND).await;
+    assert_eq!(
+        site.status(new[0])
+            .cluster_id
+            .is_some_and(|id| Some(id) != site.status(0).cluster_id),
+        mode == Mode::Dns
+    );
+    site.cluster.network.heal();
+    // Under etcd's rules, no operator has announced them.
+    if mode != Mode::Etcd {
+        site.until("one cluster", |status| {
+            status.is_ready() && status.members.len() == 6
+        })
+        .await;
+    }
+    for n in new {
+        if mode != Mode::Etcd {
+            site.cluster.node(0).remove(site.status(n).node_id).await.unwrap();
+        }
+        site.crash(n).await;
     }
 }
 
@@ -144,6 +200,8 @@ async fn survives_each_accident(mode: Mode) {
     for accident in [
         Accident::AllStopped,
         Accident::NewDisk,
+        Accident::HiddenMembers,
+        Accident::QuorumLost,
         Accident::Clone,
         Accident::RestoreOnEachNode,
         Accident::EarlierStartAlone,

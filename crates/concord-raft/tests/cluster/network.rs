@@ -39,6 +39,8 @@ struct State {
     /// The addresses of processes that have ended. They send nothing.
     ended: BTreeSet<String>,
     failed_attempts: usize,
+    /// The answers that DNS gives to these addresses in place of the true one.
+    cached: BTreeMap<String, Vec<String>>,
 }
 
 /// The connections between all nodes. Cheap to clone.
@@ -146,6 +148,13 @@ impl Network {
         let mut state = self.state.lock().unwrap();
         state.cut.clear();
         state.refused.clear();
+        state.cached.clear();
+    }
+
+    /// Makes DNS show these nodes only some addresses.
+    pub(crate) fn cache_answer(&self, askers: &[String], answer: &[String]) {
+        let cached = askers.iter().map(|asker| (asker.clone(), answer.to_vec()));
+        self.state.lock().unwrap().cached.extend(cached);
     }
 
     pub(crate) fn transport(&self, address: &str, identity: Arc<Identity>) -> Arc<dyn Transport> {
@@ -282,7 +291,17 @@ impl Transport for Wire {
     }
 
     fn resolve(&self, name: &str) -> BoxFuture<'static, std::io::Result<Vec<String>>> {
-        let addresses = self.network.listeners().into_keys();
+        let cached = self
+            .network
+            .state
+            .lock()
+            .unwrap()
+            .cached
+            .get(&self.address)
+            .cloned();
+        let addresses = cached
+            .unwrap_or_else(|| self.network.listeners().into_keys().collect())
+            .into_iter();
         let found = addresses.filter(|address| name == ALL_NODES || name == address);
         futures::future::ready(Ok(found.collect())).boxed()
     }

@@ -3,16 +3,20 @@
 //! A second task would cost several wakes of another thread for each request, which take longer than a round trip.
 
 use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use concord_dns::{LOOKUP_TIMEOUT, LookupError, Resolver};
+use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1};
 use hyper::{Request, Response, Uri};
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use reqwest::Body;
@@ -27,20 +31,45 @@ const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(30);
 /// The number of times that a connection is polled before other tasks get their turn.
 const ROUNDS_MAX: usize = 8;
 
+/// The resolver as a service of the HTTP library.
+#[derive(Clone)]
+pub(super) struct Names(Resolver);
+
+impl tower::Service<Name> for Names {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = LookupError;
+    type Future = BoxFuture<'static, Result<Self::Response, LookupError>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), LookupError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        let resolver = self.0.clone();
+        Box::pin(async move {
+            Ok(resolver
+                .addresses_of_host(name.as_str(), LOOKUP_TIMEOUT)
+                .await?
+                .into_iter())
+        })
+    }
+}
+
 /// Opens connections, with TLS for `https`.
 #[derive(Clone)]
 pub(super) struct Connector {
-    streams: HttpsConnector<HttpConnector>,
+    streams: HttpsConnector<HttpConnector<Names>>,
     timeout: Duration,
 }
 
 impl Connector {
-    /// `secure` adds the settings of TLS. `timeout` includes the lookup of the name and the handshake.
+    /// `secure` adds the settings of TLS. `timeout` includes the handshake.
     pub(super) fn new(
-        secure: impl FnOnce(HttpConnector) -> HttpsConnector<HttpConnector>,
+        secure: impl FnOnce(HttpConnector<Names>) -> HttpsConnector<HttpConnector<Names>>,
+        resolver: &Resolver,
         timeout: Duration,
     ) -> Self {
-        let mut tcp = HttpConnector::new();
+        let mut tcp = HttpConnector::new_with_resolver(Names(resolver.clone()));
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         // This divides the time among the addresses of a name.

@@ -53,6 +53,7 @@ impl Client {
         request: &Request,
         deadline: Instant,
     ) -> Result<Download, ClientError> {
+        self.look_up(endpoint).await?;
         let patience = deadline.saturating_duration_since(Instant::now());
         let sent = tokio::time::timeout(patience, request.build(&self.http, endpoint, None).send());
         let sent = sent.await.map_err(|_| ClientError::Unreachable {

@@ -109,6 +109,12 @@ impl Route {
         sent.map_err(|error| ClientError::transport(&self.endpoint, &error, effect))
     }
 
+    async fn connect(&self, address: &Address) -> Result<Connection, ClientError> {
+        self.client.look_up(&self.endpoint).await?;
+        let connection = self.client.connector.connect(address.server.clone()).await;
+        connection.map_err(|error| ClientError::broken(&self.endpoint, &*error, false))
+    }
+
     async fn send(
         &self,
         address: &Address,
@@ -119,10 +125,7 @@ impl Route {
             let (mut connection, is_new) = match self.take_idle() {
                 Some(connection) => (connection, false),
                 // Boxed, so that the future of every request stays small.
-                None => match Box::pin(self.client.connector.connect(address.server.clone())).await {
-                    Ok(connection) => (connection, true),
-                    Err(error) => return Err(ClientError::broken(&self.endpoint, &*error, false)),
-                },
+                None => (Box::pin(self.connect(address)).await?, true),
             };
             let mut failure = match connection.send(request).await {
                 Ok(response) => {

@@ -53,6 +53,7 @@ impl Client {
         };
         let attempt = |at: usize| async move {
             let endpoint = self.endpoints.get(at).map(String::as_str).unwrap_or_default();
+            self.look_up(endpoint).await?;
             let left = failover.left();
             let sent = request
                 .build(&self.http, endpoint, Some(left))

@@ -29,6 +29,7 @@ impl ClientTls {
     pub(super) fn configure(
         &self,
         is_secure: bool,
+        resolver: &concord_dns::Resolver,
         connect_timeout: Duration,
     ) -> Result<(impl std::any::Any + Clone + Send + Sync + use<>, Connector), ClientError> {
         let trust = match &self.ca_cert {
@@ -47,7 +48,7 @@ impl ClientTls {
                 reason: format!("{error}{}", cause.unwrap_or_default()),
             }
         })?;
-        let connector = Connector::new(|tcp| (tcp, config.clone()).into(), connect_timeout);
+        let connector = Connector::new(|tcp| (tcp, config.clone()).into(), resolver, connect_timeout);
         Ok((config, connector))
     }
 }

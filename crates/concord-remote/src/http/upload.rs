@@ -45,6 +45,7 @@ impl Client {
         body: Body,
         patience: Duration,
     ) -> Result<Answer, ClientError> {
+        self.look_up(endpoint).await?;
         let request = request.build(&self.http, endpoint, None).timeout(patience);
         let request = request
             .header(CONTENT_TYPE, "application/octet-stream")

@@ -1,6 +1,7 @@
 //! The HTTP client of a bucket. The library takes almost any text for an empty list of objects, so it is checked here
 //! that an answer is a list. Otherwise a wrong address would look like an empty bucket.
 
+use concord_dns::{LOOKUP_TIMEOUT, Resolver};
 use futures::future::{BoxFuture, FutureExt as _};
 use object_store::ClientOptions;
 use object_store::client::{
@@ -13,16 +14,16 @@ const LIST: &[u8] = b"ListBucketResult";
 
 /// Gives the library a client with Concord's TLS configuration. By default, the library would create its own.
 #[derive(Debug)]
-pub(super) struct Connector(pub(super) reqwest::Client);
+pub(super) struct Connector(pub(super) reqwest::Client, pub(super) Resolver);
 
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(Checked(self.0.clone())))
+        Ok(HttpClient::new(Checked(self.0.clone(), self.1.clone())))
     }
 }
 
 #[derive(Debug)]
-struct Checked(reqwest::Client);
+struct Checked(reqwest::Client, Resolver);
 
 /// The text has the form of the library's errors with a status, so `error` explains both in the same way.
 #[derive(Debug, thiserror::Error)]
@@ -45,6 +46,12 @@ impl HttpService for Checked {
             .query()
             .is_some_and(|query| query.contains("list-type="));
         async move {
+            // The first lookup of a name must not use up the time for a connection.
+            let found = self
+                .1
+                .prepare(request.uri().host().unwrap_or_default(), LOOKUP_TIMEOUT)
+                .await;
+            found.map_err(|error| HttpError::new(HttpErrorKind::Connect, error))?;
             let mut answer = self.0.call(request).await?;
             // Some servers send a range with the status of a whole object. The library checks the range itself.
             if answer.status() == StatusCode::OK && answer.headers().contains_key("content-range") {

@@ -277,6 +277,14 @@ impl<M: Machine> RaftNetworkV2<TypeConfig<M>> for PeerClient<M> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<M>>, StreamingError<TypeConfig<M>>> {
+        if self
+            .book
+            .is_suspended(self.target, self.known.store_id, vote.leader_id.term)
+        {
+            let reason = "this leader remembers the lost directory of the member".to_owned();
+            let address = self.address().address;
+            return Err(unreachable::<M>(TransportError::Unreachable { address, reason }).into());
+        }
         let Snapshot { meta, snapshot: file } = snapshot;
         let upto = meta.last_log_id.map_or(0, |last| last.index);
         let transfer = self.retention.begin(self.target, upto, file.file_bytes());

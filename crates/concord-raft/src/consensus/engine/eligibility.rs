@@ -15,6 +15,7 @@ use super::Engine;
 use crate::consensus::tasks::spawn_alone;
 use crate::consensus::types::{StoredMembership, TypeConfig};
 use crate::lifecycle::generation;
+use crate::lifecycle::phase::State;
 
 /// The two reasons for which openraft's election timer rests.
 #[derive(Debug, Default)]
@@ -34,12 +35,22 @@ impl<M: Machine> Engine<M> {
         self.switch_election_timer(|timer| timer.hears_leader = hears_leader);
     }
 
+    /// Suspends these elections while the node is frozen for a recovery, and resumes them afterwards.
+    pub(crate) fn phase_changed(&self) {
+        self.switch_election_timer(|_| ());
+    }
+
+    /// Returns whether the node must accept no entry and give no vote.
+    pub(crate) fn is_frozen(&self) -> bool {
+        !self.lifecycle.is_open() && self.lifecycle.read(State::is_frozen)
+    }
+
     fn switch_election_timer(&self, change: impl FnOnce(&mut ElectionTimer)) {
         // I13: the lock is held until the switch is set, so that a prohibition is never overwritten.
         let mut timer = self.election_timer.lock();
         change(&mut timer);
         let (runs, switch) = (
-            !timer.is_forbidden && !timer.hears_leader,
+            !timer.is_forbidden && !timer.hears_leader && !self.is_frozen(),
             self.raft.runtime_config(),
         );
         if switch.is_elect_enabled() != runs {
@@ -104,7 +115,7 @@ impl<M: Machine> Engine<M> {
 
     /// Returns whether this node may become a candidate.
     pub(crate) fn may_stand(&self) -> bool {
-        !self.votes.is_withheld() && self.is_seated()
+        !self.votes.is_withheld() && self.is_seated() && !self.is_frozen()
     }
 
     /// Lets openraft start elections as soon as the node is seated.

@@ -28,8 +28,8 @@ use crate::consensus::tasks::TaskGroup;
 use crate::consensus::tasks::spawn_alone;
 use crate::consensus::versions::Versions;
 use crate::error::{StartError, StopReason};
+use crate::lifecycle::phase::Lifecycle;
 use crate::lifecycle::removed_ids::RemovedIds;
-use crate::lifecycle::serving_gate::ServingGate;
 use crate::limits;
 use crate::observe::Watching;
 use crate::ports::Ports;
@@ -92,6 +92,7 @@ pub(crate) async fn start<M: Machine>(
     let log = GatedLog::new(log, &sole_voter, watching.clone(), &opened.history, &news, &tasks);
     let network = Network::<M>::new(&ports.transport, &book, &news, backlog.retention(), config);
     let raft = build(config, node_id, &tasks, (network, log, machine), stop).await?;
+    let is_member = identity.current().cluster_id.is_some();
     let engine = Arc::new(Engine {
         node_id,
         identity,
@@ -109,7 +110,8 @@ pub(crate) async fn start<M: Machine>(
         news,
         votes: VoteGate::default(),
         election_timer: parking_lot::Mutex::default(),
-        gate: ServingGate::new(directory.may_rejoin()),
+        lifecycle: Lifecycle::new(is_member, directory.may_rejoin()),
+        log: log_handle.clone(),
         sole_voter,
         contact: LeaderContact::new(config.timing),
         history: Arc::clone(&opened.history),

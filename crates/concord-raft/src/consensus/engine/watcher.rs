@@ -18,11 +18,11 @@ use super::Engine;
 use crate::consensus::interface::{LeaderRef, Leadership};
 use crate::consensus::types::{Peer, TypeConfig};
 use crate::error::StopReason;
+use crate::lifecycle::decision;
 use crate::node::report::role_of;
 use crate::observe::Standing;
 use crate::ports::PeerAddress;
 use crate::storage::log::LogHealth;
-use crate::storage::storage_error::DAMAGED_AT;
 
 /// Runs until the node stops. If the runtime drops this task before that, the node has stopped too.
 pub(super) fn run<M: Machine>(
@@ -84,7 +84,7 @@ impl<M: Machine> Engine<M> {
         match self.metrics().running_state {
             // openraft keeps only the text of an error that it met while it read the log.
             Err(Fatal::StorageError(error)) => match error.to_string() {
-                reason if reason.contains(DAMAGED_AT) => StopReason::Corrupt { reason },
+                reason if self.log.has_found_damage() => StopReason::Corrupt { reason },
                 reason => StopReason::Storage { reason },
             },
             Err(Fatal::Stopped) => StopReason::Shutdown,
@@ -127,7 +127,8 @@ impl<M: Machine> Engine<M> {
             }
             changed
         });
-        if self.is_removed(now) && !self.gate.may_rejoin() {
+        // The next round of the life cycle may be seconds away.
+        if self.is_removed(now) && decision::after_removal(self.lifecycle.may_rejoin()).is_some() {
             self.stop.set(StopReason::Removed);
         }
     }

@@ -126,6 +126,8 @@ pub(crate) struct Candidacy {
     pub(crate) voters: Option<u8>,
     /// Empty if it names none.
     pub(crate) zone: String,
+    /// The leader that it hears, but cannot connect to. A release before 0.5.0 states none.
+    pub(crate) unreachable_leader: Option<NodeId>,
 }
 
 /// A change of the membership or of the leader, forwarded to the leader.
@@ -210,6 +212,7 @@ impl Body for Candidacy {
         out.option(self.capacity_bytes.as_ref(), |out, bytes| out.u64(*bytes));
         out.option(self.voters.as_ref(), |out, count| out.u8(*count));
         out.text(&self.zone);
+        out.option(self.unreachable_leader.as_ref(), |out, id| out.u64(id.get()));
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -222,6 +225,10 @@ impl Body for Candidacy {
             capacity_bytes: reader.option(Reader::u64)?,
             voters: reader.option(Reader::u8)?,
             zone: reader.text(limits::ZONE_BYTES_MAX)?,
+            unreachable_leader: match reader.end() {
+                Ok(()) => None,
+                Err(_) => reader.option(read_node)?,
+            },
         })
     }
 }

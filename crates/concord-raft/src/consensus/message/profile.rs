@@ -1,10 +1,14 @@
 //! The answer to a survey: what the life cycle of another node must know about this one.
 
+use std::time::Duration;
+
 use concord_core::codec::DecodeError;
 
 use super::Body;
 use super::admin::{Acquaintance, Description, Seat, read_seat, write_seat};
 use super::wire::{Reader, Writer};
+use crate::consensus::types::LogId;
+use crate::limits::{ADDRESS_BYTES_MAX, CLUSTER_NAME_BYTES_MAX, SEEDS_MAX, VOTER_SETS_MAX, VOTERS_MAX};
 
 /// The state of a node, and what it knows about the asking node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +37,62 @@ pub(crate) struct Profile {
     pub(crate) promised: Option<u128>,
     /// See [`StartRules::token`](crate::config::StartRules::token).
     pub(crate) token: Option<u64>,
+    /// `None` from a release before 0.5.0.
+    pub(crate) details: Option<Details>,
+}
+
+/// What a node needs in order to tell two clusters apart, and to recover one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Details {
+    /// The seeds in its settings.
+    pub(crate) seeds: Vec<String>,
+    /// See [`StartRules::cluster_name`](crate::config::StartRules::cluster_name).
+    pub(crate) cluster_name: Option<String>,
+    /// Whether it has no cluster, but has seen one under the name in its seeds.
+    pub(crate) has_seen_cluster: bool,
+    /// Whether it serves no client because of another cluster.
+    pub(crate) is_held: bool,
+    /// Whether it is turning its directory into that of a recovered cluster.
+    pub(crate) is_recovering: bool,
+    /// Whether its state lets only clients with a token in.
+    pub(crate) requires_tokens: bool,
+    /// The term in which it leads, with or without a quorum.
+    pub(crate) leads_in: Option<u64>,
+    pub(crate) term: u64,
+    /// The last entry of its log.
+    pub(crate) last: Option<LogPosition>,
+    /// The log index of the last entry that it knows to be committed, whether or not it has that entry.
+    pub(crate) committed: u64,
+    pub(crate) revision: u64,
+    /// The voters of its newest membership: two sets during a change.
+    pub(crate) voters: Vec<Vec<Seat>>,
+    /// For how long it has found no quorum.
+    pub(crate) without_quorum: Duration,
+    /// Only the node from whose log its cluster was recovered knows this.
+    pub(crate) recovered_from: Option<RecoveredFrom>,
+}
+
+/// The place of an entry. Of two logs, the one with the greater last place has all committed entries of the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LogPosition {
+    pub(crate) term: u64,
+    pub(crate) index: u64,
+}
+
+impl From<LogId> for LogPosition {
+    fn from(id: LogId) -> Self {
+        Self {
+            term: id.leader_id.term,
+            index: id.index,
+        }
+    }
+}
+
+/// The log with which a recovered cluster began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RecoveredFrom {
+    pub(crate) cluster_id: u128,
+    pub(crate) last: LogPosition,
 }
 
 impl Profile {
@@ -58,6 +118,7 @@ impl Profile {
             founders: 0,
             promised: None,
             token: None,
+            details: None,
         }
     }
 
@@ -65,6 +126,11 @@ impl Profile {
     pub(crate) fn is_of(&self, seat: &Seat) -> bool {
         let node = &self.description.node;
         (node.node_id, node.peer.store_id) == (seat.node_id, seat.peer.store_id)
+    }
+
+    /// Returns whether the node has a release with [`Details`], and they meet a condition.
+    pub(crate) fn states(&self, condition: impl FnOnce(&Details) -> bool) -> bool {
+        self.details.as_ref().is_some_and(condition)
     }
 
     /// Returns whether the node is the only member of a cluster without writes of clients.
@@ -88,6 +154,9 @@ impl Body for Profile {
         out.count(self.founders);
         out.option(self.promised.as_ref(), |out, id| out.u128(*id));
         out.option(self.token.as_ref(), |out, token| out.u64(*token));
+        if let Some(details) = &self.details {
+            details.write(out);
+        }
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -105,9 +174,76 @@ impl Body for Profile {
             founders: reader.u32()? as usize,
             promised: reader.option(Reader::u128)?,
             token: reader.option(Reader::u64)?,
+            details: reader.end().is_err().then(|| Details::read(reader)).transpose()?,
         };
         // Later releases may add fields at the end.
         reader.skip_rest();
         Ok(profile)
+    }
+}
+
+impl Body for LogPosition {
+    fn write(&self, out: &mut Writer) {
+        out.u64(self.term);
+        out.u64(self.index);
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            term: reader.u64()?,
+            index: reader.u64()?,
+        })
+    }
+}
+
+impl Body for Details {
+    fn write(&self, out: &mut Writer) {
+        out.list(&self.seeds, SEEDS_MAX, |out, seed| out.text(seed));
+        out.option(self.cluster_name.as_ref(), |out, name| out.text(name));
+        for flag in [
+            self.has_seen_cluster,
+            self.is_held,
+            self.is_recovering,
+            self.requires_tokens,
+        ] {
+            out.bool(flag);
+        }
+        out.option(self.leads_in.as_ref(), |out, term| out.u64(*term));
+        out.u64(self.term);
+        out.option(self.last.as_ref(), |out, last| last.write(out));
+        out.u64(self.committed);
+        out.u64(self.revision);
+        out.list(&self.voters, VOTER_SETS_MAX, |out, voters| {
+            out.list(voters, VOTERS_MAX, write_seat);
+        });
+        out.u32(u32::try_from(self.without_quorum.as_secs()).unwrap_or(u32::MAX));
+        out.option(self.recovered_from.as_ref(), |out, from| {
+            out.u128(from.cluster_id);
+            from.last.write(out);
+        });
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            seeds: reader.list(SEEDS_MAX, |reader| reader.text(ADDRESS_BYTES_MAX))?,
+            cluster_name: reader.option(|reader| reader.text(CLUSTER_NAME_BYTES_MAX))?,
+            has_seen_cluster: reader.bool()?,
+            is_held: reader.bool()?,
+            is_recovering: reader.bool()?,
+            requires_tokens: reader.bool()?,
+            leads_in: reader.option(Reader::u64)?,
+            term: reader.u64()?,
+            last: reader.option(LogPosition::read)?,
+            committed: reader.u64()?,
+            revision: reader.u64()?,
+            voters: reader.list(VOTER_SETS_MAX, |reader| reader.list(VOTERS_MAX, read_seat))?,
+            without_quorum: Duration::from_secs(reader.u32()?.into()),
+            recovered_from: reader.option(|reader| {
+                Ok(RecoveredFrom {
+                    cluster_id: reader.u128()?,
+                    last: LogPosition::read(reader)?,
+                })
+            })?,
+        })
     }
 }

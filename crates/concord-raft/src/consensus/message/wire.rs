@@ -61,6 +61,15 @@ impl Writer {
         }
     }
 
+    /// Writes the first items of a list, at most `limit`.
+    pub(crate) fn list<T>(&mut self, items: &[T], limit: usize, write: impl Fn(&mut Self, &T)) {
+        let items = items.get(..limit).unwrap_or(items);
+        self.count(items.len());
+        for item in items {
+            write(self, item);
+        }
+    }
+
     pub(crate) fn finish(self) -> Bytes {
         Bytes::from(self.bytes)
     }
@@ -114,6 +123,15 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn u128(&mut self) -> Result<u128, DecodeError> {
         self.array().map(u128::from_le_bytes)
+    }
+
+    /// Reads a list of at most `limit` items.
+    pub(crate) fn list<T>(
+        &mut self,
+        limit: usize,
+        read: impl Fn(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
+        (0..self.count(limit, 1)?).map(|_| read(self)).collect()
     }
 
     pub(crate) fn bool(&mut self) -> Result<bool, DecodeError> {

@@ -1,12 +1,16 @@
-//! Two findings of the life cycle that must outlast a restart. The layout is in `docs/internals/log-format.md`.
+//! Findings of the life cycle that must outlast a restart. The layout is in `docs/internals/log-format.md`.
 //!
 //! Each file has the id of its directory, so it no longer applies after a recovery.
+
+use std::path::Path;
 
 use concord_core::machine::Machine;
 
 use super::Formation;
+use crate::consensus::message::profile::{LogPosition, RecoveredFrom};
 use crate::error::StartError;
 use crate::limits;
+use crate::ports::Disk;
 use crate::storage::identity::DataDirectory;
 use crate::storage::small_file::{self, Kind};
 use crate::storage::storage_error::StorageError;
@@ -21,9 +25,24 @@ const KIND: Kind = Kind {
 pub(crate) const COPIED: &str = "copied";
 /// The node has stopped serving because of another cluster. The text has addresses of that cluster, one in a line.
 pub(crate) const OTHER_CLUSTER: &str = "other-cluster";
+/// The node has seen a cluster under its seed name, and has not joined it yet. The text is an address of that cluster.
+pub(crate) const SEEN_CLUSTER: &str = "seen-cluster";
+/// A recovery on running nodes has replaced the cluster of this directory. The text is the id of the new cluster.
+pub(crate) const REPLACED: &str = "replaced";
+/// This directory was recovered. The text has the id of the former cluster, and the term and index of its last entry.
+pub(crate) const RECOVERED_FROM: &str = "recovered-from";
 
-/// Rejects a directory that was refused as a copy. Returns the text of [`OTHER_CLUSTER`]. Blocks.
-pub(crate) fn check(directory: &DataDirectory) -> Result<String, StartError> {
+/// The marks of a directory.
+#[derive(Debug)]
+pub(crate) struct Marks {
+    pub(super) other_cluster: String,
+    pub(super) seen_cluster: Option<String>,
+    pub(crate) replaced_by: Option<String>,
+    pub(super) recovered_from: Option<RecoveredFrom>,
+}
+
+/// Rejects a directory that was refused as a copy. Returns its other marks. Blocks.
+pub(crate) fn check(directory: &DataDirectory) -> Result<Marks, StartError> {
     if let Some(reason) = read(directory, COPIED)? {
         let reason = format!(
             "an earlier start has refused this data directory: {reason}. If the other directory is lost and this one is \
@@ -32,7 +51,43 @@ pub(crate) fn check(directory: &DataDirectory) -> Result<String, StartError> {
         );
         return Err(StartError::Refused { reason });
     }
-    Ok(read(directory, OTHER_CLUSTER)?.unwrap_or_default())
+    Ok(Marks {
+        other_cluster: read(directory, OTHER_CLUSTER)?.unwrap_or_default(),
+        seen_cluster: read(directory, SEEN_CLUSTER)?,
+        replaced_by: read(directory, REPLACED)?,
+        recovered_from: read(directory, RECOVERED_FROM)?.and_then(|text| parse_recovered_from(&text)),
+    })
+}
+
+fn parse_recovered_from(text: &str) -> Option<RecoveredFrom> {
+    let mut words = text.split(' ');
+    Some(RecoveredFrom {
+        cluster_id: u128::from_str_radix(words.next()?, 16).ok()?,
+        last: LogPosition {
+            term: words.next()?.parse().ok()?,
+            index: words.next()?.parse().ok()?,
+        },
+    })
+}
+
+/// Records with which log the directory of this store id begins. Blocks.
+pub(crate) fn write_recovered_from(
+    disk: &dyn Disk,
+    root: &Path,
+    store_id: u128,
+    RecoveredFrom { cluster_id, last }: RecoveredFrom,
+) -> Result<(), StorageError> {
+    let text = format!("{cluster_id:032x} {} {}", last.term, last.index);
+    write(disk, &root.join(RECOVERED_FROM), store_id, &text)
+}
+
+fn write(disk: &dyn Disk, path: &Path, store_id: u128, text: &str) -> Result<(), StorageError> {
+    small_file::write(
+        disk,
+        path,
+        KIND,
+        &[&store_id.to_le_bytes(), text.as_bytes()].concat(),
+    )
 }
 
 /// Returns the text of a mark, if the directory has it. Blocks.
@@ -51,14 +106,40 @@ impl<M: Machine> Formation<M> {
     /// Writes a mark durably. A failure is only logged, because the node stops serving in any case.
     pub(crate) async fn mark(&self, name: &'static str, text: &str) {
         let Some(directory) = self.directory() else { return };
-        let body = [
-            &directory.stored().identity.store_id.to_le_bytes(),
-            text.as_bytes(),
-        ]
-        .concat();
-        let write = move || small_file::write(directory.disk(), &directory.root().join(name), KIND, &body);
+        let (store_id, text) = (directory.stored().identity.store_id, text.to_owned());
+        match name {
+            SEEN_CLUSTER => self.marks.lock().seen_cluster = Some(text.clone()),
+            REPLACED => self.marks.lock().replaced_by = Some(text.clone()),
+            _ => {}
+        }
+        let write = move || write(directory.disk(), &directory.root().join(name), store_id, &text);
         if let Err(error) = self.blocking.run(write).await {
             tracing::error!(%error, "cannot write the file `{name}`: the next start will not know this finding");
         }
+    }
+
+    pub(super) fn seen_cluster(&self) -> Option<String> {
+        self.marks.lock().seen_cluster.clone()
+    }
+
+    /// Removes the mark that a member no longer needs. If it stays, it does no harm.
+    pub(super) async fn unmark_seen_cluster(&self) {
+        let was_marked = self.marks.lock().seen_cluster.take().is_some();
+        if let Some(directory) = self.directory().filter(|_| was_marked) {
+            let remove = move || directory.disk().remove(&directory.root().join(SEEN_CLUSTER));
+            drop(self.blocking.run(remove).await);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_committed_text_of_a_recovery_is_read() {
+        let from = parse_recovered_from("000000000000000000000000000000ff 3 41").unwrap();
+        assert_eq!((from.cluster_id, from.last.term, from.last.index), (255, 3, 41));
+        assert_eq!(parse_recovered_from(""), None);
     }
 }

@@ -2,29 +2,32 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use concord_core::machine::Machine;
 use openraft::errors::{InitializeError, RaftError};
 
-use super::{Formation, Joining, Setback, promise};
+use super::{Formation, Setback, promise};
 use crate::consensus::message::admin::{Join, Joined, PromiseRequest, Return, Seat, VersionsKnown};
-use crate::consensus::message::{self, Empty, Kind, UNKNOWN_KIND};
+use crate::consensus::message::{self, Cause, Empty, Kind};
 use crate::consensus::types::Peer;
-use crate::error::StopReason;
-use crate::lifecycle::decision::reasons::{self, WIPED};
-use crate::lifecycle::decision::{Inputs, Place, Restart, Step};
+use crate::lifecycle::cluster_id::{self, Origin};
+use crate::lifecycle::decision::{Inputs, Place, Step, reasons};
 use crate::lifecycle::membership::REPLICAS_SINCE;
+use crate::lifecycle::phase::Phase;
 use crate::limits::SUGGESTIONS_ASKED_MAX;
 use crate::ports::PeerAddress;
 use crate::storage::identity::RejoinState;
 
 impl<M: Machine> Formation<M> {
-    pub(super) async fn take(&self, step: Step, inputs: &Inputs) -> Result<(), Setback> {
+    pub(in crate::lifecycle) async fn take(&self, step: Step, inputs: &Inputs) -> Result<(), Setback> {
         match step {
             Step::Propose(founders) => self.collect_promises(founders).await.map(drop),
             Step::Form(founders) => self.initiate(founders).await,
+            Step::RecordCluster(address) => {
+                self.mark(super::markers::SEEN_CLUSTER, &address).await;
+                Ok(())
+            }
             Step::Release => {
                 let (promises, void) = (Arc::clone(&self.promises), inputs.promise.clone());
                 let released = self
@@ -32,12 +35,14 @@ impl<M: Machine> Formation<M> {
                     .run(move || void.map_or(Ok(()), |void| promises.release(&void)));
                 released.await.map_err(|error| Setback::Wait(error.to_string()))
             }
-            Step::Belong(cluster_id) => self.belong(cluster_id).await.map_err(Setback::Refused),
+            Step::Belong(cluster_id) => self.belong(cluster_id).await.map_err(Setback::refused),
             Step::Join(through) => {
                 match self.join(&through).await {
                     // The members that have answered the survey were behind the leader.
-                    Err(Setback::Refused(reason)) if inputs.may_return && reason.contains(WIPED) => {
-                        Err(Setback::Wait(reason))
+                    Err(Setback::Refused(refusal))
+                        if inputs.may_return && refusal.cause == Cause::OtherDirectory =>
+                    {
+                        Err(Setback::Wait(refusal.reason))
                     }
                     joined => joined,
                 }
@@ -82,7 +87,10 @@ impl<M: Machine> Formation<M> {
 
     async fn ask_for_place(&self, through: &[PeerAddress], was_removed: bool) -> Result<(), Setback> {
         if was_removed {
-            *self.rejoined_at.lock() = Some(tokio::time::Instant::now());
+            let now = tokio::time::Instant::now();
+            self.engine
+                .lifecycle
+                .change(|state| state.rejoined_at = Some(now));
         }
         let rejoin_state = self.stored().and_then(|stored| stored.rejoin_state);
         let request = Return {
@@ -122,9 +130,12 @@ impl<M: Machine> Formation<M> {
         if self.is_replica() && message::kind_of(&request) == Ok(Kind::Join) {
             self.check_knows_replicas(member).await?;
         }
-        let _joining = Joining::begin(&self.joining);
+        let _joining = self
+            .engine
+            .lifecycle
+            .enter_briefly(Phase::Entering, Phase::Joining);
         let joined: Joined = match self.ask(address, member.node_id, request).await {
-            Err(Setback::Refused(reason)) if reason.contains(UNKNOWN_KIND) => {
+            Err(Setback::Refused(refusal)) if refusal.cause == Cause::UnknownKind => {
                 return Err(Setback::Wait(format!(
                     "{address} has a release before 0.3.0. Upgrade it"
                 )));
@@ -133,7 +144,7 @@ impl<M: Machine> Formation<M> {
         };
         let noted = self.note_removed(joined.removed).await;
         noted.map_err(|error| Setback::Wait(error.to_string()))?;
-        self.belong(joined.cluster_id).await.map_err(Setback::Refused)
+        self.belong(joined.cluster_id).await.map_err(Setback::refused)
     }
 
     /// Waits while a member has a release that would take a replica for an ordinary learner. A later release checks the
@@ -143,7 +154,9 @@ impl<M: Machine> Formation<M> {
         let asked = self.ask::<VersionsKnown>(address, member.node_id, message::encode(Kind::Versions, own));
         match asked.await {
             Ok(known) if known.machine >= REPLICAS_SINCE.min(own.machine) => Ok(()),
-            Err(Setback::Refused(reason)) if !reason.contains(UNKNOWN_KIND) => Err(Setback::Refused(reason)),
+            Err(Setback::Refused(refusal)) if refusal.cause != Cause::UnknownKind => {
+                Err(Setback::Refused(refusal))
+            }
             Ok(_) | Err(Setback::Refused(_)) => Err(Setback::Wait(format!(
                 "{address} has a release before 0.3.0, which knows no read replicas. Upgrade it"
             ))),
@@ -154,9 +167,9 @@ impl<M: Machine> Formation<M> {
     /// Forms the cluster with these founders, which include this node.
     async fn initiate(&self, founders: Vec<Seat>) -> Result<(), Setback> {
         let has_log = self.engine.raft.is_initialized().await;
-        if has_log.map_err(|error| Setback::Refused(error.to_string()))? {
+        if has_log.map_err(|error| Setback::refused(error.to_string()))? {
             let reason = "there is a log, but no record of the cluster that it belongs to";
-            return Err(Setback::Refused(reason.to_owned()));
+            return Err(Setback::refused(reason));
         }
         let promise = self.collect_promises(founders).await?;
         // I14: all members have promised this cluster and no other.
@@ -172,10 +185,10 @@ impl<M: Machine> Formation<M> {
             .await
         {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
-            Err(error) => return Err(Setback::Refused(error.to_string())),
+            Err(error) => return Err(Setback::refused(error.to_string())),
         }
-        self.has_served.store(true, Ordering::Release);
-        self.belong(promise.cluster_id).await.map_err(Setback::Refused)
+        self.engine.lifecycle.change(|state| state.has_served = true);
+        self.belong(promise.cluster_id).await.map_err(Setback::refused)
     }
 
     async fn collect_promises(&self, founders: Vec<Seat>) -> Result<PromiseRequest, Setback> {
@@ -205,7 +218,7 @@ impl<M: Machine> Formation<M> {
         let promise = PromiseRequest {
             initiator: own,
             round: held.map_or(1, |held| held.round.saturating_add(1)),
-            cluster_id: self.draw(),
+            cluster_id: cluster_id::new(Origin::Formed, self.clock.now(), self.draw()),
             members,
         };
         // The initiator's own promise is checked like any other. A node that has promised itself to another initiator
@@ -217,40 +230,9 @@ impl<M: Machine> Formation<M> {
             .await?;
         Ok(promise)
     }
-
-    /// Stops the node. Its shutdown gives the directory the new identity.
-    pub(crate) fn restart(&self, restart: Restart) {
-        let reason = restart.reason.clone();
-        self.engine.gate.hold(Some(reason.clone()));
-        *self.restart.lock() = Some(restart);
-        self.engine.stop.set(StopReason::Restart { reason });
-    }
-
-    /// Releases the data directory. If the log is closed, it first prepares the restart that the life cycle has decided.
-    /// Otherwise the next start decides again.
-    pub(crate) async fn release(&self, is_log_closed: bool) {
-        let directory = self.directory.write().take();
-        let restart = self.restart.lock().take().filter(|_| is_log_closed);
-        let Some((directory, Restart { node_id, place, .. })) = directory.zip(restart) else {
-            return;
-        };
-        let is_member = self.identity().cluster_id.is_some();
-        // I5: a write may have been in flight at the decision.
-        if is_member && self.has_writes() && !crate::mutants::mutant!("sole-voter-gives-up-its-writes") {
-            return;
-        }
-        let entropy = Arc::clone(&self.entropy);
-        let prepare = move || match is_member {
-            true => directory.leave_for(place.cluster_id, rejoin_state(&place), &*entropy),
-            false => directory.begin_return(node_id, place.cluster_id, rejoin_state(&place)),
-        };
-        if let Err(error) = self.blocking.run(prepare).await {
-            tracing::error!(error = %error.with_cause(), "cannot prepare the data directory for the next start");
-        }
-    }
 }
 
-fn rejoin_state(place: &Place) -> RejoinState {
+pub(super) fn rejoin_state(place: &Place) -> RejoinState {
     RejoinState {
         generation: place.generation,
         was_voter: place.was_voter,

@@ -5,38 +5,44 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
 use futures::future::join_all;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use super::{ANSWER_TIMEOUT, CALL_TIMEOUT, Formation, Setback};
+use super::{ANSWER_TIMEOUT, Formation, Setback};
 use crate::config::StartMode;
 use crate::consensus::interface::Consensus as _;
 use crate::consensus::message::admin::{Acquaintance, Describe, Seat};
-use crate::consensus::message::profile::Profile;
-use crate::consensus::message::{self, Kind, UNKNOWN_KIND};
-use crate::lifecycle::decision::{Answer, Founding, Inputs, Source};
-use crate::limits::{MEMBERS_MAX, SUGGESTIONS_ASKED_MAX, VOTERS_MAX};
-use crate::ports::{Discovery, PeerIdentity, Suggestion, Transport};
+use crate::consensus::message::profile::{Details, Profile};
+use crate::consensus::message::{self, Cause, Kind};
+use crate::lifecycle::decision::{Answer, Founding, Inputs, NextStart, Restart, Source};
+use crate::lifecycle::phase::{Phase, Progress};
+use crate::limits::{ADDRESS_BYTES_MAX, MEMBERS_MAX, SUGGESTIONS_ASKED_MAX, VOTERS_MAX};
+use crate::ports::{Discovery, Suggestion, Transport};
 
 /// The most addresses of members that one survey asks.
 const MEMBERS_ASKED_MAX: usize = 64;
-/// The most addresses of other clusters that a node remembers.
-const CALLERS_MAX: usize = 16;
+/// How long a node without a cluster waits for DNS. A resolver asks its second name server after 5 s.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
+/// The number of addresses at which Route 53 and Cloud Map cut an answer.
+const CUT_ANSWER_ADDRESSES: usize = 8;
+/// For how long such answers found no cluster. Later answers may have other addresses, and members call the new nodes.
+const CUT_ANSWER_PAUSE: Duration = Duration::from_secs(30);
 /// The longest time for which a node listens for a cluster that misses it.
 const LISTEN_MAX: Duration = Duration::from_secs(5);
 
-/// What a node remembers between two surveys.
-#[derive(Debug, Default)]
-pub(super) struct Memory {
-    /// The nodes of other clusters that have called since the last survey.
-    callers: BTreeSet<String>,
-    /// The addresses whose last answer has shown another cluster that this node belongs in.
-    had_cluster: BTreeSet<String>,
+/// Which nodes a survey asks, besides those that have called.
+#[derive(Debug)]
+pub(crate) enum Scope {
+    /// Those that the settings lead to, and the first of these members.
+    All(Vec<String>),
+    /// The same with all of these members.
+    Everyone(Vec<String>),
+    /// Those under the seed name, except these members.
+    Strangers(Vec<String>),
 }
 
 /// What the start mode says at this moment.
@@ -45,6 +51,8 @@ struct Plan {
     /// The addresses to ask, or the names that have none.
     contacts: Vec<(String, Result<(), String>)>,
     suggestions: Vec<Suggestion>,
+    /// A seed whose answer may lack addresses.
+    cut_seed: Option<String>,
 }
 
 /// Returns the seeds that form a cluster. All of them become voters. The list is sorted, so all nodes choose the same.
@@ -59,6 +67,7 @@ impl Plan {
             founding,
             contacts: others.map(|address| (address.clone(), Ok(()))).collect(),
             suggestions: Vec::new(),
+            cut_seed: None,
         }
     }
 
@@ -100,44 +109,88 @@ impl Plan {
 }
 
 impl<M: Machine> Formation<M> {
-    /// Asks all nodes that the settings lead to or that have called, and these members.
-    pub(crate) async fn survey(&self, members: Vec<String>) -> Inputs {
+    /// Asks other nodes, and returns all inputs of a decision.
+    pub(crate) async fn survey(&self, scope: Scope) -> Inputs {
         let (engine, seat, promise) = (&self.engine, self.seat(), self.promises.held());
         let promise = promise.filter(|_| self.identity().cluster_id.is_none());
-        let plan = self.plan(&seat.peer.address).await;
+        let frozen_for = engine.lifecycle.read(|state| match state.phase {
+            Phase::Frozen { since, .. } => Some(since.elapsed()),
+            Phase::Outside
+            | Phase::Entering
+            | Phase::Joining
+            | Phase::Member
+            | Phase::Held { .. }
+            | Phase::Restarting(_) => None,
+        });
+        let mut plan = self.plan(&seat.peer.address).await;
+        let (mut members, asked_max) = match scope {
+            Scope::All(members) => (members, MEMBERS_ASKED_MAX),
+            Scope::Everyone(members) => (members, MEMBERS_MAX),
+            Scope::Strangers(members) => {
+                let resolves = self.resolves_seeds();
+                plan.contacts
+                    .retain(|(address, _)| resolves && !members.contains(address));
+                (Vec::new(), MEMBERS_ASKED_MAX)
+            }
+        };
         let founders = promise.iter().flat_map(|promise| &promise.members);
-        let members = members
-            .into_iter()
-            .chain(founders.map(|founder| founder.peer.address.clone()));
-        let answers = self.ask_all(&plan, members.collect()).await;
+        members.extend(founders.map(|founder| founder.peer.address.clone()));
+        let answers = self.ask_all(&plan, members, asked_max).await;
         if engine.is_sole_voter() && answers.iter().any(|answer| answer.profile.is_ok()) {
             // The state shows all writes only when the node has elected itself.
             let elected = engine.until(|_| engine.sole_voter.decides());
             drop(timeout(self.timing.election_max * 2, elected).await);
         }
-        let is_complete = engine.sole_voter.decides();
+        let shows_all_writes = self.shows_all_writes();
         let mut own = self.profile(&Describe { asker: seat });
-        own.has_writes |= !is_complete;
+        own.has_writes |= !shows_all_writes;
         let listen = LISTEN_MAX.min(self.timing.election_max * 2);
-        let inputs = Inputs {
+        let has_log = promise.is_some() && engine.raft.is_initialized().await.unwrap_or(false);
+        let replaced_by = self.marks.lock().replaced_by.clone();
+        Inputs {
+            is_held: own.states(|own| own.is_held),
             own,
-            has_log: promise.is_some() && engine.raft.is_initialized().await.unwrap_or(false),
+            has_log,
             promise,
             returns_to: self.returns_to(),
             is_sole_voter: engine.is_sole_voter(),
             has_moved: self.old_address().is_some(),
             is_removed: engine.is_removed(&engine.server_metrics()),
-            is_held: engine.gate.held().is_some(),
-            is_listening: self.listens.load(Ordering::Acquire) && self.started.elapsed() < listen,
+            is_listening: self.rules.listens
+                && engine.lifecycle.read(|state| state.was_new)
+                && self.started.elapsed() < listen,
+            frozen_for,
+            seen_cluster: self.seen_cluster(),
+            replaced_by,
+            resolves_seeds: self.resolves_seeds(),
+            cut_seed: self.while_cut(plan.cut_seed),
             rules: self.rules.clone(),
             founding: plan.founding,
             may_return: self.directory().is_some_and(|directory| directory.may_return()),
-            may_rejoin: engine.gate.may_rejoin(),
+            may_rejoin: engine.lifecycle.may_rejoin(),
             suggested: plan.suggestions.iter().map(|member| member.cluster_id).collect(),
             answers,
-        };
-        self.remember(&inputs);
-        inputs
+        }
+    }
+
+    /// Returns whether the applied state has every write that this node may have acknowledged.
+    fn shows_all_writes(&self) -> bool {
+        let engine = &self.engine;
+        if engine.is_sole_voter() {
+            return engine.sole_voter.decides();
+        }
+        let applied = engine.views().load().applied.get();
+        engine.lifecycle.progress() >= Progress::CaughtUp
+            || engine.log.last().is_none_or(|last| last.index <= applied)
+    }
+
+    /// Returns a seed whose answer may be cut, until that has lasted long enough.
+    fn while_cut(&self, seed: Option<String>) -> Option<String> {
+        let cut_since = &mut self.memory.lock().cut_since;
+        let since = seed
+            .as_ref()
+            .map(|_| *cut_since.get_or_insert_with(Instant::now))?;
+        seed.filter(|_| since.elapsed() < CUT_ANSWER_PAUSE)
     }
 
     async fn plan(&self, own: &str) -> Plan {
@@ -180,19 +233,28 @@ impl<M: Machine> Formation<M> {
         self.rules.resolves_seeds && !seeds.iter().any(|seed| Some(seed.as_str()) == self.address())
     }
 
+    /// Returns whether the seeds of this node are names that stand for all nodes of its cluster.
+    pub(crate) fn resolves_seeds(&self) -> bool {
+        matches!(&*self.mode.read(), Some(StartMode::Seeds(seeds)) if self.resolves(seeds))
+    }
+
     /// Returns how many of the nodes that the seeds resolve to form a cluster, if this node can be one of them.
     pub(super) fn founder_count(&self) -> Option<usize> {
-        let resolves = matches!(&*self.mode.read(), Some(StartMode::Seeds(seeds)) if self.resolves(seeds));
-        self.rules.founders.filter(|_| resolves && !self.is_replica())
+        self.rules
+            .founders
+            .filter(|_| self.resolves_seeds() && !self.is_replica())
     }
 
     /// The node also asks its own address, so that it is a founder only when the other nodes can find it.
     async fn resolve(&self, seeds: &[String], own: &str) -> Plan {
         let is_ipv4 = |address: &str| address.parse().ok().as_ref().map(SocketAddr::is_ipv4);
-        let lookups = seeds
-            .iter()
-            .map(|seed| timeout(CALL_TIMEOUT, self.transport.resolve(seed)));
-        let mut contacts = Vec::new();
+        // Old addresses may lead a member to its cluster, but do not prove to a founder that there is none.
+        let is_member = self.identity().cluster_id.is_some();
+        let lookups = seeds.iter().map(|seed| match is_member {
+            true => timeout(ANSWER_TIMEOUT, self.transport.resolve_or_recall(seed)),
+            false => timeout(LOOKUP_TIMEOUT, self.transport.resolve(seed)),
+        });
+        let (mut contacts, mut cut_seed) = (Vec::new(), None);
         for (seed, found) in seeds.iter().zip(join_all(lookups).await) {
             match found.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into())) {
                 Ok(mut addresses) => {
@@ -201,6 +263,10 @@ impl<M: Machine> Formation<M> {
                         addresses.retain(|address| is_ipv4(address) == is_ipv4(own));
                     }
                     addresses.sort();
+                    addresses.dedup();
+                    if addresses.len() == CUT_ANSWER_ADDRESSES {
+                        cut_seed = Some(seed.clone());
+                    }
                     contacts.extend(
                         addresses
                             .into_iter()
@@ -222,10 +288,11 @@ impl<M: Machine> Formation<M> {
             founding: self.founder_count().map_or_else(never, Founding::Counted),
             contacts,
             suggestions: Vec::new(),
+            cut_seed,
         }
     }
 
-    async fn ask_all(&self, plan: &Plan, members: Vec<String>) -> Vec<Answer> {
+    async fn ask_all(&self, plan: &Plan, members: Vec<String>, asked_max: usize) -> Vec<Answer> {
         let own = self.seat();
         let (callers, had_cluster) = {
             let mut memory = self.memory.lock();
@@ -246,10 +313,7 @@ impl<M: Machine> Formation<M> {
             let new = addresses
                 .into_iter()
                 .filter(|address| seen.insert(address.clone()));
-            asked.extend(
-                new.take(MEMBERS_ASKED_MAX)
-                    .map(|address| (address, source, Ok(()))),
-            );
+            asked.extend(new.take(asked_max).map(|address| (address, source, Ok(()))));
         }
         let (had_cluster, limit) = (&had_cluster, ANSWER_TIMEOUT.max(self.timing.election_max));
         let ask = |(address, source, resolved): (String, Source, Result<(), String>)| async move {
@@ -271,42 +335,6 @@ impl<M: Machine> Formation<M> {
             answers.push(ask((address, Source::Member, Ok(()))).await);
         }
         answers
-    }
-
-    fn remember(&self, inputs: &Inputs) {
-        let has_cluster = |answer: &&Answer| match &answer.profile {
-            Ok(profile) => inputs.shows_other_cluster(answer, profile),
-            Err(_) => answer.had_cluster,
-        };
-        let address = |answer: &Answer| answer.address.clone();
-        let mut memory = self.memory.lock();
-        memory.had_cluster = inputs
-            .answers
-            .iter()
-            .filter(has_cluster)
-            .take(CALLERS_MAX)
-            .map(address)
-            .collect();
-    }
-
-    /// Records the question of a node. If that node belongs to another cluster, the next survey asks it.
-    pub(crate) fn note_question(&self, peer: &PeerIdentity, asked: &Describe) {
-        if peer.cluster_id.is_some() && peer.cluster_id != self.identity().cluster_id {
-            self.note_caller(asked.asker.peer.address.clone());
-        }
-    }
-
-    pub(crate) fn note_caller(&self, address: String) {
-        let callers = &mut self.memory.lock().callers;
-        if self.rules.has_fixed_address && callers.len() < CALLERS_MAX {
-            callers.insert(address);
-        }
-    }
-
-    /// Returns whether a node of another cluster has called, and may miss this node.
-    pub(crate) fn is_called(&self) -> bool {
-        let memory = self.memory.lock();
-        !memory.callers.is_empty() || !memory.had_cluster.is_empty()
     }
 
     /// Answers a survey.
@@ -340,11 +368,70 @@ impl<M: Machine> Formation<M> {
             has_leader: knows_leader && engine.silence() < self.timing.election_max * 2,
             applied: engine.views().load().applied.get(),
             has_writes: self.has_writes(),
-            has_served: self.has_served.load(Ordering::Acquire),
+            has_served: engine.lifecycle.read(|state| state.has_served),
             is_returning: self.returns_to().is_some(),
             founders: self.founder_count().unwrap_or(0),
             promised: self.promises.held().map(|promise| promise.cluster_id),
             token: self.rules.token,
+            details: Some(self.details()),
+        }
+    }
+
+    fn details(&self) -> Details {
+        let (engine, metrics) = (&self.engine, self.engine.metrics());
+        let (latest, members) = (engine.views().load(), metrics.membership_config.membership());
+        let seat = |id: &u64| {
+            let (node_id, peer) = (NodeId::new(*id), members.get_node(id)?.clone());
+            Some(Seat { node_id, peer })
+        };
+        let voters = members
+            .get_joint_config()
+            .iter()
+            .filter(|voters| !voters.is_empty());
+        let mut seeds = match &*self.mode.read() {
+            Some(StartMode::Seeds(seeds)) => seeds.clone(),
+            Some(StartMode::Alone | StartMode::Join(_) | StartMode::Discover(_)) | None => Vec::new(),
+        };
+        seeds.retain(|seed| seed.len() <= ADDRESS_BYTES_MAX);
+        let phase = engine.lifecycle.read(|state| state.phase.clone());
+        let has_seen_cluster = phase.is_outside() && self.seen_cluster().is_some();
+        let recovered_from = self.marks.lock().recovered_from;
+        Details {
+            seeds,
+            cluster_name: self.rules.cluster_name.clone(),
+            has_seen_cluster,
+            is_held: matches!(
+                phase,
+                Phase::Held { .. }
+                    | Phase::Restarting(Restart {
+                        next: NextStart::Enter { .. },
+                        ..
+                    })
+            ),
+            is_recovering: matches!(
+                phase,
+                Phase::Restarting(Restart {
+                    next: NextStart::Recover,
+                    ..
+                })
+            ),
+            requires_tokens: self
+                .requires_tokens
+                .get()
+                .is_some_and(|requires| requires(&latest.view)),
+            leads_in: engine.quorum_silence(&metrics).map(|_| metrics.current_term),
+            term: metrics.current_term,
+            last: engine.log.last(),
+            committed: metrics
+                .cluster_committed
+                .max(metrics.local_committed)
+                .map_or(0, |id| id.index),
+            revision: M::revision_of(&latest.view).get(),
+            voters: voters
+                .map(|voters| voters.iter().filter_map(seat).collect())
+                .collect(),
+            without_quorum: self.without_quorum(),
+            recovered_from,
         }
     }
 }
@@ -359,7 +446,7 @@ pub(crate) async fn ask_profile(
     let question = Describe { asker };
     let asking = async {
         match super::ask(transport, address, None, message::encode(Kind::Survey, &question)).await {
-            Err(Setback::Refused(reason)) if reason.contains(UNKNOWN_KIND) => {
+            Err(Setback::Refused(refusal)) if refusal.cause == Cause::UnknownKind => {
                 let found = super::describe(transport, address, question.asker.clone()).await?;
                 Ok(Profile::assumed(found, &question.asker))
             }

@@ -26,6 +26,20 @@ pub(super) fn decide(inputs: &Inputs) -> Decision {
     }
 }
 
+/// Returns the address of a cluster under the seed name of this node, unless the node has recorded one already.
+pub(super) fn unrecorded_cluster(inputs: &Inputs) -> Option<&str> {
+    if inputs.seen_cluster.is_some() || !inputs.resolves_seeds || mutant!("seen-cluster-is-forgotten") {
+        return None;
+    }
+    let mut found = inputs.found();
+    let (answer, _) = found.find(|(answer, node)| {
+        inputs.shows_other_cluster(answer, node)
+            && inputs.is_under_own_name(answer, node)
+            && node.description.cluster_id != inputs.own.promised
+    })?;
+    Some(&answer.address)
+}
+
 /// Returns the nodes that the settings lead to, by the address at which they have answered.
 fn seeds(inputs: &Inputs) -> impl Iterator<Item = (&str, &Profile)> {
     let seeds = inputs
@@ -40,7 +54,19 @@ fn check_all_new(inputs: &Inputs) -> Result<(), Decision> {
     let is_planted =
         matches!(inputs.founding, Founding::Counted(_)) && mutant!("silent-seed-counts-as-empty");
     let tokens_differ = |other: &Profile| other.token.zip(inputs.own.token).is_some_and(|(a, b)| a != b);
-    let reason = if !silent.is_empty() && !is_planted {
+    let has_seen_cluster = |other: &Profile| other.states(|details| details.has_seen_cluster);
+    let has_other_name =
+        |other: &Profile| other.states(|theirs| theirs.cluster_name.as_deref() != inputs.cluster_name());
+    let reason = if inputs.rules.forms_no_cluster {
+        let reason = reasons::no_member(inputs, reasons::NEW_CLUSTER_FORBIDDEN);
+        // Without an address, no cluster can call this node.
+        return Err(match inputs.seat().peer.address.is_empty() {
+            true => Decision::Refuse(reason),
+            false => Decision::Wait(reason),
+        });
+    } else if let Some(address) = &inputs.seen_cluster {
+        reasons::seen_cluster("this node", address)
+    } else if !silent.is_empty() && !is_planted {
         format!(
             "a new cluster needs an answer from all of its seeds: {silent}. Start the missing nodes, or take their \
              addresses out of the seeds of all nodes"
@@ -52,6 +78,10 @@ fn check_all_new(inputs: &Inputs) -> Result<(), Decision> {
             "{address} has lost its data, and returns to its cluster. Start the members of that cluster. To form a new \
              one instead, clear the data directory of that node"
         )
+    } else if let Some((address, other)) = seeds(inputs).find(|(_, profile)| has_other_name(profile)) {
+        reasons::other_name(address, other, inputs.cluster_name())
+    } else if let Some((address, _)) = seeds(inputs).find(|(_, profile)| has_seen_cluster(profile)) {
+        reasons::seen_cluster(address, "an address of its seeds")
     } else if let Some((address, _)) = seeds(inputs).find(|(_, profile)| tokens_differ(profile)) {
         format!("{address} has another --initial-cluster-token: give all first members the same one")
     } else {
@@ -110,6 +140,16 @@ fn counted(inputs: &Inputs, count: usize) -> Result<Step, Decision> {
         return Ok(Step::Release);
     }
     let founders = founders.map_err(Decision::Wait)?;
+    if let Some(seed) = inputs
+        .cut_seed
+        .as_ref()
+        .filter(|_| !mutant!("cut-answer-counts-as-whole"))
+    {
+        return Err(Decision::Wait(format!(
+            "{seed} has exactly eight addresses, so the name server may have left out the members of a cluster. If no \
+             member is found within 30 s, the nodes form a new cluster"
+        )));
+    }
     if let Some(first) = founders.first().filter(|first| *first != inputs.seat()) {
         return Err(wait_for_initiator(&first.peer.address));
     }

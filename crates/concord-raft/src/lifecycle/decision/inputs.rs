@@ -2,12 +2,14 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use concord_core::ids::NodeId;
 
 use crate::config::StartRules;
 use crate::consensus::message::admin::{PromiseRequest, Seat};
-use crate::consensus::message::profile::Profile;
+use crate::consensus::message::profile::{Details, Profile};
+use crate::lifecycle::cluster_id::{Lineage, Origin};
 use crate::mutants::mutant;
 use crate::ports::PeerAddress;
 
@@ -30,6 +32,16 @@ pub(crate) struct Inputs {
     pub(crate) is_held: bool,
     /// Whether a cluster that misses this node may not have called yet.
     pub(crate) is_listening: bool,
+    /// For how long it has been frozen for a recovery.
+    pub(crate) frozen_for: Option<Duration>,
+    /// The address at which it has once seen a cluster under its name, while it had none itself.
+    pub(crate) seen_cluster: Option<String>,
+    /// The cluster that has replaced its own, as it has recorded.
+    pub(crate) replaced_by: Option<String>,
+    /// Whether its seeds are names that stand for all nodes of its cluster.
+    pub(crate) resolves_seeds: bool,
+    /// A seed whose answer from DNS may lack addresses.
+    pub(crate) cut_seed: Option<String>,
 
     pub(crate) rules: StartRules,
     pub(crate) founding: Founding,
@@ -78,12 +90,22 @@ pub(crate) struct Answer {
 
 /// A cluster, as the best informed of its answering members describes it.
 #[derive(Clone, Debug)]
-pub(super) struct Cluster<'a> {
-    pub(super) id: u128,
-    pub(super) address: &'a str,
-    pub(super) profile: &'a Profile,
+pub(crate) struct Cluster<'a> {
+    pub(crate) id: u128,
+    pub(crate) address: &'a str,
+    pub(crate) profile: &'a Profile,
+    /// Whether one of its members has the same seed name as this node.
+    pub(super) is_under_own_name: bool,
     /// All of its answering members.
     pub(super) through: Vec<PeerAddress>,
+}
+
+impl Cluster<'_> {
+    /// Returns an address that does not depend on the order of the answers, so that a message with it is logged only once.
+    pub(crate) fn lowest_address(&self) -> &str {
+        let addresses = self.through.iter().map(|member| member.address.as_str());
+        addresses.min().unwrap_or(self.address)
+    }
 }
 
 impl Inputs {
@@ -97,19 +119,94 @@ impl Inputs {
         answers.filter_map(|answer| Some((answer, answer.profile.as_ref().ok()?)))
     }
 
-    /// Returns whether an answer shows another cluster that this node belongs in: its settings lead there, or that cluster
-    /// has a member at its address. An equal node id proves nothing, because many clusters have a node 1.
-    pub(crate) fn shows_other_cluster(&self, answer: &Answer, profile: &Profile) -> bool {
-        let theirs = profile.description.cluster_id;
-        let is_missed =
-            self.rules.has_fixed_address && profile.at_address.is_some() && !mutant!("callers-are-ignored");
-        theirs.is_some()
-            && theirs != self.own.description.cluster_id
-            && (answer.source == Source::Settings || is_missed)
+    /// Returns this node and the nodes that have answered, if they belong to a cluster. Each comes with its address.
+    pub(crate) fn nodes_of(&self, cluster_id: u128) -> impl Iterator<Item = (&str, &Profile)> + Clone {
+        let answers = self.answers.iter();
+        let found =
+            answers.filter_map(|answer| Some((answer.address.as_str(), answer.profile.as_ref().ok()?)));
+        std::iter::once((self.seat().peer.address.as_str(), &self.own))
+            .chain(found)
+            .filter(move |(_, node)| node.description.cluster_id == Some(cluster_id))
+    }
+
+    /// Returns whether a cluster has a leader with a majority, or most of its voters have answered.
+    pub(crate) fn has_quorum(&self, cluster_id: u128) -> bool {
+        let nodes = self.nodes_of(cluster_id).map(|(_, node)| node);
+        let details = nodes.clone().filter_map(|node| node.details.as_ref());
+        let term = details.clone().map(|details| details.term).max();
+        // Followers also hear a leader that has lost its majority. Only the leader knows that.
+        let leader = nodes
+            .clone()
+            .find(|node| node.states(|details| details.leads_in == term));
+        if leader.map_or_else(
+            || nodes.clone().any(|node| node.has_leader),
+            |node| node.has_leader,
+        ) {
+            return true;
+        }
+        let is_answering = |voter: &&Seat| nodes.clone().any(|node| node.is_of(voter));
+        let has_majority = |voters: &Vec<Seat>| voters.iter().filter(is_answering).count() * 2 > voters.len();
+        let newest = details.max_by_key(|details| details.last);
+        newest.is_some_and(|newest| !newest.voters.is_empty() && newest.voters.iter().all(has_majority))
+    }
+
+    fn shares_seed(&self, theirs: &Details) -> bool {
+        self.own
+            .states(|own| own.seeds.iter().any(|seed| theirs.seeds.contains(seed)))
+    }
+
+    pub(super) fn cluster_name(&self) -> Option<&str> {
+        self.own.details.as_ref()?.cluster_name.as_deref()
+    }
+
+    /// Returns whether both this node and another one have a name for their cluster, and the names differ.
+    pub(super) fn has_other_cluster_name(&self, node: &Profile) -> bool {
+        let theirs = node
+            .details
+            .as_ref()
+            .and_then(|node| node.cluster_name.as_deref());
+        theirs
+            .zip(self.cluster_name())
+            .is_some_and(|(theirs, own)| theirs != own)
+    }
+
+    /// Returns whether a node belongs to another deployment, by its seed name or by the name of its cluster.
+    pub(super) fn has_other_name(&self, node: &Profile) -> bool {
+        let has_other_seeds = self.resolves_seeds && node.states(|theirs| !self.shares_seed(theirs));
+        has_other_seeds || self.has_other_cluster_name(node)
+    }
+
+    /// Returns whether a node has the seed name of this one. Of an earlier release, only DNS says that.
+    pub(super) fn is_under_own_name(&self, answer: &Answer, node: &Profile) -> bool {
+        self.resolves_seeds
+            && !self.has_other_name(node)
+            && (answer.source == Source::Settings || node.details.is_some())
+    }
+
+    /// Returns whether an answer shows another cluster that this node may belong in. An equal node id proves nothing,
+    /// because many clusters have a node 1.
+    pub(crate) fn shows_other_cluster(&self, answer: &Answer, node: &Profile) -> bool {
+        let own = self.own.description.cluster_id;
+        let Some(theirs) = node.description.cluster_id.filter(|theirs| Some(*theirs) != own) else {
+            return false;
+        };
+        if answer.source == Source::Settings {
+            return !self.has_other_cluster_name(node);
+        }
+        // Its member had this address.
+        let is_missed = self.rules.has_fixed_address && node.at_address.is_some();
+        let is_successor = own.or(self.returns_to).is_some_and(|own| {
+            let (own, theirs) = (Lineage::of(own), Lineage::of(theirs));
+            // A recovery of a stopped node is also the way to make a copy for another deployment.
+            own.is_related_to(theirs) && [own.origin, theirs.origin].contains(&Origin::RecoveredOnline)
+        });
+        !self.has_other_name(node)
+            && (is_missed || is_successor || self.is_under_own_name(answer, node))
+            && !mutant!("callers-are-ignored")
     }
 
     /// Groups the selected answers by their cluster.
-    pub(super) fn clusters(&self, selects: impl Fn(&Answer, &Profile) -> bool) -> Vec<Cluster<'_>> {
+    pub(crate) fn clusters(&self, selects: impl Fn(&Answer, &Profile) -> bool) -> Vec<Cluster<'_>> {
         let mut found: Vec<_> = self
             .found()
             .filter(|(answer, profile)| selects(answer, profile))
@@ -124,8 +221,10 @@ impl Inputs {
                 id,
                 address: &answer.address,
                 profile,
+                is_under_own_name: false,
                 through: Vec::new(),
             });
+            cluster.is_under_own_name |= self.is_under_own_name(answer, profile);
             cluster.through.push(PeerAddress {
                 node_id: Some(profile.description.node.node_id),
                 address: answer.address.clone(),

@@ -3,16 +3,30 @@
 use std::collections::BTreeSet;
 
 use super::inputs::Cluster;
-use super::{Decision, Founding, Inputs, Place, Restart, Source, Step, reasons};
+use super::{Decision, Founding, Inputs, NextStart, Place, Restart, Source, Step, reasons};
 use crate::consensus::message::admin::{Acquaintance, PromiseRequest, Seat};
-use crate::lifecycle::generation;
+use crate::lifecycle::{cluster_id, generation};
 use crate::mutants::mutant;
 use crate::storage::identity;
 
 /// Returns `None` if the node knows of no cluster.
 pub(super) fn decide(inputs: &Inputs) -> Option<Decision> {
+    match only_cluster(inputs) {
+        Err(reason) => Some(Decision::Wait(reason)),
+        Ok(Some(cluster)) => Some(enter(inputs, &cluster)),
+        Ok(None) => inputs
+            .returns_to
+            .map(|_| Decision::Wait(reasons::cluster_not_found(inputs))),
+    }
+}
+
+/// Returns the cluster that a node without one belongs in, or why it cannot tell.
+pub(crate) fn only_cluster(inputs: &Inputs) -> Result<Option<Cluster<'_>>, String> {
     let may_join = |id: &u128| identity::may_join(inputs.returns_to, *id);
-    let mut clusters = inputs.clusters(|answer, _| answer.source == Source::Settings);
+    let mut clusters = inputs.clusters(|answer, node| {
+        inputs.shows_other_cluster(answer, node)
+            && (answer.source == Source::Settings || inputs.is_under_own_name(answer, node))
+    });
     clusters.retain(|cluster| may_join(&cluster.id));
     if clusters.is_empty() {
         clusters = inputs.clusters(|answer, profile| {
@@ -23,16 +37,21 @@ pub(super) fn decide(inputs: &Inputs) -> Option<Decision> {
     }
     let mut ids: BTreeSet<u128> = inputs.suggested.iter().copied().filter(may_join).collect();
     ids.extend(clusters.iter().map(|cluster| cluster.id));
+    // A cluster that has yielded to another one takes no members.
+    let has_yielded = |id: &u128| {
+        let is_ranked =
+            inputs.resolves_seeds || clusters.iter().any(|other| cluster_id::replaces(other.id, *id));
+        let mut nodes = inputs.nodes_of(*id);
+        is_ranked && nodes.any(|(_, node)| node.states(|details| details.is_held))
+    };
+    if !ids.iter().all(has_yielded) && !mutant!("empty-node-joins-one-of-two-clusters") {
+        ids.retain(|id| !has_yielded(id));
+    }
     // I14: only an operator can say which of several clusters is meant.
     if ids.len() > 1 && !mutant!("empty-node-joins-one-of-two-clusters") {
-        return Some(Decision::Wait(reasons::two_clusters(&ids, &clusters)));
+        return Err(reasons::two_clusters(&ids, &clusters));
     }
-    match clusters.first() {
-        Some(cluster) => Some(enter(inputs, cluster)),
-        None => inputs
-            .returns_to
-            .map(|_| Decision::Wait(reasons::cluster_not_found(inputs))),
-    }
+    Ok(clusters.into_iter().find(|cluster| ids.contains(&cluster.id)))
 }
 
 fn enter(inputs: &Inputs, cluster: &Cluster<'_>) -> Decision {
@@ -112,11 +131,12 @@ fn in_place_of(inputs: &Inputs, cluster: &Cluster<'_>, member: &Seat) -> Decisio
         return Decision::Start(Step::Return { place, was_removed });
     }
     let reason = format!("this node has the address of member {node_id}, but not its data");
-    Decision::Restart(Restart {
+    let next = NextStart::Enter {
         node_id,
         place,
-        reason,
-    })
+        kept_upto: None,
+    };
+    Decision::Restart(Restart { reason, next })
 }
 
 fn place(cluster: &Cluster<'_>, generation: u32) -> Place {

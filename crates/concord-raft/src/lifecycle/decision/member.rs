@@ -1,12 +1,34 @@
 //! The decisions of a node whose directory belongs to a cluster.
 
+use std::time::Duration;
+
 use super::inputs::Cluster;
-use super::{Cause, Decision, Inputs, Place, Restart, reasons};
+use super::{Cause, Decision, Hold, Inputs, NextStart, Place, Restart, rank, reasons};
 use crate::consensus::message::admin::{Acquaintance, Seat};
 use crate::consensus::message::profile::Profile;
+use crate::consensus::message::{self, Refusal};
+use crate::lifecycle::cluster_id::{self, Lineage, Origin};
 use crate::lifecycle::generation;
 use crate::mutants::mutant;
 use crate::storage::identity::ANY_CLUSTER;
+
+/// How long a member stays frozen if no node recovers the cluster. The node that froze it may have ended.
+const FROZEN_MAX: Duration = Duration::from_secs(30);
+
+/// Returns why a member stops that knows of its removal, if it does.
+pub(crate) fn after_removal(may_rejoin: bool) -> Option<Cause> {
+    (!may_rejoin).then_some(Cause::Removed)
+}
+
+/// Returns why a member stops whose new address the leader has refused.
+pub(crate) fn after_refusal(refusal: Refusal) -> Cause {
+    match refusal.cause {
+        message::Cause::Copy => Cause::Copied(refusal.reason),
+        message::Cause::UnknownKind | message::Cause::OtherDirectory | message::Cause::Other => {
+            Cause::Refused(refusal.reason)
+        }
+    }
+}
 
 pub(super) fn decide(inputs: &Inputs) -> Decision {
     let own = inputs.seat();
@@ -34,13 +56,13 @@ pub(super) fn decide(inputs: &Inputs) -> Decision {
     };
     let removing = informed(&|node| node.description.acquaintance == Acquaintance::Removed);
     let was_removed = removing.is_some();
-    if (was_removed || inputs.is_removed) && !inputs.may_rejoin {
-        return Decision::Stop(Cause::Removed);
+    if let Some(cause) = after_removal(inputs.may_rejoin).filter(|_| was_removed || inputs.is_removed) {
+        return Decision::Stop(cause);
     }
-    match removing.or_else(|| informed(&|node| has_forgotten(node, own))) {
-        Some(through) => Decision::Rejoin { through, was_removed },
-        None if inputs.is_sole_voter && !mutant!("sole-voter-ignores-other-clusters") => sole_voter(inputs),
-        None => Decision::Serve,
+    let through = removing.or_else(|| informed(&|node| has_forgotten(node, own)));
+    match (beside_others(inputs), through) {
+        (Decision::Serve | Decision::Listen, Some(through)) => Decision::Rejoin { through, was_removed },
+        (decision, _) => decision,
     }
 }
 
@@ -63,55 +85,99 @@ fn successor<'a>(own: &Seat, profile: &'a Profile) -> Option<&'a Seat> {
     (member.node_id == own.node_id && is_later).then_some(member)
 }
 
-/// I14: a sole voter needs no other node to serve, so only this check keeps it from being a second cluster.
-fn sole_voter(inputs: &Inputs) -> Decision {
+/// I14: decides whether this member serves beside the other clusters that it has found.
+fn beside_others(inputs: &Inputs) -> Decision {
     let others = inputs.clusters(|answer, profile| inputs.shows_other_cluster(answer, profile));
-    let Some(other) = others.into_iter().find(|other| yields_to(inputs, other)) else {
-        return match inputs.silent_cluster() {
-            Some(address) if inputs.is_held => Decision::Wait(reasons::silent_cluster(address)),
-            _ if inputs.is_listening => Decision::Listen,
-            _ => Decision::Serve,
-        };
-    };
-    let is_unused = inputs.own.is_unused() || mutant!("sole-voter-gives-up-its-writes");
-    if !is_unused || !inputs.may_return || inputs.has_other_token(other.profile.at_address.as_ref()) {
-        return Decision::Wait(reasons::second_cluster(&other));
+    let mut outranking = others.iter().filter(|other| rank::yields_to(inputs, other));
+    // A cluster that has itself yielded is of no use.
+    let serving = outranking
+        .clone()
+        .find(|other| !other.profile.states(|details| details.is_held));
+    if let Some(other) = serving.or_else(|| outranking.next()) {
+        return leave_for(inputs, other).map_or_else(|| hold_for(inputs, other), Decision::Restart);
     }
-    Decision::Restart(Restart {
-        node_id: inputs.seat().node_id,
-        reason: format!(
-            "this node has no writes of clients, and belongs in the cluster of {}",
-            other.address
-        ),
-        place: Place {
-            // An unused cluster may itself yield to a third one.
-            cluster_id: if other.profile.is_unused() {
-                ANY_CLUSTER
-            } else {
-                other.id
-            },
-            generation: 1,
-            was_voter: false,
-            through: other.through,
+    let hold = |reason: String| {
+        Decision::Hold(Hold {
+            reason,
+            addresses: Vec::new(),
+            replaced_by: None,
+        })
+    };
+    if let Some(successor) = &inputs.replaced_by {
+        return hold(reasons::replaced(successor));
+    }
+    let is_recovering = |(_, node): (_, &Profile)| node.states(|details| details.is_recovering);
+    match (inputs.silent_cluster(), inputs.frozen_for) {
+        (Some(address), _) if inputs.is_held => hold(reasons::silent_cluster(address)),
+        (_, Some(time)) if time < FROZEN_MAX || inputs.found().any(is_recovering) => Decision::AwaitRecovery,
+        _ if inputs.is_sole_voter && inputs.is_listening => Decision::Listen,
+        _ => Decision::Serve,
+    }
+}
+
+fn hold_for(inputs: &Inputs, other: &Cluster<'_>) -> Decision {
+    let own_id = inputs.own.description.cluster_id.unwrap_or_default();
+    let is_replaced = cluster_id::replaces(other.id, own_id);
+    let is_for_good = is_replaced && Lineage::of(other.id).origin == Origin::RecoveredOnline;
+    Decision::Hold(Hold {
+        reason: match is_replaced {
+            true => reasons::replaced(&format!("{:032x}", other.id)),
+            false => reasons::second_cluster(inputs, other),
         },
+        addresses: other
+            .through
+            .iter()
+            .map(|member| member.address.clone())
+            .collect(),
+        replaced_by: is_for_good.then_some(other.id),
     })
 }
 
-/// Returns whether a sole voter must not serve beside another cluster.
-fn yields_to(inputs: &Inputs, other: &Cluster<'_>) -> bool {
-    let (own, theirs) = (&inputs.own, other.profile);
-    if theirs.members != 1 {
-        // After a recovery, a minority of the former members may still run. It serves no client.
-        return theirs.has_leader || inputs.is_held || own.is_unused();
+/// I5: a member gives its directory up only if the other cluster has all of its acknowledged writes.
+fn leave_for(inputs: &Inputs, other: &Cluster<'_>) -> Option<Restart> {
+    if !inputs.may_return || inputs.has_other_token(other.profile.at_address.as_ref()) {
+        return None;
     }
-    if own.members > 1 {
-        // A stray node never stops a cluster of several.
-        return false;
-    }
-    if theirs.has_writes || !theirs.seeks_asker {
-        return true;
-    }
-    // The other node makes the same comparison. A rank never falls, so the two do not both yield.
-    let rank = |node: &Profile| (node.has_writes, node.has_served, node.description.cluster_id);
-    rank(own) < rank(theirs)
+    let (own, own_id) = (&inputs.own, inputs.own.description.cluster_id?);
+    // Under etcd's rules, an operator must announce each member first.
+    let joins_by_itself = !inputs.rules.members_only;
+    let kept_upto = inputs
+        .nodes_of(other.id)
+        .filter_map(|(_, node)| node.details.as_ref()?.recovered_from)
+        .find(|from| from.cluster_id == own_id && other.profile.has_leader && joins_by_itself)
+        .map(|from| from.last)
+        .filter(|kept| own.states(|own| own.last <= Some(*kept)) || mutant!("later-log-follows-a-recovery"));
+    // With several members, a write may be in flight until they have stopped serving.
+    let is_unused = own.is_unused()
+        || (inputs.is_held && joins_by_itself && inputs.nodes_of(own_id).all(|(_, node)| !node.has_writes))
+        || (own.states(|own| own.last.is_none()) && joins_by_itself)
+        || mutant!("sole-voter-gives-up-its-writes");
+    let reason = match kept_upto {
+        Some(_) => format!(
+            "{} has recovered the cluster, and has all entries of this node",
+            other.address
+        ),
+        None if is_unused => format!(
+            "this node has no writes of clients, and belongs in the cluster of {}",
+            other.address
+        ),
+        None => return None,
+    };
+    let place = Place {
+        // An unused cluster may itself yield to a third one.
+        cluster_id: if other.profile.is_unused() {
+            ANY_CLUSTER
+        } else {
+            other.id
+        },
+        generation: 1,
+        was_voter: kept_upto.is_some() && own.asker_votes,
+        through: other.through.clone(),
+    };
+    let next = NextStart::Enter {
+        node_id: inputs.seat().node_id,
+        place,
+        kept_upto,
+    };
+    Some(Restart { reason, next })
 }

@@ -6,10 +6,13 @@ use concord_core::ids::NodeId;
 
 use super::inputs::Cluster;
 use super::{Inputs, Source};
+use crate::consensus::message::Cause;
 use crate::consensus::message::admin::Seat;
+use crate::consensus::message::profile::Profile;
 
-/// A part of the refusal that every release gives to a new directory with the id of a member.
-pub(crate) const WIPED: &str = "with another data directory";
+/// Why a node with `cluster.allow_new = false` founds nothing.
+pub(crate) const NEW_CLUSTER_FORBIDDEN: &str = "this node has no data and has found no cluster, and cluster.allow_new forbids a new one. Start a node that has \
+     the data. For a first start, set cluster.allow_new to true";
 
 /// Why a replica is none of the first members of a cluster, which all vote.
 pub(crate) const REPLICA_JOINS: &str = "a read replica forms no cluster, and joins one by itself: give it the address of a member, and do not list it \
@@ -17,9 +20,9 @@ pub(crate) const REPLICA_JOINS: &str = "a read replica forms no cluster, and joi
 
 /// Returns the instructions for a member that returned with another data directory (I13).
 pub(crate) fn wiped(seat: &Seat) -> String {
-    let id = seat.node_id;
+    let (id, cause) = (seat.node_id, Cause::OtherDirectory.phrase());
     format!(
-        "the cluster has a member {id} at {} {WIPED}, so this one must not vote in its place. If that member runs, give \
+        "the cluster has a member {id} at {} {cause}, so this one must not vote in its place. If that member runs, give \
          this node another id. If its data is lost, start this node with --seeds or --join and with \
          cluster.replace_damaged on, or join under a new id and run `concord cluster replace {id} NEW`",
         seat.peer.address
@@ -48,9 +51,11 @@ pub(super) fn outdated(later: &Seat) -> String {
 
 pub(super) fn copied(original: &Seat) -> String {
     format!(
-        "node {} runs at {}, so the data directory here is a copy: clear it, and start the node with --join and without \
+        "node {} runs at {}, so the data directory here {}: clear it, and start the node with --join and without \
          its node id",
-        original.node_id, original.peer.address
+        original.node_id,
+        original.peer.address,
+        Cause::Copy.phrase()
     )
 }
 
@@ -73,19 +78,57 @@ pub(super) fn two_clusters(ids: &BTreeSet<u128>, clusters: &[Cluster<'_>]) -> St
     )
 }
 
-fn lowest_address<'a>(cluster: &'a Cluster<'_>) -> &'a str {
-    let addresses = cluster.through.iter().map(|member| member.address.as_str());
-    addresses.min().unwrap_or(cluster.address)
-}
-
-pub(super) fn second_cluster(other: &Cluster<'_>) -> String {
+pub(super) fn second_cluster(inputs: &Inputs, other: &Cluster<'_>) -> String {
     format!(
-        "this node is the only voter of its cluster, but its peer {} belongs to another cluster, {:032x}. It keeps its \
-         data and serves no client. Choose the data to keep, and start the nodes of the other cluster, or this one, with \
-         empty data directories. See \"Two clusters\" in docs/operations/life-cycle.md",
-        lowest_address(other),
+        "this node belongs to cluster {:032x}, but its peer {} belongs to another cluster, {:032x}. It keeps its data and \
+         serves no client. Choose the data to keep, and start the nodes of the other cluster, or of this one, with empty \
+         data directories. See \"Two clusters\" in docs/operations/outage.md",
+        inputs.own.description.cluster_id.unwrap_or_default(),
+        other.lowest_address(),
         other.id
     )
+}
+
+pub(crate) fn replaced(successor: &str) -> String {
+    format!(
+        "a recovery has replaced the cluster of this node by cluster {successor}, which may lack writes that this node \
+         has. It keeps its files and serves no client. To let it join, start it with an empty data directory. See \"Old \
+         voters return\" in docs/operations/outage.md"
+    )
+}
+
+/// Returns why no cluster forms while a node remembers an earlier one.
+pub(crate) fn seen_cluster(node: &str, address: &str) -> String {
+    format!(
+        "{node} has seen a cluster at {address}, and forms no other one. Start a member of that cluster. If all of its \
+         data is lost, restore a backup, or start all nodes with empty data directories"
+    )
+}
+
+/// Returns why two nodes are not for the same cluster.
+pub(crate) fn other_name(address: &str, other: &Profile, own: Option<&str>) -> String {
+    let shown = |name: Option<&str>| name.map_or_else(|| "none".to_owned(), |name| format!("{name:?}"));
+    let theirs = other
+        .details
+        .as_ref()
+        .and_then(|other| other.cluster_name.as_deref());
+    format!(
+        "{address} has the cluster.name {}, but its peer has {}. Give all nodes of a cluster the same name, and give each \
+         cluster its own seeds",
+        shown(theirs),
+        shown(own)
+    )
+}
+
+/// Returns the way out for a cluster that has been without a quorum for long.
+pub(crate) const fn quorum_lost(is_in_place_of_etcd: bool) -> &'static str {
+    if is_in_place_of_etcd {
+        "The cluster has had no quorum for over a minute. If the missing members are lost for good, start the one with the \
+         newest data with --force-new-cluster"
+    } else {
+        "The cluster has had no quorum for over a minute. If the missing voters are lost for good, run `concord cluster \
+         recover` on a running node"
+    }
 }
 
 pub(super) fn silent_cluster(address: &str) -> String {
@@ -100,7 +143,7 @@ pub(super) fn other_token(cluster: &Cluster<'_>) -> String {
         "{} belongs to cluster {:032x}, which has no first member with the peer URL and the --initial-cluster-token of \
          this node. To enter that cluster, use --initial-cluster-state existing. To form a new one, start all of its \
          members with empty data directories",
-        lowest_address(cluster),
+        cluster.lowest_address(),
         cluster.id
     )
 }
@@ -126,6 +169,9 @@ fn useless_seeds(inputs: &Inputs) -> Option<String> {
             .found()
             .find(|(_, profile)| !profile.is_of(inputs.seat()))?;
         Some(match profile.description.cluster_id {
+            _ if inputs.has_other_cluster_name(profile) => {
+                other_name(&answer.address, profile, inputs.cluster_name())
+            }
             Some(theirs) => format!("{} belongs to cluster {theirs:032x}", answer.address),
             None => format!("{} belongs to no cluster yet", answer.address),
         })

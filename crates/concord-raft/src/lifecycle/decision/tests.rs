@@ -1,13 +1,17 @@
 //! Decisions that depend on a race, or on another release. `tests/cluster/life_cycle.rs` has the table of accidents.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
+
+use concord_core::ids::Timestamp;
 
 use super::*;
 use crate::config::StartRules;
 use crate::consensus::message::admin::{Acquaintance, Description, PromiseRequest};
-use crate::consensus::message::profile::Profile;
+use crate::consensus::message::profile::{Details, Profile};
 use crate::consensus::message::{decode_answer, encode_answer};
 use crate::consensus::types::Peer;
+use crate::lifecycle::cluster_id::{self, Origin};
 
 fn seat(id: u64) -> Seat {
     let (address, store_id) = (format!("n{id}:1"), id.into());
@@ -46,6 +50,11 @@ fn inputs(own: &Profile, seeds: &[Profile]) -> Inputs {
         is_removed: false,
         is_held: false,
         is_listening: false,
+        frozen_for: None,
+        seen_cluster: None,
+        replaced_by: None,
+        resolves_seeds: false,
+        cut_seed: None,
         rules: StartRules::default(),
         founding: Founding::Counted(3),
         may_return: true,
@@ -161,9 +170,88 @@ fn the_committed_bytes_of_a_profile_are_read_with_later_fields() {
         bytes,
         [&encode_answer(&Ok(profile.description.clone()))[..], own].concat()
     );
+    assert_eq!(decode_answer(&bytes), Ok(Ok(profile.clone())), "release 0.4.0");
+    assert!((0..bytes.len()).all(|end| decode_answer::<Profile>(&bytes.slice(..end)).is_err()));
+
+    let details = Details {
+        seeds: vec!["a:1".to_owned()],
+        is_held: true,
+        term: 4,
+        last: Some(LogPosition { term: 3, index: 9 }),
+        without_quorum: Duration::from_secs(61),
+        ..Details::default()
+    };
+    let details = Some(details);
+    let profile = Profile { details, ..profile };
+    let number = |value: u64| value.to_le_bytes();
+    let later = [
+        &bytes[..],
+        b"\x01\0\0\0\x03\0\0\0a:1\0\0\x01\0\0\0",
+        &number(4),
+        &[1],
+        &number(3),
+        &number(9),
+        &[0; 20],
+        &[61, 0, 0, 0, 0],
+    ]
+    .concat();
+    assert_eq!(encode_answer(&Ok(profile.clone())), later);
     assert_eq!(
-        decode_answer(&[&bytes[..], b"later"].concat().into()),
+        decode_answer(&[&later[..], b"later"].concat().into()),
         Ok(Ok(profile))
     );
-    assert!((0..bytes.len()).all(|end| decode_answer::<Profile>(&bytes.slice(..end)).is_err()));
+}
+
+/// I14: the clusters have three members each, and the same seed name.
+#[test]
+fn of_two_clusters_under_one_name_exactly_the_younger_or_the_replaced_one_stops() {
+    let begun =
+        |origin, hour: u64| cluster_id::new(origin, Timestamp::new(1_700_000_000_000 + hour * 3_600_000), 1);
+    let (old, young) = (begun(Origin::Formed, 0), begun(Origin::Formed, 1));
+    let recovered = |former, random| cluster_id::recovered(former, Origin::RecoveredOnline, random);
+    let member = |id: u64, cluster_id: u128, seed: &str| Profile {
+        members: 3,
+        details: Some(Details {
+            seeds: vec![seed.to_owned()],
+            last: Some(LogPosition { term: 1, index: 9 }),
+            ..Details::default()
+        }),
+        ..node(id, Some(cluster_id))
+    };
+    let holds = |own: &Profile, other: &Profile| {
+        let mut inputs = inputs(own, std::slice::from_ref(other));
+        inputs.resolves_seeds = true;
+        matches!(decide(&inputs), Decision::Hold(_))
+    };
+    let of_release_0_4 = 0x1234_5678_9ABC_DEF0_1234_5678;
+    for (winner, loser) in [
+        (old, young),
+        (of_release_0_4, old),
+        (recovered(old, 1), old),
+        (recovered(old, 1), young),
+        (old, recovered(young, 1)),
+        (recovered(old, 2), recovered(old, 1)),
+        (recovered(of_release_0_4, 1), of_release_0_4),
+    ] {
+        let (winner, staging, loser) = (
+            member(1, winner, "app:1"),
+            member(1, winner, "staging:1"),
+            member(2, loser, "app:1"),
+        );
+        assert!(holds(&loser, &winner) && !holds(&winner, &loser), "{winner:x?}");
+        assert!(!holds(&loser, &staging));
+    }
+    let (leftover, restored) = (
+        member(1, old, "app:1"),
+        member(2, begun(Origin::Restored, 1), "app:1"),
+    );
+    assert!(holds(&restored, &leftover));
+    let has_leader = false;
+    assert!(!holds(
+        &restored,
+        &Profile {
+            has_leader,
+            ..leftover
+        }
+    ));
 }

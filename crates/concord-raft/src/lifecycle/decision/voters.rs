@@ -7,6 +7,7 @@
 //! - After each step, most voters answer.
 //! - Silence lowers the number of voters only by `remove_dead_after`, and never in a cluster with a set number.
 
+mod placement;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,8 @@ use std::time::Duration;
 
 use concord_core::ids::NodeId;
 
+use self::placement::Closeness;
+pub(crate) use self::placement::network_of;
 use crate::limits::VOTERS_MAX;
 use crate::mutants::mutant;
 
@@ -73,6 +76,12 @@ pub(crate) struct Member {
     pub(crate) kind: Kind,
     pub(crate) wish: Wish,
     pub(crate) condition: Condition,
+    /// Whether the data does not fit into its memory.
+    pub(crate) is_too_small: bool,
+    /// Whether it is silent, and its process is known to have ended.
+    pub(crate) has_ended: bool,
+    /// The leader that it hears, but cannot connect to.
+    pub(crate) unreachable_leader: Option<NodeId>,
     /// Whether a step of this plan has ever taken its vote.
     pub(crate) had_vote: bool,
     /// The number of voters in its settings.
@@ -128,6 +137,7 @@ pub(crate) fn plan(cluster: &Cluster) -> Option<Step> {
     let rules: &[fn(&Cluster) -> Option<Step>] = if cluster.has_record {
         &[
             Cluster::give_up_lead,
+            Cluster::leave_unreachable_lead,
             Cluster::adopt,
             Cluster::displace,
             Cluster::hand_over,
@@ -144,7 +154,23 @@ pub(crate) fn plan(cluster: &Cluster) -> Option<Step> {
     rules.iter().find_map(|rule| rule(cluster))
 }
 
+/// Returns a learner that may soon be able to take the vote of a stopping voter. Call it when [`plan`] has no step.
+pub(crate) fn awaited_successor(cluster: &Cluster, stopping: NodeId) -> Option<&Member> {
+    if cluster.voters().all(|voter| voter.id != stopping) || mutant!("stopping-voter-waits-for-nobody") {
+        return None;
+    }
+    cluster.members.iter().find(|member| {
+        let catches_up =
+            member.condition == Condition::Unfit && member.asks_for_vote() && !member.is_too_small;
+        (member.kind == Kind::Learner && catches_up) || (cluster.has_just_paused(member) && !member.has_ended)
+    })
+}
+
 impl Member {
+    fn asks_for_vote(&self) -> bool {
+        self.had_vote || matches!(self.wish, Wish::Vote | Wish::VoteBack)
+    }
+
     fn answers(&self) -> bool {
         self.condition != Condition::Silent
     }
@@ -159,7 +185,7 @@ impl Member {
 
     /// Returns whether this member can take a vote now, and asks for one.
     pub(crate) fn is_standby(&self) -> bool {
-        self.can_vote() && (self.had_vote || matches!(self.wish, Wish::Vote | Wish::VoteBack))
+        self.can_vote() && self.asks_for_vote()
     }
 
     /// Orders `node-9` before `node-10`. Schedulers stop the highest numbers first, so the lowest should vote.
@@ -177,10 +203,13 @@ impl Cluster {
         self.members.iter().filter(|member| member.kind == Kind::Voter)
     }
 
-    /// Returns the number of voters in a zone that stay, apart from one.
-    fn votes_in(&self, zone: &str, without: Option<NodeId>) -> usize {
-        let counts = |voter: &&Member| voter.stays() && voter.zone == zone && Some(voter.id) != without;
-        self.voters().filter(counts).count()
+    /// Returns how likely a member fails together with the other voters that stay, apart from one.
+    fn crowding(&self, member: &Member, without: Option<NodeId>) -> Closeness {
+        let counts = |voter: &&Member| voter.stays() && voter.id != member.id && Some(voter.id) != without;
+        let others = self.voters().filter(counts);
+        others.fold(Closeness::default(), |sum, voter| {
+            sum + Closeness::of(member, voter)
+        })
     }
 
     /// Returns the best standby, if one voter leaves or another standby was chosen already.
@@ -189,12 +218,34 @@ impl Cluster {
         standbys
             .filter(|member| chosen.is_none_or(|chosen| chosen.id != member.id))
             .min_by_key(|member| {
-                let is_beside = chosen.is_some_and(|chosen| chosen.zone == member.zone);
+                let to_chosen = chosen.map(|chosen| Closeness::of(member, chosen));
                 (
-                    self.votes_in(&member.zone, leaving) + usize::from(is_beside),
+                    self.crowding(member, leaving) + to_chosen.unwrap_or_default(),
                     member.rank(),
                 )
             })
+    }
+
+    /// Returns whether a learner that may want a vote has been silent for so short a time that it may only be busy.
+    fn has_just_paused(&self, member: &Member) -> bool {
+        member.kind == Kind::Learner
+            && !member.answers()
+            && (self.wanted.is_some() || member.had_vote)
+            && member.silence.max(member.absence) < self.election_max * DEAD
+    }
+
+    /// Returns whether a decision depends on whether the process of a member has ended.
+    pub(crate) fn needs_probe(&self, member: &Member) -> bool {
+        match member.kind {
+            Kind::Voter => {
+                !member.answers() && self.wanted.is_some() && self.members.iter().any(Member::is_standby)
+            }
+            Kind::Learner => {
+                self.has_just_paused(member)
+                    && self.voters().any(|voter| voter.condition == Condition::Stopping)
+            }
+            Kind::Replica => false,
+        }
     }
 
     /// Returns whether most voters answer after one has left.
@@ -232,6 +283,16 @@ impl Cluster {
     fn give_up_lead(&self) -> Option<Step> {
         self.transfer()
             .filter(|_| self.voters().all(|voter| voter.id != self.leader))
+    }
+
+    /// A leader serves no client of a member that cannot connect to it.
+    fn leave_unreachable_lead(&self) -> Option<Step> {
+        let answering = self.members.iter().filter(|member| member.answers());
+        let cut_off = answering
+            .clone()
+            .filter(|member| member.unreachable_leader == Some(self.leader));
+        self.transfer()
+            .filter(|_| cut_off.count() * 2 > answering.count())
     }
 
     /// The first setting of a leader counts at once. Another one counts when all voters have it.
@@ -288,7 +349,7 @@ impl Cluster {
             return None;
         }
         let voter = self.voters().max_by_key(|voter| {
-            let need = (!voter.answers(), !voter.stays(), self.votes_in(&voter.zone, None));
+            let need = (!voter.answers(), !voter.stays(), self.crowding(voter, None));
             (need, voter.id != self.leader, voter.rank())
         })?;
         self.demote(voter, None, "the cluster has more voters than it keeps")
@@ -297,7 +358,8 @@ impl Cluster {
     fn replace_dead(&self) -> Option<Step> {
         self.wanted?;
         let is_dead = |voter: &&Member| {
-            !voter.answers() && voter.silence.max(voter.absence) >= self.election_max * DEAD
+            voter.has_ended
+                || (!voter.answers() && voter.silence.max(voter.absence) >= self.election_max * DEAD)
         };
         let dead = self.voters().find(is_dead)?;
         let successor = self.standby(None, None);
@@ -332,13 +394,16 @@ impl Cluster {
         if self.wanted.is_none() || !self.voters().all(Member::stays) {
             return None;
         }
-        let votes = |member: &Member| self.votes_in(&member.zone, None);
         let followers = self.voters().filter(|voter| voter.id != self.leader);
-        let voter = followers.max_by_key(|voter| (votes(voter), voter.rank()))?;
+        let voter = followers.max_by_key(|voter| (self.crowding(voter, None), voter.rank()))?;
         let standby = self
-            .standby(None, None)
-            .filter(|standby| votes(standby) + 1 < votes(voter))?;
-        self.demote(voter, Some(standby), "its zone has more votes than another")
+            .standby(Some(voter.id), None)
+            .filter(|standby| self.crowding(standby, Some(voter.id)) < self.crowding(voter, None))?;
+        self.demote(
+            voter,
+            Some(standby),
+            "its zone or network has more votes than another",
+        )
     }
 
     /// Returns for how long a member without a vote may be absent. `None`: for ever.

@@ -23,7 +23,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::Members;
 use crate::consensus::message::admin::{Acquaintance, MembershipAnswer, MembershipChange, Seat};
-use crate::consensus::message::{self, Kind};
+use crate::consensus::message::{self, Kind, Refusal};
 use crate::consensus::types::Peer;
 use crate::error::MembershipError;
 use crate::lifecycle::bootstrap;
@@ -164,7 +164,7 @@ impl<M: Machine> Members<M> {
 
     /// Reports this node's address to the leader. Returns why the leader does not know the address yet, or as an
     /// error why it refuses it.
-    pub(crate) async fn announce(&self, met: &[String]) -> Result<Option<String>, String> {
+    pub(crate) async fn announce(&self, met: &[String]) -> Result<Option<String>, Refusal> {
         let seat = self.formation.seat();
         let address = seat.peer.address.clone();
         let answer = match self.announce_to_leader(met, seat.clone()).await {
@@ -176,7 +176,7 @@ impl<M: Machine> Members<M> {
                 tracing::info!(%address, "announced this node's new address to the members");
                 return Ok(None);
             }
-            Err(MembershipError::Conflict { reason }) => return Err(reason),
+            Err(MembershipError::Conflict { reason }) => return Err(Refusal::for_good(reason)),
             Err(MembershipError::NoLeader) => {
                 "no member that this node has found reaches a leader".to_owned()
             }

@@ -4,6 +4,7 @@
 //! Not here: the decisions (`decision/voters.rs`), and the leader's part (`reconcile.rs`).
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
@@ -14,6 +15,7 @@ use super::{CHANGE_TIMEOUT, Members};
 use crate::config::VoterSettings;
 use crate::consensus::interface::Consensus;
 use crate::consensus::message::admin::{Candidacy, MembershipChange, VersionsKnown};
+use crate::error::MembershipError;
 pub(super) use crate::lifecycle::decision::voters::TAKE_OVER_AFTER;
 use crate::lifecycle::decision::voters::{Step, plan};
 use crate::lifecycle::removed_ids::Record;
@@ -52,10 +54,11 @@ impl<M: Machine> Members<M> {
             wants_vote: self.formation.wants_to_vote(),
             stays_learner: self.formation.stays_learner.load(Ordering::Acquire),
             is_stopping: own.stops > 0,
-            is_ready: has_caught_up && !self.log.is_full() && engine.stop.reason().is_none(),
+            is_ready: has_caught_up && !engine.log.is_full() && engine.stop.reason().is_none(),
             capacity_bytes: own.capacity_bytes,
             voters: own.settings.voters,
             zone: own.settings.zone.unwrap_or_default(),
+            unreachable_leader: None,
         };
         VersionsKnown {
             candidacy: Some(candidacy),
@@ -76,6 +79,12 @@ impl<M: Machine> Members<M> {
                 capacity >> 20
             )
         })
+    }
+
+    /// Returns why this node gets no vote, if its memory is too small.
+    pub(crate) fn own_shortage(&self) -> Option<String> {
+        let capacity_bytes = self.own.lock().capacity_bytes;
+        self.too_small(self.engine.node_id, capacity_bytes)
     }
 
     fn is_learner(&self) -> bool {
@@ -113,8 +122,8 @@ impl<M: Machine> Members<M> {
         if !self.is_learner() {
             return Vec::new();
         }
-        let (own, capacity_bytes) = (self.engine.node_id, self.own.lock().capacity_bytes);
-        let mut obstacles = Vec::from_iter(self.too_small(own, capacity_bytes));
+        let own = self.engine.node_id;
+        let mut obstacles = Vec::from_iter(self.own_shortage());
         let has_number = record.is_some_and(|record| record.wanted.is_some());
         if has_number || !self.formation.wants_to_vote() || self.engine.has_returned() {
             return obstacles;
@@ -207,32 +216,60 @@ impl<M: Machine> Members<M> {
         }
     }
 
-    /// Waits until the leader has given the vote of this stopping node to another member, or has found none.
+    /// Waits until the leader has given the vote of this stopping node to another member, or has found none. Returns why
+    /// the node still votes, if it does and has other members.
     ///
     /// A learner waits too, because the leader may be promoting it. The leader asks before each step, so it gives this node
     /// no vote after its answer.
-    pub(crate) async fn hand_vote_over(&self) {
+    pub(crate) async fn hand_vote_over(&self) -> Option<String> {
         let membership = self.engine.membership();
         let members = membership.nodes().filter(|(_, peer)| !peer.is_replica()).count();
-        let is_concerned = members > 1 && !self.formation.seat().peer.is_replica();
-        let Some(record) = self.engine.record().filter(|_| is_concerned) else {
-            return;
-        };
-        let all_vote = members == membership.voter_ids().count();
-        let is_needed = !members.is_multiple_of(2) || (members == 2 && record.wanted.is_none());
-        if (all_vote && is_needed) || self.engine.stop.reason().is_some() {
-            return;
+        if members < 2 || self.formation.seat().peer.is_replica() || self.engine.stop.reason().is_some() {
+            return None;
         }
-        let why = tokio::select! {
-            biased; // an answer is better than a timeout
-            answer = self.change(MembershipChange::HandOver(self.engine.node_id)) => match answer {
-                Ok(()) => return,
-                Err(error) => error.to_string(),
-            },
-            why = timeout(CHANGE_TIMEOUT, self.stalled()) => why.unwrap_or("the time is over").to_owned(),
+        let all_vote = members == membership.voter_ids().count();
+        let may_move = self.engine.record().is_some_and(|record| {
+            let is_needed = !members.is_multiple_of(2) || (members == 2 && record.wanted.is_none());
+            !(all_vote && is_needed)
+        });
+        let mut why = "no standby can take it".to_owned();
+        if may_move
+            && timeout(CHANGE_TIMEOUT, self.await_successor(&mut why))
+                .await
+                .is_err()
+        {
+            why = format!("{why}, and {} s have passed", CHANGE_TIMEOUT.as_secs());
+        }
+        // This node may learn of the change a moment after the leader's answer.
+        let own = self.engine.node_id.get();
+        let demoted = self
+            .engine
+            .until_server(|now| now.membership_config.voter_ids().all(|id| id != own));
+        let grace = if may_move {
+            self.timing.heartbeat * 2
+        } else {
+            Duration::ZERO
         };
-        if !self.is_learner() {
-            tracing::warn!("this node stops with its vote: {why}");
+        (timeout(grace, demoted).await != Ok(true)).then_some(why)
+    }
+
+    /// Asks the leader to take the vote of this node, again and again while a successor is in sight.
+    async fn await_successor(&self, why: &mut String) {
+        loop {
+            let answer = tokio::select! {
+                biased; // an answer is better than a timeout
+                answer = self.change(MembershipChange::HandOver(self.engine.node_id)) => answer,
+                stalled = self.stalled() => return stalled.clone_into(why),
+            };
+            let Err(error) = answer else { return };
+            *why = error.to_string();
+            if !matches!(
+                error,
+                MembershipError::NotCaughtUp { .. } | MembershipError::Silent { .. }
+            ) {
+                return;
+            }
+            tokio::time::sleep(self.timing.heartbeat).await;
         }
     }
 }

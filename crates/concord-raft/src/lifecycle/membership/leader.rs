@@ -14,11 +14,13 @@ use openraft::raft::{ClientWriteResponse, Precondition};
 use openraft::{ChangeMembers, Instant};
 
 use super::{Members, replica};
+use crate::consensus::message::Cause;
 use crate::consensus::message::admin::{Acquaintance, Joined, MembershipAnswer, MembershipChange, Seat};
 use crate::consensus::types::{LogId, Peer, TypeConfig};
 use crate::consensus::versions;
 use crate::error::MembershipError;
 use crate::lifecycle::bootstrap::{self, ANSWER_TIMEOUT, Formation};
+use crate::lifecycle::decision::reasons;
 use crate::limits;
 use crate::mutants::mutant;
 
@@ -68,7 +70,7 @@ impl<M: Machine> Members<M> {
             MembershipChange::Transfer(to) => self.transfer(*to).await,
             MembershipChange::Move(seat) => self.move_to(seat.clone()).await,
             MembershipChange::TakeBack(request) => self.take_back(request).await,
-            MembershipChange::HandOver(node) => self.take_steps(Some(*node)).boxed().await,
+            MembershipChange::HandOver(node) => self.relieve(*node).boxed().await,
             MembershipChange::SetVoters(count) => self.set_voters(*count).await,
         }
     }
@@ -208,13 +210,18 @@ impl<M: Machine> Members<M> {
         }
     }
 
+    /// Rejects a removed node, and another directory with the id of a member.
+    fn check_may_enter(&self, seat: &Seat) -> Result<Acquaintance, MembershipError> {
+        let admission = self.formation.admit_seat(seat);
+        admission
+            .obstacle
+            .map(conflict)
+            .map_or(Ok(admission.acquaintance), Err)
+    }
+
     /// Rejects a node that must not join. Returns its current entry if it is already a member.
     async fn check_new(&self, seat: &Seat) -> Result<Option<Peer>, MembershipError> {
-        match bootstrap::acquaintance(&self.engine, seat) {
-            Acquaintance::Removed => return Err(conflict(bootstrap::removed(seat.node_id))),
-            Acquaintance::Replaced(known) if known.node_id == seat.node_id => {
-                return Err(conflict(bootstrap::wiped(&known)));
-            }
+        match self.check_may_enter(seat)? {
             Acquaintance::Member => {
                 let membership = self.engine.membership();
                 let known = membership.membership().get_node(&seat.node_id.get());
@@ -222,7 +229,7 @@ impl<M: Machine> Members<M> {
             }
             // Another member had this address, for example before the machine got a new disk.
             Acquaintance::Replaced(_) => self.check_is_there(seat).await?,
-            Acquaintance::Unknown => {}
+            Acquaintance::Unknown | Acquaintance::Removed => {}
         }
         self.check_never_removed(seat).await?;
         Ok(None)
@@ -263,7 +270,7 @@ impl<M: Machine> Members<M> {
         if let Err(error) = self.formation.note_removed(vec![seat.node_id.get()]).await {
             tracing::warn!(%error, node = %seat.node_id, "cannot record a removed node id");
         }
-        Err(conflict(bootstrap::removed(seat.node_id)))
+        Err(conflict(reasons::removed(seat.node_id)))
     }
 
     async fn promote(&self, node: NodeId) -> MembershipAnswer {
@@ -557,19 +564,13 @@ impl<M: Machine> Members<M> {
     /// Changes the address of a member. Rejected while the member still answers at its old address: one of the two
     /// directories is then a copy.
     async fn move_to(&self, seat: Seat) -> MembershipAnswer {
-        let known = match bootstrap::acquaintance(&self.engine, &seat) {
-            Acquaintance::Member => self
-                .engine
-                .membership()
-                .membership()
-                .get_node(&seat.node_id.get())
-                .cloned(),
-            Acquaintance::Removed => return Err(conflict(bootstrap::removed(seat.node_id))),
-            Acquaintance::Replaced(known) if known.node_id == seat.node_id => {
-                return Err(conflict(bootstrap::wiped(&known)));
-            }
-            Acquaintance::Replaced(_) | Acquaintance::Unknown => None,
-        };
+        self.check_may_enter(&seat)?;
+        let known = self
+            .engine
+            .membership()
+            .membership()
+            .get_node(&seat.node_id.get())
+            .cloned();
         let Some(known) = known else {
             return Err(MembershipError::UnknownNode { node: seat.node_id });
         };
@@ -589,7 +590,8 @@ impl<M: Machine> Members<M> {
         if old.is_ok_and(|old| is_copy(&old.node)) {
             let (id, here, there) = (seat.node_id, &known.address, &seat.peer.address);
             return Err(conflict(format!(
-                "node {id} runs at {here}; the directory at {there} is a copy of its, and must not be used"
+                "node {id} runs at {here}; the directory at {there} {} of that node's, and must not be used",
+                Cause::Copy.phrase()
             )));
         }
         let nodes = BTreeMap::from([(seat.node_id.get(), seat.peer)]);

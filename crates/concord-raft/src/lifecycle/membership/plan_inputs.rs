@@ -18,6 +18,7 @@ use crate::lifecycle::decision::voters::{Cluster, Condition, Kind, Member, Wish}
 use crate::lifecycle::generation;
 use crate::lifecycle::removed_ids::Record;
 use crate::limits::PROMOTE_LAG_MAX;
+use crate::ports::PeerAddress;
 
 /// What the members that answer have stated, by node id.
 pub(super) type Answers = BTreeMap<u64, VersionsKnown>;
@@ -78,10 +79,22 @@ impl<M: Machine> Members<M> {
             };
             self.facts_of(&metrics, record.as_ref(), (*id, peer), answer)
         });
+        let members: Vec<Member> = members.collect();
+        let mut stopping = self.stopping.lock();
+        let is_stopping = |member: &&Member| match member.condition {
+            Condition::Silent => stopping.contains(&member.id.get()),
+            Condition::Stopping => true,
+            Condition::Unfit | Condition::Fit => false,
+        };
+        *stopping = members
+            .iter()
+            .filter(is_stopping)
+            .map(|member| member.id.get())
+            .collect();
         let since_removal = self.removed_at.lock().map_or(Duration::MAX, |at| at.elapsed());
         Cluster {
             leader: NodeId::new(metrics.current_leader.unwrap_or(metrics.id)),
-            members: members.collect(),
+            members,
             wanted: record.as_ref().map_or(settings.voters, |record| record.wanted),
             adopted: record.as_ref().and_then(|record| record.adopted),
             has_record: record.is_some(),
@@ -89,6 +102,25 @@ impl<M: Machine> Members<M> {
             since_removal: since_removal.min(self.engine.contact.led_for()),
             election_max: self.timing.election_max,
         }
+    }
+
+    /// Finds out which silent members have ended, where a step depends on that.
+    pub(super) async fn probed(&self, mut cluster: Cluster) -> Cluster {
+        let doubtful = cluster
+            .members
+            .iter()
+            .filter(|member| cluster.needs_probe(member));
+        let probes = doubtful.map(|member| async {
+            let (node_id, address) = (Some(member.id), self.engine.book.get(member.id.get())?.address);
+            let has_stopped = member.kind != Kind::Voter && self.stopping.lock().contains(&member.id.get());
+            (has_stopped || self.transport.is_gone(&PeerAddress { node_id, address }).await)
+                .then_some(member.id)
+        });
+        let ended = join_all(probes.collect::<Vec<_>>()).await;
+        for member in &mut cluster.members {
+            member.has_ended = ended.contains(&Some(member.id));
+        }
+        cluster
     }
 
     /// Returns the inputs of the plan about one member.
@@ -106,8 +138,8 @@ impl<M: Machine> Members<M> {
             || (self.answers(metrics, id)
                 && lag_of(metrics, node) <= PROMOTE_LAG_MAX
                 && !self.is_exchanged(node));
-        let is_ready =
-            |stated: &Candidacy| stated.is_ready && self.too_small(node, stated.capacity_bytes).is_none();
+        let is_too_small = stated.is_some_and(|stated| self.too_small(node, stated.capacity_bytes).is_some());
+        let is_ready = |stated: &Candidacy| stated.is_ready && !is_too_small;
         let condition = if answer.is_none() || stated.is_some_and(|stated| stated.store_id != peer.store_id) {
             Condition::Silent
         } else if stated.is_some_and(|stated| stated.is_stopping) {
@@ -136,6 +168,9 @@ impl<M: Machine> Members<M> {
             },
             wish: stated.map_or(Wish::Unstated, wish_of),
             condition,
+            is_too_small,
+            has_ended: false,
+            unreachable_leader: stated.and_then(|stated| stated.unreachable_leader),
             had_vote: record
                 .and_then(|record| record.get(id))
                 .is_some_and(|listed| listed.had_vote),

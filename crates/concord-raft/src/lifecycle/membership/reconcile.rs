@@ -26,7 +26,7 @@ use crate::consensus::interface::Consensus;
 use crate::consensus::message::admin::MembershipAnswer;
 use crate::consensus::types::{CommittedLeaderId, Peer};
 use crate::error::MembershipError;
-use crate::lifecycle::decision::voters::{Condition, Step, plan};
+use crate::lifecycle::decision::voters::{Cluster, Condition, Step, awaited_successor, plan};
 use crate::lifecycle::removed_ids::{Listed, Record};
 
 /// The pause after a change, while a new member catches up. It doubles up to the shortest election timeout.
@@ -88,11 +88,30 @@ impl<M: Machine> Members<M> {
         } else {
             self.ask_members(members).await
         };
-        plan(&self.facts(&answers)).is_some()
+        // The members of a cluster that has yielded to another one are about to leave it.
+        self.engine.lifecycle.held().is_none() && plan(&self.probed(self.facts(&answers)).await).is_some()
     }
 
-    /// Takes steps until none is due. The caller must hold the lock for changes.
-    pub(super) async fn take_steps(&self, stopping: Option<NodeId>) -> MembershipAnswer {
+    /// Gives the vote of a stopping member to a standby. Fails with the member that it should wait for, if there is none
+    /// yet. The caller must hold the lock for changes.
+    pub(super) async fn relieve(&self, stopping: NodeId) -> MembershipAnswer {
+        self.stopping.lock().insert(stopping.get());
+        let cluster = self.take_steps(Some(stopping)).await?;
+        match awaited_successor(&cluster, stopping) {
+            None => Ok(()),
+            Some(successor) if successor.condition == Condition::Silent => {
+                Err(MembershipError::Silent { node: successor.id })
+            }
+            Some(successor) => Err(MembershipError::NotCaughtUp {
+                node: successor.id,
+                lag_entries: super::lag_of(&self.engine.metrics(), successor.id),
+                limit_entries: crate::limits::PROMOTE_LAG_MAX,
+            }),
+        }
+    }
+
+    /// Takes steps until none is due, and returns the last inputs. The caller must hold the lock for changes.
+    pub(super) async fn take_steps(&self, stopping: Option<NodeId>) -> Result<Cluster, MembershipError> {
         let term = self.applied_term().await?;
         self.flatten().await?;
         let mut asked = self.reachable();
@@ -115,12 +134,13 @@ impl<M: Machine> Members<M> {
             {
                 member.condition = Condition::Stopping;
             }
+            let cluster = self.probed(cluster).await;
             if self.engine.leading_since() != Some(term) {
                 return Err(MembershipError::NoLeader);
             }
             match plan(&cluster) {
                 Some(step) => self.take(step).boxed().await?,
-                None => return Ok(()),
+                None => return Ok(cluster),
             }
         }
     }

@@ -34,13 +34,6 @@ use crate::lifecycle::generation;
 use crate::limits;
 use crate::mutants::mutant;
 
-/// The members whose store id this node has changed as the leader of a term.
-#[derive(Debug, Default)]
-pub(super) struct Exchanged {
-    term: Option<CommittedLeaderId>,
-    members: BTreeSet<NodeId>,
-}
-
 impl<M: Machine> Members<M> {
     /// Returns why the members cannot take this node back yet, if one of them may have an earlier release. Such a member
     /// could not reach the node.
@@ -103,8 +96,8 @@ impl<M: Machine> Members<M> {
 
     /// Returns whether this leader has changed the store id of a member in its present term.
     pub(super) fn is_exchanged(&self, node: NodeId) -> bool {
-        let exchanged = self.exchanged.lock();
-        exchanged.members.contains(&node) && exchanged.term == self.engine.leading_since()
+        let suspended = self.engine.book.suspended_in(node.get());
+        suspended.is_some() && suspended == self.engine.leading_since().map(|leader| leader.term)
     }
 
     /// Rejects the request while the member's directory may be in use. Safety does not depend on this. It keeps a second
@@ -161,7 +154,6 @@ impl<M: Machine> Members<M> {
             let demoting = async move { raft.append_membership(demoted, Payload::Blank, unchanged).await };
             newest = Some(self.committed(demoting.boxed()).await?);
         }
-        self.note_exchanged(node, term);
         let store_id = request.seat.peer.store_id;
         self.engine.book.suspend(node.get(), store_id, term.term);
         let nodes = BTreeMap::from([(node.get(), request.seat.peer.clone())]);
@@ -171,14 +163,6 @@ impl<M: Machine> Members<M> {
         self.committed(changing.boxed()).await?;
         tracing::warn!(%node, "a member has lost its data: it is a learner until it has caught up");
         Ok(())
-    }
-
-    fn note_exchanged(&self, node: NodeId, term: CommittedLeaderId) {
-        let mut exchanged = self.exchanged.lock();
-        if exchanged.term.replace(term) != Some(term) {
-            exchanged.members.clear();
-        }
-        exchanged.members.insert(node);
     }
 
     /// Ends the term of this leader.

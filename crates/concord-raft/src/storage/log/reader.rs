@@ -2,6 +2,7 @@
 
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::Host;
 use super::record::{FRAME_HEADER_BYTES, RECORD_HEADER_BYTES, RawRecord, Record, Unreadable};
@@ -102,7 +103,7 @@ impl LogReader {
             wanted,
             budget,
         };
-        match self.host {
+        let entries = match self.host {
             Host::Task => {
                 let entries = read.run();
                 self.scanner = read.scanner;
@@ -114,7 +115,11 @@ impl LogReader {
                 self.scanner = scanner;
                 entries
             }
+        };
+        if matches!(entries, Err(StorageError::Corrupt { .. })) {
+            self.shared.has_damage.store(true, Ordering::Release);
         }
+        entries
     }
 }
 

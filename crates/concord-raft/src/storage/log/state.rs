@@ -28,6 +28,8 @@ pub(super) struct Shared {
     /// Whether the disk is full, as in `health`. Checked for every write.
     is_full: AtomicBool,
     closing: AtomicBool,
+    /// Whether a read has found damage.
+    pub(super) has_damage: AtomicBool,
     opened: Instant,
     /// When the current write began: the microseconds since `opened`, plus one. 0 while nothing is written.
     busy_since: AtomicU64,
@@ -47,6 +49,7 @@ impl Shared {
             health,
             is_full: AtomicBool::new(false),
             closing: AtomicBool::new(false),
+            has_damage: AtomicBool::new(false),
             opened: Instant::now(),
             busy_since: AtomicU64::new(0),
             kept_free_bytes: AtomicU64::new(0),

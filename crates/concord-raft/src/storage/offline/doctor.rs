@@ -181,7 +181,7 @@ pub fn examine(data_dir: &Path, disk: Arc<dyn Disk>) -> Examination {
 }
 
 fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Examination) {
-    const OURS: [&str; 13] = [
+    const OURS: [&str; 15] = [
         LOCK,
         IDENTITY,
         RESTORING,
@@ -189,6 +189,8 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         SNAPSHOTS,
         promise::FILE,
         markers::OTHER_CLUSTER,
+        markers::SEEN_CLUSTER,
+        markers::RECOVERED_FROM,
         "removed",
         OUTDATED,
         TERMS,
@@ -212,6 +214,9 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
                 None,
                 "this directory was refused as a copy of another one",
             );
+        } else if name == markers::REPLACED {
+            let what = "a recovery has replaced the cluster to which this directory belonged then";
+            found.note(Severity::Note, &path, None, what);
         } else if name.starts_with(SAVED_PREFIX) {
             let what = "kept by a recovery; you can remove it when the new cluster works";
             found.note(Severity::Note, &path, None, what);

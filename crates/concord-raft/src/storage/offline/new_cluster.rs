@@ -10,13 +10,17 @@ use crate::config::LogConfig;
 use crate::consensus::types::{LogId, Membership, Peer, StoredMembership, Vote};
 use crate::ports::{Disk, Entropy, PeerIdentity};
 use crate::storage::identity::{self, LOG, SNAPSHOTS};
-use crate::storage::log::{self, LogOptions};
+use crate::storage::log::{self, Host, LogOptions};
 use crate::storage::snapshot_store::{SnapshotHeader, SnapshotStore};
 use crate::storage::storage_error::StorageError;
 
-/// Draws the identity of a new member of a new cluster. All ids are random, except a given node id.
-pub(super) fn draw(node_id: Option<concord_core::ids::NodeId>, entropy: &dyn Entropy) -> PeerIdentity {
-    let cluster_id = identity::random_id(entropy).max(1);
+/// Draws the identity of a new member of a new cluster. `cluster_id` makes the id of the cluster from random bits.
+pub(super) fn draw(
+    node_id: Option<concord_core::ids::NodeId>,
+    entropy: &dyn Entropy,
+    cluster_id: impl FnOnce(u128) -> u128,
+) -> PeerIdentity {
+    let cluster_id = cluster_id(identity::random_id(entropy));
     PeerIdentity {
         cluster_id: Some(cluster_id),
         ..identity::draw(node_id, entropy)
@@ -75,12 +79,15 @@ pub(super) fn write_beginning<M: Machine>(
     }
     writer.finish()?.verify()?;
     let segment_bytes = LogConfig::default().segment_bytes;
-    let options = LogOptions::new(identity.store_id, segment_bytes);
-    let (mut log, mut handle) = log::open(&root.join(LOG), options, Arc::clone(disk))?;
+    let mut options = LogOptions::new(identity.store_id, segment_bytes);
+    // Without further threads, the steps have one order, which the simulator needs.
+    options.host = Host::Task;
     let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
         .build()
         .map_err(|e| StorageError::io("start a runtime for", root, 0, e))?;
     runtime.block_on(async {
+        let (mut log, mut handle) = log::open(&root.join(LOG), options, Arc::clone(disk))?;
         log.set_vote(Vote::new(term, identity.node_id.get())).await?;
         log.purge_upto(applied).await?;
         drop(log);

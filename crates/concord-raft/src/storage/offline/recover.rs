@@ -15,9 +15,12 @@ use super::readonly::ReadOnly;
 use super::rebuilt::Rebuilt;
 use super::replace_state::Exchange;
 use super::{OfflineError, new_cluster};
+use crate::consensus::message::profile::RecoveredFrom;
 use crate::consensus::types::{LogId, Vote, log_id};
+use crate::lifecycle::bootstrap::markers;
+use crate::lifecycle::cluster_id::{self, Lineage, Origin};
 use crate::ports::{Disk, DiskLock, Entropy, PeerIdentity};
-use crate::storage::identity::{self, IDENTITY, LOG, RECOVERING};
+use crate::storage::identity::{self, DataDirectory, IDENTITY, LOG, RECOVERING};
 use crate::storage::log;
 use crate::storage::storage_error::StorageError;
 
@@ -66,7 +69,7 @@ pub struct Survivor<M: Machine> {
     facts: SurvivorFacts,
     /// Whether the revision of the new cluster is decided.
     has_skipped: bool,
-    _lock: Box<dyn DiskLock>,
+    _lock: Arc<dyn DiskLock>,
 }
 
 impl<M: Machine> std::fmt::Debug for Survivor<M> {
@@ -89,6 +92,10 @@ impl<M: Machine> Survivor<M> {
     pub fn open(root: &Path, disk: Arc<dyn Disk>) -> Result<Self, OfflineError> {
         let root = &identity::node_files(root, &*disk);
         let lock = lock(root, &*disk)?;
+        Self::open_locked(root, disk, lock)
+    }
+
+    fn open_locked(root: &Path, disk: Arc<dyn Disk>, lock: Arc<dyn DiskLock>) -> Result<Self, OfflineError> {
         let identity = identity::read_identity(&*disk, root)?.ok_or_else(|| no_member(root))?;
         let cluster_id = identity.cluster_id.ok_or_else(|| no_member(root))?;
         let reading: Arc<dyn Disk> = Arc::new(ReadOnly(Arc::clone(&disk)));
@@ -124,7 +131,7 @@ impl<M: Machine> Survivor<M> {
     fn new(
         root: &Path,
         disk: Arc<dyn Disk>,
-        lock: Box<dyn DiskLock>,
+        lock: Arc<dyn DiskLock>,
         identity: PeerIdentity,
         rebuilt: Rebuilt<M>,
         (vote, committed): (Option<Vote>, Option<LogId>),
@@ -191,8 +198,13 @@ impl<M: Machine> Survivor<M> {
     ///
     /// The storage error. The previous contents then still exist, and no node starts with a mixture. Open the
     /// directory again to continue.
-    pub fn force_new_cluster(
+    pub fn force_new_cluster(self, now: Timestamp, entropy: &dyn Entropy) -> Result<Forced, OfflineError> {
+        self.replace_cluster(Origin::RecoveredOffline, now, entropy)
+    }
+
+    fn replace_cluster(
         mut self,
+        origin: Origin,
         now: Timestamp,
         entropy: &dyn Entropy,
     ) -> Result<Forced, OfflineError> {
@@ -201,17 +213,50 @@ impl<M: Machine> Survivor<M> {
         }
         super::take_over(&mut self.machine, now);
         let view = self.machine.view();
-        let identity = new_cluster::draw(Some(self.facts.identity.node_id), entropy);
+        let former = self.facts.identity;
+        let identity = new_cluster::draw(Some(former.node_id), entropy, |random| match former.cluster_id {
+            Some(former) => cluster_id::recovered(former, origin, random),
+            None => cluster_id::new(Origin::Restored, now, random),
+        });
         let (root, disk) = (&*self.root, &*self.disk);
         let exchange = Exchange { root, disk };
         // The term of the next leader must be later than any term that the old cluster's members have sent to this
         // node.
         let applied = log_id(self.facts.latest_term.get(), self.applied.index);
         new_cluster::write_state::<M>(&exchange.prepare()?, &self.disk, &identity, applied, &view)?;
+        if let Some(cluster_id) = former.cluster_id {
+            let last = self.applied.into();
+            markers::write_recovered_from(disk, root, identity.store_id, RecoveredFrom { cluster_id, last })?;
+        }
         exchange.commit(&identity)?;
         let saved = exchange.finish(now)?;
         Ok(Forced { identity, saved })
     }
+}
+
+/// Recovers the cluster in the directory of a node that has just stopped for that purpose.
+pub(crate) fn recover_running<M: Machine>(
+    directory: &DataDirectory,
+    now: Timestamp,
+    entropy: &dyn Entropy,
+) -> Result<Forced, OfflineError> {
+    let survivor = Survivor::<M>::open_locked(directory.root(), directory.shared_disk(), directory.lock())?;
+    survivor.replace_cluster(Origin::RecoveredOnline, now, entropy)
+}
+
+/// Does the same as [`resume_recovery`], but only if a running node has begun the recovery. No operator is there to
+/// complete that one. Returns whether it has.
+///
+/// # Errors
+///
+/// As [`resume_recovery`].
+pub fn resume_own_recovery(root: &Path, disk: &dyn Disk, now: Timestamp) -> Result<bool, OfflineError> {
+    let new = identity::node_files(root, disk).join(RECOVERING);
+    let cluster_id = identity::read_identity(disk, &new)?.and_then(|identity| identity.cluster_id);
+    if cluster_id.is_none_or(|id| Lineage::of(id).origin != Origin::RecoveredOnline) {
+        return Ok(false);
+    }
+    resume_recovery(root, disk, now).map(|_| true)
 }
 
 /// Completes a recovery that was interrupted after it had written the new state: see [`StorageError::HalfRecovered`].
@@ -232,7 +277,7 @@ pub fn resume_recovery(root: &Path, disk: &dyn Disk, now: Timestamp) -> Result<F
 }
 
 /// Locks a directory, if it is a data directory. The lock would otherwise leave a file in it.
-fn lock(root: &Path, disk: &dyn Disk) -> Result<Box<dyn DiskLock>, OfflineError> {
+fn lock(root: &Path, disk: &dyn Disk) -> Result<Arc<dyn DiskLock>, OfflineError> {
     let path = root.join(IDENTITY);
     let exists = disk.exists(&path);
     if !exists.map_err(|e| StorageError::io("look for", &path, 0, e))?
@@ -240,7 +285,7 @@ fn lock(root: &Path, disk: &dyn Disk) -> Result<Box<dyn DiskLock>, OfflineError>
     {
         return Err(no_member(root));
     }
-    Ok(identity::lock(disk, root)?)
+    Ok(identity::lock(disk, root)?.into())
 }
 
 fn no_member(root: &Path) -> OfflineError {

@@ -9,6 +9,7 @@ use concord_core::machine::Machine;
 use super::{OfflineError, new_cluster};
 use crate::backups::backup::BackupFile;
 use crate::consensus::types::log_id;
+use crate::lifecycle::cluster_id::{self, Origin};
 use crate::ports::{Disk, Entropy, PeerIdentity};
 use crate::storage::identity::{self, LOCK};
 use crate::storage::storage_error::StorageError;
@@ -108,7 +109,9 @@ pub fn restore_to<M: Machine>(
     // Another process may have written to the directory before it was locked.
     check_empty(root, &**disk)?;
     identity::begin_restore(&**disk, root)?;
-    let identity = new_cluster::draw(node_id, entropy);
+    let identity = new_cluster::draw(node_id, entropy, |random| {
+        cluster_id::new(Origin::Restored, now, random)
+    });
     let header = backup.header();
     let applied = log_id(header.term.get(), header.applied.get());
     new_cluster::write_state::<M>(root, disk, &identity, applied, &view)?;

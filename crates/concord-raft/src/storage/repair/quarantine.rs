@@ -80,6 +80,18 @@ pub(crate) fn replace_identity(root: &Path, disk: &dyn Disk, mut stored: Stored)
     move_old_files(root, disk, &mut stored)
 }
 
+/// Gives a directory that has never caught up the next identity. The data that it has set aside before may be the only
+/// complete copy, so that is kept for good.
+pub(crate) fn replace_unused(root: &Path, disk: &dyn Disk, stored: Stored) -> Result<(), StorageError> {
+    let kept = root.join(format!(
+        "{DAMAGED}-{:08x}",
+        stored.identity.store_id & u128::from(u32::MAX)
+    ));
+    rename(disk, &root.join(DAMAGED), &kept)?;
+    sync_directory(disk, root)?;
+    replace_identity(root, disk, stored)
+}
+
 /// Does the last two steps, if the identity asks for them.
 pub(crate) fn move_old_files(root: &Path, disk: &dyn Disk, stored: &mut Stored) -> Result<(), StorageError> {
     let Some(rejoin_state) = stored

@@ -7,7 +7,7 @@ use concord_core::ids::{NodeId, Revision};
 use concord_raft::config::{StartRules, VoterSettings};
 use concord_raft::ports::{Discovery, Suggestion};
 use concord_raft::sim_disk::SimDisk;
-use concord_raft::{NodeStatus, ReadConsistency, StartMode, StopReason};
+use concord_raft::{MembershipError, NodeStatus, ReadConsistency, RecoveryPlan, StartMode, StopReason};
 use tokio::time::Instant;
 
 use crate::cluster::harness::{Cluster, PATIENCE};
@@ -63,6 +63,8 @@ pub(super) struct Site {
     mode: Mode,
     seeds: Vec<String>,
     pub(super) running: Vec<usize>,
+    /// Changes the rules of the nodes that are added from now on.
+    pub(super) rules: fn(&mut StartRules),
 }
 
 impl Site {
@@ -72,6 +74,7 @@ impl Site {
             mode,
             seeds: Vec::new(),
             running: Vec::new(),
+            rules: |_| (),
         };
         for _ in 0..count {
             site.add_node();
@@ -110,6 +113,7 @@ impl Site {
         rules
             .founder_ids
             .extend((mode == Mode::Etcd && n == 0).then_some(NodeId::new(7)));
+        (self.rules)(&mut rules);
         node.rules = rules;
         n
     }
@@ -155,6 +159,20 @@ impl Site {
     pub(super) async fn lose_disk(&mut self, n: usize) {
         self.crash(n).await;
         self.cluster.nodes[n].disk = SimDisk::new(77);
+    }
+
+    pub(super) async fn recover(&self, n: usize) -> Result<RecoveryPlan, MembershipError> {
+        let node = self.cluster.node(n);
+        node.recover(node.plan_recovery().await?).await
+    }
+
+    /// Waits until the running nodes are all members of one cluster.
+    pub(super) async fn until_recovered(&mut self) {
+        let count = self.running.len();
+        self.until("recovered", |status| {
+            status.is_ready() && status.members.len() == count
+        })
+        .await;
     }
 
     pub(super) fn set_address(&mut self, n: usize, address: &str) {

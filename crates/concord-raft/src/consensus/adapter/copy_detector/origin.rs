@@ -12,7 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use super::CopyDetector;
 use crate::consensus::adapter::serve::Raft;
 use crate::consensus::message::wire::{Reader, Writer};
-use crate::consensus::message::{self, Body, Kind, Refusal, UNKNOWN_KIND};
+use crate::consensus::message::{self, Body, Cause, Kind, Refusal};
 use crate::consensus::types::log_id;
 use crate::ports::{Lane, PeerAddress, Transport};
 
@@ -88,7 +88,7 @@ impl CopyDetector {
             }
             Ok(Ok(CommittedTerm(_))) => Ok(()),
             // The leader's release does not support this question.
-            Ok(Err(refusal)) if refusal.reason.contains(UNKNOWN_KIND) => Ok(()),
+            Ok(Err(refusal)) if refusal.cause == Cause::UnknownKind => Ok(()),
             Ok(Err(refusal)) => Err(refusal),
             Err(error) => Err(Refusal::for_good(error.to_string())),
         }

@@ -55,6 +55,11 @@ impl AddressBook {
         self.0.read().suspended.get(&id) == Some(&(store_id, term))
     }
 
+    /// Returns the term in which this node has last given a member a new directory.
+    pub(crate) fn suspended_in(&self, id: u64) -> Option<u64> {
+        self.0.read().suspended.get(&id).map(|(_, term)| *term)
+    }
+
     /// Returns a member with the address at which it can be reached.
     pub(crate) fn get(&self, id: u64) -> Option<Peer> {
         let entries = self.0.read();

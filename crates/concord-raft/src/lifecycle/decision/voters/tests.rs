@@ -5,7 +5,7 @@ use super::*;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Builds a cluster that member 1 leads. Each word is a member: `V`oter, `L`earner or `R`eplica. Then come its zone (`a` to
-/// `c`), `s`topping, `u`nfit, `m`anual, `r`eturned, `h`ad a vote, its seconds of silence, and `@` the member whose address
+/// `c`), `s`topping, `u`nfit, `t`oo small, `e`nded, `m`anual, `r`eturned, `h`ad a vote, its seconds of silence, and `@` the member whose address
 /// it has.
 fn cluster(wanted: Option<u8>, words: &str) -> Cluster {
     fn marked<T: Copy>(word: &str, marks: &[(char, T)], plain: T) -> T {
@@ -34,6 +34,9 @@ fn cluster(wanted: Option<u8>, words: &str) -> Cluster {
                 &[('s', Condition::Stopping), ('u', Condition::Unfit)],
                 plain,
             ),
+            is_too_small: word.contains('t'),
+            has_ended: word.contains('e'),
+            unreachable_leader: word.contains('x').then_some(NodeId::new(1)),
             had_vote: word.contains('h'),
             setting: wanted,
             silence,
@@ -214,5 +217,69 @@ fn every_small_cluster_settles_with_a_quorum() {
                 "{words}"
             );
         }
+    }
+}
+
+/// Returns the addresses of the voters after all steps. The first three members vote at first.
+fn spread_over(addresses: &[&str]) -> Vec<String> {
+    let words = ["V"; 3].into_iter().chain(std::iter::repeat("L"));
+    let mut cluster = cluster(
+        Some(3),
+        &words.take(addresses.len()).collect::<Vec<_>>().join(" "),
+    );
+    for (member, address) in cluster.members.iter_mut().zip(addresses) {
+        member.address = format!("{address}:1");
+    }
+    for _ in 0..addresses.len() {
+        if let Some(step) = plan(&cluster) {
+            apply(&mut cluster, step);
+        }
+    }
+    assert_eq!(plan(&cluster), None);
+    let voters = cluster
+        .voters()
+        .map(|voter| voter.address.trim_end_matches(":1").to_owned());
+    voters.collect()
+}
+
+#[test]
+fn without_zones_the_votes_spread_over_the_networks_of_any_size() {
+    let by_machine = [
+        "10.7.1.1", "10.7.1.2", "10.7.1.3", "10.7.2.1", "10.7.2.2", "10.7.3.1",
+    ];
+    assert_eq!(spread_over(&by_machine), ["10.7.1.1", "10.7.2.1", "10.7.3.1"]);
+    let by_zone = ["10.0.1.1", "10.0.5.1", "10.0.9.1", "10.0.20.1", "10.0.40.1"];
+    assert_eq!(spread_over(&by_zone), ["10.0.1.1", "10.0.20.1", "10.0.40.1"]);
+    let ipv6 = [
+        "[fd00:1::1]",
+        "[fd00:1::2]",
+        "[fd00:1::3]",
+        "[fd00:2::1]",
+        "[fd00:3::1]",
+    ];
+    assert_eq!(spread_over(&ipv6), ["[fd00:1::1]", "[fd00:2::1]", "[fd00:3::1]"]);
+    let one_network = ["10.7.1.1", "10.7.1.2", "10.7.1.3", "10.7.1.200"];
+    assert_eq!(spread_over(&one_network), one_network[..3]);
+    assert_eq!(network_of("10.7.1.9:1").as_deref(), Some("10.7.1.0/24"));
+    assert_eq!(["127.0.0.1:1", "db:1"].map(network_of), [None, None]);
+}
+
+#[test]
+fn a_stopping_voter_waits_only_for_a_learner_that_can_still_become_its_successor() {
+    for (learner, is_awaited) in [
+        ("Lu", true),
+        ("L2", true),
+        ("Lut", false),
+        ("Lum", false),
+        ("Le2", false),
+        ("L9", false),
+        ("Ls", false),
+    ] {
+        let cluster = cluster(Some(3), &format!("V Vs V {learner}"));
+        assert_eq!(
+            awaited_successor(&cluster, NodeId::new(2)).is_some(),
+            is_awaited,
+            "{learner}"
+        );
     }
 }

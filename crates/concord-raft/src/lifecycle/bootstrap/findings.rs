@@ -1,0 +1,154 @@
+//! What a node keeps of its surveys: which addresses to ask again, which other clusters it has found, and for how long its
+//! own has had no quorum.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use concord_core::machine::Machine;
+use tokio::time::Instant;
+
+use super::Formation;
+use crate::consensus::message::admin::Describe;
+use crate::lifecycle::decision::{self, Answer, Inputs, Source, reasons};
+use crate::limits::CALLERS_MAX;
+use crate::ports::PeerIdentity;
+use crate::status::OtherCluster;
+
+/// For how long a node ignores the surveys of a cluster that is of no concern to it. Otherwise the two would answer each
+/// survey with one of their own for ever.
+const IGNORE: Duration = Duration::from_secs(5);
+/// How long a cluster has no quorum before its nodes name the recovery. Most outages end earlier by themselves.
+const QUORUM_LOST_AFTER: Duration = Duration::from_secs(60);
+
+/// What a node remembers between two surveys.
+#[derive(Debug, Default)]
+pub(super) struct Memory {
+    /// The nodes of other clusters that have called since the last survey.
+    pub(super) callers: BTreeSet<String>,
+    /// The addresses whose last answer has shown another cluster that this node may belong in.
+    pub(super) had_cluster: BTreeSet<String>,
+    /// The callers whose answer has shown no such cluster, and when.
+    ignored: BTreeMap<String, Instant>,
+    others: Vec<OtherCluster>,
+    /// Since when DNS has given answers that may be cut.
+    pub(super) cut_since: Option<Instant>,
+}
+
+impl Memory {
+    pub(super) fn with_callers(callers: BTreeSet<String>) -> Self {
+        Self {
+            callers,
+            ..Self::default()
+        }
+    }
+}
+
+impl<M: Machine> Formation<M> {
+    /// Records the results of a survey. `has_asked_members` says whether it has looked for a quorum.
+    pub(crate) fn note_findings(&self, inputs: &Inputs, has_asked_members: bool) {
+        let own = inputs.own.description.cluster_id;
+        let has_cluster = |answer: &&Answer| match &answer.profile {
+            Ok(profile) => inputs.shows_other_cluster(answer, profile),
+            // A node that serves does not depend on the other cluster.
+            Err(_) => answer.had_cluster && (own.is_none() || inputs.is_held),
+        };
+        let (shown, rest): (Vec<&Answer>, Vec<&Answer>) = inputs.answers.iter().partition(has_cluster);
+        let others = inputs.clusters(|answer, profile| inputs.shows_other_cluster(answer, profile));
+        let others = others.iter().filter(|_| own.is_some()).map(|other| OtherCluster {
+            cluster_id: other.id,
+            address: other.lowest_address().to_owned(),
+            serves: other.profile.has_leader && !other.profile.states(|details| details.is_held),
+        });
+        let mut memory = self.memory.lock();
+        memory.others = others.take(CALLERS_MAX).collect();
+        memory.had_cluster = shown
+            .iter()
+            .take(CALLERS_MAX)
+            .map(|answer| answer.address.clone())
+            .collect();
+        memory.ignored.retain(|_, since| since.elapsed() < IGNORE);
+        let ignored = rest.iter().filter(|answer| answer.source == Source::Caller);
+        let ignored = ignored.take(CALLERS_MAX.saturating_sub(memory.ignored.len()));
+        let ignored: Vec<_> = ignored
+            .map(|answer| (answer.address.clone(), Instant::now()))
+            .collect();
+        memory.ignored.extend(ignored);
+        drop(memory);
+        let cluster_id = match own {
+            Some(own) if has_asked_members => Some(own),
+            Some(_) => return,
+            None => decision::only_cluster(inputs)
+                .ok()
+                .flatten()
+                .map(|found| found.id),
+        };
+        self.note_quorum(cluster_id.filter(|id| !inputs.has_quorum(*id)).map(|id| {
+            // Other nodes may have been without a quorum for longer than this one runs.
+            let known = inputs.nodes_of(id).filter_map(|(_, node)| node.details.as_ref());
+            let silence = own.map(|_| self.engine.silence());
+            known
+                .map(|details| details.without_quorum)
+                .chain(silence)
+                .max()
+                .unwrap_or_default()
+        }));
+    }
+
+    /// Records that the cluster has had no quorum for at least this long, or with `None` that it has one.
+    pub(crate) fn note_quorum(&self, missing_for: Option<Duration>) {
+        let now = Instant::now();
+        let since = missing_for.map(|time| now.checked_sub(time.min(QUORUM_LOST_AFTER)).unwrap_or(now));
+        self.engine.lifecycle.change(|state| {
+            let before = state.without_quorum_since;
+            state.without_quorum_since = since.map(|since| before.map_or(since, |before| before.min(since)));
+        });
+    }
+
+    /// Returns for how long the surveys have found no quorum.
+    pub(super) fn without_quorum(&self) -> Duration {
+        let since = self.engine.lifecycle.read(|state| state.without_quorum_since);
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Returns whether the cluster has had no quorum for so long that it may need a recovery.
+    pub(crate) fn has_lost_quorum(&self) -> bool {
+        self.without_quorum() >= QUORUM_LOST_AFTER
+    }
+
+    /// Adds the command of the recovery to what a node waits for, if the quorum is lost.
+    pub(crate) fn with_way_out(&self, trouble: String) -> String {
+        if !self.has_lost_quorum() || self.engine.lifecycle.held().is_some() {
+            return trouble;
+        }
+        format!("{trouble}. {}", reasons::quorum_lost(self.rules.members_only))
+    }
+
+    /// Returns the other clusters that the last survey has found.
+    pub(crate) fn other_clusters(&self) -> Vec<OtherCluster> {
+        self.memory.lock().others.clone()
+    }
+
+    /// Records the question of a node. If that node belongs to another cluster, the next survey asks it.
+    pub(crate) fn note_question(&self, peer: &PeerIdentity, asked: &Describe, is_survey: bool) {
+        let (address, own) = (&asked.asker.peer.address, self.identity().cluster_id);
+        let ignored = self.memory.lock().ignored.get(address).copied();
+        let is_ignored = is_survey && own.is_some() && ignored.is_some_and(|since| since.elapsed() < IGNORE);
+        if peer.cluster_id.is_some() && peer.cluster_id != own && !is_ignored {
+            self.note_caller(address.clone());
+        }
+    }
+
+    /// Makes the next survey ask an address.
+    pub(crate) fn note_caller(&self, address: String) {
+        let callers = &mut self.memory.lock().callers;
+        if callers.len() < CALLERS_MAX {
+            callers.insert(address);
+        }
+    }
+
+    /// Returns whether a node of another cluster has called, and may miss this node.
+    pub(crate) fn is_called(&self) -> bool {
+        let memory = self.memory.lock();
+        !memory.callers.is_empty() || !memory.had_cluster.is_empty()
+    }
+}

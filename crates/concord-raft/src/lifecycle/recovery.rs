@@ -1,0 +1,238 @@
+//! Replaces a cluster that has lost its quorum, while its remaining nodes run (ADR 90).
+//!
+//! ```text
+//!   any node:      survey ─▶ plan ─▶ freeze each node, in the order of their ids ─▶ tell the one with the newest log
+//!   that node:     stops ─▶ its shutdown writes the new cluster, as a recovery of a stopped node does ─▶ starts
+//!   the others:    find the new cluster in their surveys ─▶ set their files aside ─▶ join
+//! ```
+//!
+//! A frozen node accepts no entry and gives no vote. So no write that needed one of these nodes is acknowledged after the
+//! logs were compared. It also refuses every other recovery, so of two that reach a common node only one takes effect.
+
+use std::collections::BTreeSet;
+
+use concord_core::ids::{LogIndex, NodeId, Revision, Term};
+use concord_core::machine::Machine;
+use futures::future::join_all;
+use tokio::time::Instant;
+
+use crate::consensus::message::admin::{Describe, Seat};
+use crate::consensus::message::profile::Profile;
+use crate::consensus::message::recovery::{RecoveryRequest, RecoveryStep};
+use crate::consensus::message::{self, Kind, Refusal};
+use crate::error::MembershipError;
+use crate::lifecycle::bootstrap::{CALL_TIMEOUT, Formation, Scope, Setback};
+use crate::lifecycle::decision::survivor::{self, HAS_QUORUM, Participant, Participants};
+use crate::lifecycle::decision::{NextStart, Restart};
+use crate::lifecycle::membership::Members;
+use crate::lifecycle::phase::Phase;
+use crate::mutants::mutant;
+
+/// How a cluster without a quorum is recovered, and what that may lose.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecoveryPlan {
+    /// The cluster that is replaced.
+    pub cluster_id: u128,
+    /// The node with the newest log. The recovered cluster has all of its entries.
+    pub survivor: NodeId,
+    /// The nodes of the cluster that have answered, in the order of their ids.
+    pub nodes: Vec<RecoveryNode>,
+    /// The voters that have not answered, with their addresses. Writes that reached only them are lost.
+    pub missing_voters: Vec<(NodeId, String)>,
+    /// The number of entries that are known to be committed, and that the survivor lacks. They are lost.
+    pub lost_entries: u64,
+    /// Whether the state of the survivor lets only clients with a token in: see
+    /// [`Node::require_tokens_by`](crate::Node::require_tokens_by).
+    pub requires_tokens: bool,
+    participants: Participants,
+}
+
+/// A node that takes part in a recovery.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RecoveryNode {
+    /// Its id.
+    pub node_id: NodeId,
+    /// Its peer address.
+    pub address: String,
+    /// Whether it is a voter.
+    pub voter: bool,
+    /// The term of the last entry in its log; 0 if it has none.
+    pub last_term: Term,
+    /// The log index of that entry; 0 if it has none.
+    pub last_index: LogIndex,
+    /// The revision that it has applied. Its log may have later writes.
+    pub revision: Revision,
+}
+
+fn refused(reason: String) -> MembershipError {
+    MembershipError::Invalid { reason }
+}
+
+impl RecoveryPlan {
+    fn of(participants: Participants) -> Result<Self, MembershipError> {
+        let (survivor, nodes) = (participants.survivor().map_err(refused)?, &participants.nodes);
+        let voters = survivor.details.voters.iter().flatten();
+        let missing = voters
+            .clone()
+            .filter(|voter| !nodes.iter().any(|node| node.profile.is_of(voter)));
+        let missing: BTreeSet<(NodeId, String)> = missing
+            .map(|voter| (voter.node_id, voter.peer.address.clone()))
+            .collect();
+        let described = |node: &Participant| RecoveryNode {
+            node_id: node.profile.description.node.node_id,
+            address: node.address.clone(),
+            voter: voters.clone().any(|voter| node.profile.is_of(voter)),
+            last_term: Term::new(node.details.last.map_or(0, |last| last.term)),
+            last_index: LogIndex::new(node.details.last.map_or(0, |last| last.index)),
+            revision: Revision::new(node.details.revision),
+        };
+        let committed = nodes.iter().map(|node| node.details.committed).max();
+        let kept = described(survivor);
+        Ok(Self {
+            cluster_id: participants.cluster_id,
+            survivor: kept.node_id,
+            nodes: nodes.iter().map(described).collect(),
+            missing_voters: missing.into_iter().collect(),
+            lost_entries: committed.unwrap_or(0).saturating_sub(kept.last_index.get()),
+            requires_tokens: survivor.details.requires_tokens,
+            participants,
+        })
+    }
+
+    /// Returns whether a cluster is the result of this recovery, or of a later one.
+    pub const fn leads_to(&self, cluster_id: u128) -> bool {
+        super::cluster_id::replaces(cluster_id, self.cluster_id)
+    }
+}
+
+/// See [`Node::plan_recovery`](crate::Node::plan_recovery).
+pub(crate) async fn plan<M: Machine>(
+    formation: &Formation<M>,
+    members: &Members<M>,
+) -> Result<RecoveryPlan, MembershipError> {
+    let mut addresses = members.addresses();
+    let mut inputs = formation.survey(Scope::Everyone(addresses.clone())).await;
+    // This node may have no membership, or an old one.
+    let voters = inputs.found().filter_map(|(_, node)| node.details.as_ref());
+    let voters = voters.flat_map(|details| details.voters.iter().flatten());
+    let is_new = |address: &String| inputs.answers.iter().all(|answer| answer.address != *address);
+    let further: Vec<String> = voters
+        .map(|voter| voter.peer.address.clone())
+        .filter(|address| is_new(address) && Some(address.as_str()) != formation.address())
+        .collect();
+    if !further.is_empty() {
+        addresses.extend(inputs.found().map(|(answer, _)| answer.address.clone()));
+        addresses.extend(further);
+        inputs = formation.survey(Scope::Everyone(addresses)).await;
+    }
+    RecoveryPlan::of(survivor::participants(&inputs).map_err(refused)?)
+}
+
+/// See [`Node::recover`](crate::Node::recover).
+pub(crate) async fn carry_out<M: Machine>(
+    formation: &Formation<M>,
+    plan: RecoveryPlan,
+) -> Result<RecoveryPlan, MembershipError> {
+    let (cluster_id, attempt) = (plan.cluster_id, formation.draw());
+    let request = |step| RecoveryRequest {
+        cluster_id,
+        attempt,
+        step,
+    };
+    let nodes = plan.participants.nodes;
+    let recovering = async {
+        let mut frozen = Vec::new();
+        for node in &nodes {
+            let answer = formation.send(node, request(RecoveryStep::Freeze)).await;
+            let profile = answer.map_err(|setback| refused(setback.into_reason()))?;
+            frozen.push(Participant {
+                address: node.address.clone(),
+                details: profile.details.clone().unwrap_or_default(),
+                profile,
+            });
+        }
+        let plan = RecoveryPlan::of(Participants {
+            cluster_id,
+            nodes: frozen,
+        })?;
+        let survivor = plan.participants.survivor().map_err(refused)?;
+        match formation.send(survivor, request(RecoveryStep::Recover)).await {
+            Ok(_) => Ok(plan),
+            Err(Setback::Refused(refusal)) => Err(refused(refusal.reason)),
+            Err(Setback::Wait(_)) => Err(MembershipError::OutcomeUnknown {
+                waited_ms: u64::try_from(CALL_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
+            }),
+        }
+    };
+    let outcome = recovering.await;
+    if matches!(outcome, Err(MembershipError::Invalid { .. })) {
+        // A node that misses this request ends its freeze after a while.
+        let cancelled = nodes
+            .iter()
+            .map(|node| formation.send(node, request(RecoveryStep::Cancel)));
+        join_all(cancelled.collect::<Vec<_>>()).await;
+    }
+    outcome
+}
+
+impl<M: Machine> Formation<M> {
+    /// Sends a step to a node, which may be this one.
+    async fn send(&self, node: &Participant, request: RecoveryRequest) -> Result<Profile, Setback> {
+        let seat: &Seat = &node.profile.description.node;
+        if *seat == self.seat() {
+            return Ok(self.take_part(request).await?);
+        }
+        let request = message::encode(Kind::Recovery, &request);
+        self.ask(&node.address, Some(seat.node_id), request).await
+    }
+
+    /// Takes a step of a recovery.
+    pub(crate) async fn take_part(&self, request: RecoveryRequest) -> Result<Profile, Refusal> {
+        let own = Describe { asker: self.seat() };
+        let before = self.profile(&own);
+        if before.description.cluster_id != Some(request.cluster_id) || self.rules.members_only {
+            return Err(Refusal::for_good(
+                "this node takes no part in a recovery of that cluster",
+            ));
+        }
+        let (lifecycle, attempt) = (&self.engine.lifecycle, request.attempt);
+        let is_ours =
+            |phase: &Phase| matches!(phase, Phase::Frozen { attempt: frozen, .. } if *frozen == attempt);
+        let obstacle = || {
+            Refusal::for_good(
+                lifecycle
+                    .held()
+                    .unwrap_or_else(|| "the recovery was cancelled".to_owned()),
+            )
+        };
+        match request.step {
+            RecoveryStep::Freeze => {
+                let has_quorum = before.has_leader && before.states(|own| own.leads_in.is_some());
+                if has_quorum && !mutant!("recovery-ignores-the-quorum") {
+                    return Err(Refusal::for_good(HAS_QUORUM));
+                }
+                let since = Instant::now();
+                if !self.switch_phase(|phase| *phase == Phase::Member, Phase::Frozen { attempt, since }) {
+                    return Err(obstacle());
+                }
+                // Entries that consensus has accepted before are in the log when it has handled this call.
+                let raft = self.engine.raft.clone();
+                let handled = async move { raft.with_raft_state(|_| ()).await.is_ok() };
+                self.engine.tasks.scope(handled).await;
+            }
+            RecoveryStep::Cancel => drop(self.switch_phase(is_ours, Phase::Member)),
+            RecoveryStep::Recover => {
+                let restart = Restart {
+                    reason: "this node has the newest log, and recovers its cluster".to_owned(),
+                    next: NextStart::Recover,
+                };
+                if !self.restart_from(is_ours, restart) {
+                    return Err(obstacle());
+                }
+            }
+        }
+        Ok(self.profile(&own))
+    }
+}
