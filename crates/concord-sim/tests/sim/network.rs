@@ -7,6 +7,8 @@
 //!
 //! Each link has a [`Bandwidth`] in each direction, which its streams share equally.
 
+mod names;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -23,6 +25,9 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use self::names::Names;
+use self::names::node_at;
+pub(crate) use self::names::{ALL_NODES, NameServer, address_of};
 use crate::trace::Trace;
 
 /// The number of messages that one end of a stream accepts before the other end has to wait.
@@ -55,18 +60,6 @@ struct Load {
     streams: u64,
     /// The rest of the messages that they are sending.
     bytes: u64,
-}
-
-/// The name that has the addresses of all running nodes.
-pub(crate) const ALL_NODES: &str = "nodes:1";
-
-/// Returns the address of a node.
-pub(crate) fn address_of(node: usize) -> String {
-    format!("node-{node}:1")
-}
-
-fn node_at(address: &str) -> Option<usize> {
-    address.strip_prefix("node-")?.strip_suffix(":1")?.parse().ok()
 }
 
 type CallAnswer = oneshot::Sender<Result<Bytes, TransportError>>;
@@ -130,6 +123,7 @@ struct Net {
     random: Random,
     trace: Trace,
     nodes: Vec<Option<Attached>>,
+    names: Names,
     blocked: Vec<Vec<bool>>,
     /// The held links, from one node to another.
     held: BTreeSet<(usize, usize)>,
@@ -166,6 +160,7 @@ impl Network {
             random,
             trace,
             nodes: (0..nodes).map(|_| None).collect(),
+            names: Names::default(),
             blocked: vec![vec![false; nodes]; nodes],
             held: BTreeSet::new(),
             bandwidths: vec![vec![Bandwidth::FAST; nodes]; nodes],
@@ -673,18 +668,7 @@ impl SimTransport {
 
 impl Transport for SimTransport {
     fn resolve(&self, name: &str) -> BoxFuture<'static, std::io::Result<Vec<String>>> {
-        let running = |net: &mut Net| {
-            (0..net.nodes.len())
-                .filter(|node| net.nodes[*node].is_some())
-                .map(address_of)
-                .collect()
-        };
-        let addresses = if name == ALL_NODES {
-            self.network.with(running)
-        } else {
-            vec![name.to_owned()]
-        };
-        Box::pin(std::future::ready(Ok(addresses)))
+        self.network.look_up(self.node, name)
     }
 
     fn call(
@@ -792,7 +776,7 @@ impl Transport for SimTransport {
         async move {
             let arrives = network.with(|net| net.arrival() - net.now_ms);
             tokio::time::sleep(Duration::from_millis(arrives)).await;
-            network.with(|net| to.is_some_and(|to| net.refuses(from, to)))
+            network.with(|net| to.is_some_and(|to| !net.names.is_off(to) && net.refuses(from, to)))
         }
         .boxed()
     }

@@ -31,6 +31,8 @@ const REPLICAS_EVERY: u64 = 32;
 const REPLICAS_AT: u64 = 27;
 /// With this remainder, a scheduler deploys and scales the nodes.
 const DEPLOYS_AT: u64 = 11;
+/// With this one, such nodes have a bad day.
+const OUTAGES_AT: u64 = 22;
 
 /// The shortest maximum pause of a client whose node is alone.
 const SINGLE_NODE_THINK_MS: u64 = 50;
@@ -189,6 +191,39 @@ impl Change {
     ];
 }
 
+/// A bad day of such instances: see `world/outages.rs`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outage {
+    RecoveryInPartition,
+    CachedAnswers,
+    KillingDeploy,
+    AbsentSurvivor,
+    PausedSuccessors,
+    CutAnswer,
+}
+
+impl Outage {
+    pub(crate) const ALL: [Self; 6] = [
+        Self::RecoveryInPartition,
+        Self::CachedAnswers,
+        Self::KillingDeploy,
+        Self::AbsentSurvivor,
+        Self::PausedSuccessors,
+        Self::CutAnswer,
+    ];
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::RecoveryInPartition => "outage: recovery in a partition",
+            Self::CachedAnswers => "outage: cached answers of DNS",
+            Self::KillingDeploy => "outage: a deploy that kills",
+            Self::AbsentSurvivor => "outage: a stopped survivor",
+            Self::PausedSuccessors => "outage: paused successors",
+            Self::CutAnswer => "outage: a cut answer of DNS",
+        }
+    }
+}
+
 /// One run.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
@@ -213,6 +248,8 @@ pub(crate) struct Plan {
     pub(crate) slowness: Option<Slowness>,
     /// With any of these, the nodes have `cluster.voters`, and faults happen only during changes.
     pub(crate) changes: Vec<Change>,
+    /// Takes the place of the faults, the clients and the checks.
+    pub(crate) outage: Option<Outage>,
     pub(crate) snapshot_after_entries: u64,
     pub(crate) segment_bytes: u64,
     pub(crate) workload: Workload,
@@ -261,6 +298,7 @@ impl Plan {
             bandwidth: Bandwidth::FAST,
             slowness: None,
             changes: Vec::new(),
+            outage: None,
             snapshot_after_entries: *random.pick(&[20, 100, 100_000]),
             segment_bytes: *random.pick(&[8 << 10, 64 << 10, 1 << 20]),
             workload: Workload::draw(&mut random),
@@ -312,6 +350,7 @@ impl Plan {
             CROWDS_AT => (plan.workload.crowds, plan.kept_revisions) = (2, 1_000),
             _ if seed % REPLICAS_EVERY == REPLICAS_AT => plan.add_replicas(),
             _ if seed % REPLICAS_EVERY == DEPLOYS_AT => plan.deploy(),
+            _ if seed % REPLICAS_EVERY == OUTAGES_AT => plan.have_outage(),
             _ => {}
         }
         plan
@@ -346,6 +385,14 @@ impl Plan {
         self.workload.think_ms = self.workload.think_ms.max(400);
         // Remote handles would have the addresses of all machines, most of which do not run.
         self.workload.remote_percent = 0;
+    }
+
+    /// Restricts the plan to one outage.
+    fn have_outage(&mut self) {
+        let turn = usize::try_from(self.seed / REPLICAS_EVERY % 6).expect("it is small");
+        self.outage = Some(Outage::ALL[turn]);
+        (self.nodes, self.spares, self.rolling) = (3, 8, false);
+        (self.election_spread_ms, self.workload.patience) = (100, Duration::from_secs(1));
     }
 
     /// Returns whether the first instances start in two groups, each of which could form a cluster.

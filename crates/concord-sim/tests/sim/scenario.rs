@@ -69,7 +69,10 @@ impl std::fmt::Display for Violation {
 pub(crate) fn run(plan: Plan) -> Result<Report, Box<Violation>> {
     panics::watch();
     let mut world = World::new(plan.clone());
-    let outcome = run_phases(&mut world).and_then(|()| check(&world));
+    let outcome = match plan.outage {
+        Some(outage) => world.run_outage(outage),
+        None => run_phases(&mut world).and_then(|()| check(&world)),
+    };
     match outcome {
         Ok(()) => {
             let (operations, answered) = world.clients().history.counted();

@@ -116,7 +116,11 @@ impl Surroundings for Process {
                 self.trace.mark("damaged data set aside");
             }
             Step::KeptOnlyCopy => reported.keeps_its_copy = true,
-            Step::Started(inbound) => self.network.attach(self.number, inbound),
+            Step::Started(inbound) => {
+                // A node that starts again in its process ends the connections of the former one.
+                self.network.detach(self.number);
+                self.network.attach(self.number, inbound);
+            }
             Step::Formed(Ok(())) => reported.is_formed = true,
             Step::Formed(Err(error)) => reported.failure = Some(format!("form: {error}")),
         }

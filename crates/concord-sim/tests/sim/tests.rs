@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::parallel;
-use crate::plan::{Fault, Plan};
+use crate::plan::{Fault, Outage, Plan};
 use crate::scenario::{self, Report};
 use crate::workload::data::Data;
 
@@ -233,6 +233,22 @@ fn a_snapshot_is_safe_while_the_log_is_not_synced() {
         totals.add(&scenario::run(Plan::from_seed(seed)).unwrap_or_else(|violation| panic!("{violation}")));
         totals.conclude();
         assert!(totals.marks.contains_key(mark), "{mark} never happened");
+    }
+}
+
+/// I14, I26: the first seed of each outage.
+#[test]
+fn the_instances_survive_each_outage() {
+    let mut totals = Totals::default();
+    let plans = (0..).map(Plan::from_seed).filter(|plan| plan.outage.is_some());
+    for plan in plans.take(Outage::ALL.len()) {
+        totals.add(&scenario::run(plan).unwrap_or_else(|violation| panic!("{violation}")));
+    }
+    for outage in Outage::ALL {
+        assert!(
+            totals.marks.contains_key(outage.name()),
+            "{outage:?} never happened"
+        );
     }
 }
 

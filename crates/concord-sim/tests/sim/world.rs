@@ -7,6 +7,7 @@
 mod damage;
 mod faults;
 mod instances;
+mod outages;
 mod process;
 mod snapshot_races;
 mod strays;

@@ -385,6 +385,51 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "ADR 61",
     ),
     mutant(
+        "younger-cluster-keeps-serving",
+        "two clusters under one name both serve after cached answers of DNS",
+        "Concord 0.4",
+    ),
+    mutant(
+        "cut-answer-counts-as-whole",
+        "eight new nodes form a cluster because DNS has left the members out",
+        "Concord 0.4",
+    ),
+    mutant(
+        "seen-cluster-is-forgotten",
+        "new nodes form an empty cluster while the only survivor is stopped",
+        "Concord 0.4",
+    ),
+    mutant(
+        "ready-beside-a-dead-voter",
+        "a deploy kills the second voter before the first one is replaced",
+        "Concord 0.4",
+    ),
+    mutant(
+        "stopping-voter-waits-for-nobody",
+        "voters stop with their votes because their successors pause for a moment",
+        "Concord 0.4",
+    ),
+    mutant(
+        "recovery-ignores-the-quorum",
+        "a recovery replaces a cluster that works",
+        "ADR 90",
+    ),
+    mutant(
+        "recovery-takes-any-log",
+        "a recovery loses writes that a running node has",
+        "ADR 90",
+    ),
+    mutant(
+        "replaced-cluster-keeps-serving",
+        "old voters serve beside the recovered cluster after a partition",
+        "ADR 90",
+    ),
+    mutant(
+        "later-log-follows-a-recovery",
+        "an old voter gives up writes that the recovered cluster lacks",
+        "ADR 90",
+    ),
+    mutant(
         "holder-trusts-its-lease-too-long",
         "a holder is still certain of its lock when the next one has it",
         "D-REC-3",

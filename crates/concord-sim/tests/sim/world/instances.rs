@@ -167,7 +167,7 @@ impl World {
         Ok(())
     }
 
-    fn cut_off(&self, side: &[usize]) {
+    pub(super) fn cut_off(&self, side: &[usize]) {
         for other in (0..self.seats.len()).filter(|other| !side.contains(other)) {
             for number in side {
                 self.network.block(*number, other, true);

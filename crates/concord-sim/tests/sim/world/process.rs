@@ -71,6 +71,7 @@ impl World {
         config.snapshot.log_entries_kept = self.plan.snapshot_after_entries / 4;
         config.compression.enabled = self.plan.workload.data.has_packed_values;
         config.compression.threshold_bytes = LONG;
+        config.voters = self.plan.outage.map(|_| 3);
         if !self.plan.changes.is_empty() {
             config.voters = Some(3);
             config.zone = Some(format!("zone-{}", number % 3));

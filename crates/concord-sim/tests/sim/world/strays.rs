@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use concord_kv::Concord;
 use concord_kv::config::Start;
 use concord_raft::sim_disk::SimDisk;
 use concord_raft::status::NodeStatus;
@@ -12,12 +13,12 @@ use super::{World, new_runtime, status_of};
 use crate::network::ALL_NODES;
 use crate::surroundings::{Process, SimEntropy};
 
-fn seeds() -> Start {
+pub(super) fn seeds() -> Start {
     Start::Seeds(vec![ALL_NODES.to_owned()])
 }
 
 impl World {
-    /// I14: a node with writes of its own neither serves nor gives them up, and a new node joins neither cluster.
+    /// I14: a node with writes of its own neither serves nor gives them up, and a new node joins the other cluster.
     pub(super) fn start_alone_first(&mut self) -> Result<(), String> {
         let stray = self.new_machine();
         let alone = self.run_stray(stray, Start::Alone)?;
@@ -35,10 +36,9 @@ impl World {
             ));
         }
         let new = self.add_instance();
-        self.run_for(WHILE / 2)?;
-        if self.seats[new].is_formed() {
-            return Err(format!("I14: node {new} has joined one of two clusters"));
-        }
+        self.run_until("a new node joins the cluster that serves", 2 * WHILE, |world| {
+            world.seats[new].is_formed()
+        })?;
         self.crash(stray, false);
         Ok(())
     }
@@ -95,6 +95,24 @@ impl World {
     fn run_stray(&mut self, number: usize, start: Start) -> Result<Option<NodeStatus>, String> {
         self.crash(number, false);
         let writes = matches!(start, Start::Alone) && self.seats[number].incarnation == 0;
+        let opened = self.start_stray(number, start, async move |db: Concord| {
+            if writes && db.wait_until_ready(WHILE).await.is_ok() {
+                // The caller checks the revision.
+                let _ = db.put("stray", "value").await;
+            }
+        });
+        self.run_for(WHILE)?;
+        let db = opened.lock().take();
+        Ok(db.map(|db| status_of(self.seats[number].runtime.as_ref(), &db)))
+    }
+
+    /// Starts a process that does this work. Returns the place that gets its handle.
+    pub(super) fn start_stray<F: Future<Output = ()> + Send>(
+        &mut self,
+        number: usize,
+        start: Start,
+        work: impl FnOnce(Concord) -> F + Send + 'static,
+    ) -> Arc<Mutex<Option<Concord>>> {
         let config = self.config_of(number, start);
         let seat = &mut self.seats[number];
         let process = Process {
@@ -119,15 +137,10 @@ impl World {
                 return;
             };
             *place.lock() = Some(db.clone());
-            if writes && db.wait_until_ready(WHILE).await.is_ok() {
-                // The caller checks the revision.
-                let _ = db.put("stray", "value").await;
-            }
+            work(db.clone()).await;
             // The node stops with its last handle.
             std::future::pending::<()>().await;
         });
-        self.run_for(WHILE)?;
-        let db = opened.lock().take();
-        Ok(db.map(|db| status_of(self.seats[number].runtime.as_ref(), &db)))
+        opened
     }
 }
