@@ -94,6 +94,16 @@ struct Active {
 }
 
 impl Recorder {
+    /// Returns a second recorder that writes to the same log.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn share(&self) -> Self {
+        Self {
+            active: self.active.clone(),
+            log_reads: self.log_reads,
+        }
+    }
+
     /// Returns a recorder without an audit log. It records nothing and costs nothing.
     pub const fn off() -> Self {
         Self {

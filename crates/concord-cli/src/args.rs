@@ -258,6 +258,17 @@ pub(crate) enum UnderCluster {
         #[command(flatten)]
         client: ClientArgs,
     },
+    /// Recover a cluster that has lost its quorum for good, from the newest log among its running nodes.
+    ///
+    /// Without --yes, it only shows what may be lost. It is refused while a quorum answers. The other nodes join the
+    /// recovered cluster by themselves. If no node runs, use `concord recover`.
+    Recover {
+        /// Perform the recovery. Writes that reached only the missing voters are lost.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     #[command(flatten)]
     Change(ClusterCommand),
     #[command(flatten)]

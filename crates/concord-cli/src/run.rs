@@ -236,6 +236,9 @@ async fn ask(mut command: Command, client: Option<ClientArgs>) -> Result<(), Cli
         Command::CanI(args) => access::can_i(s, &args).await,
         Command::ExplainAccess(args) => access::explain(s, &args).await,
         Command::Cluster(UnderCluster::Keep { addresses, .. }) => change::keep(s, &addresses).await,
+        Command::Cluster(UnderCluster::Recover { yes, .. }) => {
+            crate::commands::cluster::recover::run(s, yes).await
+        }
         Command::Cluster(UnderCluster::Change(command)) => change::run(s, &command).await,
         Command::Backup(command) => backup::run(s, &command).await,
         Command::Start(_)
@@ -322,7 +325,9 @@ impl Command {
             Self::Registry(command) => Some(command.client_args()),
             Self::Subscription(command) => Some(command.client_args()),
             Self::Audit(command) => Some(command.client_args()),
-            Self::Cluster(UnderCluster::Keep { client, .. }) => Some(client),
+            Self::Cluster(UnderCluster::Keep { client, .. } | UnderCluster::Recover { client, .. }) => {
+                Some(client)
+            }
             Self::Cluster(UnderCluster::Change(command)) => Some(command.client_args()),
         }
     }

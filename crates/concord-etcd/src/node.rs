@@ -2,8 +2,8 @@
 
 pub(crate) mod alarms;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use concord_core::ids::Revision;
@@ -32,8 +32,6 @@ pub(crate) struct Node {
     config: Arc<EtcdConfig>,
     /// The id of this member for the tools of etcd.
     member_id: Arc<AtomicU64>,
-    /// Empty until this node belongs to a cluster.
-    cluster_id: Arc<OnceLock<u64>>,
     token_ttl: Duration,
     leadership: Leadership,
     history: History,
@@ -56,7 +54,6 @@ impl Node {
             config: Arc::new(EtcdConfig::new("")),
             member_id: Arc::new(concord.node_id().get().into()),
             concord,
-            cluster_id: Arc::default(),
             history: History::default(),
             txn_steps: Arc::default(),
             token_ttl: ETCD_TOKEN_TTL,
@@ -172,13 +169,9 @@ impl Node {
         }
     }
 
-    /// Returns the ID of the cluster, which never changes. 0: this node belongs to none yet.
+    /// Returns the ID of the cluster. 0: this node belongs to none yet.
     pub(crate) fn cluster_id(&self) -> u64 {
-        if let Some(known) = self.cluster_id.get() {
-            return *known;
-        }
-        let found = self.concord.service().node().status().cluster_id;
-        found.map_or(0, |id| *self.cluster_id.get_or_init(|| short(id)))
+        self.concord.service().node().cluster_id().map_or(0, short)
     }
 }
 

@@ -1,5 +1,6 @@
 //! The state of the node, of its cluster, and of the stored data.
 
+use concord_core::ids::Revision;
 pub use concord_core::ids::{LogIndex, NodeId, Term, Timestamp};
 pub use concord_core::settings::{Compaction, Settings};
 pub use concord_core::view::{PackedUsage, Statistics, StoreSize, Usage};
@@ -10,7 +11,9 @@ pub use concord_node::certificates::CertificateStatus;
 #[cfg(feature = "embedded")]
 pub use concord_node::inquiry::health::{Health, HealthFinding, HealthLevel, MemberFigures};
 #[cfg(feature = "embedded")]
-pub use concord_raft::{MemberStatus, NodeStatus, Role, StopReason};
+pub use concord_raft::{MemberStatus, NodeStatus, OtherCluster, Role, StopReason};
+
+pub use crate::concord::RecoverCluster;
 
 /// A member of the cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,8 +37,65 @@ pub struct Member {
     pub answers: bool,
 }
 
+/// How a cluster without a quorum is recovered, and what that may lose.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterRecovery {
+    /// Whether the cluster was recovered. Otherwise nothing has changed.
+    pub done: bool,
+    /// The node with the newest log. The recovered cluster has all of its entries.
+    pub survivor: NodeId,
+    /// The nodes that have answered, in the order of their ids.
+    pub nodes: Vec<SurvivingNode>,
+    /// The voters that have not answered, with their peer addresses. Writes that reached only them are lost.
+    pub missing_voters: Vec<(NodeId, String)>,
+    /// The number of log entries that are known to be committed, and that the survivor lacks. They are lost.
+    pub lost_entries: u64,
+}
+
+/// A node that takes part in a recovery.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SurvivingNode {
+    /// Its id.
+    pub node_id: NodeId,
+    /// `host:port` of its peer listener.
+    pub address: String,
+    /// Whether it was a voter.
+    pub voter: bool,
+    /// The term of the last entry in its log; 0 if it has none.
+    pub last_term: u64,
+    /// The log index of that entry; 0 if it has none.
+    pub last_index: LogIndex,
+    /// The revision that it had applied. Its log may have later writes.
+    pub revision: Revision,
+}
+
 concord_core::wire_structs! {
     Member { node_id, address, zone, leader, voter, standby, replica, answers }
+    ClusterRecovery { done, survivor, nodes, missing_voters, lost_entries }
+    SurvivingNode { node_id, address, voter, last_term, last_index, revision }
+}
+
+#[cfg(feature = "embedded")]
+impl ClusterRecovery {
+    pub(crate) fn of(plan: concord_raft::RecoveryPlan, done: bool) -> Self {
+        let node = |node: concord_raft::RecoveryNode| SurvivingNode {
+            node_id: node.node_id,
+            address: node.address,
+            voter: node.voter,
+            last_term: node.last_term.get(),
+            last_index: node.last_index,
+            revision: node.revision,
+        };
+        Self {
+            done,
+            survivor: plan.survivor,
+            nodes: plan.nodes.into_iter().map(node).collect(),
+            missing_voters: plan.missing_voters,
+            lost_entries: plan.lost_entries,
+        }
+    }
 }
 
 #[cfg(feature = "embedded")]

@@ -49,6 +49,7 @@ mod remote;
 
 pub mod access;
 mod cluster;
+mod recovery;
 pub mod tenants;
 
 pub(crate) mod background;
@@ -83,6 +84,7 @@ pub use self::local::serve::{Answered, answer_call};
 pub use self::operation::Operation;
 pub use self::query::{CountQuery, DeleteWhere, DeletedWhere, ExplainQuery, Query, QueryPage, RunQuery};
 pub use self::read::{Exists, Get, GetDoc, GetSettings, GetTtl, History, HistoryEntries};
+pub use self::recovery::RecoverCluster;
 pub use self::scan::{Page, Scan};
 pub use self::subscription::{
     AckSubscription, Acked, Consume, CreateSubscription, DeleteSubscription, GetSubscription,
@@ -114,7 +116,7 @@ use crate::error::Error;
 /// | search | [indexes](#indexes-that-a-program-requires), [queries](#queries) |
 /// | history | [changes](#recent-changes), [subscriptions](#subscriptions), [undo](#undo) |
 /// | start and stop | [a node](#an-embedded-node), [servers](#remote-servers), [shutdown](Concord::shutdown) |
-/// | administration | [tokens and roles](#tokens-and-roles), [members](#members-of-the-cluster), [tenants](#tenants), [audit log](#audit-log) |
+/// | administration | [tokens and roles](#tokens-and-roles), [members](#members-of-the-cluster), [recovery](#recovery-of-the-cluster), [tenants](#tenants), [audit log](#audit-log) |
 /// | coordination | [barriers](#barriers), [elections](#elections), [rate limiters](#rate-limiters), [services](#service-discovery), [read-write locks](#read-write-locks), [semaphores](#semaphores), [sequences](#sequences) |
 #[derive(Clone)]
 pub struct Concord(Backend);

@@ -20,6 +20,7 @@ pub(crate) mod lease;
 pub(crate) mod lock;
 pub(crate) mod metrics;
 pub(crate) mod queries;
+mod recovery;
 pub(crate) mod registry;
 pub(crate) mod restore;
 pub(crate) mod scan;
@@ -111,6 +112,7 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(cluster::transfer))
         .routes(routes!(cluster::leave))
         .routes(routes!(voters::get_voters, voters::set_voters))
+        .routes(routes!(recovery::recover_cluster))
         .routes(routes!(cluster::snapshot))
         .routes(routes!(cluster::compact))
         .routes(routes!(settings::settings, settings::configure))

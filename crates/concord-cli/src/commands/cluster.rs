@@ -7,5 +7,6 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod change;
 pub(crate) mod health;
+pub(crate) mod recover;
 pub(crate) mod status;
 pub(crate) mod top;

@@ -33,7 +33,7 @@ pub(super) const DATABASE: &str = "snap/db";
 const FIRST_LOG: &str = "wal/0000000000000000-0000000000000000.wal";
 const IDENTITY: &str = "identity";
 /// What a node can have directly in its data directory. The last two show that it has used it, and are removed last.
-const FLAT: [&str; 13] = [
+const FLAT: [&str; 16] = [
     "log",
     "snapshots",
     "damaged",
@@ -43,6 +43,9 @@ const FLAT: [&str; 13] = [
     "terms",
     "copied",
     "other-cluster",
+    "seen-cluster",
+    "replaced",
+    "recovered-from",
     "etcd-peer-urls",
     "LOCK",
     "restoring",

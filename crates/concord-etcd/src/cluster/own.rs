@@ -30,7 +30,7 @@ impl Own {
     /// Keeps the record of a node until the node stops.
     pub(super) fn spawn(node: Node, client_urls: Vec<String>) {
         let concord = node.unauthenticated();
-        let mut stopped = concord.service().node().stopped();
+        let handle = concord.clone();
         let own = Self {
             peer_urls: Keeper::open(concord.running().data_dir(), &node.config().peer_urls),
             node,
@@ -42,7 +42,7 @@ impl Own {
         spawn_alone(async move {
             tokio::select! {
                 biased;
-                _ = stopped.wait_for(Option::is_some) => {}
+                _ = handle.stopped() => {}
                 () = own.run() => {}
             }
         });

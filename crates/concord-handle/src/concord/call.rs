@@ -40,7 +40,7 @@ use super::{
     Concord, HistoryEntries, LeaseInfo, Leased, LookupPage, Operation, Page, SubscriptionInfo, by_backend,
 };
 use crate::answer::{Answer, Entry, Remaining};
-use crate::cluster::Member;
+use crate::cluster::{ClusterRecovery, Member};
 use crate::error::Error;
 
 /// The number of a write: its compression, then the request as the log has it, without a trace context or a guard.
@@ -57,6 +57,14 @@ pub(super) enum Kind {
     Keyed,
     /// It changes the cluster, or many keys. It may take long, and is not sent again if its outcome is unknown.
     Change,
+}
+
+/// The words with which every release begins its error for a call that it cannot decode. They are part of the format.
+pub(super) const MALFORMED: &str = "the call is malformed";
+
+/// Returns whether a server could not decode a call, for example because it has an earlier release.
+pub(super) fn is_malformed(error: &Error) -> bool {
+    error.kind() == crate::error::ErrorKind::InvalidRequest && error.message().starts_with(MALFORMED)
 }
 
 /// The room that the encoding of a call or an answer begins with. Most need no more.
@@ -199,6 +207,8 @@ calls! { local:
         = Operation::ready(local.status().map(Member::all_of));
     69 Change set_voters(count: Option<u64>) -> ()
         = later!(local.set_voters(count.map(|count| u8::try_from(count).unwrap_or(u8::MAX))));
+    70 Change recover_cluster(is_confirmed: bool) -> ClusterRecovery
+        = later!(async { Ok(ClusterRecovery::of(local.recover_cluster(is_confirmed).await?, is_confirmed)) });
 
     80 Reads revision_at[plan](when: When) -> Revision
         = later!(local.revision_at(plan, when));

@@ -171,7 +171,7 @@ impl Concord {
     ///
     /// `unsupported` on a remote handle.
     pub async fn stopped(&self) -> Result<StopReason, Error> {
-        let mut stopped = self.node()?.service().node().stopped();
+        let mut stopped = self.node()?.stopped();
         let reason = stopped.wait_for(Option::is_some).await;
         Ok(reason
             .ok()

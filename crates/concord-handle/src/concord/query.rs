@@ -151,9 +151,7 @@ impl<'a> Query<'a> {
             };
             send(steps, self.cursor.clone()).and_then(move |found| match found {
                 // A server of release 0.3 does not know the step, and answers from documents only.
-                Err(error) if error.message().starts_with("the call is malformed") => {
-                    send(of_documents, self.cursor)
-                }
+                Err(error) if call::is_malformed(&error) => send(of_documents, self.cursor),
                 found => Operation::ready(found),
             })
         })

@@ -140,6 +140,11 @@ pub struct Config {
     pub voters: Option<u8>,
     /// The name of the nodes that can fail together with this one. A set number of votes spreads over the zones.
     pub zone: Option<String>,
+    /// The name of the cluster. A node with a name lets only nodes with the same name join.
+    pub cluster_name: Option<String>,
+    /// Whether nodes without data may form a new, empty cluster. Turn it off after the first start, so that a node that
+    /// misses its cluster or its data waits.
+    pub allow_new_cluster: bool,
     /// The silence after which the leader forgets a member without a vote. Without [`Config::voters`], it also removes
     /// voters: one at a time, and only while a quorum remains. At least 10 times `timing.election_max`.
     pub remove_dead_after: Option<Duration>,
@@ -303,6 +308,8 @@ impl Config {
             },
             voters: None,
             zone: None,
+            cluster_name: None,
+            allow_new_cluster: true,
             remove_dead_after: None,
             replace_damaged: true,
             slow_request: None,

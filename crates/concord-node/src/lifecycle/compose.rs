@@ -8,13 +8,16 @@
 //!                          └─▶ Concord ─▶ interfaces
 //! ```
 //!
-//! The shutdown (`running`) has the reverse order, so that no part receives requests that it cannot answer.
+//! The shutdown (`running`) has the reverse order, so that no part receives requests that it cannot answer. `reopen`
+//! replaces the consensus node behind a handle.
 
 mod addresses;
 pub(crate) mod certificates;
 mod gossip;
 mod no_transport;
+mod own_address;
 mod own_thread;
+mod reopen;
 mod repair;
 pub(crate) mod start_rules;
 
@@ -24,9 +27,8 @@ use std::time::Duration;
 
 use concord_core::Store;
 use concord_core::ids::NodeId;
-use concord_net::gossip::Gossip;
 use concord_net::tls::Tls;
-use concord_net::{ClusterSecret, IdentitySource, Listener, NetConfig, Serving, TcpTransport};
+use concord_net::{ClusterSecret, IdentitySource, Listener, NetConfig, TcpTransport};
 use concord_raft::log::Host;
 use concord_raft::ports::{Ports, Transport};
 use concord_raft::tasks::spawn_alone;
@@ -35,20 +37,20 @@ use concord_raft::{
     StorageError, Timing,
 };
 use futures::future::{BoxFuture, FutureExt as _};
-use parking_lot::Mutex;
-use tokio::sync::{OnceCell, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use self::addresses::{Addresses, PeerSocket};
 use self::no_transport::NoTransport;
 use crate::backups::location::BackupPlace;
 use crate::configuration::certificates::Certificates;
-use crate::configuration::config::{Config, ConfigError, PeerConfig, Start};
+use crate::configuration::config::{Config, ConfigError, PeerConfig};
 use crate::lifecycle::background::state::watch_state;
 use crate::lifecycle::background::uses;
 use crate::lifecycle::first_token::Root;
 use crate::lifecycle::local::LocalNode;
-use crate::lifecycle::local::running::{Leave, Running};
+use crate::lifecycle::local::latest::Latest;
+use crate::lifecycle::local::running::Running;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
 use crate::observability::telemetry::{NodeObserver, Telemetry};
 use crate::observability::trace::Traces;
@@ -56,12 +58,11 @@ use crate::requests::service::{Service, ServiceConfig, budget_of};
 use crate::surroundings::{Step, Surroundings, System};
 use concord_audit::Recorder;
 
-/// The transport and the sockets for peers, before the node starts.
-struct Peers {
-    transport: Arc<TcpTransport>,
-    listener: Listener,
-    address: String,
-    gossip: Option<Gossip>,
+/// The parts that record what a node does.
+struct Observers {
+    audit: Recorder,
+    traces: Traces,
+    telemetry: Telemetry,
 }
 
 /// Opens a node on this machine.
@@ -103,59 +104,21 @@ async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<Lo
     let node_id = directory.identity().current().node_id;
     let audit = open_audit(config, around, node_id).await?;
     let certificates = open_certificates(config, around, node_id).await?;
-    let peers = match (&config.peers, addresses.peers.take()) {
-        (Some(peers), Some(socket)) => {
-            Some(open_peers(peers, socket, certificates.peers.clone(), &directory).await?)
-        }
+    let mut running = Running::new(config, around.host(), directory.identity(), certificates);
+    running.waits_for_root = AtomicBool::new(root.is_some());
+    let listener = match (&config.peers, addresses.peers.take()) {
+        (Some(peers), Some(socket)) => Some(open_peers(peers, socket, &mut running).await?),
         _ => None,
     };
-    let ports = ports(peers.as_ref(), around);
     let (traces, telemetry) = observers(config, node_id)?;
-    let backups = BackupPlace::open(&config.data_dir, &config.backup, &**around)?;
-    let listen = config.peers.as_ref().map(|peers| &peers.listen);
-    let peer_address = peers.as_ref().map(|peers| &peers.address).or(listen).cloned();
-    let node_observer = node_observer(node_id, &traces, &telemetry);
-    let settings = node_config(config, around, peer_address.clone(), node_observer);
-    let backlog_bytes = config.backup.continuous.then(|| around.archive_backlog_bytes());
-    let node = Node::<Store>::start_with_reader(settings, directory, ports, backlog_bytes);
-    let node = node.boxed().await?;
-    let members = node.status().members.len();
-    if config.peers.is_none() && members > 1 {
-        node.shutdown().boxed().await;
-        return Err(OpenError::PeersMissing { members });
-    }
-    let gossip = peers.as_ref().and_then(|peers| peers.gossip.as_ref());
-    start_rules::prepare(config, &node, gossip);
-    around.reached(Step::Started(node.inbound()));
-    let (transport, serving, gossip) = serve_peers(peers, &node);
-    let running = Running {
-        node_id,
-        peer_address,
-        data_dir: config.data_dir.clone(),
-        started_at: std::time::SystemTime::now(),
-        host: around.host(),
-        leave: Leave::default(),
-        transport,
-        serving: Mutex::new(serving),
-        gossip,
-        forming: Mutex::new(None),
-        trouble: Arc::default(),
-        certificates: Arc::clone(&certificates),
-        comparisons: Arc::default(),
-        renewing: Mutex::new(None),
-        root: Mutex::new(None),
-        is_serving: AtomicBool::new(false),
-        waits_for_root: AtomicBool::new(root.is_some()),
-        servers: Mutex::default(),
-        addresses: Mutex::default(),
-        stopped: OnceCell::new(),
-        temporary: config.temporary.clone(),
+    let observers = Observers {
+        audit,
+        traces,
+        telemetry,
     };
-    let limits = service_config(config, around);
-    let budget = budget_of(&node, &**around);
-    let place = (&config.backup, &*config.data_dir, config.log.segment_bytes);
-    let backups = backups.archiving(&node, &budget, place, &**around);
-    let service = Service::new(node, budget, &limits, audit, (traces, telemetry), backups);
+    let service = start_service(config, around, directory, &running, observers).await?;
+    around.reached(Step::Started(service.node().inbound()));
+    *running.serving.get_mut() = listener.map(|listener| listener.serve(service.node().inbound()));
     let concord = LocalNode::assemble(service, running, config.request_timeout);
     if let Err(error) = finish(&concord, config, around, addresses).await {
         // A partly started node must not continue to run. The original error is more important than one of the shutdown.
@@ -168,23 +131,54 @@ async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<Lo
     Ok(concord)
 }
 
-/// Starts to accept connections of other nodes.
-fn serve_peers(
-    peers: Option<Peers>,
-    node: &Node<Store>,
-) -> (Option<Arc<TcpTransport>>, Option<Serving>, Option<Gossip>) {
-    match peers {
-        Some(peers) => {
-            let serving = peers.listener.serve(node.inbound());
-            (Some(peers.transport), Some(serving), peers.gossip)
-        }
-        None => (None, None, None),
+/// Starts the consensus node of a directory, and its service. Peers cannot reach it yet.
+async fn start_service(
+    config: &Config,
+    around: &Arc<dyn Surroundings>,
+    directory: DataDirectory,
+    running: &Running,
+    Observers {
+        audit,
+        traces,
+        telemetry,
+    }: Observers,
+) -> Result<Service, OpenError> {
+    let backups = BackupPlace::open(&config.data_dir, &config.backup, &**around)?;
+    let node_observer = node_observer(running.node_id, &traces, &telemetry);
+    let peer_address = running.peer_address().map(str::to_owned);
+    let settings = node_config(config, around, peer_address, node_observer);
+    let backlog_bytes = config.backup.continuous.then(|| around.archive_backlog_bytes());
+    let node = Node::<Store>::start_with_reader(settings, directory, ports(running, around), backlog_bytes);
+    let node = node.boxed().await?;
+    let members = node.status().members.len();
+    let checked = match config.peers.is_none() && members > 1 {
+        true => Err(OpenError::PeersMissing { members }),
+        false => node
+            .configure_voters(config.voter_settings())
+            .map_err(OpenError::from),
+    };
+    if let Err(error) = checked {
+        node.shutdown().boxed().await;
+        return Err(error);
     }
+    start_rules::prepare(config, &node, running.gossip.as_ref());
+    let limits = service_config(config, around);
+    let budget = budget_of(&node, &**around);
+    let place = (&config.backup, &*config.data_dir, config.log.segment_bytes);
+    let backups = backups.archiving(&node, &budget, place, &**around);
+    Ok(Service::new(
+        node,
+        budget,
+        &limits,
+        audit,
+        (traces, telemetry),
+        backups,
+    ))
 }
 
-fn ports(peers: Option<&Peers>, around: &Arc<dyn Surroundings>) -> Ports {
-    let transport: Arc<dyn Transport> = match peers {
-        Some(peers) => Arc::<TcpTransport>::clone(&peers.transport),
+fn ports(running: &Running, around: &Arc<dyn Surroundings>) -> Ports {
+    let transport: Arc<dyn Transport> = match &running.transport {
+        Some(transport) => Arc::<TcpTransport>::clone(transport),
         None => Arc::new(NoTransport),
     };
     Ports {
@@ -247,6 +241,22 @@ fn make_root(concord: &LocalNode, root: Root) {
     spawn_alone(root.make(concord.downgrade(), made));
 }
 
+/// Starts the background work that ends with the consensus node.
+fn start_tasks(concord: &LocalNode, config: &Config) {
+    crate::lifecycle::background::declared::start(concord, config);
+    crate::backups::backup::schedule(concord, &config.backup);
+    crate::observability::inquiry::serve(concord);
+    let (service, node) = (concord.service(), concord.service().node());
+    spawn_alone(uses::run(concord.downgrade(), service.uses(), node.stopped()));
+    if service.telemetry().is_on() {
+        spawn_alone(watch_state(
+            concord.downgrade(),
+            node.views(),
+            service.telemetry().clone(),
+        ));
+    }
+}
+
 /// Forms or joins a cluster, and starts the interfaces.
 async fn finish(
     concord: &LocalNode,
@@ -254,22 +264,14 @@ async fn finish(
     around: &Arc<dyn Surroundings>,
     addresses: Addresses,
 ) -> Result<(), OpenError> {
-    crate::lifecycle::background::declared::start(concord, config);
-    crate::backups::backup::schedule(concord, &config.backup);
-    crate::observability::inquiry::serve(concord);
-    concord
-        .service()
-        .node()
-        .configure_voters(config.voter_settings())?;
-    let stopped = concord.service().node().stopped();
-    spawn_alone(uses::run(concord.downgrade(), concord.service().uses(), stopped));
-    let node = concord.service().node().clone();
-    let telemetry = concord.service().telemetry();
-    if telemetry.is_on() {
-        spawn_alone(watch_state(concord.downgrade(), node.views(), telemetry.clone()));
-    }
+    start_tasks(concord, config);
     let running = concord.running();
-    start_rules::begin(config, around, node, running).await?;
+    start_rules::begin(config, around, concord.service().node().clone(), running).await?;
+    // Under etcd's rules, the next start may have another node id, which all parts of the process must know.
+    if let Some(peers) = config.peers.as_ref().filter(|peers| !peers.members_only) {
+        reopen::supervise(concord, config, around);
+        own_address::follow_changes(concord, peers);
+    }
     if !running.certificates.is_empty() {
         let watch = Arc::clone(&running.certificates).watch(config.tls_reload_interval);
         *running.renewing.lock() = Some(tokio::spawn(watch));
@@ -307,6 +309,7 @@ async fn open_directory(config: &Config, around: &Arc<dyn Surroundings>) -> Resu
             Err(StorageError::Locked { .. }) if began.elapsed() < DIRECTORY_PATIENCE => {
                 tokio::time::sleep(DIRECTORY_PAUSE).await;
             }
+            Err(StorageError::HalfRecovered { .. }) if resume_recovery(config, around).await => {}
             opened => {
                 return Ok(opened?
                     .returning(config.replace_damaged)
@@ -314,6 +317,13 @@ async fn open_directory(config: &Config, around: &Arc<dyn Surroundings>) -> Resu
             }
         }
     }
+}
+
+/// Completes a recovery that this node had begun before its process ended. Returns whether it has.
+async fn resume_recovery(config: &Config, around: &Arc<dyn Surroundings>) -> bool {
+    let (root, disk, now) = (config.data_dir.clone(), around.disk(), around.clock().now());
+    let resume = move || concord_raft::offline::resume_own_recovery(&root, &*disk, now);
+    matches!(blocking(around, resume).await, Ok(Ok(true)))
 }
 
 /// Opens the audit log, before the first action that it could record.
@@ -340,43 +350,26 @@ async fn open_certificates(
     Ok(Arc::new(certificates))
 }
 
+/// Gives a node its transport, its peer address and its gossip. Returns its listener.
 async fn open_peers(
     config: &PeerConfig,
-    PeerSocket { mut listener, secret }: PeerSocket,
-    tls: Option<Arc<Tls>>,
-    directory: &DataDirectory,
-) -> Result<Peers, OpenError> {
-    let identity = directory.identity();
-    let identity: IdentitySource = Arc::new(move || identity.current());
-    let transport = transport(Arc::clone(&identity), secret.clone(), tls.clone());
-    if let Some(tls) = tls {
-        listener = listener.secured(tls);
+    socket: PeerSocket,
+    running: &mut Running,
+) -> Result<Listener, OpenError> {
+    let (identity, secret) = (Arc::clone(&running.identity), socket.secret.clone());
+    let identity: IdentitySource = Arc::new(move || identity.load().current());
+    let transport = transport(
+        Arc::clone(&identity),
+        secret.clone(),
+        running.certificates.peers.clone(),
+    );
+    let listener = socket.secured(&running.certificates);
+    let address = own_address::at_start(config, listener.local_addr(), &transport).await?;
+    if let Some(settings) = &config.gossip {
+        running.gossip = Some(gossip::start(settings, &address, identity, secret).await?);
     }
-    let bound = listener.local_addr();
-    let address = match &config.advertise {
-        Some(advertise) => advertise.clone(),
-        None if bound.ip().is_unspecified() => match &config.start {
-            Start::Seeds(seeds) if config.expected_members().is_none() => {
-                start_rules::own_address(seeds, bound).await?
-            }
-            Start::Seeds(_) | Start::Alone | Start::Join(_) | Start::Wait | Start::Discover => {
-                gossip::own_address(config, bound)?
-            }
-        },
-        // The seed list contains the configured text. For port 0, the port is known only after the bind.
-        None if config.listen.ends_with(":0") => bound.to_string(),
-        None => config.listen.clone(),
-    };
-    let gossip = match &config.gossip {
-        Some(settings) => Some(gossip::start(settings, &address, identity, secret).await?),
-        None => None,
-    };
-    Ok(Peers {
-        transport: Arc::new(transport),
-        listener,
-        address,
-        gossip,
-    })
+    (running.transport, running.peer_address) = (Some(Arc::new(transport)), Latest::new(Some(address)));
+    Ok(listener)
 }
 
 fn transport(identity: IdentitySource, secret: ClusterSecret, tls: Option<Arc<Tls>>) -> TcpTransport {

@@ -6,6 +6,8 @@
 mod cluster;
 pub(crate) mod comparisons;
 mod engine;
+pub(crate) mod latest;
+mod recovery;
 pub(crate) mod running;
 mod secret;
 
@@ -21,11 +23,13 @@ use concord_core::command::Command;
 use concord_core::opaque::Opaque;
 use concord_core::options::{CompressionMode, ReadConsistency, ReadPlan};
 use concord_core::reply::Reply;
-use concord_raft::NodeStatus;
+use concord_raft::{NodeStatus, StopReason};
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 
 pub use self::cluster::Readiness;
+use self::latest::Latest;
 use self::running::Running;
 use crate::error::Error;
 use crate::requests::authorizer::Caller;
@@ -54,7 +58,7 @@ impl WeakNode {
 }
 
 struct Inner {
-    service: Opaque<Service>,
+    service: Opaque<Latest<Service>>,
     running: Opaque<Running>,
     request_timeout: Duration,
     /// The runtime of the node's tasks. The last handle can be dropped on any thread.
@@ -68,7 +72,7 @@ struct Inner {
 impl LocalNode {
     pub(crate) fn assemble(service: Service, running: Running, request_timeout: Duration) -> Self {
         Self::of(Arc::new(Inner {
-            service: service.into(),
+            service: Latest::new(service).into(),
             running: running.into(),
             request_timeout,
             runtime: Handle::current(),
@@ -124,8 +128,21 @@ impl LocalNode {
     }
 
     /// Returns the service, which authorizes and executes requests.
+    #[inline]
     pub fn service(&self) -> &Service {
-        &self.inner.service
+        self.inner.service.get()
+    }
+
+    /// Makes all handles use the service of a new consensus node.
+    pub(crate) fn replace_service(&self, service: Service) {
+        self.inner.service.replace(service);
+    }
+
+    /// Returns a receiver that holds the reason once the node has stopped for good. A node that starts again by itself, for
+    /// example after a recovery, has not.
+    pub fn stopped(&self) -> watch::Receiver<Option<StopReason>> {
+        let ended = self.running().ended.get().cloned();
+        ended.unwrap_or_else(|| self.service().node().stopped())
     }
 
     /// Returns the caller for whom this node acts.
@@ -223,6 +240,7 @@ impl LocalNode {
 
     async fn stop_all(&self) -> Result<(), Error> {
         self.inner.running.drain(self.service().node()).await;
+        drop(self.inner.running.reopening.lock().await);
         // Watches do not end by themselves, and the listener waits for its requests.
         self.service().end_watches();
         // The same applies to a request for a backup whose bucket does not respond.
@@ -243,7 +261,7 @@ impl Drop for Inner {
         if self.running.is_stopped() {
             return;
         }
-        let (node, temporary) = (self.service.node().clone(), self.running.temporary());
+        let (node, temporary) = (self.service.get().node().clone(), self.running.temporary());
         // If the runtime has ended, the node's tasks have ended too, and this task is dropped immediately.
         self.runtime.spawn(async move {
             node.shutdown().boxed().await;

@@ -35,10 +35,11 @@ enum Question {
     StartComparison,
     Checksum(u64),
     Recovery,
+    OtherClusters,
 }
 
 wire_enums! {
-    Question { 0 Vitals, 1 AuditLines(wanted), 8 StartComparison, 9 Checksum(index), 16 Recovery }
+    Question { 0 Vitals, 1 AuditLines(wanted), 8 StartComparison, 9 Checksum(index), 16 Recovery, 17 OtherClusters }
 }
 
 /// Lets a node answer the other members from now on, and compare its state with theirs.
@@ -48,7 +49,7 @@ pub(crate) fn serve(node: &LocalNode) {
         let node = weak.upgrade();
         async move { answer(&node.ok_or("it is stopping")?, &question).await }.boxed()
     }));
-    if node.running().peer_address.is_some() {
+    if node.running().peer_address().is_some() {
         comparison::spawn(node);
     }
 }
@@ -58,6 +59,7 @@ async fn answer(node: &LocalNode, question: &Bytes) -> Result<Bytes, String> {
         Question::Vitals => Ok(health::vitals(node).await.to_wire()),
         Question::AuditLines(wanted) => Ok(audit::own_lines(node, wanted).await?.to_wire()),
         Question::Recovery => Ok(health::recovery(node).to_wire()),
+        Question::OtherClusters => Ok(health::sightings(node).to_wire()),
         Question::StartComparison => Ok(comparison::start(node).await.to_wire()),
         Question::Checksum(index) => Ok(comparison::own(node, index).to_wire()),
     }

@@ -360,6 +360,33 @@ impl Service {
         observed.finish(outcome, |_| None).await
     }
 
+    /// Does the same by the last policy that this node has applied, for the one change that must work without a quorum.
+    pub(crate) async fn administer_without_quorum<T>(
+        &self,
+        caller: &Caller,
+        request: AdminRequest,
+        change: impl AsyncFnOnce(Node<Store>) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let observed = self.observe(caller, Kind::Administration(request.action), &request)?;
+        // A new directory may replay a time at which a revoked token was still valid.
+        let permitted = match caller.is_restricted() && !self.node.has_caught_up() {
+            true => Err(Error::new(
+                ErrorKind::NotReady,
+                "this node has no complete data, so it cannot check a token: ask a node that has data",
+            )),
+            false => self.views.peek(|latest| {
+                self.authorizer
+                    .authorize(caller, request.action, &latest.view)
+                    .map(drop)
+            }),
+        };
+        let outcome = match permitted {
+            Ok(()) => change(self.node.clone()).await,
+            Err(refused) => Err(refused),
+        };
+        observed.finish(outcome, |_| None).await
+    }
+
     /// Authorizes a change of the cluster.
     pub(crate) async fn permit(
         &self,

@@ -147,13 +147,7 @@ async fn serve(settings: &Arc<Settings>, again: &mut again::Again) -> Result<(),
 
 /// Waits until the node stops by itself, and returns the reason.
 async fn failed(concord: &Concord) -> CliError {
-    let mut stopped = concord.service().node().stopped();
-    let reason = stopped
-        .wait_for(Option::is_some)
-        .await
-        .map(|reason| reason.clone());
-    // A closed channel means that the node no longer exists.
-    failure(reason.ok().flatten().unwrap_or(StopReason::Shutdown))
+    failure(concord.stopped().await.unwrap_or(StopReason::Shutdown))
 }
 
 /// Converts the reason for which a node has stopped by itself.

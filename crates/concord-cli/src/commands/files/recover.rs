@@ -138,7 +138,7 @@ fn print_forced(out: &mut Out, forced: &Forced) -> Result<(), CliError> {
         "the previous data was moved to {}",
         forced.saved.display()
     ))?;
-    out.line("do not start the old members again: clear their data directories and let them join")
+    out.line("start this node first. Then start the other members with empty data directories, so that they join it")
 }
 
 /// Lists the data that may be lost, and uncommitted data that may appear.

@@ -153,7 +153,7 @@ fn check_filter(filter: &Filter) -> Result<(), Error> {
 }
 
 fn malformed(error: DecodeError) -> Error {
-    Error::invalid_request(format!("the call is malformed: {error}"))
+    Error::invalid_request(format!("{}: {error}", crate::concord::call::MALFORMED))
 }
 
 impl Answered {

@@ -126,6 +126,20 @@ pub(super) static FAMILIES: &[Family] = &[
         read: |from, out| only(out, from.status.failures_tolerated() as u64),
     },
     Family {
+        name: "other_clusters",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "Other clusters that this node has found under its seeds, or at the addresses of its members",
+        read: |from, out| only(out, from.status.other_clusters.len() as u64),
+    },
+    Family {
+        name: "quorum_lost",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "1 if this node has found no quorum of its cluster for over a minute",
+        read: |from, out| only(out, u64::from(from.status.quorum_lost)),
+    },
+    Family {
         name: "raft_peer_lag_entries",
         kind: Kind::Gauge,
         labels: &["peer"],

@@ -75,7 +75,11 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
     check_timing(config)?;
     check_silence(config)?;
     let voters = config.voter_settings().check();
-    voters.map_err(|(setting, rule)| ConfigError::invalid(setting, rule))?;
+    let mut rules = concord_raft::config::StartRules::default();
+    rules.cluster_name.clone_from(&config.cluster_name);
+    voters
+        .and(rules.check())
+        .map_err(|(setting, rule)| ConfigError::invalid(setting, rule))?;
     config
         .peers
         .as_ref()

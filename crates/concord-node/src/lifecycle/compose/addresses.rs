@@ -8,6 +8,7 @@ use std::fmt;
 use concord_net::{ClusterSecret, Listener, NetConfig};
 
 use super::OpenError;
+use crate::configuration::certificates::Certificates;
 use crate::configuration::config::interface::Bound;
 use crate::configuration::config::{self, Config, ConfigError, PeerConfig};
 use crate::lifecycle::local::LocalNode;
@@ -67,13 +68,28 @@ impl fmt::Debug for Addresses {
 
 impl PeerSocket {
     async fn take(config: &PeerConfig) -> Result<Self, OpenError> {
-        let secret = secret(config)?;
+        Self::bind(config, &config.listen, secret(config)?).await
+    }
+
+    /// Returns the listener, with TLS if the node has a certificate for its peers.
+    pub(super) fn secured(self, certificates: &Certificates) -> Listener {
+        match certificates.peers.clone() {
+            Some(tls) => self.listener.secured(tls),
+            None => self.listener,
+        }
+    }
+
+    pub(super) async fn bind(
+        config: &PeerConfig,
+        address: &str,
+        secret: ClusterSecret,
+    ) -> Result<Self, OpenError> {
         let failed = |error: concord_net::ListenError| OpenError::Listen {
             purpose: "peers",
             address: error.address,
             source: error.source,
         };
-        let listener = Listener::bind(&config.listen, secret.clone(), NetConfig::default()).await;
+        let listener = Listener::bind(address, secret.clone(), NetConfig::default()).await;
         let mut listener = listener.map_err(failed)?;
         for address in &config.listen_also {
             listener.bind_also(address).await.map_err(failed)?;

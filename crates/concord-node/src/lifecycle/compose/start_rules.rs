@@ -1,6 +1,5 @@
 //! Gives the settings of a node to the life cycle of `concord-raft`, which alone decides how the node gets its cluster.
 
-use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +12,6 @@ use concord_raft::config::StartRules;
 use concord_raft::offline::SurvivorFacts;
 use concord_raft::{Node, StartError, StartMode};
 use futures::future::{BoxFuture, FutureExt as _};
-use tokio::time::Instant;
 
 use crate::configuration::config::{Config, ConfigError, Start, peer_tls};
 use crate::lifecycle::local::running::Running;
@@ -21,12 +19,11 @@ use crate::surroundings::{Step, Surroundings};
 
 /// How long a node waits after a rejection before it tries again.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
-/// How long a start waits until a seed has an address. A new name appears in DNS some seconds after its first container.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(60);
-const RESOLVE_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) fn rules(config: &Config) -> StartRules {
     let mut rules = StartRules::default();
+    rules.forms_no_cluster = !config.allow_new_cluster;
+    rules.cluster_name.clone_from(&config.cluster_name);
     let Some(peers) = &config.peers else { return rules };
     rules.rejoins = config.voters.is_some() && !peers.members_only;
     rules.founders = peers.founders.or(config.voters).map(usize::from);
@@ -71,6 +68,7 @@ pub(super) fn prepare(config: &Config, node: &Node<Store>, gossip: Option<&Gossi
         node.stay_learner();
     }
     node.prepare(mode(config, node, gossip), has_writes);
+    node.require_tokens_by(|view| Policy::of(view).requires_tokens());
 }
 
 /// Returns whether a store has more than a node writes by itself: settings, records of members and the first token.
@@ -128,50 +126,6 @@ pub(super) async fn begin(
     });
     *running.forming.lock() = Some(task);
     Ok(())
-}
-
-/// Returns the peer address of a node that listens on all addresses: the one from which it reaches its seeds.
-pub(super) async fn own_address(seeds: &[String], bound: SocketAddr) -> Result<String, ConfigError> {
-    let (began, names) = (Instant::now(), seeds.join(", "));
-    let mut has_warned = false;
-    loop {
-        let mut routes = Vec::new();
-        for seed in seeds {
-            let targets = tokio::net::lookup_host(seed).await.into_iter().flatten();
-            let targets = targets.filter(|target| target.is_ipv4() || bound.is_ipv6());
-            routes.extend(targets.filter_map(|target| Some((source_towards(target)?, target.ip()))));
-        }
-        // Many systems resolve their own name to a loopback address, which is of no use to the other seeds.
-        let rank = |(own, target): &(IpAddr, IpAddr)| {
-            (
-                own.is_loopback(),
-                own.is_ipv6() != bound.is_ipv6(),
-                own != target,
-                *own,
-            )
-        };
-        if let Some((own, _)) = routes.into_iter().min_by_key(rank) {
-            return Ok(SocketAddr::new(own, bound.port()).to_string());
-        }
-        let reason = format!(
-            "has no address that this machine has a route to: {names}. Check DNS, or set peers.advertise"
-        );
-        if began.elapsed() >= RESOLVE_TIMEOUT {
-            return Err(ConfigError::invalid("peers.seeds", reason));
-        }
-        if !std::mem::replace(&mut has_warned, true) {
-            tracing::warn!("this node waits: peers.seeds {reason}");
-        }
-        tokio::time::sleep(RESOLVE_PAUSE).await;
-    }
-}
-
-/// Asks the system for the source address of a route. Sends nothing.
-fn source_towards(target: SocketAddr) -> Option<IpAddr> {
-    let any = if target.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
-    let socket = UdpSocket::bind(any).ok()?;
-    socket.connect(target).ok()?;
-    Some(socket.local_addr().ok()?.ip()).filter(|own| !own.is_unspecified())
 }
 
 /// Asks the other members of a stopped node. Returns the addresses of those that answer, if they can continue without it.

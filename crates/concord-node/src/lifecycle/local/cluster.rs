@@ -6,8 +6,8 @@ use concord_auth::AdminAction;
 use concord_core::Store;
 use concord_core::ids::{LogIndex, NodeId};
 use concord_core::view::StoreSize;
-use concord_raft::NodeStatus;
 use concord_raft::node::Node;
+use concord_raft::{NodeStatus, StopReason};
 use tokio::time::Instant;
 
 use super::LocalNode;
@@ -69,6 +69,14 @@ impl LocalNode {
         }
     }
 
+    /// Returns whether the node of a status has stopped, and does not start again by itself.
+    fn has_stopped(&self, status: &NodeStatus) -> bool {
+        match &status.stopped {
+            Some(StopReason::Restart { .. }) => self.stopped().borrow().is_some(),
+            stopped => stopped.is_some(),
+        }
+    }
+
     /// Waits until this node can serve requests.
     pub async fn wait_until_ready(&self, timeout: Duration) -> Result<(), Error> {
         let began = Instant::now();
@@ -80,7 +88,7 @@ impl LocalNode {
             let Some(reason) = self.readiness_of(&status).reason() else {
                 return Ok(());
             };
-            let is_ending = self.running().is_stopping() || status.stopped.is_some();
+            let is_ending = self.running().is_stopping() || self.has_stopped(&status);
             if is_ending || began.elapsed() >= timeout {
                 return Err(Error::new(ErrorKind::NotReady, reason));
             }
@@ -93,7 +101,9 @@ impl LocalNode {
     /// Returns `true` as soon as this node has handled a message, and `false` if it has stopped. Does not return while
     /// the node hangs. A supervisor can then restart the process.
     pub async fn is_working(&self) -> bool {
-        engine::is_working(self.service().node().clone()).await
+        let node = self.service().node();
+        let restarts = || matches!(*node.stopped().borrow(), Some(StopReason::Restart { .. }));
+        engine::is_working(node.clone()).await || (restarts() && self.stopped().borrow().is_none())
     }
 
     /// Adds a node as a learner, and returns its id. The node must run, listen for peers at `address`, and belong to

@@ -5,8 +5,8 @@
 
 use concord_core::Store;
 use concord_core::ids::NodeId;
-use concord_raft::MembershipError;
 use concord_raft::node::{Node, SnapshotError};
+use concord_raft::{MembershipError, RecoveryPlan};
 use futures::future::{BoxFuture, FutureExt as _};
 
 /// A running change of the membership.
@@ -45,6 +45,16 @@ pub(super) fn set_voters(node: Node<Store>, count: Option<u8>) -> Change<()> {
 #[inline(never)]
 pub(super) fn leave(node: Node<Store>) -> Change<()> {
     async move { node.leave().await }.boxed()
+}
+
+#[inline(never)]
+pub(super) fn plan_recovery(node: Node<Store>) -> Change<RecoveryPlan> {
+    async move { node.plan_recovery().await }.boxed()
+}
+
+#[inline(never)]
+pub(super) fn recover(node: Node<Store>, plan: RecoveryPlan) -> Change<RecoveryPlan> {
+    async move { node.recover(plan).await }.boxed()
 }
 
 #[inline(never)]

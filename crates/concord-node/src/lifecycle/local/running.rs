@@ -2,22 +2,25 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use concord_core::Store;
 use concord_core::ids::NodeId;
 use concord_net::gossip::Gossip;
 use concord_net::{Serving, TcpTransport};
 use concord_raft::log::Host;
-use concord_raft::{Node, StopReason};
+use concord_raft::{Identity, Node, StopReason};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
-use tokio::sync::{OnceCell, oneshot};
+use tokio::sync::{OnceCell, oneshot, watch};
 use tokio::task::JoinHandle;
 
+use super::latest::Latest;
 use crate::configuration::certificates::Certificates;
+use crate::configuration::config::Config;
 use crate::configuration::settings::temporary::Temporary;
 use crate::error::Error;
 use concord_auth::Secret;
@@ -34,7 +37,15 @@ pub(crate) struct Leave {
 /// The parts that run beside the node, and their state.
 pub struct Running {
     pub(crate) node_id: NodeId,
-    pub(crate) peer_address: Option<String>,
+    /// The identity of the present consensus node, which the transport proves.
+    pub(crate) identity: Arc<ArcSwap<Identity>>,
+    pub(crate) peer_address: Latest<Option<String>>,
+    /// The peer address that the next consensus node gets.
+    pub(crate) next_address: Mutex<Option<String>>,
+    /// Held while the consensus node is replaced, and by the shutdown.
+    pub(crate) reopening: tokio::sync::Mutex<()>,
+    /// Why the last consensus node has stopped. Empty if the node has only one.
+    pub(crate) ended: OnceLock<watch::Receiver<Option<StopReason>>>,
     pub(crate) data_dir: std::path::PathBuf,
     pub(crate) started_at: std::time::SystemTime,
     pub(crate) host: Host,
@@ -72,6 +83,42 @@ impl fmt::Debug for Running {
 }
 
 impl Running {
+    /// Returns the parts of a node that has no transport and no listener yet.
+    pub(crate) fn new(
+        config: &Config,
+        host: Host,
+        identity: Arc<Identity>,
+        certificates: Arc<Certificates>,
+    ) -> Self {
+        Self {
+            node_id: identity.current().node_id,
+            identity: Arc::new(ArcSwap::new(identity)),
+            peer_address: Latest::new(config.peers.as_ref().map(|peers| peers.listen.clone())),
+            next_address: Mutex::new(None),
+            reopening: tokio::sync::Mutex::new(()),
+            ended: OnceLock::new(),
+            data_dir: config.data_dir.clone(),
+            started_at: std::time::SystemTime::now(),
+            host,
+            leave: Leave::default(),
+            transport: None,
+            serving: Mutex::new(None),
+            gossip: None,
+            forming: Mutex::new(None),
+            trouble: Arc::default(),
+            certificates,
+            comparisons: Arc::default(),
+            renewing: Mutex::new(None),
+            root: Mutex::new(None),
+            is_serving: AtomicBool::new(false),
+            waits_for_root: AtomicBool::new(false),
+            servers: Mutex::default(),
+            addresses: Mutex::default(),
+            stopped: OnceCell::new(),
+            temporary: config.temporary.clone(),
+        }
+    }
+
     /// Returns the id of the node.
     pub fn node_id(&self) -> NodeId {
         self.node_id
@@ -94,7 +141,7 @@ impl Running {
 
     /// Returns the address at which other nodes reach this one.
     pub fn peer_address(&self) -> Option<&str> {
-        self.peer_address.as_deref()
+        self.peer_address.get().as_deref()
     }
 
     /// Returns the address of the peer listener, if there is one. The address that it advertises may be another one.
@@ -248,7 +295,11 @@ impl Running {
         if let Some(transport) = &self.transport {
             transport.close();
         }
-        let reason = stopped.borrow().clone();
+        let reason = match (stopped.borrow().clone(), self.ended.get()) {
+            // That node was to be replaced. Either this shutdown has come first, or the replacement has failed.
+            (Some(StopReason::Restart { .. }), Some(ended)) => ended.borrow().clone(),
+            (reason, _) => reason,
+        };
         match reason {
             None | Some(StopReason::Shutdown | StopReason::RuntimeEnded) => Ok(()),
             Some(reason) => Err(reason.into()),

@@ -4,6 +4,7 @@ mod checks;
 mod recovery;
 #[cfg(test)]
 mod tests;
+mod topology;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,6 +16,8 @@ use concord_raft::ports::Clock as _;
 
 use self::recovery::Recovery;
 pub(super) use self::recovery::recovery;
+use self::topology::Sighting;
+pub(super) use self::topology::sightings;
 use super::{Question, ask_each, comparison, with_own};
 use crate::backups::archive::Past;
 use crate::error::Error;
@@ -143,11 +146,18 @@ impl LocalNode {
         };
         let members = with_own(status.members, status.node_id).into_iter();
         let questions: Vec<_> = members.map(|member| (member, Question::Vitals)).collect();
-        let further = questions
-            .iter()
-            .map(|(member, _)| (member.clone(), Question::Recovery));
-        let further: Vec<_> = further.collect();
-        let (recoveries, answers, comparison) = futures::join!(
+        let to_each = |question: fn() -> Question| -> Vec<_> {
+            questions
+                .iter()
+                .map(|(member, _)| (member.clone(), question()))
+                .collect()
+        };
+        let (further, others) = (
+            to_each(|| Question::Recovery),
+            to_each(|| Question::OtherClusters),
+        );
+        let (sightings, recoveries, answers, comparison) = futures::join!(
+            ask_each::<Vec<Sighting>>(self, &others, PATIENCE),
             ask_each::<Recovery>(self, &further, PATIENCE),
             ask_each(self, &questions, PATIENCE),
             comparison::fresh(self, PATIENCE)
@@ -159,6 +169,10 @@ impl LocalNode {
                 .filter_map(|((member, _), answer)| Some((member, answer.ok()?)))
                 .collect(),
             comparison,
+            sightings: sightings.into_iter().flatten().flatten().collect(),
+            cluster_id: status.cluster_id,
+            is_held: status.yields_to_other_cluster,
+            quorum_lost: status.quorum_lost,
             own: status.node_id,
             leader: status.leader,
             voters_wanted: status.voters_wanted,

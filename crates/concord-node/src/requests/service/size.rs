@@ -50,6 +50,8 @@ pub fn capacity_of(memory_bytes: u64) -> u64 {
 
 /// Returns a budget that follows the size of this node's store.
 pub(crate) fn budget_of(node: &Node<Store>, around: &dyn Surroundings) -> Budget {
+    // Before the node can be ready: one that is too small for a vote is not.
+    node.announce_capacity(around.memory_bytes().map(capacity_of));
     let views = node.views();
     let store_bytes = move || views.peek(|latest| Store::size_of(&latest.view)).unwrap_or(0);
     Budget::new(around.memory_bytes().map(capacity_of), store_bytes)

@@ -2,7 +2,8 @@
 //!
 //! A node repairs its data directory when it starts. So one that finds damage or an outdated directory while it runs needs
 //! another start, also if no supervisor watches the process.
-//! So does a node to which the life cycle gives another cluster or id.
+//! So does a node in the place of etcd to which the life cycle gives another cluster or id. Any other node takes that step
+//! behind its handle.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -53,10 +54,11 @@ impl Again {
 
     /// Records that the node has stopped by itself.
     pub(super) fn note_failure(&mut self, concord: &Concord) {
-        if matches!(
-            *concord.service().node().stopped().borrow(),
-            Some(StopReason::Restart { .. })
-        ) {
+        let reason = concord
+            .node()
+            .ok()
+            .and_then(|node| node.stopped().borrow().clone());
+        if matches!(reason, Some(StopReason::Restart { .. })) {
             self.restarts += 1;
             self.is_due = self.restarts <= RESTARTS_MAX;
             return;

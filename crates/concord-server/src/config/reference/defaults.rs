@@ -86,6 +86,7 @@ const DESCRIBED: &[(&str, &str)] = &[
     ("cluster.store_bytes_max", "none: the cluster keeps its current limit"),
     ("cluster.voters", "none: the cluster keeps its current number; if it never had one, every member votes"),
     ("cluster.zone", "none"),
+    ("cluster.name", "none: every node with the secret may join"),
     ("cluster.remove_dead_after",
         "none: no voter is removed, and other members are forgotten after [fixed times](../operations/voters.md)"),
 ];

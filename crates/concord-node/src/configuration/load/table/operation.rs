@@ -132,6 +132,10 @@ rows! {
         "number of voters that the leader maintains: 3, 5 or 7; the other members are standbys. A changed number takes effect when all voters run with it";
     "cluster.zone": text => (node.zone),
         "failure zone of this node, such as its rack; with `cluster.voters`, the leader spreads the voters over the zones";
+    "cluster.name": text => (node.cluster_name),
+        "name of the cluster; a node with a name lets only nodes with the same name join";
+    "cluster.allow_new": boolean => (node.allow_new_cluster),
+        "let nodes without data form a new, empty cluster. In production, set it to `false` after the first start: nodes that find no cluster then wait";
     "cluster.remove_dead_after": duration => (node.remove_dead_after),
         "how long a member that does not vote may be silent before the leader forgets it. Without `cluster.voters`, the leader also removes voters that are silent for this long, one at a time and only if a quorum remains";
     "cluster.replace_damaged": boolean => (node.replace_damaged),

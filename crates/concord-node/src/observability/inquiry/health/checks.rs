@@ -8,9 +8,10 @@ use concord_raft::MemberStatus;
 use concord_raft::inquiry::InquiryError;
 
 use super::HealthLevel::{self, Degraded, Unavailable, Warning};
-use super::{HealthFinding, Recovery, Vitals};
+use super::{HealthFinding, Recovery, Sighting, Vitals};
 use crate::lifecycle::local::comparisons::Comparison;
 
+const RECOVER: &str = "start the missing voters, or repair the network; if they are lost for good, run `concord cluster recover`";
 const LAG_ENTRIES_MAX: u64 = 10_000;
 /// The share of the memory, or of the limit of the store, above which a warning is due.
 const WARNING_PERCENT: u64 = 80;
@@ -27,6 +28,12 @@ const UNSCHEDULED_AGE_MS_MAX: u64 = 7 * 24 * 3_600_000;
 pub(super) struct Cluster {
     pub(super) comparison: Option<Comparison>,
     pub(super) recoveries: Vec<(MemberStatus, Recovery)>,
+    pub(super) sightings: Vec<Sighting>,
+    pub(super) cluster_id: Option<u128>,
+    /// Whether the node that asks serves no client because of another cluster.
+    pub(super) is_held: bool,
+    /// Whether it has found no quorum for over a minute.
+    pub(super) quorum_lost: bool,
     pub(super) own: NodeId,
     pub(super) leader: Option<NodeId>,
     pub(super) voters_wanted: Option<u8>,
@@ -36,13 +43,13 @@ pub(super) struct Cluster {
 }
 
 /// The results of one check.
-struct Check {
+pub(super) struct Check {
     name: &'static str,
     found: Vec<HealthFinding>,
 }
 
 impl Check {
-    fn add(&mut self, level: HealthLevel, message: String, advice: &str) {
+    pub(super) fn add(&mut self, level: HealthLevel, message: String, advice: &str) {
         self.found.push(HealthFinding {
             check: self.name,
             level,
@@ -79,9 +86,11 @@ impl Check {
 
 type Judge = fn(&Cluster, &mut Check);
 
-const CHECKS: [(&str, Judge); 13] = [
+const CHECKS: [(&str, Judge); 15] = [
     ("quorum", Cluster::quorum),
+    ("clusters", Cluster::other_clusters),
     ("members", Cluster::members),
+    ("zones", Cluster::zones),
     ("lag", Cluster::lag),
     ("state", Cluster::state),
     ("memory", Cluster::memory),
@@ -114,23 +123,52 @@ impl Cluster {
         members.filter_map(|(member, answer)| Some((member, answer.as_ref().ok()?)))
     }
 
-    fn quorum(&self, check: &mut Check) {
+    /// Returns the number of voters, and of those that answer.
+    fn voters(&self) -> (usize, usize) {
         let voters = self.members.iter().filter(|(member, _)| member.voter);
         let running = voters
             .clone()
             .filter(|(_, answer)| !matches!(answer, Err(InquiryError::Silent(_))));
-        let (all, running, own) = (voters.count(), running.count(), self.own);
+        (voters.count(), running.count())
+    }
+
+    /// Returns whether no change of the cluster can succeed now.
+    fn lacks_quorum(&self) -> bool {
+        let (all, running) = self.voters();
+        self.quorum_lost || (all > 0 && running * 2 <= all)
+    }
+
+    fn quorum(&self, check: &mut Check) {
+        let ((all, running), own) = (self.voters(), self.own);
         let (needed, count) = (all / 2 + 1, format!("{running} of {all} voters answer"));
         match self.leader {
+            _ if all == 0 && self.quorum_lost => {
+                check.add(
+                    Unavailable,
+                    format!("the cluster that node {own} would join has no quorum"),
+                    RECOVER,
+                );
+            }
             _ if all == 0 => {
                 let advice = "start the other first members, or check peers.seeds and peers.join";
-                check.add(Unavailable, format!("node {own} belongs to no cluster yet"), advice);
+                check.add(
+                    Unavailable,
+                    format!("node {own} belongs to no cluster yet"),
+                    advice,
+                );
             }
             _ if running < needed => check.add(
                 Unavailable,
                 format!("{count} node {own}, but a quorum needs {needed}"),
-                "start the missing voters, or repair the network; if they are lost for good, see `concord recover --help`",
+                RECOVER,
             ),
+            _ if self.quorum_lost => {
+                check.add(
+                    Unavailable,
+                    format!("{count}, but node {own} has found no quorum for over a minute"),
+                    RECOVER,
+                );
+            }
             None => check.add(
                 Unavailable,
                 format!("{count}, but node {own} knows no leader"),
@@ -146,10 +184,16 @@ impl Cluster {
                     0 => String::new(),
                     standbys => format!("; standbys: {standbys}"),
                 };
-                check.or_ok(format!("node {leader} leads; {count}, and {spare} more may fail{standbys}"));
+                check.or_ok(format!(
+                    "node {leader} leads; {count}, and {spare} more may fail{standbys}"
+                ));
                 if let Some(wanted) = self.voters_wanted.filter(|wanted| all < usize::from(*wanted)) {
                     let advice = "start more nodes, or change the number with `concord cluster voters`";
-                    check.add(Warning, format!("the cluster has {all} of {wanted} voters"), advice);
+                    check.add(
+                        Warning,
+                        format!("the cluster has {all} of {wanted} voters"),
+                        advice,
+                    );
                 }
             }
         }
@@ -165,6 +209,7 @@ impl Cluster {
                 }
                 Err(InquiryError::Silent(reason)) => {
                     let advice = match member.voter {
+                        _ if self.lacks_quorum() => "start it again with its data, if that still exists",
                         true => "start it again, or replace it with `concord cluster replace`",
                         false => {
                             "start it again, or remove it with `concord cluster remove`; with cluster.voters, just wait"
@@ -215,7 +260,7 @@ impl Cluster {
     }
 
     fn state(&self, check: &mut Check) {
-        if self.members.len() < 2 {
+        if self.members.len() < 2 || (self.comparison.is_none() && self.lacks_quorum()) {
             return;
         }
         let Some(found) = &self.comparison else {
@@ -360,7 +405,10 @@ impl Cluster {
                 check.add(
                     Warning,
                     newest.clone(),
-                    "set backup.interval, or run `concord backup create` regularly",
+                    match self.lacks_quorum() {
+                        true => "set backup.interval",
+                        false => "set backup.interval, or run `concord backup create` regularly",
+                    },
                 );
             }
             return check.or_ok(newest);

@@ -29,6 +29,10 @@ fn healthy() -> Cluster {
     Cluster {
         comparison: Some(compared([7; 4])),
         recoveries: Vec::new(),
+        sightings: Vec::new(),
+        cluster_id: Some(7),
+        is_held: false,
+        quorum_lost: false,
         own: NodeId::new(2),
         leader: Some(NodeId::new(1)),
         voters_wanted: Some(3),

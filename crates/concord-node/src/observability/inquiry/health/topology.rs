@@ -1,0 +1,97 @@
+//! The checks of where the nodes run: whether a second cluster has the same name, and whether one place has most votes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use concord_core::wire_structs;
+use concord_raft::MemberStatus;
+
+use super::HealthLevel::{Degraded, Unavailable, Warning};
+use super::checks::{Check, Cluster};
+use crate::lifecycle::local::LocalNode;
+
+/// Another cluster that a member has found. Release 0.4 does not know the question for these.
+#[derive(Clone, Debug)]
+pub(in crate::observability::inquiry) struct Sighting {
+    /// In hexadecimal digits.
+    pub(super) cluster_id: String,
+    pub(super) address: String,
+    pub(super) serves: bool,
+}
+
+wire_structs! {
+    Sighting { cluster_id, address, serves }
+}
+
+pub(in crate::observability::inquiry) fn sightings(node: &LocalNode) -> Vec<Sighting> {
+    let others = node.service().node().status().other_clusters.into_iter();
+    let sightings = others.map(|other| Sighting {
+        cluster_id: format!("{:032x}", other.cluster_id),
+        address: other.address,
+        serves: other.serves,
+    });
+    sightings.collect()
+}
+
+impl Cluster {
+    pub(super) fn other_clusters(&self, check: &mut Check) {
+        let own = self.cluster_id.unwrap_or_default();
+        let others: BTreeMap<&str, &Sighting> = self
+            .sightings
+            .iter()
+            .map(|other| (other.cluster_id.as_str(), other))
+            .collect();
+        let (level, own_state) = match self.is_held {
+            true => (Unavailable, "serves no client"),
+            false => (Degraded, "serves"),
+        };
+        for (id, other) in others {
+            let state = if other.serves {
+                "serves"
+            } else {
+                "serves no client"
+            };
+            let message = format!(
+                "there are two clusters: {own:032x} of node {} {own_state}, and {id} at {} {state}",
+                self.own, other.address
+            );
+            let advice = "choose the data to keep, and start the nodes of the other cluster with empty data directories: \
+                          see \"Two clusters\" in docs/operations/outage.md";
+            check.add(level, message, advice);
+        }
+    }
+
+    pub(super) fn zones(&self, check: &mut Check) {
+        let members = self.members.iter().map(|(member, _)| member);
+        let voters = members.clone().filter(|member| member.voter);
+        let has_zones = members.clone().any(|member| member.zone.is_some());
+        let place = |member: &MemberStatus| match has_zones {
+            true => member.zone.as_ref().map(|zone| format!("the zone {zone}")),
+            false => member.network().map(|network| format!("the network {network}")),
+        };
+        let places: BTreeSet<String> = members.filter_map(place).collect();
+        // People who place each node themselves often give all of them one network.
+        if voters.clone().count() < 3 || (places.len() < 2 && !has_zones && self.voters_wanted.is_none()) {
+            return;
+        }
+        for crowded in places {
+            let all = voters.clone().count();
+            let there = voters
+                .clone()
+                .filter(|voter| place(voter).as_ref() == Some(&crowded));
+            let there = there.count();
+            if there * 2 > all {
+                let message =
+                    format!("{crowded} has {there} of {all} votes, so its loss would end the quorum");
+                let advice = match has_zones {
+                    true => {
+                        "run nodes in three zones, and set cluster.voters, so that the leader spreads the votes"
+                    }
+                    false => {
+                        "run nodes on three machines or in three zones, and give each node its cluster.zone"
+                    }
+                };
+                check.add(Warning, message, advice);
+            }
+        }
+    }
+}
