@@ -26,6 +26,7 @@ mod membership;
 #[cfg(target_os = "linux")]
 mod multicast;
 mod operators_day;
+mod recovery;
 mod restores;
 mod self_repair;
 mod slow_links;

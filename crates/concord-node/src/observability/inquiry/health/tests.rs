@@ -261,3 +261,36 @@ fn a_node_that_is_behind_in_a_change_of_the_secret_is_named() {
         );
     }
 }
+
+#[test]
+fn a_second_cluster_is_named_once_and_ends_the_service_of_the_one_that_yields() {
+    let other = |address: &str| Sighting {
+        cluster_id: "ab".to_owned(),
+        address: address.to_owned(),
+        serves: true,
+    };
+    for (is_held, level) in [(false, Degraded), (true, Unavailable)] {
+        let found = problems(|cluster| {
+            (cluster.sightings, cluster.is_held) = (vec![other("a:1"), other("b:1")], is_held);
+        });
+        assert_eq!(found, [("clusters", level, 0)]);
+    }
+}
+
+#[test]
+fn most_votes_in_one_zone_or_network_are_a_warning() {
+    let placed = |places: [&str; 4], is_zone: bool| {
+        problems(|cluster| {
+            for ((member, _), place) in cluster.members.iter_mut().zip(places) {
+                match is_zone {
+                    true => member.zone = Some(place.to_owned()),
+                    false => member.address = format!("10.7.{place}.{}:4100", member.node_id),
+                }
+            }
+        })
+    };
+    for is_zone in [true, false] {
+        assert_eq!(placed(["1", "2", "3", "1"], is_zone), []);
+        assert_eq!(placed(["1", "2", "1", "3"], is_zone), [("zones", Warning, 0)]);
+    }
+}
