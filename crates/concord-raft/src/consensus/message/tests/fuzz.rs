@@ -64,7 +64,10 @@ fn is_body<T: Body>(message: &Bytes) -> bool {
 
 #[test]
 fn any_message_is_read_or_refused() {
-    let readers: [fn(&Bytes) -> bool; 18] = [
+    let readers: [fn(&Bytes) -> bool; 21] = [
+        is_body::<super::super::profile::Profile>,
+        is_body::<super::super::recovery::Notice>,
+        is_body::<super::super::recovery::RecoveryRequest>,
         is_body::<AppendRequest>,
         is_body::<AppendAnswer>,
         is_body::<VoteRequest>,
