@@ -33,6 +33,16 @@ groups:
           summary: "{{ $labels.job }} has no leader with a majority"
           description: "Writes wait until a majority of the voters run and reach each other."
           runbook: "docs/operations/runbook.md#concordnoleader"
+      - alert: ConcordQuorumLost
+        expr: |-
+          max by (job) (concord_quorum_lost) == 1
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "a node of {{ $labels.job }} has found no quorum for over a minute"
+          description: "Start the missing voters, or repair the network. If they are lost for good, run `concord cluster recover`."
+          runbook: "docs/operations/runbook.md#concordquorumlost"
       - alert: ConcordTwoLeaders
         expr: |-
           count by (job) (concord_raft_role{role="leader"} == 1 and on (job, instance) concord_raft_has_leader == 1) > 1
@@ -43,6 +53,16 @@ groups:
           summary: "{{ $value }} nodes of {{ $labels.job }} each lead a majority"
           description: "This job contains more than one cluster: compare the cluster ids in `concord status`."
           runbook: "docs/operations/runbook.md#concordtwoleaders"
+      - alert: ConcordOtherCluster
+        expr: |-
+          max by (job) (concord_other_clusters) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "a member of {{ $labels.job }} has found another cluster"
+          description: "Each cluster may have writes that the other lacks. `concord health` names both, and says which serves."
+          runbook: "docs/operations/runbook.md#concordothercluster"
       - alert: ConcordStatesDiffer
         expr: |-
           max by (job) (max_over_time(concord_state_differing_members[15m])) > 0
