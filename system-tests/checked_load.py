@@ -34,30 +34,51 @@ def wait(what, condition, seconds=90):
 class Load:
     """Sends each request to a random one of `addresses`, as a load balancer does. The owner keeps that list current."""
 
-    def __init__(self, addresses):
-        self.addresses = addresses
-        self.written, self.counted = [], []
+    def __init__(self, addresses: list[str], interval_s: float = 0.02) -> None:
+        self.addresses, self.interval_s = addresses, interval_s
+        self.written, self.counted, self.numbers = [], [], itertools.count()
+        self.start()
+
+    def start(self) -> None:
+        """Starts the clients, also after `stop`."""
         self.last_write, self.pause = time.monotonic(), 0
         self.stopped = threading.Event()
         self.threads = [threading.Thread(target=work, daemon=True) for work in (self.write, self.count, self.count)]
         for thread in self.threads:
             thread.start()
 
+    def stop(self) -> None:
+        """Stops the clients, and waits for their last requests."""
+        self.stopped.set()
+        for thread in self.threads:
+            thread.join()
+
     def call(self, *request):
         return call(random.choice(self.addresses), *request)
 
+    def put(self, number: int) -> bool:
+        """Writes one key. Returns whether the write was acknowledged."""
+        return bool(self.call("PUT", f"/kv/load:{number}", {"value": number}))
+
+    def missing(self, address: str) -> set[int]:
+        """Returns the acknowledged writes that a node lacks."""
+        missing, cursor = set(self.written), ""
+        while cursor is not None:
+            page = wait("a scan", lambda: call(address, "GET", f"/kv?prefix=load:{cursor}"))
+            missing -= {item["value"] for item in page["items"]}
+            cursor = page.get("next_cursor") and f"&cursor={page['next_cursor']}"
+        return missing
+
     def write(self):
-        for number in itertools.count():
-            if self.stopped.wait(0.02):
-                return
-            if self.call("PUT", f"/kv/load:{number}", {"value": number}):
+        while not self.stopped.wait(self.interval_s):
+            if self.put(number := next(self.numbers)):
                 self.written.append(number)
                 now = time.monotonic()
                 self.last_write, self.pause = now, max(self.pause, now - self.last_write)
 
     def count(self):
         """Increments a counter by a read and a write. Only the lock keeps two clients from writing the same number."""
-        while not self.stopped.wait(0.05):
+        while not self.stopped.wait(2.5 * self.interval_s):
             if not (lock := self.call("POST", "/locks/load", {"ttl": "3s", "wait": "2s"})):
                 continue
             if page := self.call("GET", "/kv?prefix=counter"):
@@ -77,15 +98,9 @@ class Load:
 
     def check(self):
         """Stops the clients, and checks the data of each node."""
-        self.stopped.set()
-        for thread in self.threads:
-            thread.join()
+        self.stop()
         for address in self.addresses:
-            missing, cursor = set(self.written), ""
-            while cursor is not None:
-                page = wait("a scan", lambda: call(address, "GET", f"/kv?prefix=load:{cursor}"))
-                missing -= {item["value"] for item in page["items"]}
-                cursor = page.get("next_cursor") and f"&cursor={page['next_cursor']}"
+            missing = self.missing(address)
             assert not missing, f"{address} has lost writes: {sorted(missing)}"
         for earlier, later in itertools.pairwise(sorted(self.counted)):
             assert earlier[0] < later[0] and earlier[1] < later[1], f"two holders of the lock: {earlier}, {later}"

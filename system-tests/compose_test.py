@@ -1,110 +1,63 @@
 #!/usr/bin/env python3
-"""Scales, replaces and kills the containers of deploy/compose/scale.yaml under checked writes, without any cluster command.
+"""Runs deploys and failures on the containers of deploy/compose/scale.yaml, under checked writes.
 
-It takes about three minutes, and needs Docker with Compose and the image `concord`:
+It needs Docker with Compose, and a local image of Concord:
 
     docker build -f deploy/docker/Dockerfile -t concord . && system-tests/compose_test.py
 """
 
-import json
+import argparse
+import concurrent.futures
+import contextlib
 import os
-import pathlib
-import secrets
-import shutil
-import subprocess
-import tempfile
+import sys
 import time
+import traceback
 
-from checked_load import Load, call, wait
-
-SCALE = pathlib.Path(__file__).resolve().parents[1] / "deploy/compose/scale.yaml"
-REPLACEMENTS = 20
-work = pathlib.Path(tempfile.mkdtemp())
-
-
-def docker(*words):
-    done = subprocess.run(["docker", *words], capture_output=True, text=True)
-    assert done.returncode == 0, f"docker {words}: {done.stderr}"
-    return done.stdout
+from compose.containers import Network
+from compose.project import Images, Project
+from compose.sequences import SEQUENCES, Skipped
 
 
-def compose(*words):
-    return docker("compose", "--file", work / "scale.yaml", "--project-name", f"concord-test-{os.getpid()}", *words)
-
-
-def ready_nodes():
-    """Waits until all running containers are ready. Returns the address of each, oldest first."""
-    found = sorted(json.loads(docker("inspect", *compose("ps", "--quiet").split())), key=lambda one: one["Created"])
-    assert not any(one["RestartCount"] for one in found), "a node has failed"
-    nodes = {one["Id"]: "127.0.0.1:" + one["NetworkSettings"]["Ports"]["4000/tcp"][0]["HostPort"] for one in found}
-    wait("all nodes are ready", lambda: all(call(address, "GET", "/ready") for address in nodes.values()))
-    return nodes
-
-
-def scale(count):
-    compose("up", "--detach", "--no-build", "--no-recreate", f"--scale=node={count}")
-    return ready_nodes()
-
-
-def statuses(nodes):
-    return {name: wait("a status", lambda: call(address, "GET", "/status")) for name, address in nodes.items()}
-
-
-def has_three_voters(nodes):
-    found = list(statuses(nodes).values())
-    assert len({status["cluster_id"] for status in found}) == 1, "two clusters"
-    voters = {member["node_id"] for member in found[0]["members"] if member["voter"]}
-    return len(voters) == 3 and voters <= {status["node_id"] for status in found}
+def passes(name, images):
+    """Runs one sequence in a project and a network of its own."""
+    began = time.monotonic()
+    with contextlib.ExitStack() as stack:
+        network = Network(f"concord-{os.getpid()}-{name}")
+        stack.callback(network.remove)
+        project = stack.enter_context(contextlib.closing(Project(name, images, network)))
+        try:
+            SEQUENCES[name](project)
+            project.load.check()
+            for node in project.nodes:
+                node.inspect()
+        except Skipped as reason:
+            print(f"{name}: SKIPPED: {reason}", flush=True)
+            return True
+        except Exception:
+            print(f"{project.logs()}\n{traceback.format_exc()}{name}: FAILED", flush=True)
+            return False
+    print(f"{name}: passed in {time.monotonic() - began:.0f} s", flush=True)
+    return True
 
 
 def main():
-    load = Load(list(scale(3).values()))
-
-    def settle(nodes):
-        load.addresses = list(nodes.values())
-        wait("three running voters", lambda: has_three_voters(nodes), 15)
-        return nodes
-
-    nodes = settle(scale(10))
-    load.report("3 to 10 nodes")
-    # The votes move to nodes that the next step stops together.
-    for name in list(nodes)[:3]:
-        docker("restart", name)
-        settle(ready_nodes())
-    load.report("restart of three voters in turn")
-    settle(scale(3))
-    load.report("10 to 3 nodes")
-    for _ in range(REPLACEMENTS):
-        nodes = settle(scale(4))
-        oldest = next(iter(nodes))
-        docker("stop", oldest)
-        docker("rm", "--volumes", oldest)
-        del nodes[oldest]
-        settle(nodes)
-    load.report(f"{REPLACEMENTS} replacements with empty volumes")
-
-    nodes = settle(scale(4))
-    leader = next(name for name, status in statuses(nodes).items() if status["role"] == "leader")
-    began = time.monotonic()
-    docker("rm", "--force", "--volumes", leader)
-    del nodes[leader]
-    settle(nodes)
-    load.report(f"kill -9 of the leader, replaced after {time.monotonic() - began:.1f} s")
-    compose("stop")
-    compose("start")
-    nodes = settle(ready_nodes())
-    load.report("stop and start of all")
-    load.check()
-    wait("former members are forgotten", lambda: all(len(one["members"]) == 3 for one in statuses(nodes).values()), 120)
+    listing = "\n".join(f"  {name:21} {run.__doc__}" for name, run in SEQUENCES.items())
+    parser = argparse.ArgumentParser(
+        description=__doc__, epilog=f"sequences:\n{listing}", formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("names", nargs="*", metavar="SEQUENCE", help="the sequences to run; all by default")
+    parser.add_argument("--image", default="concord", help="the image of the server; `concord` by default")
+    parser.add_argument("--application", metavar="IMAGE", help="run the guide's application as the instances")
+    parser.add_argument("--jobs", type=int, default=2, help="how many sequences run at once; 2 by default")
+    arguments = parser.parse_args()
+    if unknown := [name for name in arguments.names if name not in SEQUENCES]:
+        parser.error(f"no such sequence: {', '.join(unknown)}. --help lists them")
+    names, images = list(dict.fromkeys(arguments.names or SEQUENCES)), Images(arguments.image, arguments.application)
+    with concurrent.futures.ThreadPoolExecutor(arguments.jobs) as pool:
+        results = list(pool.map(lambda name: passes(name, images), names))
+    if failed := [name for name, has_passed in zip(names, results, strict=True) if not has_passed]:
+        sys.exit(f"failed: {' '.join(failed)}")
 
 
-shutil.copy(SCALE, work)
-(work / "cluster-secret").write_text(secrets.token_hex())
-try:
-    main()
-except AssertionError:
-    print(compose("logs", "--tail=40"))
-    raise
-finally:
-    compose("down", "--volumes")
-    shutil.rmtree(work)
+main()

@@ -1,13 +1,24 @@
 # Any number of nodes from three on, all with the same settings. Three vote, and the others stand by. No TLS and no
-# authentication. An application that calls `Concord::from_env` takes the same settings in its own image.
+# authentication. An application that calls `Concord::from_env` takes the same settings in its own image, except
+# CONCORD_HTTP_ALLOWED_HOSTS.
 #
 #   echo "$(head -c 32 /dev/urandom | base64)" > deploy/compose/cluster-secret
 #   docker compose -f deploy/compose/scale.yaml up --detach --wait
+#   echo CONCORD_CLUSTER_ALLOW_NEW=false > deploy/compose/.env
 #   docker compose -f deploy/compose/scale.yaml up --detach --wait --scale node=10
 #   docker compose -f deploy/compose/scale.yaml exec node concord members
 #
+# Set CONCORD_CLUSTER_ALLOW_NEW to false once the cluster exists, as the third command does. Otherwise new containers
+# form a second, empty cluster if they find no old one, as with `up --scale node=10` after `stop`. That cluster serves
+# clients until it finds the older one.
+#
 # Each container has a volume without a name. Pause the cluster with `stop` and `start`. After `down`, the next `up`
-# creates new volumes, and so an empty cluster. compose.yaml has named volumes for three nodes.
+# creates new, empty volumes. compose.yaml has named volumes for three nodes.
+#
+# The cluster loses its quorum if you scale below three, or if `up` removes stopped containers that vote. So after
+# `stop`, give `up` the same `--scale` as before. If the quorum is lost, see docs/operations/outage.md, and run:
+#
+#   docker compose -f deploy/compose/scale.yaml exec node concord cluster recover
 
 name: concord-scale
 
@@ -18,6 +29,9 @@ services:
     build: { context: ../.., dockerfile: deploy/docker/Dockerfile }
     environment:
       CONCORD_CLUSTER_VOTERS: 3
+      # The nodes of another project cannot join, even on the same network and with the same secret.
+      CONCORD_CLUSTER_NAME: ${COMPOSE_PROJECT_NAME}
+      CONCORD_CLUSTER_ALLOW_NEW: ${CONCORD_CLUSTER_ALLOW_NEW:-true}
       CONCORD_PEERS_LISTEN: 0.0.0.0:4100
       # The name of the service has the addresses of all its containers.
       CONCORD_PEERS_SEEDS: node:4100
