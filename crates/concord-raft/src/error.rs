@@ -92,6 +92,12 @@ pub enum StopReason {
         /// What the node has found.
         reason: String,
     },
+    /// The server with the cluster record ignores the conditions of writes, so it cannot keep two clusters apart.
+    #[error("{reason}")]
+    Unfenced {
+        /// The place, and what it must do.
+        reason: String,
+    },
     /// The Tokio runtime in which the node was started has ended, and with it all tasks of the node.
     #[error("the runtime that started this node has ended: keep it running, or give the node its own thread")]
     RuntimeEnded,
@@ -104,7 +110,9 @@ impl StopReason {
             Self::Shutdown | Self::Restart { .. } | Self::RuntimeEnded => ErrorKind::ShuttingDown,
             Self::Storage { .. } | Self::Defect { .. } => ErrorKind::Fatal,
             Self::Corrupt { .. } | Self::Diverged { .. } => ErrorKind::Corrupt,
-            Self::Removed | Self::Copied { .. } | Self::TooOld { .. } => ErrorKind::Refused,
+            Self::Removed | Self::Copied { .. } | Self::TooOld { .. } | Self::Unfenced { .. } => {
+                ErrorKind::Refused
+            }
         }
     }
 }

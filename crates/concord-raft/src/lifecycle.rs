@@ -4,6 +4,7 @@
 //!   driver: one loop ──▶ bootstrap: surveys ──▶ decision: pure ──▶ phase: what the node is now
 //!                                                             └──▶ bootstrap: forms or joins
 //!   membership: the leader changes the members        recovery: replaces a cluster without a quorum
+//!   epoch: the cluster record in the place of the archive
 //! ```
 //!
 //! A module belongs here if it forms a cluster, or adds, replaces, removes or recognises a member. The rules are in
@@ -14,6 +15,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod cluster_id;
 pub(crate) mod decision;
 pub(crate) mod driver;
+pub(crate) mod epoch;
 pub(crate) mod generation;
 pub(crate) mod membership;
 pub(crate) mod phase;

@@ -13,6 +13,7 @@ mod background;
 mod checksums;
 mod committed;
 mod election_timer;
+mod epochs;
 mod file_check;
 mod first_election;
 mod freshness;
@@ -58,6 +59,7 @@ use crate::lifecycle::decision::reasons;
 use crate::lifecycle::driver::Driver;
 use crate::lifecycle::membership::Members;
 use crate::lifecycle::phase::Progress;
+use crate::mutants::mutant;
 use crate::ports::{Inbound, Ports};
 use crate::stats::{LogStats, NodeStats};
 use crate::status::NodeStatus;
@@ -260,6 +262,13 @@ impl<M: Machine> Node<M> {
             Box::pin(self.inner.wait_for_first_upgrade(deadline)).await;
         }
         let outcome = self.inner.server.proposer.propose(request, deadline).await;
+        // I27: the process may have been paused since the first check.
+        if outcome.is_ok()
+            && self.inner.engine.lifecycle.has_lease_ended()
+            && !mutant!("lease-is-checked-only-before-a-write")
+        {
+            return Err(ProposeError::OutcomeUnknown { waited_ms: 0 });
+        }
         outcome.map_err(|error| match self.inner.restarts() {
             Some(reason) if matches!(error, ProposeError::ShuttingDown) => {
                 ProposeError::NotServing { reason }
@@ -476,14 +485,16 @@ impl<M: Machine> Node<M> {
     }
 
     /// Stops the node and releases the data directory. It first gives its vote to a standby, if there is one, and
-    /// transfers leadership. Can be called more than once.
+    /// transfers leadership. The last voter of a cluster with a record closes that. Can be called more than once.
     pub async fn shutdown(&self) {
         let mut done = self.inner.shut_down.lock().await;
         if *done {
             return;
         }
         self.announce_stop();
-        if let Some(why) = self.inner.members.hand_vote_over().await {
+        let (formation, why) = (&self.inner.formation, self.inner.members.hand_vote_over().await);
+        let closes = formation.begin_closing().await;
+        if let Some(why) = why.filter(|_| !closes) {
             self.inner.warn_of_vote(&why);
         }
         self.inner.hand_over().await;
@@ -494,12 +505,19 @@ impl<M: Machine> Node<M> {
         for client in clients {
             drop(tokio::time::timeout(STOP_TIMEOUT, client).await);
         }
+        let closing = match closes {
+            true => Some(self.inner.upload_rest().await),
+            false => None,
+        };
         self.inner.engine.stop.set(StopReason::Shutdown);
         self.inner.end_raft().await;
         let mut log = self.inner.log.clone();
         let is_closed = tokio::time::timeout(STOP_TIMEOUT, log.closed()).await.is_ok();
         if !is_closed {
             tracing::warn!("the log was not closed in time");
+        }
+        if let Some(uploaded) = closing {
+            self.inner.close_record(uploaded).await;
         }
         self.inner.formation.release(is_closed).await;
         *done = true;
@@ -523,6 +541,8 @@ impl<M: Machine> Inner<M> {
         let running = others.filter(|voter| voter.answers != Some(false)).count();
         if running * 2 > status.voters().count() {
             tracing::warn!("this node stops with its vote: {why}");
+        } else if self.formation.rules.from_archive && self.may_archive() {
+            self.leave_record_open(&format!("it stops with its vote: {why}"));
         } else {
             tracing::warn!(
                 "this node stops with its vote: {why}. That ends the quorum: keep its data directory, and start it again"

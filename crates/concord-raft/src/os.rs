@@ -67,6 +67,12 @@ impl Disk for OsDisk {
         fs::rename(from, to)
     }
 
+    fn rename_new(&self, from: &Path, to: &Path) -> io::Result<()> {
+        // A link is atomic on network file systems too.
+        fs::hard_link(from, to)?;
+        fs::remove_file(from)
+    }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
     }

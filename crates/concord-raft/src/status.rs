@@ -1,9 +1,39 @@
 //! The status of a node, for interfaces, health checks and metrics.
 
-use concord_core::ids::{LogIndex, NodeId, Revision, Term};
+use concord_core::ids::{LogIndex, NodeId, Revision, Term, Timestamp};
 use concord_core::version::{ClusterVersion, MachineVersion};
 
 use crate::error::StopReason;
+
+/// What a node knows of the record of its cluster, in the place of the archive.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct EpochStatus {
+    /// Grows by one when an instance forms the cluster, continues it or takes it over. 0: the node has seen no record.
+    pub epoch: u64,
+    /// For how long the record must be unchanged before a takeover. `None`: not all members have that setting.
+    pub takeover_after: Option<std::time::Duration>,
+    /// The last takeover.
+    pub takeover: Option<TakeoverStatus>,
+    /// Why the last request of this node for the record has failed.
+    pub error: Option<String>,
+}
+
+/// An epoch that has begun without the last writes of the former one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TakeoverStatus {
+    /// Its number.
+    pub epoch: u64,
+    /// When it has begun.
+    pub at: Timestamp,
+    /// The revision from which it has continued. A log may have had a few later ones.
+    pub revision: Revision,
+    /// The time of that state.
+    pub state_at: Timestamp,
+    /// Whether the state is from the log of an instance. Otherwise it is from the archive.
+    pub from_log: bool,
+}
 
 /// The role of a node in its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -175,6 +205,8 @@ pub struct NodeStatus {
     pub yields_to_other_cluster: bool,
     /// The other clusters that it has found in the last seconds.
     pub other_clusters: Vec<OtherCluster>,
+    /// What it knows of the cluster record. `None`: its settings name none.
+    pub epoch: Option<EpochStatus>,
     /// Conditions that need an operator's attention.
     pub warnings: Vec<String>,
     /// The machine version by which the cluster applies entries, as of the last entry that this node has applied.

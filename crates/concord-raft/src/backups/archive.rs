@@ -18,6 +18,7 @@ pub mod index;
 mod lineage;
 mod maintenance;
 mod name;
+mod neighbours;
 mod part;
 mod proof;
 mod replay;

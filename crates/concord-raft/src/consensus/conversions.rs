@@ -41,7 +41,7 @@ impl From<StopReason> for Error {
         let kind = match &reason {
             StopReason::Storage { .. } => ErrorKind::StorageFailed,
             StopReason::Corrupt { .. } | StopReason::Diverged { .. } => ErrorKind::Corrupt,
-            StopReason::TooOld { .. } => ErrorKind::Unsupported,
+            StopReason::TooOld { .. } | StopReason::Unfenced { .. } => ErrorKind::Unsupported,
             // The node in a handle starts again by itself.
             StopReason::Restart { .. } => ErrorKind::NotReady,
             StopReason::Shutdown

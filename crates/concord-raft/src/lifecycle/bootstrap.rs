@@ -39,6 +39,8 @@ use crate::consensus::types::Peer;
 use crate::error::{MembershipError, StartError};
 use crate::lifecycle::decision::admission::{self, Admission, Known};
 use crate::lifecycle::decision::reasons::{self, REPLICA_JOINS};
+use crate::lifecycle::epoch::Epochs;
+use crate::lifecycle::epoch::lease::{Lease, Uptime};
 use crate::lifecycle::phase::Phase;
 use crate::limits::SEEDS_MAX;
 use crate::ports::{Clock, Entropy, Lane, PeerAddress, PeerIdentity, Transport};
@@ -62,16 +64,17 @@ pub(crate) struct Formation<M: Machine> {
     directory: RwLock<Option<Arc<DataDirectory>>>,
     identity: Arc<Identity>,
     promises: Arc<PromiseBook>,
-    transport: Arc<dyn Transport>,
+    pub(super) transport: Arc<dyn Transport>,
     entropy: Arc<dyn Entropy>,
-    clock: Arc<dyn Clock>,
-    blocking: Blocking,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) blocking: Blocking,
     /// The address at which peers reach this node.
     address: Option<String>,
     mode: RwLock<Option<StartMode>>,
     pub(crate) rules: StartRules,
-    timing: Timing,
-    started: Instant,
+    pub(super) timing: Timing,
+    pub(super) started: Instant,
+    pub(crate) epochs: Epochs<M>,
     has_writes: OnceLock<Check<M>>,
     pub(crate) requires_tokens: OnceLock<Check<M>>,
     memory: Mutex<findings::Memory>,
@@ -122,7 +125,18 @@ impl<M: Machine> Formation<M> {
     ) -> Self {
         let identity = directory.identity();
         let callers = marks.other_cluster.lines().map(str::to_owned).collect();
+        let uptime = Uptime::new(Arc::clone(&ports.clock));
+        if directory.rules().from_archive {
+            if directory.rules().takeover_after.is_some() {
+                engine.lifecycle.require_lease(Lease::new(uptime.clone()));
+            }
+            let reason = reasons::READS_RECORD.to_owned();
+            engine
+                .lifecycle
+                .enter(|phase| *phase == Phase::Member, Phase::AwaitsRecord { reason });
+        }
         Self {
+            epochs: Epochs::new(uptime),
             engine,
             rules: directory.rules().clone(),
             timing: config.timing,
@@ -363,7 +377,9 @@ impl<M: Machine> Formation<M> {
             }
             self.note_quorum(None);
             self.wait_for(None);
-            self.unmark_seen_cluster().await;
+            self.unmark(markers::SEEN_CLUSTER).await;
+            self.unmark(markers::AWAITS_RECORD).await;
+            self.epochs.wake.notify_one();
         }
         Ok(())
     }

@@ -87,6 +87,12 @@ impl Lineage {
             | low(random, RANDOM_BITS)
     }
 
+    /// Returns a time by which the first cluster of the family was formed, if the id states one.
+    pub(crate) fn formed_by(self) -> Option<Timestamp> {
+        let ticks = u64::try_from(self.formed_at).ok().filter(|ticks| *ticks > 0)?;
+        Some(Timestamp::new((ticks + 1) * TICK_MS))
+    }
+
     /// Returns whether one of two clusters was recovered from the other, or both from a third one.
     pub(crate) const fn is_related_to(self, other: Self) -> bool {
         self.family == other.family

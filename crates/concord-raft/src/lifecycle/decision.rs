@@ -11,6 +11,7 @@
 //! log from which a cluster is recovered.
 
 pub(crate) mod admission;
+pub(crate) mod epoch;
 mod founder;
 mod inputs;
 mod joiner;
@@ -30,6 +31,7 @@ pub(crate) use self::member::{after_refusal, after_removal};
 use crate::consensus::message::admin::Seat;
 use crate::consensus::message::profile::LogPosition;
 use crate::ports::PeerAddress;
+use crate::storage::offline::NewEpoch;
 
 /// What a node does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +48,10 @@ pub(crate) enum Decision {
     Refuse(String),
     /// A member keeps its data, but serves no client because of another cluster.
     Hold(Hold),
+    /// A member serves no client until the cluster record names its log. `is_earlier`: not even after a restart.
+    AwaitRecord { reason: String, is_earlier: bool },
+    /// The node takes this step towards the next epoch.
+    Epoch(epoch::EpochStep),
     /// A member stays frozen for a recovery.
     AwaitRecovery,
     /// A forgotten or removed member asks these members to add its directory again.
@@ -120,6 +126,14 @@ pub(crate) enum NextStart {
         /// The other cluster has the log of this one up to here. `None`: this one must have no writes of clients.
         kept_upto: Option<LogPosition>,
     },
+    /// A node without data that asks for this place in a later epoch.
+    Follow {
+        place: Place,
+        /// Whether its directory may have writes that this epoch lacks.
+        has_more: bool,
+    },
+    /// The only member of a new epoch.
+    Epoch(NewEpoch),
     /// The only member of a recovered cluster.
     Recover,
     /// The same member, with other settings.
@@ -136,10 +150,16 @@ pub(crate) enum Cause {
     Outdated(String),
     /// The cluster does not accept its new address, for another reason.
     Refused(String),
+    /// The place of the cluster record cannot keep two clusters apart.
+    Unfenced(String),
 }
 
 /// Decides what a node does next.
 pub(crate) fn decide(inputs: &Inputs) -> Decision {
+    // A founder keeps its promise, also if it has got the setting since.
+    if let Some(epoch) = inputs.epoch.as_ref().filter(|_| inputs.promise.is_none()) {
+        return epoch::decide(inputs, epoch);
+    }
     if inputs.own.description.cluster_id.is_some() {
         return member::decide(inputs);
     }

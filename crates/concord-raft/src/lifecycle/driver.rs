@@ -21,6 +21,7 @@ use crate::consensus::message::recovery::Notice;
 use crate::consensus::message::{self, Empty, Kind};
 use crate::error::{StartError, StopReason};
 use crate::lifecycle::bootstrap::{self, ANSWER_TIMEOUT, Formation, Scope, Setback, markers};
+use crate::lifecycle::decision::epoch::{Awaited, EpochStep, Seen};
 use crate::lifecycle::decision::{self, Cause, Decision, Founding, Hold, Inputs, Step};
 use crate::lifecycle::membership::Members;
 use crate::lifecycle::phase::Phase;
@@ -34,7 +35,7 @@ const LOOKUP: u32 = 2;
 /// The members without a vote look the name up less often, so that all of them together do so this often in that time.
 const LOOKUPS_OF_OTHERS: u32 = 8;
 /// How often a node that listens for its cluster checks for calls.
-const LISTEN_PAUSE: Duration = Duration::from_millis(100);
+const LISTEN_PAUSE: Duration = Duration::from_millis(20);
 /// The pause before a node without a cluster tries again.
 const RETRY: Duration = Duration::from_millis(200);
 
@@ -51,6 +52,8 @@ struct Rounds {
     refusal: Option<String>,
     /// The number of running calls of [`Driver::form`].
     formers: usize,
+    /// Whether [`Driver::begin`] has returned.
+    has_begun: bool,
 }
 
 /// Runs the life cycle of one node.
@@ -121,9 +124,19 @@ impl<M: Machine> Driver<M> {
 
     /// See [`Node::begin`](crate::Node::begin).
     pub(crate) async fn begin(&self) -> Result<(), StartError> {
+        self.decide_first().await?;
+        self.rounds.send_modify(|rounds| rounds.has_begun = true);
+        if self.formation.rules.from_archive {
+            self.request_round();
+        }
+        Ok(())
+    }
+
+    async fn decide_first(&self) -> Result<(), StartError> {
         loop {
             let number = self.request_round();
             let decides_alone = match self.formation.identity().cluster_id {
+                _ if self.formation.rules.from_archive => true,
                 Some(_) => self.engine.is_sole_voter(),
                 None => self.formation.starts_alone(),
             };
@@ -131,7 +144,9 @@ impl<M: Machine> Driver<M> {
                 return Ok(());
             }
             match self.until(|rounds| rounds.answered >= number).await {
-                Err(restart @ StopReason::Restart { .. }) => return Err(restart.into()),
+                Err(stop @ (StopReason::Restart { .. } | StopReason::Unfenced { .. })) => {
+                    return Err(stop.into());
+                }
                 Ok(Rounds {
                     refusal: Some(reason),
                     ..
@@ -217,7 +232,8 @@ impl<M: Machine> Driver<M> {
         let is_requested = rounds.requested > rounds.answered;
         if formation.identity().cluster_id.is_none() {
             let follows_callers = formation.waits_for_invitation() && formation.is_called();
-            let is_due = rounds.formers > 0 || follows_callers || (is_requested && formation.starts_alone());
+            let decides_alone = formation.starts_alone() || formation.rules.from_archive;
+            let is_due = rounds.formers > 0 || follows_callers || (is_requested && decides_alone);
             return is_due.then(|| Scope::All(Vec::new()));
         }
         let leaderless = if engine.lifecycle.may_rejoin() {
@@ -268,12 +284,17 @@ impl<M: Machine> Driver<M> {
             drop(self.act(decision, &inputs).await);
             decision = decision::decide(&inputs);
         }
-        let listens = decision == Decision::Listen;
+        let is_unread = inputs
+            .epoch
+            .as_ref()
+            .is_some_and(|epoch| matches!(epoch.seen, Seen::Unread));
+        let listens = decision == Decision::Listen || is_unread;
         let (met, trouble) = match asks_members {
             true => self.members.meet(&inputs),
             false => (Vec::new(), None),
         };
         let (trouble, refusal) = match self.act(decision.clone(), &inputs).await {
+            Ok(()) if is_unread || matches!(decision, Decision::Epoch(_)) => (None, None),
             Ok(()) => (self.engine.lifecycle.held().or(trouble), None),
             Err(Setback::Refused(refusal)) if is_final(&inputs, &self.formation) => {
                 (Some(refusal.reason.clone()), Some(refusal.reason))
@@ -305,9 +326,31 @@ impl<M: Machine> Driver<M> {
                     formation.take(step, inputs).await?;
                 }
             }
+            // A load can take long, and a node that stops would leave its claim behind.
+            Decision::Epoch(EpochStep::Claim(_) | EpochStep::Load(_))
+                if !self.rounds.borrow().has_begun || self.members.own.lock().stops > 0 => {}
+            Decision::Epoch(step) => formation.take_epoch_step(step).await?,
+            Decision::AwaitRecord { reason, is_earlier } => {
+                formation.hold_for_record(reason);
+                if is_earlier && formation.awaited_record().is_none() {
+                    formation
+                        .await_record(Awaited::Earlier)
+                        .await
+                        .map_err(Setback::Wait)?;
+                }
+            }
             Decision::Wait(reason) => return Err(Setback::Wait(reason)),
             Decision::Refuse(reason) => return Err(Setback::refused(reason)),
-            Decision::Serve => formation.serve(inputs),
+            Decision::Serve => {
+                if inputs
+                    .epoch
+                    .as_ref()
+                    .is_some_and(|epoch| epoch.awaits == Some(Awaited::Earlier))
+                {
+                    formation.unmark(markers::AWAITS_RECORD).await;
+                }
+                formation.serve(inputs);
+            }
             Decision::Hold(hold) => self.hold(hold, inputs).await,
             Decision::Restart(restart) => formation.restart(restart),
             Decision::Stop(cause) => self.stop_for(cause).await,
@@ -328,6 +371,7 @@ impl<M: Machine> Driver<M> {
             }
             Decision::Serve if inputs.has_moved => match self.members.announce(met).await {
                 Ok(obstacle) => obstacle,
+                Err(refusal) if self.has_changed_cluster(met).await => Some(refusal.reason),
                 Err(refusal) => {
                     self.stop_for(decision::after_refusal(refusal)).await;
                     None
@@ -344,9 +388,20 @@ impl<M: Machine> Driver<M> {
             | Decision::Wait(_)
             | Decision::Refuse(_)
             | Decision::AwaitRecovery
+            | Decision::AwaitRecord { .. }
+            | Decision::Epoch(_)
             | Decision::Restart(_)
             | Decision::Stop(_) => None,
         }
+    }
+
+    /// Returns whether a recovery has begun since these members have answered. Their refusal then says nothing about this
+    /// directory.
+    async fn has_changed_cluster(&self, met: &[String]) -> bool {
+        let now = self.formation.survey(Scope::All(met.to_vec())).await;
+        let own = now.own.description.cluster_id;
+        let mut asked = now.found().filter(|(answer, _)| met.contains(&answer.address));
+        now.frozen_for.is_some() || asked.any(|(_, node)| node.description.cluster_id != own)
     }
 
     async fn hold(&self, hold: Hold, inputs: &Inputs) {
@@ -395,6 +450,7 @@ impl<M: Machine> Driver<M> {
                 StopReason::Copied { reason }
             }
             Cause::Refused(reason) => StopReason::Copied { reason },
+            Cause::Unfenced(reason) => StopReason::Unfenced { reason },
         };
         self.engine.stop.set(reason);
     }

@@ -4,20 +4,23 @@
 //!   Outside ◀──▶ Entering ◀──▶ Joining
 //!                   │
 //!                   ▼
-//!                 Member ◀──▶ Held, Frozen ──▶ Restarting
+//!    Closing ◀── Member ◀──▶ Held, AwaitsRecord, Frozen ──▶ Restarting
 //! ```
 //!
-//! Clients get no answer in the last three phases. Nor do they get a read from a directory that has never caught up: it is
-//! empty, replays the past, or has entries of another program that were never committed.
+//! Of the members, only one in the phase `Member` answers clients, and only while it has its lease, if it needs one. Nor do
+//! clients get a read from a directory that has never caught up: it is empty, replays the past, or has entries of another program that were never committed.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::lifecycle::decision::Restart;
+use crate::lifecycle::epoch::lease::{self, Lease};
 use crate::mutants::mutant;
 
+const CLOSING: &str = "the last voter of this cluster stops. The next instance continues from the archive";
 const FROZEN: &str = "a recovery of the cluster is in progress";
 
 /// What a node is to its cluster.
@@ -34,6 +37,12 @@ pub(crate) enum Phase {
     Held {
         reason: String,
     },
+    /// It is a member, but serves no client until the cluster record names its log.
+    AwaitsRecord {
+        reason: String,
+    },
+    /// It is the last voter, and closes the cluster record.
+    Closing,
     /// It is a member, but accepts no entry and gives no vote, so that a recovery can compare its log with others.
     Frozen {
         attempt: u128,
@@ -85,7 +94,10 @@ impl State {
     fn held(&self) -> Option<&str> {
         match &self.phase {
             Phase::Outside | Phase::Entering | Phase::Joining | Phase::Member => None,
-            Phase::Held { reason } | Phase::Restarting(Restart { reason, .. }) => Some(reason),
+            Phase::Held { reason }
+            | Phase::AwaitsRecord { reason }
+            | Phase::Restarting(Restart { reason, .. }) => Some(reason),
+            Phase::Closing => Some(CLOSING),
             Phase::Frozen { .. } => Some(FROZEN),
         }
     }
@@ -103,6 +115,8 @@ pub(crate) struct Lifecycle {
     is_open: AtomicBool,
     /// Whether the settings let a removed node join again.
     rejoins: bool,
+    /// Only a node whose cluster may be taken over has one.
+    lease: OnceLock<Lease>,
 }
 
 impl Lifecycle {
@@ -125,7 +139,23 @@ impl Lifecycle {
             state: watch::Sender::new(state),
             is_open: AtomicBool::new(is_open),
             rejoins,
+            lease: OnceLock::new(),
         }
+    }
+
+    /// Lets the node serve only while it has this lease.
+    pub(crate) fn require_lease(&self, lease: Lease) {
+        self.lease.get_or_init(|| lease);
+    }
+
+    pub(crate) fn lease(&self) -> Option<&Lease> {
+        self.lease.get()
+    }
+
+    /// I27: returns whether another instance may have taken the cluster over.
+    #[inline]
+    pub(crate) fn has_lease_ended(&self) -> bool {
+        self.lease().is_some_and(|lease| lease.left().is_zero()) && !mutant!("cluster-serves-without-a-lease")
     }
 
     /// Reads the state. `read` must be short.
@@ -179,7 +209,7 @@ impl Lifecycle {
 
     #[inline]
     pub(crate) fn is_open(&self) -> bool {
-        self.is_open.load(Ordering::Acquire)
+        self.is_open.load(Ordering::Acquire) && !self.has_lease_ended()
     }
 
     /// Returns whether the node joins again if it learns of its removal. A node that has worked since its start does not:
@@ -194,7 +224,11 @@ impl Lifecycle {
         if self.is_open() {
             return None;
         }
-        self.read(|state| state.held().map(str::to_owned))
+        self.read(|state| {
+            let has_ended =
+                || (state.phase == Phase::Member && self.has_lease_ended()).then_some(lease::ENDED);
+            state.held().or_else(has_ended).map(str::to_owned)
+        })
     }
 
     /// Waits until the life cycle keeps clients away.

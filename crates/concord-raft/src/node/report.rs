@@ -12,6 +12,7 @@ use super::{Inner, stalled_disk};
 use crate::consensus::interface::Consensus;
 use crate::consensus::message::admin::VersionsKnown;
 use crate::consensus::types::{LogId, Peer, TypeConfig};
+use crate::lifecycle::decision::reasons;
 use crate::lifecycle::membership::lag_of;
 use crate::lifecycle::phase::Phase;
 use crate::lifecycle::removed_ids::Record;
@@ -81,6 +82,7 @@ impl<M: Machine> Inner<M> {
                 .lifecycle
                 .read(|state| matches!(state.phase, Phase::Held { .. })),
             other_clusters: self.formation.other_clusters(),
+            epoch: self.epoch_status(),
             machine,
             machine_known: self.engine.versions.own().machine,
             held_back_by: self.held_back_by(machine.version),
@@ -97,6 +99,10 @@ impl<M: Machine> Inner<M> {
             )
         });
         status.warnings.extend(others);
+        let kept = self.formation.kept_epochs();
+        status
+            .warnings
+            .extend(kept.iter().map(|kept| reasons::kept_epoch(kept)));
         status.unready = self.obstacle(&status);
         status
     }
@@ -109,6 +115,8 @@ impl<M: Machine> Inner<M> {
         let waiting_entries = self.waiting_entries(status);
         let reason = if let Some(stopped) = &status.stopped {
             stopped.to_string()
+        } else if self.formation.epochs.is_loading() {
+            "this node loads the archive".to_owned()
         } else if let Some(reason) = self.engine.lifecycle.held() {
             reason
         } else if let Some(stalled_ms) = status.disk_stalled_ms {

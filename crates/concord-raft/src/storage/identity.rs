@@ -37,6 +37,8 @@ pub(crate) const LOG: &str = "log";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 /// The subdirectory with the data of a damaged member.
 pub(crate) const DAMAGED: &str = "damaged";
+/// How the name of a subdirectory begins whose data is from before a takeover, and is kept for good.
+pub(crate) const EARLIER_EPOCH: &str = "earlier-epoch-";
 pub(crate) const RESTORING: &str = "restoring";
 /// The subdirectory in which a recovery writes the new state.
 pub(crate) const RECOVERING: &str = "recovering";
@@ -271,6 +273,27 @@ impl DataDirectory {
             return repair::replace_unused(&self.root, &*self.disk, successor);
         }
         repair::replace_identity(&self.root, &*self.disk, successor)
+    }
+
+    /// Does the same for a later epoch. If its files have more than that, they are kept for good. Returns where.
+    pub(crate) fn leave_epoch(
+        &self,
+        next: RejoinState,
+        has_more: bool,
+        entropy: &dyn Entropy,
+    ) -> Result<Option<PathBuf>, StorageError> {
+        let name = format!(
+            "{EARLIER_EPOCH}{:08x}",
+            self.identity.current().store_id & u128::from(u32::MAX)
+        );
+        self.leave_for(ANY_CLUSTER, next, true, entropy)?;
+        if !has_more {
+            return Ok(None);
+        }
+        let (saved, kept) = (self.root.join(DAMAGED), self.root.join(name));
+        let renamed = self.disk.rename(&saved, &kept);
+        renamed.map_err(|e| StorageError::io("rename", &saved, 0, e))?;
+        small_file::sync_parent(&*self.disk, &kept).map(|()| Some(kept))
     }
 
     /// Writes the identity file again if it is damaged. Returns the damage.

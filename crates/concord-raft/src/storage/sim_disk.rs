@@ -204,6 +204,14 @@ impl Disk for SimDisk {
         self.0.lock().rename(from, to)
     }
 
+    fn rename_new(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut world = self.0.lock();
+        match world.exists(to)? {
+            true => Err(io::ErrorKind::AlreadyExists.into()),
+            false => world.rename(from, to),
+        }
+    }
+
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.0.lock().remove(path)
     }

@@ -124,6 +124,10 @@ impl<'a, M: Machine> Replay<'a, M> {
         self.machine.view()
     }
 
+    pub(crate) fn into_machine(self) -> M {
+        self.machine
+    }
+
     /// Returns the position of the state, and a term that is at least that of its entries.
     pub const fn reached(&self) -> (Mark, Term) {
         (self.reached, self.term)

@@ -38,6 +38,19 @@ impl Directory {
             .map_err(|e| StorageError::io("look for", path, 0, e))
     }
 
+    /// Creates the folder of a file, if it is missing.
+    fn make_folder(&self, path: &Path) -> Result<(), StorageError> {
+        let folder = path.parent().unwrap_or(&self.directory);
+        if !self.has(folder)? {
+            self.disk
+                .create_dir_all(folder)
+                .map_err(|e| StorageError::io("create directory", folder, 0, e))?;
+            sync_parent(&*self.disk, folder)?;
+            sync_parent(&*self.disk, &self.directory)?;
+        }
+        Ok(())
+    }
+
     fn discard(&self, path: &Path) -> Result<(), StorageError> {
         self.disk
             .remove(path)
@@ -111,20 +124,34 @@ impl BackupTarget for Directory {
         node_id: NodeId,
     ) -> Result<Box<dyn BackupDraft>, StorageError> {
         let path = self.path(name);
-        let folder = path.parent().unwrap_or(&self.directory);
-        if !self.has(folder)? {
-            self.disk
-                .create_dir_all(folder)
-                .map_err(|e| StorageError::io("create directory", folder, 0, e))?;
-            sync_parent(&*self.disk, folder)?;
-            sync_parent(&*self.disk, &self.directory)?;
-        }
+        self.make_folder(&path)?;
         let temporary = self.directory.join(format!("{name}.n{node_id}{TEMPORARY}"));
         if self.has(&temporary)? {
             self.discard(&temporary)?;
         }
         let draft = Draft::new(Arc::clone(&self.disk), temporary)?;
         Ok(Box::new(FileDraft { draft, path }))
+    }
+
+    fn create_in_folder(&self, name: &BackupName, bytes: &[u8]) -> Result<bool, StorageError> {
+        let path = self.path(name);
+        self.make_folder(&path)?;
+        // Each writer has other bytes.
+        let writer = crate::consensus::checksum::checksum(std::iter::once(bytes.to_vec().into()));
+        let temporary = self.directory.join(format!("{name}.{writer:016x}{TEMPORARY}"));
+        let created = self.disk.open(&temporary, OpenMode::Create).and_then(|file| {
+            file.write_all_at(bytes, 0)?;
+            file.sync_data()?;
+            self.disk.rename_new(&temporary, &path)
+        });
+        let Err(error) = created else {
+            return sync_parent(&*self.disk, &path).map(|()| true);
+        };
+        drop(self.discard(&temporary));
+        match error.kind() {
+            std::io::ErrorKind::AlreadyExists => Ok(false),
+            _ => Err(StorageError::io("create", &path, 0, error)),
+        }
     }
 
     fn remove(&self, name: &BackupName) -> Result<(), StorageError> {

@@ -114,6 +114,16 @@ pub trait BackupTarget: Debug + Send + Sync + 'static {
         let _ = (name, node_id);
         Err(no_folders(self.location()))
     }
+    /// Writes a small file in a folder, completely or not at all, unless its name exists. Returns whether it has. Of
+    /// concurrent calls for one name, at most one returns `true`.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StorageError::Io`], also if the place has no such writes. The file may then appear, also later.
+    fn create_in_folder(&self, name: &BackupName, bytes: &[u8]) -> Result<bool, StorageError> {
+        let _ = (name, bytes);
+        Err(no_folders(self.location()))
+    }
     /// Returns how many backups to open at once. A local disk answers at once, another machine only after a while.
     fn opened_at_once(&self) -> usize {
         1

@@ -128,6 +128,8 @@ pub(crate) struct Candidacy {
     pub(crate) zone: String,
     /// The leader that it hears, but cannot connect to. A release before 0.5.0 states none.
     pub(crate) unreachable_leader: Option<NodeId>,
+    /// See [`StartRules::takeover_after`](crate::config::StartRules::takeover_after). A release before 0.5.0 states none.
+    pub(crate) takeover_after: Option<std::time::Duration>,
 }
 
 /// A change of the membership or of the leader, forwarded to the leader.
@@ -213,6 +215,9 @@ impl Body for Candidacy {
         out.option(self.voters.as_ref(), |out, count| out.u8(*count));
         out.text(&self.zone);
         out.option(self.unreachable_leader.as_ref(), |out, id| out.u64(id.get()));
+        out.option(self.takeover_after.as_ref(), |out, after| {
+            out.u32(u32::try_from(after.as_millis()).unwrap_or(u32::MAX));
+        });
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -228,6 +233,12 @@ impl Body for Candidacy {
             unreachable_leader: match reader.end() {
                 Ok(()) => None,
                 Err(_) => reader.option(read_node)?,
+            },
+            takeover_after: match reader.end() {
+                Ok(()) => None,
+                Err(_) => reader
+                    .option(Reader::u32)?
+                    .map(|ms| std::time::Duration::from_millis(ms.into())),
             },
         })
     }

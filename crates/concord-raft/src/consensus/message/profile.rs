@@ -70,6 +70,8 @@ pub(crate) struct Details {
     pub(crate) without_quorum: Duration,
     /// Only the node from whose log its cluster was recovered knows this.
     pub(crate) recovered_from: Option<RecoveredFrom>,
+    /// For how long no other instance can take its cluster over. Zero if it has no lease.
+    pub(crate) lease_left: Duration,
 }
 
 /// The place of an entry. Of two logs, the one with the greater last place has all committed entries of the other.
@@ -221,6 +223,7 @@ impl Body for Details {
             out.u128(from.cluster_id);
             from.last.write(out);
         });
+        out.u32(u32::try_from(self.lease_left.as_millis()).unwrap_or(u32::MAX));
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -244,6 +247,7 @@ impl Body for Details {
                     last: LogPosition::read(reader)?,
                 })
             })?,
+            lease_left: Duration::from_millis(reader.u32()?.into()),
         })
     }
 }

@@ -2,16 +2,17 @@
 //!
 //! Each file has the id of its directory, so it no longer applies after a recovery.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use concord_core::machine::Machine;
 
 use super::Formation;
 use crate::consensus::message::profile::{LogPosition, RecoveredFrom};
 use crate::error::StartError;
+use crate::lifecycle::decision::epoch::Awaited;
 use crate::limits;
 use crate::ports::Disk;
-use crate::storage::identity::DataDirectory;
+use crate::storage::identity::{DataDirectory, EARLIER_EPOCH};
 use crate::storage::small_file::{self, Kind};
 use crate::storage::storage_error::StorageError;
 
@@ -31,6 +32,8 @@ pub(crate) const SEEN_CLUSTER: &str = "seen-cluster";
 pub(crate) const REPLACED: &str = "replaced";
 /// This directory was recovered. The text has the id of the former cluster, and the term and index of its last entry.
 pub(crate) const RECOVERED_FROM: &str = "recovered-from";
+/// The directory serves only when the cluster record names it. The text is `closed`, `earlier`, or `claim` and an id.
+pub(crate) const AWAITS_RECORD: &str = "awaits-record";
 
 /// The marks of a directory.
 #[derive(Debug)]
@@ -39,6 +42,9 @@ pub(crate) struct Marks {
     pub(super) seen_cluster: Option<String>,
     pub(crate) replaced_by: Option<String>,
     pub(super) recovered_from: Option<RecoveredFrom>,
+    awaits_record: Option<Awaited>,
+    /// The subdirectories with files of earlier epochs that may have writes that the cluster lacks.
+    kept_epochs: Vec<PathBuf>,
 }
 
 /// Rejects a directory that was refused as a copy. Returns its other marks. Blocks.
@@ -51,12 +57,60 @@ pub(crate) fn check(directory: &DataDirectory) -> Result<Marks, StartError> {
         );
         return Err(StartError::Refused { reason });
     }
+    let root = directory.root();
+    let names = directory
+        .disk()
+        .list(root)
+        .map_err(|e| StorageError::io("list", root, 0, e))?;
     Ok(Marks {
+        // The mark of another directory is from an interrupted start of an epoch, and has replaced that of this one.
+        awaits_record: match read(directory, AWAITS_RECORD)? {
+            Some(text) => Some(parse_awaited(&text)),
+            None => names
+                .iter()
+                .any(|name| name == AWAITS_RECORD)
+                .then_some(Awaited::Earlier),
+        },
+        kept_epochs: names
+            .iter()
+            .filter(|name| name.starts_with(EARLIER_EPOCH))
+            .map(|name| root.join(name))
+            .collect(),
         other_cluster: read(directory, OTHER_CLUSTER)?.unwrap_or_default(),
         seen_cluster: read(directory, SEEN_CLUSTER)?,
         replaced_by: read(directory, REPLACED)?,
         recovered_from: read(directory, RECOVERED_FROM)?.and_then(|text| parse_recovered_from(&text)),
     })
+}
+
+/// A damaged mark keeps its directory from serving too.
+fn parse_awaited(text: &str) -> Awaited {
+    let claim = text
+        .strip_prefix("claim ")
+        .and_then(|id| u128::from_str_radix(id, 16).ok());
+    match claim {
+        Some(claim) => Awaited::Claim(claim),
+        None if text == "closed" => Awaited::Closed,
+        None => Awaited::Earlier,
+    }
+}
+
+pub(crate) fn awaited_text(awaited: Awaited) -> String {
+    match awaited {
+        Awaited::Closed => "closed".to_owned(),
+        Awaited::Claim(claim) => format!("claim {claim:032x}"),
+        Awaited::Earlier => "earlier".to_owned(),
+    }
+}
+
+/// Marks the directory of this store id before it has its identity. Blocks.
+pub(crate) fn write_awaited(
+    disk: &dyn Disk,
+    root: &Path,
+    store_id: u128,
+    awaited: Awaited,
+) -> Result<(), StorageError> {
+    write(disk, &root.join(AWAITS_RECORD), store_id, &awaited_text(awaited))
 }
 
 fn parse_recovered_from(text: &str) -> Option<RecoveredFrom> {
@@ -105,28 +159,51 @@ fn read(directory: &DataDirectory, name: &str) -> Result<Option<String>, Storage
 impl<M: Machine> Formation<M> {
     /// Writes a mark durably. A failure is only logged, because the node stops serving in any case.
     pub(crate) async fn mark(&self, name: &'static str, text: &str) {
-        let Some(directory) = self.directory() else { return };
+        if let Err(error) = self.try_mark(name, text).await {
+            tracing::error!(%error, "cannot write the file `{name}`: the next start will not know this finding");
+        }
+    }
+
+    pub(crate) async fn try_mark(&self, name: &'static str, text: &str) -> Result<(), StorageError> {
+        let directory = self.directory().ok_or(StorageError::Closed)?;
         let (store_id, text) = (directory.stored().identity.store_id, text.to_owned());
         match name {
             SEEN_CLUSTER => self.marks.lock().seen_cluster = Some(text.clone()),
             REPLACED => self.marks.lock().replaced_by = Some(text.clone()),
+            AWAITS_RECORD => self.marks.lock().awaits_record = Some(parse_awaited(&text)),
             _ => {}
         }
         let write = move || write(directory.disk(), &directory.root().join(name), store_id, &text);
-        if let Err(error) = self.blocking.run(write).await {
-            tracing::error!(%error, "cannot write the file `{name}`: the next start will not know this finding");
-        }
+        self.blocking.run(write).await
     }
 
     pub(super) fn seen_cluster(&self) -> Option<String> {
         self.marks.lock().seen_cluster.clone()
     }
 
-    /// Removes the mark that a member no longer needs. If it stays, it does no harm.
-    pub(super) async fn unmark_seen_cluster(&self) {
-        let was_marked = self.marks.lock().seen_cluster.take().is_some();
+    pub(crate) fn awaited_record(&self) -> Option<Awaited> {
+        self.marks.lock().awaits_record
+    }
+
+    pub(crate) fn recovered_upto(&self) -> Option<LogPosition> {
+        self.marks.lock().recovered_from.map(|from| from.last)
+    }
+
+    pub(crate) fn kept_epochs(&self) -> Vec<PathBuf> {
+        self.marks.lock().kept_epochs.clone()
+    }
+
+    /// Removes a mark that a member no longer needs. If it stays, it does no harm.
+    pub(crate) async fn unmark(&self, name: &'static str) {
+        let was_marked = match name {
+            AWAITS_RECORD => self.marks.lock().awaits_record.take().is_some(),
+            _ => self.marks.lock().seen_cluster.take().is_some(),
+        };
         if let Some(directory) = self.directory().filter(|_| was_marked) {
-            let remove = move || directory.disk().remove(&directory.root().join(SEEN_CLUSTER));
+            let remove = move || {
+                let removed = directory.disk().remove(&directory.root().join(name));
+                removed.and_then(|()| directory.disk().sync_dir(directory.root()))
+            };
             drop(self.blocking.run(remove).await);
         }
     }

@@ -8,11 +8,11 @@ use super::Formation;
 use super::steps::rejoin_state;
 use crate::consensus::interface::Consensus as _;
 use crate::error::StopReason;
-use crate::lifecycle::decision::{Inputs, NextStart, Restart};
+use crate::lifecycle::decision::{Inputs, NextStart, Restart, reasons};
 use crate::lifecycle::phase::{Phase, Progress};
 use crate::mutants::mutant;
 use crate::storage::identity::DataDirectory;
-use crate::storage::offline::{self, OfflineError};
+use crate::storage::offline::{self, NewEpoch, OfflineError};
 
 impl<M: Machine> Formation<M> {
     /// Enters a phase if `is_from` accepts the present one. Returns whether it has.
@@ -25,9 +25,14 @@ impl<M: Machine> Formation<M> {
     /// Lets a member serve, unless its phase has changed since the survey.
     pub(crate) fn serve(&self, inputs: &Inputs) {
         let is_over = |phase: &Phase| match phase {
-            Phase::Held { .. } => true,
+            Phase::Held { .. } | Phase::AwaitsRecord { .. } => true,
             Phase::Frozen { since, .. } => inputs.frozen_for.is_some_and(|time| since.elapsed() >= time),
-            Phase::Outside | Phase::Entering | Phase::Joining | Phase::Member | Phase::Restarting(_) => false,
+            Phase::Outside
+            | Phase::Entering
+            | Phase::Joining
+            | Phase::Member
+            | Phase::Closing
+            | Phase::Restarting(_) => false,
         };
         self.switch_phase(is_over, Phase::Member);
         self.engine.lifecycle.change(|state| state.has_served = true);
@@ -36,14 +41,24 @@ impl<M: Machine> Formation<M> {
     /// Keeps clients away from a member.
     pub(crate) fn hold(&self, reason: String) {
         self.switch_phase(
-            |phase| !matches!(phase, Phase::Restarting(_)),
+            |phase| !matches!(phase, Phase::Closing | Phase::Restarting(_)),
             Phase::Held { reason },
         );
     }
 
+    /// Does the same until the cluster record names its log.
+    pub(crate) fn hold_for_record(&self, reason: String) {
+        let is_member =
+            |phase: &Phase| !phase.is_outside() && !matches!(phase, Phase::Closing | Phase::Restarting(_));
+        self.switch_phase(is_member, Phase::AwaitsRecord { reason });
+    }
+
     /// Stops the node. Its shutdown prepares the directory for the next start.
     pub(crate) fn restart(&self, restart: Restart) {
-        self.restart_from(|phase| !matches!(phase, Phase::Restarting(_)), restart);
+        self.restart_from(
+            |phase| !matches!(phase, Phase::Closing | Phase::Restarting(_)),
+            restart,
+        );
     }
 
     /// Does the same if `is_from` accepts the present phase. Returns whether it has.
@@ -89,18 +104,20 @@ impl<M: Machine> Formation<M> {
             NextStart::Unchanged => {}
             NextStart::Recover => {
                 let now = self.clock.now();
-                // The work runs a runtime of its own, so it needs a thread also where blocking work has none.
-                let recover = move || {
-                    let work = || offline::recover_running::<M>(&directory, now, &*entropy);
-                    let done = std::thread::scope(|scope| scope.spawn(work).join());
-                    done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-                };
-                let forced = self.blocking.run(recover).await?;
+                let recover = move || offline::recover_running::<M>(&directory, now, &*entropy);
+                let forced = self.blocking.run(move || on_thread(recover)).await?;
                 tracing::warn!(
                     cluster = format!("{:032x}", forced.identity.cluster_id.unwrap_or_default()),
                     saved = %forced.saved.display(),
                     "this node has recovered its cluster. Writes that only the missing voters had are lost"
                 );
+            }
+            NextStart::Epoch(new) => self.prepare_epoch(directory, new).await?,
+            NextStart::Follow { place, has_more } => {
+                let leave = move || directory.leave_epoch(rejoin_state(&place), has_more, &*entropy);
+                if let Some(kept) = self.blocking.run(leave).await? {
+                    tracing::warn!("{}", reasons::kept_epoch(&kept));
+                }
             }
             NextStart::Enter { node_id, place, .. } if self.identity().cluster_id.is_none() => {
                 let prepare = move || directory.begin_return(node_id, place.cluster_id, rejoin_state(&place));
@@ -123,4 +140,22 @@ impl<M: Machine> Formation<M> {
         }
         Ok(())
     }
+
+    async fn prepare_epoch(&self, directory: Arc<DataDirectory>, new: NewEpoch) -> Result<(), OfflineError> {
+        let Some(source) = self.epochs.loaded.lock().take() else {
+            return Ok(());
+        };
+        let (now, entropy) = (self.clock.now(), Arc::clone(&self.entropy));
+        let begin = move || offline::begin_epoch(&directory, (new, source), now, &*entropy);
+        if let Some(saved) = self.blocking.run(move || on_thread(begin)).await? {
+            tracing::warn!("the former files of this node are in {}", saved.display());
+        }
+        Ok(())
+    }
+}
+
+/// Runs work that has a runtime of its own. It needs a thread also where blocking work has none.
+fn on_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    let done = std::thread::scope(|scope| scope.spawn(work).join());
+    done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

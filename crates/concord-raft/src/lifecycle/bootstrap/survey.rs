@@ -120,9 +120,16 @@ impl<M: Machine> Formation<M> {
             | Phase::Joining
             | Phase::Member
             | Phase::Held { .. }
+            | Phase::AwaitsRecord { .. }
+            | Phase::Closing
             | Phase::Restarting(_) => None,
         });
-        let mut plan = self.plan(&seat.peer.address).await;
+        // The addresses that are asked must be those of this record.
+        let (epoch, mut plan) = (self.epoch_inputs(), self.plan(&seat.peer.address).await);
+        let recorded = epoch.iter().flat_map(|epoch| &epoch.members);
+        let recorded = recorded.filter(|address| self.address().is_some_and(|own| own != *address));
+        plan.contacts
+            .extend(recorded.map(|address| (address.clone(), Ok(()))));
         let (mut members, asked_max) = match scope {
             Scope::All(members) => (members, MEMBERS_ASKED_MAX),
             Scope::Everyone(members) => (members, MEMBERS_MAX),
@@ -164,6 +171,7 @@ impl<M: Machine> Formation<M> {
             replaced_by,
             resolves_seeds: self.resolves_seeds(),
             cut_seed: self.while_cut(plan.cut_seed),
+            epoch,
             rules: self.rules.clone(),
             founding: plan.founding,
             may_return: self.directory().is_some_and(|directory| directory.may_return()),
@@ -187,9 +195,8 @@ impl<M: Machine> Formation<M> {
     /// Returns a seed whose answer may be cut, until that has lasted long enough.
     fn while_cut(&self, seed: Option<String>) -> Option<String> {
         let cut_since = &mut self.memory.lock().cut_since;
-        let since = seed
-            .as_ref()
-            .map(|_| *cut_since.get_or_insert_with(Instant::now))?;
+        *cut_since = seed.as_ref().map(|_| cut_since.unwrap_or_else(Instant::now));
+        let since = (*cut_since)?;
         seed.filter(|_| since.elapsed() < CUT_ANSWER_PAUSE)
     }
 
@@ -403,8 +410,9 @@ impl<M: Machine> Formation<M> {
             is_held: matches!(
                 phase,
                 Phase::Held { .. }
+                    | Phase::AwaitsRecord { .. }
                     | Phase::Restarting(Restart {
-                        next: NextStart::Enter { .. },
+                        next: NextStart::Enter { .. } | NextStart::Follow { .. } | NextStart::Epoch(_),
                         ..
                     })
             ),
@@ -432,6 +440,10 @@ impl<M: Machine> Formation<M> {
                 .collect(),
             without_quorum: self.without_quorum(),
             recovered_from,
+            lease_left: engine
+                .lifecycle
+                .lease()
+                .map_or(Duration::ZERO, |lease| lease.left()),
         }
     }
 }

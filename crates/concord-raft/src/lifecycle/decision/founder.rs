@@ -49,7 +49,7 @@ fn seeds(inputs: &Inputs) -> impl Iterator<Item = (&str, &Profile)> {
 }
 
 /// Waits unless all seeds answer as new nodes. Any other one may have the data of a cluster.
-fn check_all_new(inputs: &Inputs) -> Result<(), Decision> {
+pub(super) fn check_all_new(inputs: &Inputs) -> Result<(), Decision> {
     let silent = reasons::silent_seeds(inputs);
     let is_planted =
         matches!(inputs.founding, Founding::Counted(_)) && mutant!("silent-seed-counts-as-empty");

@@ -43,6 +43,9 @@ pub(crate) struct Inputs {
     /// A seed whose answer from DNS may lack addresses.
     pub(crate) cut_seed: Option<String>,
 
+    /// `None`: the settings name no cluster record.
+    pub(crate) epoch: Option<super::epoch::EpochInputs>,
+
     pub(crate) rules: StartRules,
     pub(crate) founding: Founding,
     /// Whether a new directory may take the place of a lost one.

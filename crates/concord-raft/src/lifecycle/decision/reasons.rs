@@ -188,3 +188,15 @@ pub(super) fn cluster_not_found(inputs: &Inputs) -> String {
         None => "this node has lost its data, and its settings name no other member of its cluster: set peers.join".to_owned(),
     }
 }
+
+/// Why a member serves no client in the first moment after its start.
+pub(crate) const READS_RECORD: &str = "this node reads the cluster record";
+
+/// Names the files of an earlier epoch that a node has kept.
+pub(crate) fn kept_epoch(directory: &std::path::Path) -> String {
+    format!(
+        "{} is from before a takeover, and may have writes that the cluster lacks. Copy it and read it with `concord \
+         recover`, or delete it",
+        directory.display()
+    )
+}

@@ -21,7 +21,7 @@ fn seat(id: u64) -> Seat {
     }
 }
 
-fn node(id: u64, cluster_id: Option<u128>) -> Profile {
+pub(super) fn node(id: u64, cluster_id: Option<u128>) -> Profile {
     let description = Description {
         node: seat(id),
         cluster_id,
@@ -33,7 +33,7 @@ fn node(id: u64, cluster_id: Option<u128>) -> Profile {
     }
 }
 
-fn inputs(own: &Profile, seeds: &[Profile]) -> Inputs {
+pub(super) fn inputs(own: &Profile, seeds: &[Profile]) -> Inputs {
     let answer = |profile: &Profile| Answer {
         address: profile.description.node.peer.address.clone(),
         source: Source::Settings,
@@ -55,6 +55,7 @@ fn inputs(own: &Profile, seeds: &[Profile]) -> Inputs {
         replaced_by: None,
         resolves_seeds: false,
         cut_seed: None,
+        epoch: None,
         rules: StartRules::default(),
         founding: Founding::Counted(3),
         may_return: true,

@@ -103,6 +103,8 @@ pub(crate) struct Cluster {
     pub(crate) adopted: Option<u8>,
     /// Whether the cluster has a membership record. Without one, a member loses its vote only by its removal.
     pub(crate) has_record: bool,
+    /// Whether stopping voters give their votes up, because the last one can close the cluster record.
+    pub(crate) shrinks_to_one: bool,
     pub(crate) remove_dead_after: Option<Duration>,
     /// The time since this leader was elected, or has removed a member other than a replica.
     pub(crate) since_removal: Duration,
@@ -338,6 +340,13 @@ impl Cluster {
         let (count, successor) = (self.voters().count(), self.standby(Some(voter.id), None));
         let is_automatic = count > VOTERS_MIN && self.voters().all(|voter| voter.wish != Wish::Manual);
         let is_spare = count.is_multiple_of(2) && (self.wanted.is_some() || is_automatic);
+        if successor.is_none() && self.shrinks_to_one && count > 1 {
+            // The voters that remain must have a quorum.
+            return match self.voters().find(|other| !other.answers()) {
+                Some(silent) => self.demote(silent, None, "it does not answer, and another voter stops"),
+                None => self.demote(voter, None, "it stops"),
+            };
+        }
         if successor.is_none() && !is_spare {
             return None;
         }

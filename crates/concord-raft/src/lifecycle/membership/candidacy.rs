@@ -23,6 +23,8 @@ use crate::limits::READY_LAG_MAX;
 
 /// How long a stopping node waits for the next step of the handover. Counted in longest election timeouts.
 const HAND_OVER: u32 = 5;
+/// How long the last voter waits for a successor before it closes the cluster record. Counted in the same way.
+const BEFORE_CLOSING: u32 = 2;
 /// From this many longest election timeouts without a leader on, a learner logs no other reason.
 const LEADERLESS: u32 = 2;
 
@@ -59,6 +61,7 @@ impl<M: Machine> Members<M> {
             voters: own.settings.voters,
             zone: own.settings.zone.unwrap_or_default(),
             unreachable_leader: None,
+            takeover_after: self.formation.rules.takeover_after,
         };
         VersionsKnown {
             candidacy: Some(candidacy),
@@ -227,10 +230,11 @@ impl<M: Machine> Members<M> {
         if members < 2 || self.formation.seat().peer.is_replica() || self.engine.stop.reason().is_some() {
             return None;
         }
+        let closes_record = self.formation.rules.from_archive;
         let all_vote = members == membership.voter_ids().count();
         let may_move = self.engine.record().is_some_and(|record| {
             let is_needed = !members.is_multiple_of(2) || (members == 2 && record.wanted.is_none());
-            !(all_vote && is_needed)
+            !(all_vote && is_needed) || closes_record
         });
         let mut why = "no standby can take it".to_owned();
         if may_move
@@ -245,16 +249,17 @@ impl<M: Machine> Members<M> {
         let demoted = self
             .engine
             .until_server(|now| now.membership_config.voter_ids().all(|id| id != own));
-        let grace = if may_move {
-            self.timing.heartbeat * 2
-        } else {
-            Duration::ZERO
+        let grace = match may_move {
+            true if closes_record && !self.engine.is_sole_voter() => self.timing.election_max,
+            true => self.timing.heartbeat * 2,
+            false => Duration::ZERO,
         };
         (timeout(grace, demoted).await != Ok(true)).then_some(why)
     }
 
     /// Asks the leader to take the vote of this node, again and again while a successor is in sight.
     async fn await_successor(&self, why: &mut String) {
+        let began = Instant::now();
         loop {
             let answer = tokio::select! {
                 biased; // an answer is better than a timeout
@@ -263,10 +268,14 @@ impl<M: Machine> Members<M> {
             };
             let Err(error) = answer else { return };
             *why = error.to_string();
-            if !matches!(
+            let is_in_sight = matches!(
                 error,
                 MembershipError::NotCaughtUp { .. } | MembershipError::Silent { .. }
-            ) {
+            );
+            // The last voter needs the rest of its time for the archive.
+            let closes = self.formation.rules.from_archive
+                && began.elapsed() >= self.timing.election_max * BEFORE_CLOSING;
+            if !is_in_sight || closes {
                 return;
             }
             tokio::time::sleep(self.timing.heartbeat).await;

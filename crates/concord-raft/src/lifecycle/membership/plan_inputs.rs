@@ -98,6 +98,7 @@ impl<M: Machine> Members<M> {
             wanted: record.as_ref().map_or(settings.voters, |record| record.wanted),
             adopted: record.as_ref().and_then(|record| record.adopted),
             has_record: record.is_some(),
+            shrinks_to_one: self.formation.rules.from_archive,
             remove_dead_after: settings.remove_dead_after,
             since_removal: since_removal.min(self.engine.contact.led_for()),
             election_max: self.timing.election_max,

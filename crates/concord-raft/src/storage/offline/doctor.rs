@@ -181,7 +181,7 @@ pub fn examine(data_dir: &Path, disk: Arc<dyn Disk>) -> Examination {
 }
 
 fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Examination) {
-    const OURS: [&str; 15] = [
+    const OURS: [&str; 16] = [
         LOCK,
         IDENTITY,
         RESTORING,
@@ -191,6 +191,7 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         markers::OTHER_CLUSTER,
         markers::SEEN_CLUSTER,
         markers::RECOVERED_FROM,
+        markers::AWAITS_RECORD,
         "removed",
         OUTDATED,
         TERMS,
@@ -216,6 +217,10 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
             );
         } else if name == markers::REPLACED {
             let what = "a recovery has replaced the cluster to which this directory belonged then";
+            found.note(Severity::Note, &path, None, what);
+        } else if name.starts_with(identity::DAMAGED) || name.starts_with(identity::EARLIER_EPOCH) {
+            let what =
+                "data that this node had before it joined again; it may have writes that the cluster lacks";
             found.note(Severity::Note, &path, None, what);
         } else if name.starts_with(SAVED_PREFIX) {
             let what = "kept by a recovery; you can remove it when the new cluster works";

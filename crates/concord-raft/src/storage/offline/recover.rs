@@ -95,7 +95,11 @@ impl<M: Machine> Survivor<M> {
         Self::open_locked(root, disk, lock)
     }
 
-    fn open_locked(root: &Path, disk: Arc<dyn Disk>, lock: Arc<dyn DiskLock>) -> Result<Self, OfflineError> {
+    pub(super) fn open_locked(
+        root: &Path,
+        disk: Arc<dyn Disk>,
+        lock: Arc<dyn DiskLock>,
+    ) -> Result<Self, OfflineError> {
         let identity = identity::read_identity(&*disk, root)?.ok_or_else(|| no_member(root))?;
         let cluster_id = identity.cluster_id.ok_or_else(|| no_member(root))?;
         let reading: Arc<dyn Disk> = Arc::new(ReadOnly(Arc::clone(&disk)));
@@ -178,6 +182,11 @@ impl<M: Machine> Survivor<M> {
     fn note_skipped(&mut self) {
         self.has_skipped = true;
         self.facts.revision = M::revision_of(&self.machine.view());
+    }
+
+    /// Returns the state, and its last entry.
+    pub(super) fn into_state(self) -> (M, LogIndex) {
+        (self.machine, self.facts.last)
     }
 
     /// Returns the state after the last entry.

@@ -159,7 +159,7 @@ async fn a_new_instance_is_not_ready_while_a_dead_voter_awaits_its_replacement()
 
 #[tokio::test(start_paused = true)]
 async fn a_voter_whose_port_refuses_connections_is_replaced_at_once() {
-    let mut site = Site::formed(Mode::Dns, 4).await;
+    let site = Site::formed(Mode::Dns, 4).await;
     let follower = (0..3).find(|n| site.status(*n).role == Role::Follower).unwrap();
     let began = Instant::now();
     site.cluster

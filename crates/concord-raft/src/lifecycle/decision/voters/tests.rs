@@ -52,6 +52,7 @@ fn cluster(wanted: Option<u8>, words: &str) -> Cluster {
         remove_dead_after: None,
         since_removal: Duration::MAX,
         election_max: SECOND,
+        shrinks_to_one: false,
     }
 }
 

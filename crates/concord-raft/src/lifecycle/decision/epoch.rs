@@ -1,0 +1,392 @@
+//! The decisions of a node whose cluster has a record in the place of its archive (I27).
+//!
+//! The record says which log is the cluster. For nodes with that log, and for new nodes that find one of them, the other
+//! rules apply. The table is in `docs/operations/without-disks.md`.
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use super::{Cause, Decision, Founding, Inputs, NextStart, Place, Restart, founder, joiner, member};
+use crate::consensus::message::profile::{LogPosition, Profile};
+use crate::lifecycle::cluster_id::{self, Lineage};
+use crate::lifecycle::epoch::record::{ClusterRecord, State, log_epoch};
+use crate::mutants::mutant;
+use crate::storage::identity::ANY_CLUSTER;
+
+/// The time between two reads of the record by a leader, in longest election timeouts.
+pub(crate) const LEADER_READS: u32 = 10;
+/// How long a claim or the word of an operator must stand unchanged. A leader reads the record earlier, and a node that
+/// loads the archive renews its claim.
+const UNCHANGED: u32 = 15;
+
+/// What a node knows of the record.
+#[derive(Clone, Debug)]
+pub(crate) struct EpochInputs {
+    pub(crate) seen: Seen,
+    pub(crate) awaits: Option<Awaited>,
+    /// The addresses in the last record that it has seen.
+    pub(crate) members: Vec<String>,
+    /// The last claim that this process has tried.
+    pub(crate) claim: Option<u128>,
+    /// The place, for messages.
+    pub(crate) location: String,
+    pub(crate) election_max: Duration,
+}
+
+/// The result of the last request to the place.
+#[derive(Clone, Debug)]
+pub(crate) enum Seen {
+    /// The first request has just begun.
+    Unread,
+    Failed(String),
+    /// The server ignores the conditions of writes.
+    Refused(String),
+    /// The place has neither a record nor an archive.
+    Empty,
+    Found {
+        record: Box<ClusterRecord>,
+        unchanged_for: Duration,
+    },
+}
+
+/// Why a directory serves only when the record names it, even while the place does not answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Awaited {
+    /// Its node has closed the record, or has tried to.
+    Closed,
+    /// It was made for this claim.
+    Claim(u128),
+    /// Its node has seen that its epoch is over.
+    Earlier,
+}
+
+/// A step towards the next epoch. Each has the record that it follows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum EpochStep {
+    /// Claims the next epoch, and loads its state. `None`: the place is empty.
+    Claim(Option<Box<ClusterRecord>>),
+    /// Loads the state for the claim that this node has.
+    Load(Box<ClusterRecord>),
+    /// Names the directory of this node in the record.
+    Open(Box<ClusterRecord>),
+}
+
+fn last_of(node: &Profile) -> Option<LogPosition> {
+    node.details.as_ref()?.last
+}
+
+fn is_named(record: &ClusterRecord, node: &Profile) -> bool {
+    record.names(node.description.cluster_id, last_of(node))
+}
+
+/// Returns the inputs without the answers of some members of clusters.
+fn only(inputs: &Inputs, counts: impl Fn(&Profile) -> bool) -> Inputs {
+    let mut kept = inputs.clone();
+    kept.answers.retain(|answer| match &answer.profile {
+        Ok(node) => node.description.cluster_id.is_none() || counts(node),
+        Err(_) => !answer.had_cluster,
+    });
+    kept
+}
+
+/// Lets a node wait. `is_earlier`: the epoch of its directory is over.
+fn wait(inputs: &Inputs, reason: String, is_earlier: bool) -> Decision {
+    match inputs.own.description.cluster_id {
+        Some(_) => Decision::AwaitRecord { reason, is_earlier },
+        None => Decision::Wait(reason),
+    }
+}
+
+pub(super) fn decide(inputs: &Inputs, epoch: &EpochInputs) -> Decision {
+    let (is_member, location) = (inputs.own.description.cluster_id.is_some(), &epoch.location);
+    match &epoch.seen {
+        Seen::Refused(reason) => Decision::Stop(Cause::Unfenced(reason.clone())),
+        Seen::Unread if is_member => wait(inputs, super::reasons::READS_RECORD.to_owned(), false),
+        Seen::Unread => Decision::Listen,
+        Seen::Failed(reason) => without_record(inputs, epoch, reason),
+        Seen::Empty if is_member && epoch.awaits.is_some() => {
+            let reason = format!(
+                "{location} has no cluster record, but this directory serves only with one. Check the place. If the \
+                 directory is the only copy, delete its file `awaits-record`, and start again"
+            );
+            wait(inputs, reason, false)
+        }
+        Seen::Empty if is_member => member::decide(inputs),
+        Seen::Empty => joiner::decide(inputs).unwrap_or_else(|| match &inputs.founding {
+            Founding::Never(_) => founder::decide(inputs),
+            Founding::Listed(_) | Founding::Counted(_) => founder::check_all_new(inputs)
+                .err()
+                .unwrap_or(Decision::Epoch(EpochStep::Claim(None))),
+        }),
+        Seen::Found {
+            record,
+            unchanged_for,
+        } => {
+            let found = Found {
+                inputs,
+                epoch,
+                record,
+                unchanged_for: *unchanged_for,
+            };
+            if is_member {
+                found.as_member()
+            } else {
+                found.as_new_node()
+            }
+        }
+    }
+}
+
+/// A running cluster does not need the place. A new epoch does.
+fn without_record(inputs: &Inputs, epoch: &EpochInputs, reason: &str) -> Decision {
+    let reason = format!("this node cannot use the cluster record: {reason}");
+    let serves = |node: &Profile| !node.states(|details| details.is_held);
+    let Some(own_id) = inputs.own.description.cluster_id else {
+        return joiner::decide(&only(inputs, serves)).unwrap_or(Decision::Wait(reason));
+    };
+    let own_epoch = last_of(&inputs.own).map(log_epoch);
+    let order = |node: &Profile| {
+        let epochs = last_of(node).map(log_epoch).zip(own_epoch);
+        let epochs = epochs.filter(|_| node.description.cluster_id == Some(own_id));
+        epochs.map_or(std::cmp::Ordering::Equal, |(theirs, own)| theirs.cmp(&own))
+    };
+    let has_successor = inputs
+        .found()
+        .any(|(_, node)| order(node).is_gt() && serves(node));
+    if epoch.awaits.is_some() || has_successor {
+        return wait(inputs, reason, has_successor);
+    }
+    member::decide(&only(inputs, |node| {
+        order(node).is_eq() && (node.description.cluster_id == Some(own_id) || serves(node))
+    }))
+}
+
+struct Found<'a> {
+    inputs: &'a Inputs,
+    epoch: &'a EpochInputs,
+    record: &'a ClusterRecord,
+    unchanged_for: Duration,
+}
+
+impl Found<'_> {
+    fn step(&self, step: impl FnOnce(Box<ClusterRecord>) -> EpochStep) -> Decision {
+        Decision::Epoch(step(Box::new(self.record.clone())))
+    }
+
+    /// Returns the inputs with only those members that have the log of the record.
+    fn named(&self) -> Inputs {
+        only(self.inputs, |node| is_named(self.record, node))
+    }
+
+    /// Returns whether the cluster of the record may still serve.
+    fn may_run(&self) -> bool {
+        self.record.claim.is_none() && self.record.state != State::Closed
+    }
+
+    /// Returns for how long the record must be unchanged before a claim. `None`: only an operator allows one.
+    fn claim_after(&self) -> Option<Duration> {
+        let (record, pause) = (self.record, self.epoch.election_max * UNCHANGED);
+        match record.state {
+            _ if record.claim.is_some() => Some(pause),
+            State::Closed => Some(Duration::ZERO),
+            State::Abandoned => Some(pause.max(record.takeover_after.unwrap_or_default())),
+            State::Open if mutant!("open-record-counts-as-closed") => Some(Duration::ZERO),
+            State::Open => Some(record.takeover_after?.max(self.inputs.rules.takeover_after?)),
+        }
+    }
+
+    fn is_over(&self, named: &Inputs) -> bool {
+        let has_quorum = self.may_run()
+            && named.nodes_of(self.record.cluster_id).next().is_some()
+            && named.has_quorum(self.record.cluster_id);
+        !has_quorum
+            && self
+                .claim_after()
+                .is_some_and(|after| self.unchanged_for >= after)
+    }
+
+    fn as_new_node(&self) -> Decision {
+        // A cluster that has no record yet is found through the seeds.
+        let named = self.named();
+        let joins = match self.record.number {
+            0 => joiner::decide(self.inputs),
+            _ => joiner::decide(&named),
+        };
+        let has_members = self.record.number == 0 || named.nodes_of(self.record.cluster_id).next().is_some();
+        joins
+            .filter(|_| has_members && self.may_run() && !self.is_over(&named))
+            .unwrap_or_else(|| self.contend(&named))
+    }
+
+    fn as_member(&self) -> Decision {
+        let (inputs, record) = (self.inputs, self.record);
+        // The last voter may have opened the record again, with the same log.
+        let is_reopened = record.number > 0 && record.is_open() && is_named(record, &inputs.own);
+        let awaits = self
+            .epoch
+            .awaits
+            .filter(|awaits| *awaits != Awaited::Earlier || !is_reopened);
+        if record.claim.is_some() && awaits == record.claim.map(Awaited::Claim) {
+            return self.step(EpochStep::Open);
+        }
+        if record.number == 0 && awaits.is_none() {
+            // The keeper writes the first record as soon as the cluster has a leader.
+            return member::decide(inputs);
+        }
+        let named = self.named();
+        if !is_named(record, &inputs.own) {
+            return self.with_other_log(&named);
+        }
+        let has_closed = record
+            .end
+            .is_some_and(|end| end.store_id == inputs.seat().peer.store_id);
+        if record.claim.is_none() && (has_closed || (record.state == State::Open && awaits.is_some())) {
+            // This write also keeps a delayed one from closing the record.
+            return self.step(EpochStep::Open);
+        }
+        if self.may_run() && awaits.is_none() && (inputs.frozen_for.is_some() || !self.is_over(&named)) {
+            return member::decide(&named);
+        }
+        self.contend(&named)
+    }
+
+    fn with_other_log(&self, named: &Inputs) -> Decision {
+        let (inputs, record) = (self.inputs, self.record);
+        let (own_id, last) = (
+            inputs.own.description.cluster_id.unwrap_or_default(),
+            last_of(&inputs.own),
+        );
+        let is_related =
+            own_id == record.cluster_id || Lineage::of(own_id).is_related_to(Lineage::of(record.cluster_id));
+        if !is_related && inputs.own.has_writes {
+            let reason = format!(
+                "{} belongs to cluster {:032x}, and this node to {own_id:032x}. Give each cluster a place of its own, or \
+                 start this node with an empty data directory",
+                self.epoch.location, record.cluster_id
+            );
+            return wait(inputs, reason, false);
+        }
+        let members = named.clusters(|_, node| is_named(record, node)).pop();
+        let has_quorum = members.is_some() && named.has_quorum(record.cluster_id);
+        let is_recovered = cluster_id::replaces(own_id, record.cluster_id)
+            && self.epoch.awaits.is_none()
+            && last
+                .map(log_epoch)
+                .zip(record.log_epoch)
+                .is_none_or(|(own, named)| own == named);
+        if is_recovered && self.may_run() {
+            // An operator has recovered the cluster from this log. The former members must have stopped.
+            return match !has_quorum
+                && record
+                    .takeover_after
+                    .is_none_or(|after| self.unchanged_for >= after)
+            {
+                true => self.step(EpochStep::Open),
+                false => wait(
+                    inputs,
+                    "this node waits until the cluster that it replaces has stopped".to_owned(),
+                    false,
+                ),
+            };
+        }
+        let Some(members) =
+            members.filter(|members| self.may_run() && members.profile.has_leader && inputs.may_return)
+        else {
+            return self.contend(named);
+        };
+        let kept = record
+            .takeover
+            .filter(|takeover| takeover.former == own_id)
+            .map(|takeover| takeover.index);
+        let has_more =
+            own_id != record.cluster_id && inputs.own.has_writes && last.map(|last| last.index) > kept;
+        Decision::Restart(Restart {
+            reason: format!(
+                "the directory of this node is from before epoch {}, and joins it",
+                record.epoch
+            ),
+            next: NextStart::Follow {
+                place: Place {
+                    cluster_id: ANY_CLUSTER,
+                    generation: 1,
+                    was_voter: false,
+                    through: members.through,
+                },
+                has_more,
+            },
+        })
+    }
+
+    /// Decides for a node that has no cluster to serve in, or to join.
+    fn contend(&self, named: &Inputs) -> Decision {
+        let (inputs, record) = (self.inputs, self.record);
+        let is_earlier = !self.may_run() || !is_named(record, &inputs.own);
+        if record.claim.is_some() && record.claim == self.epoch.claim {
+            return self.step(EpochStep::Load);
+        }
+        if inputs.seat().peer.is_replica() || !self.is_over(named) {
+            return wait(inputs, self.obstacle(named), is_earlier);
+        }
+        let survivors = named.nodes_of(record.cluster_id).filter(|(_, node)| {
+            is_named(record, node) && last_of(node).is_some() && !node.description.node.peer.is_replica()
+        });
+        let newest =
+            survivors.max_by_key(|(_, node)| (last_of(node), Reverse(node.description.node.node_id)));
+        // That node may lack the setting, or access to the place.
+        let is_its_turn = self.unchanged_for
+            < self.claim_after().unwrap_or_default() + self.epoch.election_max * UNCHANGED * 2;
+        match newest
+            .filter(|(_, node)| record.state != State::Closed && is_its_turn && !node.is_of(inputs.seat()))
+        {
+            Some((address, _)) => wait(
+                inputs,
+                format!("{address} has the newest log, and takes the cluster over"),
+                is_earlier,
+            ),
+            None => self.step(|record| EpochStep::Claim(Some(record))),
+        }
+    }
+
+    fn obstacle(&self, named: &Inputs) -> String {
+        let (record, location) = (self.record, &self.epoch.location);
+        let epoch = record.epoch;
+        if record.claim.is_some() {
+            return format!("another instance begins epoch {epoch} of the cluster in {location}");
+        }
+        if record.state == State::Closed {
+            return format!("the cluster in {location} has stopped, and a read replica does not continue it");
+        }
+        let mut others = named.found().filter(|(_, node)| is_named(record, node));
+        if let Some((answer, _)) = others.next() {
+            return format!(
+                "this directory is from before epoch {epoch}. It joins {} when that has a leader, if \
+                 cluster.replace_damaged is on",
+                answer.address
+            );
+        }
+        let silence = match (record.number, record.members.as_slice()) {
+            (0, _) => format!(
+                "{location} has the archive of cluster {:032x}, which may still run",
+                record.cluster_id
+            ),
+            (_, []) => format!("the cluster record in {location} is open, so another instance may still run"),
+            (_, members) => format!(
+                "the cluster record in {location} is open, but no member answers at {}",
+                members.join(", ")
+            ),
+        };
+        match self.claim_after() {
+            Some(after) => format!(
+                "{silence}. An instance takes over when the record has not changed for {} s",
+                after.as_secs()
+            ),
+            None => format!(
+                "{silence}. If all of its instances have ended, run `concord backup continue {location} --yes`. That loses \
+                 the writes of their last archive interval, about a second"
+            ),
+        }
+    }
+}

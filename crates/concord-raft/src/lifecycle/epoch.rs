@@ -1,0 +1,253 @@
+//! The cluster record: one file in the place of the archive that says who may form or continue the cluster (ADR 91).
+//!
+//! ```text
+//!   keeper ── reads ──▶ Seen ──▶ decide ──▶ claim ──▶ load ──▶ restart ──▶ open ──▶ serve ──▶ close
+//!      └── as the leader, renews the record and its addresses
+//! ```
+//!
+//! An *epoch* is the time from one claim or opening of the record to the next. The decisions are in `decision/epoch.rs`.
+
+mod closing;
+mod keeper;
+pub(crate) mod lease;
+mod operator;
+mod place;
+pub(crate) mod record;
+mod steps;
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use concord_core::ids::LogIndex;
+use concord_core::machine::Machine;
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+pub(crate) use self::keeper::keep;
+use self::lease::Uptime;
+pub use self::operator::Continuation;
+pub(crate) use self::place::Place;
+use self::record::ClusterRecord;
+use super::bootstrap::Formation;
+use super::decision::epoch::{EpochInputs, Seen};
+use crate::mutants::mutant;
+use crate::storage::offline::Source;
+use crate::storage::storage_error::StorageError;
+
+/// Waits until the archive can restore the state after an entry. Returns the history that has it.
+pub(crate) type Upload = Box<dyn Fn(LogIndex) -> BoxFuture<'static, Result<u64, String>> + Send + Sync>;
+
+/// How long a request to the place may take. A node with a lease gives up earlier.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a start waits for the first answer of the place. Counted in longest election timeouts.
+const FIRST_ANSWER: u32 = 3;
+
+/// What a node knows of the cluster record.
+pub(crate) struct Epochs<M> {
+    pub(crate) place: OnceLock<(Place, Upload)>,
+    known: Mutex<Known>,
+    /// Makes the keeper read the record now.
+    pub(crate) wake: Notify,
+    uptime: Uptime,
+    /// The state with which the next start begins.
+    pub(crate) loaded: Mutex<Option<Source<M>>>,
+    /// Why this node has stopped without closing the record.
+    pub(crate) unclosed: Mutex<Option<String>>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The result of the last request. `None`: none has ended yet.
+    outcome: Option<Result<(), Failure>>,
+    /// The last record that was read or written, and when this node first saw it.
+    record: Option<(ClusterRecord, Duration)>,
+    /// Counts the writes of this node. A read that overlaps one may be outdated.
+    writes: u64,
+    /// The id of the last claim that this node has tried.
+    claim: Option<u128>,
+    /// Whether it loads the archive.
+    is_loading: bool,
+}
+
+/// Why the place is of no use.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Failure {
+    Error(String),
+    /// The server ignores the conditions of writes.
+    Unconditional(String),
+}
+
+impl<M> Epochs<M> {
+    pub(crate) fn new(uptime: Uptime) -> Self {
+        Self {
+            place: OnceLock::new(),
+            known: Mutex::default(),
+            wake: Notify::new(),
+            uptime,
+            loaded: Mutex::new(None),
+            unclosed: Mutex::new(None),
+        }
+    }
+
+    /// Returns the last record that this node has seen.
+    pub(crate) fn record(&self) -> Option<ClusterRecord> {
+        self.known.lock().record.clone().map(|(record, _)| record)
+    }
+
+    /// Returns why the last request to the place has failed.
+    pub(crate) fn error(&self) -> Option<String> {
+        let (Failure::Error(reason) | Failure::Unconditional(reason)) =
+            self.known.lock().outcome.clone()?.err()?;
+        Some(reason)
+    }
+
+    pub(crate) fn is_loading(&self) -> bool {
+        self.known.lock().is_loading
+    }
+
+    fn note(&self, record: Option<ClusterRecord>) {
+        let (now, mut known) = (self.uptime.now(), self.known.lock());
+        let same = known
+            .record
+            .take()
+            .filter(|(before, _)| Some(before) == record.as_ref());
+        known.record = same.or(record.map(|record| (record, now)));
+        if matches!(known.outcome.replace(Ok(())), Some(Err(_))) {
+            tracing::info!("the cluster record can be used again");
+        }
+    }
+
+    fn note_failure(&self, failure: Failure) {
+        if mutant!("error-counts-as-an-empty-place") {
+            return self.note(None);
+        }
+        let before = self.known.lock().outcome.replace(Err(failure));
+        if let Some(error) = self.error().filter(|_| !matches!(before, Some(Err(_)))) {
+            tracing::warn!(%error, "cannot use the cluster record");
+        }
+    }
+}
+
+impl<M: Machine> Formation<M> {
+    /// Returns the inputs from the record, if the settings name one.
+    pub(crate) fn epoch_inputs(&self) -> Option<EpochInputs> {
+        if !self.rules.from_archive {
+            return None;
+        }
+        let (awaits, location) = (self.awaited_record(), self.place_name());
+        let (now, known) = (self.epochs.uptime.now(), self.epochs.known.lock());
+        let seen = match (&known.outcome, &known.record) {
+            (None, _) if self.started.elapsed() < self.timing.election_max * FIRST_ANSWER => Seen::Unread,
+            (None, _) => Seen::Failed(format!("{location} has not answered yet")),
+            (Some(Err(Failure::Error(reason))), _) => Seen::Failed(reason.clone()),
+            (Some(Err(Failure::Unconditional(reason))), _) => Seen::Refused(reason.clone()),
+            (Some(Ok(())), None) => Seen::Empty,
+            (Some(Ok(())), Some((record, since))) => Seen::Found {
+                record: Box::new(record.clone()),
+                unchanged_for: now.saturating_sub(*since),
+            },
+        };
+        Some(EpochInputs {
+            seen,
+            awaits,
+            members: known
+                .record
+                .iter()
+                .flat_map(|(record, _)| record.members.clone())
+                .collect(),
+            claim: known.claim,
+            location,
+            election_max: self.timing.election_max,
+        })
+    }
+
+    fn place_name(&self) -> String {
+        let place = self.epochs.place.get();
+        place.map_or_else(
+            || "the place of the archive".to_owned(),
+            |(place, _)| place.name(),
+        )
+    }
+
+    /// Runs a request to the place. A request that has timed out may still take effect.
+    async fn ask_place<T: Send + 'static>(
+        &self,
+        request: impl FnOnce(&Place) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, String> {
+        let (place, _) = self.epochs.place.get().ok_or("this node has not started yet")?;
+        let limit = self
+            .rules
+            .takeover_after
+            .map_or(REQUEST_TIMEOUT, |after| REQUEST_TIMEOUT.min(after / 3));
+        let own = place.clone();
+        match tokio::time::timeout(limit, self.blocking.run(move || request(&own))).await {
+            Ok(answer) => answer.map_err(|error| error.with_cause()),
+            Err(_) => Err(format!(
+                "{} has not answered within {} s",
+                place.name(),
+                limit.as_secs()
+            )),
+        }
+    }
+
+    /// Reads the record. Returns whether the place has answered.
+    async fn read_record(&self) -> bool {
+        let (epochs, sent) = (&self.epochs, self.epochs.uptime.now());
+        let writes = epochs.known.lock().writes;
+        match self.ask_place(Place::read).await {
+            Ok(_) if epochs.known.lock().writes != writes => {}
+            Ok(record) => {
+                // No instance takes such a record over by itself.
+                if record
+                    .as_ref()
+                    .is_none_or(|record| record.takeover_after.is_none() && self.is_open_here(record))
+                {
+                    self.extend_lease(sent, None);
+                }
+                epochs.note(record);
+            }
+            Err(reason) => {
+                epochs.note_failure(Failure::Error(reason));
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Writes the record that follows the one with the number of `record`. Returns `false` if another node has done so.
+    async fn write_record(&self, mut record: ClusterRecord) -> Result<bool, String> {
+        let (epochs, sent) = (&self.epochs, self.epochs.uptime.now());
+        (record.number, record.write_id) = (record.number.saturating_add(1), self.draw());
+        let next = record.clone();
+        let written = self.ask_place(move |place| place.write(&next)).await;
+        match &written {
+            Ok(true) => {
+                if self.is_open_here(&record) {
+                    self.extend_lease(sent, record.takeover_after);
+                }
+                epochs.known.lock().writes += 1;
+                epochs.note(Some(record));
+            }
+            Ok(false) => epochs.wake.notify_one(),
+            Err(reason) => epochs.note_failure(Failure::Error(reason.clone())),
+        }
+        written
+    }
+
+    /// Returns whether a record lets the directory of this node serve.
+    fn is_open_here(&self, record: &ClusterRecord) -> bool {
+        record.is_open() && record.names(self.identity().cluster_id, self.engine.log.last())
+    }
+
+    fn extend_lease(&self, from: Duration, of_record: Option<Duration>) {
+        if let (Some(lease), Some(own)) = (self.engine.lifecycle.lease(), self.rules.takeover_after) {
+            lease.extend(from, lease::length(of_record.map_or(own, |after| after.min(own))));
+        }
+    }
+
+    /// Gives this node the place of its record.
+    pub(crate) fn use_place(&self, place: Place, upload: Upload) -> bool {
+        self.rules.from_archive && self.epochs.place.set((place, upload)).is_ok()
+    }
+}

@@ -1,0 +1,290 @@
+//! The task that reads the cluster record for the life cycle, and keeps the lease of this node.
+//!
+//! The leader reads and renews the record. A node that follows it asks the leader for the rest of its lease, and sends no
+//! request to the place. Every other node reads the record often.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use concord_core::machine::Machine;
+use futures::FutureExt as _;
+use tokio::time::{Instant, timeout};
+
+use super::record::{ClusterRecord, MEMBERS_MAX, State, log_epoch};
+use super::{Failure, lease};
+use crate::backups::archive::Archive;
+use crate::consensus::interface::Consensus as _;
+use crate::lifecycle::bootstrap::{ANSWER_TIMEOUT, Formation, ask_profile};
+use crate::lifecycle::decision::epoch::LEADER_READS;
+use crate::lifecycle::driver::Driver;
+use crate::lifecycle::phase::Phase;
+use crate::limits::READY_LAG_MAX;
+use crate::mutants::mutant;
+
+/// The leader renews the record this often in the time of a takeover. The other members ask it twice as often.
+const RENEWALS: u32 = 5;
+/// The time between two renewals of a claim, in longest election timeouts.
+const CLAIM_RENEWAL: u32 = 3;
+
+/// Runs until the node stops.
+pub(crate) async fn keep<M: Machine>(formation: Arc<Formation<M>>, driver: Arc<Driver<M>>) {
+    let mut keeper = Keeper {
+        node: &formation,
+        is_probed: false,
+        read_at: None,
+        renewed_at: None,
+    };
+    let turns = async {
+        let mut is_woken = false;
+        loop {
+            let before = keeper.summary();
+            keeper.turn(is_woken).await;
+            if keeper.summary() != before {
+                driver.request_round();
+            }
+            let pause = formation.timing.election_max / 4;
+            is_woken = timeout(pause, formation.epochs.wake.notified()).await.is_ok();
+        }
+    };
+    tokio::select! {
+        biased;
+        _ = formation.engine.stop.stopped() => {}
+        () = turns.boxed() => {}
+    }
+}
+
+/// The outcome of the last request, and the epoch, state, claim and cluster of the record.
+type Summary = (
+    Option<Result<(), Failure>>,
+    Option<(u64, State, Option<u128>, u128)>,
+);
+
+struct Keeper<'a, M: Machine> {
+    node: &'a Formation<M>,
+    /// Whether the place is known to honour the conditions of writes.
+    is_probed: bool,
+    read_at: Option<Instant>,
+    /// When this node has last tried to renew its lease or its claim.
+    renewed_at: Option<Instant>,
+}
+
+fn is_due(last: Option<Instant>, interval: Duration) -> bool {
+    last.is_none_or(|at| at.elapsed() >= interval)
+}
+
+impl<M: Machine> Keeper<'_, M> {
+    /// Returns what the decisions of a member depend on.
+    fn summary(&self) -> Summary {
+        let known = self.node.epochs.known.lock();
+        let record = known.record.as_ref().map(|(record, _)| record);
+        (
+            known.outcome.clone(),
+            record.map(|record| (record.epoch, record.state, record.claim, record.cluster_id)),
+        )
+    }
+
+    async fn turn(&mut self, is_woken: bool) {
+        let (node, unit) = (self.node, self.node.timing.election_max);
+        let (engine, record) = (&node.engine, node.epochs.record());
+        let serves = engine
+            .lifecycle
+            .read(|state| matches!(state.phase, Phase::Member | Phase::Closing));
+        let leads = serves
+            && engine
+                .quorum_silence(&engine.metrics())
+                .is_some_and(|silence| silence < unit);
+        let follows =
+            serves && !leads && engine.contact.hears_leader(unit) && engine.contact.is_fresh(READY_LAG_MAX);
+        let has_failed = node.epochs.error().is_some();
+        let is_settled = self.is_probed
+            && !has_failed
+            && record
+                .as_ref()
+                .is_some_and(|record| record.number > 0 && record.is_open());
+        if follows && self.ask_leader().await && is_settled {
+            return;
+        }
+        let interval = match record.as_ref().is_some_and(|record| record.claim.is_some()) {
+            _ if has_failed => unit,
+            true => unit / 4,
+            false if leads && is_settled => unit * LEADER_READS,
+            false => unit,
+        };
+        if is_woken || is_due(self.read_at, interval) {
+            self.read_at = Some(Instant::now());
+            if !(self.probe().await && node.read_record().await) {
+                return;
+            }
+            if leads || follows {
+                self.update(leads, true).await;
+            }
+        } else if leads && !has_failed {
+            self.update(true, false).await;
+        }
+        self.renew_claim().await;
+    }
+
+    /// Returns whether the place honours the conditions of writes.
+    async fn probe(&mut self) -> bool {
+        let (node, host) = (self.node, self.node.blocking.host());
+        if self.is_probed || mutant!("conditions-are-not-probed") {
+            self.is_probed = true;
+            return true;
+        }
+        // Another node may have removed the file of one probe.
+        for random in [node.draw(), node.draw()] {
+            match node
+                .ask_place(move |place| place.honours_conditions(random, host))
+                .await
+            {
+                Ok(true) => {
+                    self.is_probed = true;
+                    return true;
+                }
+                Ok(false) => {}
+                Err(reason) => {
+                    node.epochs.note_failure(Failure::Error(reason));
+                    return false;
+                }
+            }
+        }
+        node.epochs.note_failure(Failure::Unconditional(format!(
+            "the server of {} accepts several writes that each require a new name, so two clusters could run at once. \
+             cluster.from_archive needs a server that honours `If-None-Match: *`",
+            node.place_name()
+        )));
+        false
+    }
+
+    /// Gets the rest of the leader's lease, if that is due. Returns whether this node needs no record for its own.
+    async fn ask_leader(&mut self) -> bool {
+        let (node, engine) = (self.node, &self.node.engine);
+        let (Some(lease), Some(after)) = (engine.lifecycle.lease(), node.rules.takeover_after) else {
+            return true;
+        };
+        let leader = engine
+            .server_metrics()
+            .current_leader
+            .and_then(|id| engine.book.get(id));
+        if let Some(leader) = leader.filter(|_| is_due(self.renewed_at, after / RENEWALS / 2)) {
+            self.renewed_at = Some(Instant::now());
+            let sent = node.epochs.uptime.now();
+            let answer = ask_profile(&*node.transport, &leader.address, node.seat(), ANSWER_TIMEOUT).await;
+            let own = answer
+                .ok()
+                .filter(|answer| answer.description.node.peer.store_id == leader.store_id);
+            if let Some(details) = own.and_then(|answer| answer.details) {
+                lease.extend(sent, details.lease_left.min(lease::length(after)));
+            }
+        }
+        lease.left() > after / RENEWALS
+    }
+
+    /// Writes the first record of a running cluster. As the leader, also renews the record and keeps it true.
+    async fn update(&mut self, leads: bool, has_read: bool) {
+        let (node, engine) = (self.node, &self.node.engine);
+        let (cluster_id, last) = (node.identity().cluster_id, engine.log.last());
+        let found = node.epochs.record().filter(|record| record.number > 0);
+        let is_own = |record: &ClusterRecord| {
+            leads && record.names(cluster_id, last) && record.claim.is_none() && record.state != State::Closed
+        };
+        let (Some(cluster_id), Some(last), true) = (cluster_id, last, found.as_ref().is_none_or(is_own))
+        else {
+            return;
+        };
+        let before = found.unwrap_or_else(|| ClusterRecord {
+            epoch: log_epoch(last).max(1),
+            cluster_id,
+            ..ClusterRecord::default()
+        });
+        let mut next = ClusterRecord {
+            state: State::Open,
+            log_epoch: Some(log_epoch(last)),
+            members: node.recorded_addresses(),
+            takeover_after: node.agreed_takeover(before.takeover_after),
+            ..before.clone()
+        };
+        if before.archived != Some(cluster_id) && (has_read || before.number == 0) {
+            let has_base =
+                move |place: &super::Place| Ok(Archive::of(&place.backups, cluster_id).catalog()?.newest());
+            if matches!(node.ask_place(has_base).await, Ok(Some(_))) {
+                next.archived = Some(cluster_id);
+            }
+        }
+        let renews = next.takeover_after.zip(node.rules.takeover_after);
+        let is_short = node.rules.takeover_after.zip(engine.lifecycle.lease());
+        if is_short.is_some_and(|(after, lease)| renews.is_none() && lease.left() < after / 2) {
+            // Without a takeover in the record, a read extends the lease.
+            self.read_at = None;
+        }
+        if next == before && !renews.is_some_and(|(_, own)| is_due(self.renewed_at, own / RENEWALS)) {
+            return;
+        }
+        self.renewed_at = Some(Instant::now());
+        next.revision = M::revision_of(&engine.views().load().view)
+            .get()
+            .max(next.revision);
+        if node.write_record(next).await == Ok(true) && before.state == State::Abandoned {
+            tracing::warn!("an operator has given this cluster up, but it still has a quorum: it continues");
+        }
+    }
+
+    /// Keeps other instances from taking the claim of this node while it loads the archive.
+    async fn renew_claim(&mut self) {
+        let (node, claim) = (self.node, self.node.epochs.known.lock().claim);
+        let own = node
+            .epochs
+            .record()
+            .filter(|record| claim.is_some() && record.claim == claim);
+        let Some(own) = own.filter(|_| node.epochs.is_loading()) else {
+            return;
+        };
+        let since = *self.renewed_at.get_or_insert_with(Instant::now);
+        if since.elapsed() >= node.timing.election_max * CLAIM_RENEWAL {
+            self.renewed_at = Some(Instant::now());
+            drop(node.write_record(own).await);
+        }
+    }
+}
+
+impl<M: Machine> Formation<M> {
+    /// Returns the addresses that the record has.
+    pub(super) fn recorded_addresses(&self) -> Vec<String> {
+        let (membership, own) = (self.engine.membership(), self.engine.node_id.get());
+        let address = |id: u64, recorded: &str| match id == own {
+            true => self.address().unwrap_or_default().to_owned(),
+            false => recorded.to_owned(),
+        };
+        let is_learner = |id: u64| membership.voter_ids().all(|voter| voter != id);
+        let answers = |id: u64| self.engine.versions.has_answered(id) != Some(false);
+        let members = membership
+            .nodes()
+            .filter(|(id, peer)| !peer.is_replica() && (!is_learner(**id) || answers(**id)));
+        let mut members: Vec<(bool, String)> = members
+            .map(|(id, peer)| (is_learner(*id), address(*id, &peer.address)))
+            .filter(|(_, address)| !address.is_empty())
+            .collect();
+        members.sort_unstable();
+        members
+            .into_iter()
+            .map(|(_, address)| address)
+            .take(MEMBERS_MAX)
+            .collect()
+    }
+
+    /// Returns the time of a takeover that the record may state. I27: every member must stop serving in that time.
+    pub(super) fn agreed_takeover(&self, recorded: Option<Duration>) -> Option<Duration> {
+        let (engine, mut longest) = (&self.engine, self.rules.takeover_after?);
+        let (membership, mut is_known) = (engine.membership(), true);
+        for (id, _) in membership.nodes().filter(|(id, _)| **id != engine.node_id.get()) {
+            match engine.versions.of(*id) {
+                Some(stated) => longest = longest.max(stated.candidacy?.takeover_after?),
+                None => is_known &= membership.voter_ids().all(|voter| voter != *id),
+            }
+        }
+        match is_known {
+            true => Some(longest),
+            false => recorded.map(|recorded| recorded.max(longest)),
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Reads and writes the cluster record. All calls block.
+//!
+//! Each version is a file with the next number, which is only created if it does not exist. That needs less of a server than
+//! a conditional replacement. The file with the highest number is the record.
+
+use std::sync::Arc;
+
+use super::record::{BYTES_MAX, ClusterRecord};
+use crate::backups::archive::Archive;
+use crate::backups::backup::{BackupName, BackupRepository, BackupTarget};
+use crate::mutants::mutant;
+use crate::storage::log::Host;
+use crate::storage::storage_error::StorageError;
+
+const FOLDER: &str = "cluster-record";
+const RECORD: &str = ".record";
+/// The number of digits with which each name begins.
+const DIGITS: usize = 20;
+/// The number of versions that stay. A writer whose number is among them has not created a removed one again.
+const KEPT: u64 = 8;
+/// The number of concurrent writes of a probe.
+const PROBE_WRITES: u8 = 8;
+
+/// The directory or bucket with the record and the archive.
+#[derive(Clone, Debug)]
+pub(crate) struct Place {
+    pub(super) backups: BackupRepository,
+}
+
+fn number_of(name: &str) -> Option<u64> {
+    name.get(..DIGITS)?.parse().ok()
+}
+
+fn newest(names: &[String]) -> Option<u64> {
+    let records = names.iter().filter(|name| name.get(DIGITS..) == Some(RECORD));
+    records.filter_map(|name| number_of(name)).max()
+}
+
+fn file(number: u64, ending: &str) -> BackupName {
+    BackupName::in_folder(FOLDER, &format_args!("{number:0DIGITS$}{ending}"))
+}
+
+impl Place {
+    pub(crate) const fn new(backups: BackupRepository) -> Self {
+        Self { backups }
+    }
+
+    pub(super) fn name(&self) -> String {
+        self.backups.location().display().to_string()
+    }
+
+    fn target(&self) -> &Arc<dyn BackupTarget> {
+        self.backups.target()
+    }
+
+    fn names(&self) -> Result<Vec<String>, StorageError> {
+        self.target().names_in_folder(FOLDER, "")
+    }
+
+    /// Returns the record. An archive without one counts as an open record with the number 0. `None`: the place has neither.
+    pub(super) fn read(&self) -> Result<Option<ClusterRecord>, StorageError> {
+        if let Some(number) = newest(&self.names()?) {
+            return self.read_version(number).map(Some);
+        }
+        let mut latest = None;
+        for archive in Archive::all(&self.backups)? {
+            let end = archive.catalog()?.end();
+            latest = latest.max(end.map(|(_, end)| (end.at, end.revision, archive.cluster_id())));
+        }
+        Ok(latest.map(|(_, revision, cluster_id)| ClusterRecord {
+            cluster_id,
+            revision: revision.get(),
+            archived: Some(cluster_id),
+            ..ClusterRecord::default()
+        }))
+    }
+
+    fn read_version(&self, number: u64) -> Result<ClusterRecord, StorageError> {
+        let source = self.target().source(&file(number, RECORD));
+        let (path, mut bytes) = (source.location(), vec![0; BYTES_MAX]);
+        let length = source.open()?.read_at(&mut bytes, 0);
+        bytes.truncate(length.map_err(|error| StorageError::io("read", path, 0, error))?);
+        let record = ClusterRecord::decode(&bytes).and_then(|record| match record.number == number {
+            true => Ok(record),
+            false => Err(format!("it is a copy of version {}", record.number)),
+        });
+        record.map_err(|what| {
+            let what = format!("{what}. See \"A damaged record\" in docs/operations/without-disks.md");
+            StorageError::corrupt(path, 0, what)
+        })
+    }
+
+    /// Writes a version. Returns `false` if another writer has taken its number.
+    pub(super) fn write(&self, record: &ClusterRecord) -> Result<bool, StorageError> {
+        let created = self
+            .target()
+            .create_in_folder(&file(record.number, RECORD), &record.encode());
+        // After a lost answer, a repetition conflicts with its own first attempt.
+        let is_own = || {
+            let found = self.read_version(record.number);
+            found.is_ok_and(|found| found.write_id == record.write_id || mutant!("any-record-counts-as-own"))
+        };
+        if !matches!(created, Ok(true)) && !is_own() {
+            return created;
+        }
+        let names = self.names()?;
+        let removed_upto = newest(&names).unwrap_or(0).saturating_sub(KEPT);
+        for name in names
+            .iter()
+            .filter(|name| number_of(name).is_some_and(|number| number <= removed_upto))
+        {
+            // The next write tries again. Without a record, number 0 belongs to probes that may still run.
+            if removed_upto > 0 {
+                drop(self.target().remove(&BackupName::in_folder(FOLDER, name)));
+            }
+        }
+        Ok(record.number > removed_upto || mutant!("removed-version-counts-as-won"))
+    }
+
+    /// Returns whether at most one of several concurrent writes of a new name succeeds.
+    pub(super) fn honours_conditions(&self, random: u128, host: Host) -> Result<bool, StorageError> {
+        let name = file(
+            newest(&self.names()?).unwrap_or(0),
+            &format!("-{random:032x}.probe"),
+        );
+        let create = |writer: u8| self.target().create_in_folder(&name, &[b'a' + writer]);
+        let answers: Vec<Result<bool, StorageError>> = match host {
+            Host::Task => (0..PROBE_WRITES).map(create).collect(),
+            Host::Thread => std::thread::scope(|scope| {
+                let start = |writer: u8| scope.spawn(move || create(writer));
+                let writers: Vec<_> = (0..PROBE_WRITES).map(start).collect();
+                writers
+                    .into_iter()
+                    .filter_map(|writer| writer.join().ok())
+                    .collect()
+            }),
+        };
+        let winners = answers.iter().filter(|answer| matches!(answer, Ok(true))).count();
+        // The name exists by now, or this write is its first.
+        let later = create(PROBE_WRITES);
+        let removed = self.target().remove(&name);
+        if winners + usize::from(matches!(later, Ok(true))) > 1 {
+            return Ok(false);
+        }
+        later.and(removed).map(|()| true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::storage::sim_disk::SimDisk;
+
+    fn version(number: u64, write_id: u128) -> ClusterRecord {
+        ClusterRecord {
+            number,
+            write_id,
+            ..ClusterRecord::default()
+        }
+    }
+
+    #[test]
+    fn each_number_has_one_winner_also_after_its_file_was_removed() {
+        let place = Place::new(BackupRepository::directory(
+            Path::new("/place"),
+            Arc::new(SimDisk::new(1)),
+        ));
+        assert_eq!(place.read().unwrap(), None);
+        assert!(place.honours_conditions(5, Host::Thread).unwrap());
+        for number in 1..=1_000 {
+            assert!(place.write(&version(number, 1)).unwrap());
+            assert!(place.write(&version(number, 1)).unwrap(), "a repetition");
+            assert!(!place.write(&version(number, 2)).unwrap());
+        }
+        assert!(!place.write(&version(3, 2)).unwrap(), "a paused writer");
+        assert_eq!(place.read().unwrap(), Some(version(1_000, 1)));
+        assert_eq!(place.names().unwrap().len() as u64, KEPT);
+    }
+}

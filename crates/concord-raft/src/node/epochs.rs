@@ -1,0 +1,117 @@
+//! The methods of a node for the cluster record, and its part of the status.
+
+use std::sync::Arc;
+
+use concord_core::ids::{LogIndex, Revision, Timestamp};
+use concord_core::machine::Machine;
+use futures::future::{BoxFuture, FutureExt as _};
+
+use super::{Inner, Node};
+use crate::backups::backup::BackupRepository;
+use crate::consensus::tasks::spawn_alone;
+use crate::lifecycle::epoch::record::End;
+use crate::lifecycle::epoch::{self, Place};
+use crate::lifecycle::phase::Phase;
+use crate::status::{EpochStatus, TakeoverStatus};
+
+type Uploaded<'a> = Result<(End, tokio::sync::MutexGuard<'a, ()>), String>;
+
+impl<M: Machine> Node<M> {
+    /// Gives a node with [`StartRules::from_archive`](crate::config::StartRules::from_archive) the place of its archive. Call
+    /// it before [`Node::begin`]. Only the first call has an effect.
+    ///
+    /// The last voter calls `upload` when it stops. That must wait until the archive can restore the state after an entry,
+    /// and return the number of the history that has it.
+    pub fn start_from_archive(
+        &self,
+        backups: BackupRepository,
+        upload: impl Fn(LogIndex) -> BoxFuture<'static, Result<u64, String>> + Send + Sync + 'static,
+    ) {
+        let (formation, driver) = (&self.inner.formation, &self.inner.server.driver);
+        if formation.use_place(Place::new(backups), Box::new(upload)) {
+            spawn_alone(epoch::keep(Arc::clone(formation), Arc::clone(driver)));
+        }
+    }
+
+    /// Returns whether the entries of this node may go to the archive. They may not while the cluster record does not name
+    /// its log.
+    pub fn may_archive(&self) -> bool {
+        self.inner.may_archive()
+    }
+
+    /// Returns whether the node has no cluster, or serves no client, for a reason that may last.
+    pub fn is_waiting(&self) -> bool {
+        let formation = &self.inner.formation;
+        formation.waits_for().is_some() && !formation.epochs.is_loading()
+    }
+
+    /// Returns why [`Node::shutdown`] has left the cluster record open, although the cluster cannot continue without this
+    /// node.
+    pub fn unclosed_record(&self) -> Option<String> {
+        self.inner.formation.epochs.unclosed.lock().clone()
+    }
+}
+
+impl<M: Machine> Inner<M> {
+    pub(super) fn epoch_status(&self) -> Option<EpochStatus> {
+        let (formation, epochs) = (&self.formation, &self.formation.epochs);
+        let record = formation
+            .rules
+            .from_archive
+            .then(|| epochs.record())?
+            .unwrap_or_default();
+        let takeover = record.takeover.map(|takeover| TakeoverStatus {
+            epoch: takeover.epoch,
+            at: Timestamp::new(takeover.at_ms),
+            revision: Revision::new(takeover.revision),
+            state_at: Timestamp::new(takeover.state_at_ms),
+            from_log: takeover.is_from_log,
+        });
+        Some(EpochStatus {
+            epoch: record.epoch,
+            takeover_after: record.takeover_after,
+            takeover,
+            error: epochs.error(),
+        })
+    }
+
+    pub(super) fn may_archive(&self) -> bool {
+        !self
+            .engine
+            .lifecycle
+            .read(|state| matches!(state.phase, Phase::AwaitsRecord { .. }))
+    }
+
+    /// Uploads the rest of the log. No member joins, and none gets a vote, while the result exists.
+    pub(super) fn upload_rest(&self) -> BoxFuture<'_, Uploaded<'_>> {
+        let uploading = async {
+            let turn = tokio::time::timeout(super::STOP_TIMEOUT, self.members.hold()).await;
+            let turn = turn.map_err(|_| "a change of the members has not ended".to_owned())?;
+            Ok((self.formation.upload_rest().await?, turn))
+        };
+        uploading.boxed()
+    }
+
+    pub(super) fn close_record<'a>(&'a self, uploaded: Uploaded<'a>) -> BoxFuture<'a, ()> {
+        let closing = async move {
+            let closed = match uploaded {
+                Ok((end, _turn)) => self.formation.close_record(end).await,
+                Err(cause) => Err(cause),
+            };
+            if let Err(cause) = closed {
+                self.leave_record_open(&cause);
+            }
+        };
+        closing.boxed()
+    }
+
+    /// Records that the cluster record stays open.
+    pub(super) fn leave_record_open(&self, cause: &str) {
+        let reason = format!(
+            "this node could not close the cluster record: {cause}. Its data directory may have writes that the archive \
+             lacks: keep it, and start this node again"
+        );
+        tracing::error!("{reason}");
+        *self.formation.epochs.unclosed.lock() = Some(reason);
+    }
+}

@@ -1,0 +1,85 @@
+//! Writes the directory with which a node begins an epoch of its cluster (ADR 91).
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use concord_core::ids::{LogIndex, Revision, Timestamp};
+use concord_core::machine::Machine;
+use concord_core::restore::unused_revision;
+
+use super::replace_state::{Exchange, empty_directory};
+use super::{OfflineError, Survivor, new_cluster};
+use crate::consensus::types::log_id;
+use crate::lifecycle::bootstrap::markers;
+use crate::lifecycle::cluster_id::{self, Origin};
+use crate::lifecycle::decision::epoch::Awaited;
+use crate::lifecycle::epoch::record::TERMS_PER_EPOCH;
+use crate::mutants::mutant;
+use crate::ports::Entropy;
+use crate::storage::identity::{DataDirectory, LOG, SNAPSHOTS};
+
+/// The least number of revisions that a takeover skips, whatever the clocks show.
+const SKIPPED_MIN: u64 = 1_000_000_000;
+
+/// Where the state of a new epoch comes from.
+pub(crate) enum Source<M> {
+    /// The archive has given this state, after this entry.
+    Archive(M, LogIndex),
+    /// The directory has a newer one.
+    OwnLog,
+}
+
+/// An epoch that a node has claimed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct NewEpoch {
+    pub(crate) epoch: u64,
+    pub(crate) claim: u128,
+    /// The cluster of the former epoch.
+    pub(crate) cluster_id: u128,
+    /// A revision that this cluster has issued, if its last writes may be lost. The new epoch is then a recovery.
+    pub(crate) issued: Option<Revision>,
+}
+
+/// Replaces the state in the directory of a stopped node. Returns where its former files are, if it had any. Blocks.
+pub(crate) fn begin_epoch<M: Machine>(
+    directory: &DataDirectory,
+    (new, source): (NewEpoch, Source<M>),
+    now: Timestamp,
+    entropy: &dyn Entropy,
+) -> Result<Option<PathBuf>, OfflineError> {
+    let (root, disk, former) = (
+        directory.root(),
+        directory.shared_disk(),
+        directory.identity().current(),
+    );
+    let (mut machine, last) = match source {
+        Source::Archive(machine, last) => (machine, last),
+        Source::OwnLog => Survivor::<M>::open_locked(root, Arc::clone(&disk), directory.lock())?.into_state(),
+    };
+    // After an orderly stop the state stays as it is, so that the archive continues.
+    if let Some(issued) = new.issued {
+        let known = M::revision_of(&machine.view());
+        let least = known.max(issued).get().saturating_add(SKIPPED_MIN);
+        if !mutant!("takeover-skips-no-revision") {
+            machine.skip_revisions(unused_revision(known, now).get().max(least) - known.get());
+        }
+        super::take_over(&mut machine, now);
+    }
+    let identity = new_cluster::draw(Some(former.node_id), entropy, |random| match new.issued {
+        Some(_) => cluster_id::recovered(new.cluster_id, Origin::RecoveredOnline, random),
+        None => new.cluster_id,
+    });
+    let exchange = Exchange { root, disk: &*disk };
+    let applied = log_id(new.epoch.saturating_mul(TERMS_PER_EPOCH), last.get());
+    new_cluster::write_state::<M>(&exchange.prepare()?, &disk, &identity, applied, &machine.view())?;
+    markers::write_awaited(&*disk, root, identity.store_id, Awaited::Claim(new.claim))?;
+    exchange.commit(&identity)?;
+    let saved = exchange.finish(now)?;
+    if former.cluster_id.is_some() {
+        return Ok(Some(saved));
+    }
+    for name in [LOG, SNAPSHOTS] {
+        empty_directory(&*disk, &saved.join(name))?;
+    }
+    Ok(None)
+}
