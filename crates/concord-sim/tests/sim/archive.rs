@@ -1,7 +1,7 @@
 //! The continuous archive under faults: after crashes, changes of leader and outages of its place, it has no gap, and
 //! each of its bases leads to exactly the state of the replicas.
 
-mod bucket;
+pub(crate) mod bucket;
 mod node;
 
 use std::fmt;
@@ -26,7 +26,7 @@ use crate::world::World;
 
 /// The time between two writes to the archive. It is short, so that a run has several merges and bases.
 pub(crate) const TICK: Duration = Duration::from_millis(100);
-const DIRECTORY: &str = "/backups";
+pub(crate) const DIRECTORY: &str = "/backups";
 
 /// Where the nodes of a run keep their archive.
 #[derive(Clone)]

@@ -200,16 +200,33 @@ pub(crate) enum Outage {
     AbsentSurvivor,
     PausedSuccessors,
     CutAnswer,
+    /// The instances have no lasting disks: see `world/epochs.rs`.
+    Diskless(Diskless),
+}
+
+/// A day of instances that start from the archive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Diskless {
+    ScaleToZero,
+    CrashOfAll,
+    IsolatedOwner,
+    PausedOwner,
+    Survivors,
 }
 
 impl Outage {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::RecoveryInPartition,
         Self::CachedAnswers,
         Self::KillingDeploy,
         Self::AbsentSurvivor,
         Self::PausedSuccessors,
         Self::CutAnswer,
+        Self::Diskless(Diskless::ScaleToZero),
+        Self::Diskless(Diskless::CrashOfAll),
+        Self::Diskless(Diskless::IsolatedOwner),
+        Self::Diskless(Diskless::PausedOwner),
+        Self::Diskless(Diskless::Survivors),
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -220,6 +237,11 @@ impl Outage {
             Self::AbsentSurvivor => "outage: a stopped survivor",
             Self::PausedSuccessors => "outage: paused successors",
             Self::CutAnswer => "outage: a cut answer of DNS",
+            Self::Diskless(Diskless::ScaleToZero) => "without disks: down to zero and back",
+            Self::Diskless(Diskless::CrashOfAll) => "without disks: a crash of all",
+            Self::Diskless(Diskless::IsolatedOwner) => "without disks: an isolated owner",
+            Self::Diskless(Diskless::PausedOwner) => "without disks: a paused owner",
+            Self::Diskless(Diskless::Survivors) => "without disks: takeovers with survivors",
         }
     }
 }
@@ -389,7 +411,8 @@ impl Plan {
 
     /// Restricts the plan to one outage.
     fn have_outage(&mut self) {
-        let turn = usize::try_from(self.seed / REPLICAS_EVERY % 6).expect("it is small");
+        let turn =
+            usize::try_from(self.seed / REPLICAS_EVERY % Outage::ALL.len() as u64).expect("it is small");
         self.outage = Some(Outage::ALL[turn]);
         (self.nodes, self.spares, self.rolling) = (3, 8, false);
         (self.election_spread_ms, self.workload.patience) = (100, Duration::from_secs(1));

@@ -144,6 +144,8 @@ pub(crate) struct SimClock {
     offset_ms: AtomicI64,
     /// Milliseconds gained each second.
     drift_per_mille: i64,
+    /// The speed of its monotonic clock.
+    speed_percent: AtomicU64,
 }
 
 /// The start of simulated time, far enough from zero that a clock can be days behind.
@@ -156,7 +158,13 @@ impl SimClock {
             time_ms: Arc::clone(time_ms),
             offset_ms: AtomicI64::new(0),
             drift_per_mille,
+            speed_percent: AtomicU64::new(100),
         })
+    }
+
+    /// Sets the speed of the monotonic clock. No process may run.
+    pub(crate) fn set_speed(&self, percent: u64) {
+        self.speed_percent.store(percent, Ordering::Relaxed);
     }
 
     pub(crate) fn jump(&self, by_ms: i64) {
@@ -173,7 +181,10 @@ impl Clock for SimClock {
     }
 
     fn uptime(&self) -> Option<Duration> {
-        Some(Duration::from_millis(self.time_ms.load(Ordering::Relaxed)))
+        let percent = self.speed_percent.load(Ordering::Relaxed);
+        Some(Duration::from_millis(
+            self.time_ms.load(Ordering::Relaxed) * percent / 100,
+        ))
     }
 }
 

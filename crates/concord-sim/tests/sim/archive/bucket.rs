@@ -1,8 +1,9 @@
 //! A place for the archive that all nodes share, and that can fail.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use concord_checks::random::Random;
@@ -14,8 +15,10 @@ use crate::surroundings::real_ms;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Bucket {
-    pub(super) disk: SimDisk,
+    pub(crate) disk: SimDisk,
     faults: Arc<Mutex<Faults>>,
+    /// The node that uses this value.
+    node: usize,
 }
 
 #[derive(Debug)]
@@ -26,6 +29,15 @@ struct Faults {
     /// The chance that another call fails. A change may have happened nevertheless.
     percent: u64,
     failed: u64,
+    /// The nodes whose calls all fail.
+    cut_off: BTreeSet<usize>,
+    /// The chance that a conditional write fails, and arrives later.
+    delay_percent: u64,
+    /// Such writes: their time of arrival, the draft and its name.
+    delayed: Vec<(u64, PathBuf, PathBuf)>,
+    /// What a paused node has read before its pause. It acts on that until its next conditional write.
+    read_before: BTreeMap<usize, SimDisk>,
+    ignores_conditions: bool,
 }
 
 impl Bucket {
@@ -38,17 +50,63 @@ impl Bucket {
             percent: 1,
             failed: 0,
             random,
+            cut_off: BTreeSet::new(),
+            delay_percent: 0,
+            delayed: Vec::new(),
+            read_before: BTreeMap::new(),
+            ignores_conditions: false,
         };
         Self {
             disk: SimDisk::new(seed),
             faults: Arc::new(Mutex::new(faults)),
+            node: 0,
+        }
+    }
+
+    /// Returns a bucket without faults.
+    pub(crate) fn working(seed: u64) -> Self {
+        let bucket = Self::failing(seed);
+        bucket.heal();
+        bucket
+    }
+
+    /// Returns the same bucket, as a node reaches it.
+    pub(crate) fn of_node(&self, node: usize) -> Self {
+        Self { node, ..self.clone() }
+    }
+
+    /// Makes single calls fail, lose their answer or arrive late, until [`Bucket::heal`].
+    pub(crate) fn become_unreliable(&self) {
+        let mut faults = self.faults.lock();
+        (faults.percent, faults.delay_percent) = (1, 15);
+    }
+
+    /// Makes all calls of these nodes fail, and of no other.
+    pub(crate) fn cut_off(&self, nodes: impl IntoIterator<Item = usize>) {
+        self.faults.lock().cut_off = nodes.into_iter().collect();
+    }
+
+    /// Lets a node pause between its next reads and the write that follows them.
+    pub(crate) fn read_now(&self, node: usize) {
+        self.faults.lock().read_before.insert(node, self.disk.fork(0));
+    }
+
+    pub(crate) fn ignore_conditions(&self) {
+        self.faults.lock().ignores_conditions = true;
+    }
+
+    fn read<T>(&self, path: &Path, read: impl FnOnce(&SimDisk) -> io::Result<T>) -> io::Result<T> {
+        let before = self.faults.lock().read_before.get(&self.node).cloned();
+        match before.filter(|_| path.to_string_lossy().contains("cluster-record")) {
+            Some(before) => read(&before),
+            None => self.call(read),
         }
     }
 
     /// Ends all faults, and returns the number of failed calls.
-    pub(super) fn heal(&self) -> u64 {
+    pub(crate) fn heal(&self) -> u64 {
         let mut faults = self.faults.lock();
-        (faults.outage_ms, faults.percent) = (0..0, 0);
+        (faults.outage_ms, faults.percent, faults.delay_percent) = (0..0, 0, 0);
         faults.failed
     }
 
@@ -59,7 +117,18 @@ impl Bucket {
 
     fn answer(&self) -> io::Result<()> {
         let faults = &mut *self.faults.lock();
-        if faults.outage_ms.contains(&real_ms()) || faults.random.chance(faults.percent) {
+        for (_, draft, name) in faults.delayed.extract_if(.., |(at_ms, ..)| *at_ms <= real_ms()) {
+            // Another write may have taken the name.
+            drop(
+                self.disk
+                    .rename_new(&draft, &name)
+                    .or_else(|_| self.disk.remove(&draft)),
+            );
+        }
+        if faults.outage_ms.contains(&real_ms())
+            || faults.cut_off.contains(&self.node)
+            || faults.random.chance(faults.percent)
+        {
             faults.failed += 1;
             return Err(io::ErrorKind::TimedOut.into());
         }
@@ -79,11 +148,14 @@ impl Disk for Bucket {
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        self.call(|disk| disk.list(path))
+        self.read(path, |disk| disk.list(path))
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
-        self.call(|disk| disk.open(path, mode))
+        match mode {
+            OpenMode::Read => self.read(path, |disk| disk.open(path, mode)),
+            OpenMode::Write | OpenMode::Create => self.call(|disk| disk.open(path, mode)),
+        }
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -92,6 +164,25 @@ impl Disk for Bucket {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.call(|disk| disk.rename(from, to))
+    }
+
+    fn rename_new(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut guard = self.faults.lock();
+        let faults = &mut *guard;
+        faults.read_before.remove(&self.node);
+        if faults.random.chance(faults.delay_percent) {
+            let in_flight = Path::new("/").join(format!("in-flight-{}", faults.random.bits()));
+            self.disk.rename(from, &in_flight)?;
+            let arrives_ms = real_ms() + faults.random.within(1..3_000);
+            faults.delayed.push((arrives_ms, in_flight, to.to_owned()));
+            return Err(io::ErrorKind::TimedOut.into());
+        }
+        let ignores_conditions = faults.ignores_conditions;
+        drop(guard);
+        self.call(|disk| match ignores_conditions {
+            true => disk.rename(from, to),
+            false => disk.rename_new(from, to),
+        })
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {

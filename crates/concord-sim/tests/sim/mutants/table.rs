@@ -479,4 +479,74 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "a remote write that was applied is reported as refused, because its repetition was",
         "FoundationDB, commit_unknown_result",
     ),
+    mutant(
+        "open-record-counts-as-closed",
+        "an instance continues from the archive beside its living cluster",
+        "etcd-druid, issue 361",
+    ),
+    mutant(
+        "error-counts-as-an-empty-place",
+        "an instance that cannot read its bucket forms an empty cluster there",
+        "I27",
+    ),
+    mutant(
+        "conditions-are-not-probed",
+        "instances trust a server that ignores the conditions of writes",
+        "rclone serve s3",
+    ),
+    mutant(
+        "record-is-closed-before-the-upload",
+        "the last voter closes the record, although the archive lacks its last writes",
+        "I27",
+    ),
+    mutant(
+        "closed-directory-has-no-mark",
+        "the last voter serves again without the record, beside its successor",
+        "I27",
+    ),
+    mutant(
+        "directory-of-an-earlier-epoch-serves",
+        "a directory counts as a member because it has the id of the cluster",
+        "I27",
+    ),
+    mutant(
+        "any-record-counts-as-own",
+        "a writer takes the record of another one for its own lost answer",
+        "SlateDB, issues 766 and 1164",
+    ),
+    mutant(
+        "removed-version-counts-as-won",
+        "a paused writer creates a removed version of the record again, and serves",
+        "SlateDB, RFC 26",
+    ),
+    mutant(
+        "cluster-serves-without-a-lease",
+        "a cluster serves although it has not renewed its record",
+        "I27",
+    ),
+    mutant(
+        "lease-has-no-margin",
+        "a lease outlasts the time of a takeover",
+        "I27",
+    ),
+    mutant(
+        "lease-is-checked-only-before-a-write",
+        "a paused node acknowledges a write after a takeover",
+        "I27",
+    ),
+    mutant(
+        "takeover-skips-no-revision",
+        "a takeover issues the fencing tokens of lost writes again",
+        "I26",
+    ),
+    mutant(
+        "takeover-ignores-the-survivors",
+        "a takeover uses the archive, although an instance has later writes",
+        "I27",
+    ),
+    mutant(
+        "takeover-ignores-a-newer-archive",
+        "a takeover uses the log of an instance that is behind the archive",
+        "I27",
+    ),
 ];

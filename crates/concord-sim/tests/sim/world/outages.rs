@@ -43,6 +43,11 @@ struct Site<'a> {
 impl World {
     pub(crate) fn run_outage(&mut self, outage: Outage) -> Result<(), String> {
         self.network.set_latency(1..self.plan.latency_ms_max, 0);
+        if let Outage::Diskless(day) = outage {
+            return self
+                .run_without_disks(day)
+                .inspect(|()| self.trace.mark(outage.name()));
+        }
         let mut site = Site {
             world: self,
             handles: BTreeMap::new(),
@@ -58,6 +63,7 @@ impl World {
             Outage::CutAnswer => site.grow_behind_cut_answer(),
             Outage::AbsentSurvivor => site.replace_all_but_a_stopped_survivor(),
             Outage::RecoveryInPartition => site.recover_in_partition(),
+            Outage::Diskless(_) => unreachable!("it has its own instances"),
         };
         outcome.inspect(|()| site.world.trace.mark(outage.name()))
     }

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use concord_kv::Concord;
 use concord_kv::config::Start;
+use concord_kv::{Concord, Config};
+use concord_raft::ports::Disk;
 use concord_raft::sim_disk::SimDisk;
 use concord_raft::status::NodeStatus;
 use parking_lot::Mutex;
@@ -113,12 +114,21 @@ impl World {
         start: Start,
         work: impl FnOnce(Concord) -> F + Send + 'static,
     ) -> Arc<Mutex<Option<Concord>>> {
-        let config = self.config_of(number, start);
+        self.start_stray_with(number, (self.config_of(number, start), None), work)
+    }
+
+    /// Does the same with these settings, and this disk for its archive.
+    pub(super) fn start_stray_with<F: Future<Output = ()> + Send>(
+        &mut self,
+        number: usize,
+        (config, backup_disk): (Config, Option<Arc<dyn Disk>>),
+        work: impl FnOnce(Concord) -> F + Send + 'static,
+    ) -> Arc<Mutex<Option<Concord>>> {
         let seat = &mut self.seats[number];
         let process = Process {
             number,
             disk: seat.disk.clone(),
-            backup_disk: None,
+            backup_disk,
             clock: Arc::clone(&seat.clock),
             entropy: SimEntropy::new(seat.random.fork()),
             network: self.network.clone(),
