@@ -11,9 +11,11 @@ pub use concord_node::certificates::CertificateStatus;
 #[cfg(feature = "embedded")]
 pub use concord_node::inquiry::health::{Health, HealthFinding, HealthLevel, MemberFigures};
 #[cfg(feature = "embedded")]
-pub use concord_raft::{MemberStatus, NodeStatus, OtherCluster, Role, StopReason};
+pub use concord_raft::{
+    EpochStatus, MemberStatus, NodeStatus, OtherCluster, Role, StopReason, TakeoverStatus,
+};
 
-pub use crate::concord::RecoverCluster;
+pub use crate::concord::{Archived, RecoverCluster};
 
 /// A member of the cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 //! Tests that need a process of their own are listed in `Cargo.toml`.
 
 mod certificates;
+mod from_archive;
 mod recovery;
 #[cfg(feature = "s3")]
 mod s3;

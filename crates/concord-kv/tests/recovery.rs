@@ -18,7 +18,7 @@ async fn handles_and_mirrors_continue_after_a_recovery_and_no_token_repeats() {
     let prices = first.table::<u64>("price:");
     let written = prices.put("tea", &3).await.unwrap();
     mirror.reached(written.revision).await.unwrap();
-    let old_token = first.lock("job").await.unwrap().token();
+    let old_token = first.lock("job").acquire().await.unwrap().token();
     for number in 0..3 {
         cluster.kill(number).await.unwrap();
     }
@@ -51,7 +51,7 @@ async fn handles_and_mirrors_continue_after_a_recovery_and_no_token_repeats() {
         (seen.get("tea").unwrap(), seen.get("coffee").unwrap()),
         (Some(&3), Some(&4))
     );
-    assert!(second.lock("other job").await.unwrap().token() > old_token);
+    assert!(second.lock("other job").acquire().await.unwrap().token() > old_token);
     assert_eq!(
         first.status().unwrap().cluster_id,
         second.status().unwrap().cluster_id

@@ -309,3 +309,6 @@ pub const ETCD_STREAMS_MAX: u32 = 16_384;
 
 /// The number of requests that a client of the etcd API may cancel before the node has seen them.
 pub const ETCD_CANCELLED_MAX: usize = 1_024;
+
+/// The longest time before a takeover.
+pub(crate) const TAKEOVER_AFTER_MAX: Duration = Duration::from_secs(24 * 60 * 60);

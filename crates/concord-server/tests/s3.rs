@@ -4,6 +4,7 @@
 
 mod commands;
 mod faults;
+mod from_archive;
 mod past;
 mod server;
 mod signature;

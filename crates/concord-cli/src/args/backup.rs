@@ -33,6 +33,20 @@ pub(crate) enum BackupCommand {
     /// Restore a backup into the running cluster, at one revision. With `--data-dir`, create a data directory
     /// instead. Its node starts as a new cluster of one node.
     Restore(RestoreArgs),
+    /// Let instances with cluster.from_archive continue from the archive, after all have ended without an orderly stop.
+    /// Needs no cluster.
+    Continue {
+        /// The place of the archive: its directory, or s3://BUCKET/PREFIX.
+        place: PathBuf,
+        /// Declare the former instances lost. Without it, the command only shows what may be lost.
+        #[arg(long)]
+        yes: bool,
+        /// The settings of a node (TOML), for access to a bucket.
+        #[arg(long, value_name = "FILE", env = "CONCORD_CONFIG")]
+        config: Option<PathBuf>,
+        #[command(flatten)]
+        local: LocalArgs,
+    },
     /// Delete old backups of the cluster from the directory or bucket of the node. With both limits, a backup must
     /// satisfy both to be kept. The newest complete backup is always kept.
     Cleanup(CleanupArgs),
@@ -157,7 +171,7 @@ impl BackupCommand {
             Self::List(client) => Some(client),
             Self::Cleanup(args) => Some(&args.client),
             Self::Restore(args) if args.data_dir.is_none() => Some(&args.client),
-            Self::Verify { .. } | Self::Restore(_) => None,
+            Self::Verify { .. } | Self::Continue { .. } | Self::Restore(_) => None,
         }
     }
 }

@@ -226,4 +226,6 @@ calls! { local:
         = later!(local.undo(plan, request, Some(last), false));
     87 Change revert_range[plan](request: UndoRequest, last: Revision) -> Report
         = later!(local.undo(plan, request, Some(last), true));
+    88 Reads archived[plan](revision: Revision) -> ()
+        = later!(local.archived(plan, revision));
 }

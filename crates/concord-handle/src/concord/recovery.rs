@@ -1,6 +1,9 @@
-//! The recovery of a cluster that has lost its quorum.
+//! The recovery of a cluster that has lost its quorum, and the wait for a write to survive the loss of all nodes.
 
 use std::future::IntoFuture;
+
+use concord_core::ids::Revision;
+use concord_core::options::ReadPlan;
 
 use super::{Concord, Operation, call};
 use crate::cluster::ClusterRecovery;
@@ -33,6 +36,29 @@ impl Concord {
             is_confirmed: false,
         }
     }
+
+    /// Waits until the continuous archive has a revision. A write at this revision then survives the loss of all disks, and
+    /// a takeover. The node uploads at once, so this takes about one request to the directory or bucket.
+    ///
+    /// ```no_run
+    /// # async fn example(db: concord_kv::Concord) -> Result<(), concord_kv::Error> {
+    /// let written = db.put("invoice:7", "paid").await?;
+    /// db.archived(written.revision).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// `unsupported` without a continuous archive; `backup_failed` while it cannot be written; `compacted` for a revision
+    /// from before the archive, which a takeover may have lost; `future_revision`; and those of [`Concord::get`].
+    pub fn archived(&self, revision: Revision) -> Archived<'_> {
+        Archived {
+            concord: self,
+            revision,
+            plan: self.read_plan(),
+        }
+    }
 }
 
 /// A recovery, which runs when it is awaited: see [`Concord::recover_cluster`].
@@ -57,5 +83,31 @@ impl<'a> IntoFuture for RecoverCluster<'a> {
 
     fn into_future(self) -> Self::IntoFuture {
         call::recover_cluster(self.concord, self.is_confirmed)
+    }
+}
+
+/// A wait for the archive, which runs when it is awaited: see [`Concord::archived`].
+#[derive(Debug)]
+#[must_use = "an operation does nothing until it is awaited"]
+pub struct Archived<'a> {
+    concord: &'a Concord,
+    revision: Revision,
+    plan: ReadPlan,
+}
+
+impl Archived<'_> {
+    /// Sets how long to wait, in place of the timeout of the handle.
+    pub const fn timeout(mut self, timeout: std::time::Duration) -> Self {
+        self.plan.timeout = timeout;
+        self
+    }
+}
+
+impl<'a> IntoFuture for Archived<'a> {
+    type Output = Result<(), Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        call::archived(self.concord, self.plan, self.revision)
     }
 }

@@ -53,6 +53,12 @@ pub(crate) struct StatusAnswer {
     voters: VotersAnswer,
     /// All members, in the order of their ids.
     members: Vec<MemberBody>,
+    /// Whether this node has found no quorum for over a minute.
+    quorum_lost: bool,
+    /// The ids of the other clusters that this node has found under its seeds.
+    other_clusters: Vec<String>,
+    /// The epoch in the cluster record. Null without `cluster.from_archive`.
+    epoch: Option<u64>,
     /// Warnings for the operator.
     warnings: Vec<String>,
 }
@@ -221,6 +227,13 @@ fn status_answer(app: &App) -> ApiResult<StatusAnswer> {
             .iter()
             .map(|member| MemberBody::new(member, status.leader))
             .collect(),
+        quorum_lost: status.quorum_lost,
+        other_clusters: status
+            .other_clusters
+            .iter()
+            .map(|other| format!("{:032x}", other.cluster_id))
+            .collect(),
+        epoch: status.epoch.map(|epoch| epoch.epoch),
         warnings: status.warnings,
     })
 }

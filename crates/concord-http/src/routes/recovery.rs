@@ -1,16 +1,16 @@
-//! The request that recovers a cluster without a quorum.
+//! The request that recovers a cluster without a quorum, and the wait for the archive.
 
 use concord_kv::cluster::{ClusterRecovery, SurvivingNode};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-use crate::extract::app::App;
+use crate::extract::app::{App, ReadParams};
 use crate::extract::body::Json;
 use crate::extract::idempotency::Bare;
-use crate::extract::params::NoQuery;
+use crate::extract::params::{NoQuery, Query};
 use crate::respond::answer::unversioned;
 use crate::respond::error::ApiResult;
-use crate::routes::docs::WriteRefusals;
+use crate::routes::docs::{ReadRefusals, WriteRefusals};
 
 /// Whether to recover the cluster.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -109,4 +109,37 @@ pub(crate) async fn recover_cluster(
         false => app.concord.recover_cluster().await?,
     };
     unversioned(RecoveryAnswer::of(recovery))
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ArchivedParams {
+    /// The revision of a write.
+    revision: u64,
+}
+
+/// A revision that the archive has.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ArchivedAnswer {
+    /// The revision of the request.
+    revision: u64,
+}
+
+/// Answers when the continuous archive has a revision. A write at this revision then survives the loss of all nodes.
+#[utoipa::path(
+    get, path = "/api/v1/archived", tag = "backups",
+    params(ArchivedParams, ReadParams),
+    responses(
+        (status = 200, description = "The archive has the revision", body = crate::respond::answer::Ok<ArchivedAnswer>),
+        ReadRefusals))]
+pub(crate) async fn archived(
+    app: App,
+    Query(params, common, _): Query<ArchivedParams, ReadParams>,
+) -> ApiResult {
+    let (revision, timeout) = (params.revision, app.plan(&common)?.timeout);
+    app.concord
+        .archived(concord_kv::Revision::new(revision))
+        .timeout(timeout)
+        .await?;
+    unversioned(ArchivedAnswer { revision })
 }

@@ -9,6 +9,7 @@
 //!
 //! No write waits for any of this. Not here: the files (`concord_raft::archive`), and authorization.
 
+mod durable;
 mod index;
 mod maintenance;
 mod past;
@@ -102,6 +103,10 @@ struct Progress {
     is_full: bool,
     /// When states were last removed because the disk was short of space.
     shortened_at: Option<Instant>,
+    /// The oldest revision of the archive, once the series that this node writes is known to have a base.
+    restores_from: Option<Revision>,
+    /// The archive of a cluster that has ended here before this one was formed, and its newest state.
+    predecessor: Option<(std::path::PathBuf, Mark)>,
 }
 
 /// A replay that gave the live state.
@@ -146,7 +151,8 @@ impl Past {
     /// Archives the changes so far, before a shutdown. Does not wait for a place that fails.
     pub(crate) async fn flush(&self) {
         let applied = self.0.node.published().applied;
-        if self.archive().is_ok() {
+        let runs = self.0.node.stopped().borrow().is_none();
+        if self.archive().is_ok() && (runs || !self.0.plan.has_record) {
             let reached = async {
                 self.reach(|end| end.index >= applied).await;
                 self.flush_index().await;

@@ -12,6 +12,7 @@ use concord_raft::os::OsClock;
 use concord_raft::ports::Clock;
 
 use crate::backups::archive::{Past, Plan};
+use crate::configuration::config::Config;
 use crate::configuration::settings::{BackupConfig, ConfigError, S3Config};
 use crate::error::Error;
 use crate::memory::budget::Budget;
@@ -64,7 +65,7 @@ impl BackupPlace {
         self,
         node: &Node<Store>,
         budget: &Budget,
-        (config, data_dir, segment_bytes): (&BackupConfig, &Path, u64),
+        config: &Config,
         around: &dyn Surroundings,
     ) -> Self {
         let start = || {
@@ -72,11 +73,14 @@ impl BackupPlace {
                 node.clone(),
                 budget.clone(),
                 self.repository.clone(),
-                Plan::new(config, data_dir, segment_bytes, around),
+                Plan::new(config, around),
                 around,
             )
         };
-        let archive = config.continuous.then(start);
+        let archive = config.has_archive().then(start);
+        if let Some(archive) = &archive {
+            node.start_from_archive(self.repository.clone(), archive.last_upload());
+        }
         Self { archive, ..self }
     }
 

@@ -31,7 +31,9 @@ use concord_raft::backup::{BackupDraft, BackupName, BackupSource, BackupTarget};
 use futures::TryStreamExt as _;
 use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::Path as Key;
-use object_store::{BackoffConfig, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+use object_store::{
+    BackoffConfig, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, PutMode, PutPayload, RetryConfig,
+};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -332,6 +334,21 @@ impl BackupTarget for Bucket {
 
     fn draft_in_folder(&self, name: &BackupName, _: NodeId) -> Result<Box<dyn BackupDraft>, StorageError> {
         Ok(Box::new(draft::Upload::new(&self.0, name)))
+    }
+
+    fn create_in_folder(&self, name: &BackupName, bytes: &[u8]) -> Result<bool, StorageError> {
+        let (key, content) = (self.0.key(name), PutPayload::from(bytes.to_vec()));
+        match self.0.wait(
+            bytes.len(),
+            self.0.store.put_opts(&key, content, PutMode::Create.into()),
+        ) {
+            Ok(_) => Ok(true),
+            // Status 409 also gives this, although nothing may have been written. The caller reads the name afterwards.
+            Err(object_store::Error::AlreadyExists { .. } | object_store::Error::Precondition { .. }) => {
+                Ok(false)
+            }
+            Err(error) => Err(failed("create", &self.0.location_of(name), 0, &error)),
+        }
     }
 
     fn remove(&self, name: &BackupName) -> Result<(), StorageError> {

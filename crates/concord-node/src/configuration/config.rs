@@ -145,6 +145,12 @@ pub struct Config {
     /// Whether nodes without data may form a new, empty cluster. Turn it off after the first start, so that a node that
     /// misses its cluster or its data waits.
     pub allow_new_cluster: bool,
+    /// Whether a record in the directory or bucket of the backups decides who forms or continues the cluster. After an
+    /// orderly stop of all nodes, a node without data continues from the archive. It implies the continuous archive.
+    pub from_archive: bool,
+    /// With `from_archive`: for how long the record must be unchanged before a node takes a silent cluster over, and loses
+    /// its last writes. The cluster then serves only while it can renew the record. At least 10 times `timing.election_max`.
+    pub takeover_after: Option<Duration>,
     /// The silence after which the leader forgets a member without a vote. Without [`Config::voters`], it also removes
     /// voters: one at a time, and only while a quorum remains. At least 10 times `timing.election_max`.
     pub remove_dead_after: Option<Duration>,
@@ -272,7 +278,7 @@ pub struct SnapshotConfig {
 impl Config {
     pub(crate) fn voter_settings(&self) -> concord_raft::config::VoterSettings {
         let mut settings = concord_raft::config::VoterSettings::default();
-        (settings.voters, settings.zone) = (self.voters, self.zone.clone());
+        (settings.voters, settings.zone) = (self.wanted_voters(), self.zone.clone());
         settings.remove_dead_after = self.remove_dead_after;
         settings
     }
@@ -310,6 +316,8 @@ impl Config {
             zone: None,
             cluster_name: None,
             allow_new_cluster: true,
+            from_archive: false,
+            takeover_after: None,
             remove_dead_after: None,
             replace_damaged: true,
             slow_request: None,

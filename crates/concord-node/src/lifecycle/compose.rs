@@ -147,7 +147,7 @@ async fn start_service(
     let node_observer = node_observer(running.node_id, &traces, &telemetry);
     let peer_address = running.peer_address().map(str::to_owned);
     let settings = node_config(config, around, peer_address, node_observer);
-    let backlog_bytes = config.backup.continuous.then(|| around.archive_backlog_bytes());
+    let backlog_bytes = config.has_archive().then(|| around.archive_backlog_bytes());
     let node = Node::<Store>::start_with_reader(settings, directory, ports(running, around), backlog_bytes);
     let node = node.boxed().await?;
     let members = node.status().members.len();
@@ -164,8 +164,7 @@ async fn start_service(
     start_rules::prepare(config, &node, running.gossip.as_ref());
     let limits = service_config(config, around);
     let budget = budget_of(&node, &**around);
-    let place = (&config.backup, &*config.data_dir, config.log.segment_bytes);
-    let backups = backups.archiving(&node, &budget, place, &**around);
+    let backups = backups.archiving(&node, &budget, config, &**around);
     Ok(Service::new(
         node,
         budget,
@@ -271,6 +270,9 @@ async fn finish(
     if let Some(peers) = config.peers.as_ref().filter(|peers| !peers.members_only) {
         reopen::supervise(concord, config, around);
         own_address::follow_changes(concord, peers);
+    } else if config.from_archive {
+        reopen::supervise(concord, config, around);
+        reopen::await_epoch(concord).await;
     }
     if !running.certificates.is_empty() {
         let watch = Arc::clone(&running.certificates).watch(config.tls_reload_interval);

@@ -35,6 +35,9 @@ use crate::error::Error;
 use crate::requests::authorizer::Caller;
 use crate::requests::service::{AuthorizedView, Service};
 
+/// How long requests in flight may delay the stop of a node whose cluster has a record.
+const REQUESTS_BEFORE_CLOSING: Duration = Duration::from_secs(1);
+
 /// A node in this process, and the caller for whom it acts. Clones share the node. It runs until
 /// [`LocalNode::shutdown`], or until the last clone is dropped.
 #[derive(Clone)]
@@ -243,9 +246,15 @@ impl LocalNode {
         drop(self.inner.running.reopening.lock().await);
         // Watches do not end by themselves, and the listener waits for its requests.
         self.service().end_watches();
+        let (backups, node) = (self.service().backups(), self.service().node());
+        if node.status().epoch.is_some() {
+            // The last voter needs the place until it has stopped, and a slow request must not use up its time.
+            drop(tokio::time::timeout(REQUESTS_BEFORE_CLOSING, self.inner.running.close_interfaces()).await);
+            node.shutdown().boxed().await;
+        }
         // The same applies to a request for a backup whose bucket does not respond.
-        self.service().backups().close().await;
-        let stopped = self.inner.running.shutdown(self.service().node()).await;
+        backups.close().await;
+        let stopped = self.inner.running.shutdown(node).await;
         // Requests that were in flight have written their audit records by now.
         self.service().audit().close().await;
         self.service().traces().flush().await;

@@ -41,6 +41,10 @@ pub(crate) enum Fault {
     Deny(&'static str),
     /// Takes every request, and answers none.
     Silent,
+    /// Writes an object although the request requires a new name.
+    IgnoreConditions,
+    /// Performs each first write of a name that has this text, and answers with an error.
+    LoseAnswer(&'static str),
 }
 
 #[derive(Debug, Default)]
@@ -239,10 +243,22 @@ impl State {
             (Method::POST, None) => self.begin(key),
             // As a bucket with Object Lock has it.
             (Method::PUT, _) if !is_sealed(head, &body) => refusal(StatusCode::BAD_REQUEST, "InvalidRequest"),
+            (Method::PUT, None)
+                if head.headers.contains_key("if-none-match")
+                    && self.objects.contains_key(key)
+                    && self.fault != Some(Fault::IgnoreConditions) =>
+            {
+                refusal(StatusCode::PRECONDITION_FAILED, "PreconditionFailed")
+            }
             (Method::PUT, None) => {
                 let answer = tagged(&body);
                 self.objects.insert(key.to_owned(), body);
-                answer
+                match self.fault {
+                    Some(Fault::LoseAnswer(what)) if key.contains(what) => {
+                        refusal(StatusCode::SERVICE_UNAVAILABLE, "SlowDown")
+                    }
+                    _ => answer,
+                }
             }
             (Method::PUT, Some(id)) => {
                 self.take_part(&id, asked("partNumber").unwrap().parse().unwrap(), body)

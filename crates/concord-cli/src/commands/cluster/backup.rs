@@ -1,6 +1,7 @@
 //! `concord backup`: backups of a running cluster, and backup files.
 
 mod archive;
+mod continuation;
 mod download;
 mod place;
 mod restore;
@@ -53,6 +54,12 @@ pub(crate) fn run_here(command: &BackupCommand) -> Result<(), CliError> {
             config,
             local,
         } => verify(file, *replay, config.as_deref(), *local),
+        BackupCommand::Continue {
+            place,
+            yes,
+            config,
+            local,
+        } => continuation::run(place, *yes, config.as_deref(), *local),
         BackupCommand::Restore(args) => match &args.data_dir {
             Some(data_dir) => restore_to(args, data_dir),
             None => Ok(()),

@@ -74,7 +74,7 @@ fn print(out: &mut Out, recovery: &Recovery) -> Result<(), CliError> {
     if recovery.lost_entries > 0 {
         let count = recovery.lost_entries;
         out.line(format!(
-            "lost: {count} committed entries, which no node that answers has"
+            "lost: {count} committed entries, which node {survivor} lacks"
         ))?;
     }
     out.line("may be lost: writes that reached only the missing voters. Their number is unknown")?;

@@ -57,7 +57,7 @@ impl Local {
         let Some(past) = self.past() else { return Err(lost) };
         let state = from_archive(past.state(view, scope, revision, purpose), deadline).await;
         Ok(state
-            .map_err(|error| older(error, lost))?
+            .map_err(|error| self.with_takeover(older(error, lost)))?
             .since(seen.past_begins()))
     }
 
@@ -80,7 +80,7 @@ impl Local {
         };
         let Some(past) = self.past() else { return Err(lost) };
         let revision = from_archive(past.revision_before(view, time, purpose), deadline).await;
-        let revision = revision.map_err(|error| older(error, lost))?;
+        let revision = revision.map_err(|error| self.with_takeover(older(error, lost)))?;
         seen.check_past(revision).map(|()| revision)
     }
 
@@ -93,6 +93,48 @@ impl Local {
         let seen = self.view(KeyRange::all(), |all| Read::Scan(all), &plan).await?;
         self.revision_of(&seen, when.into(), Purpose::Read, deadline)
             .await
+    }
+
+    pub(in crate::concord) async fn archived(&self, plan: ReadPlan, revision: Revision) -> Result<(), Error> {
+        let deadline = Instant::now() + plan.timeout;
+        let latest = self.view((), |()| Read::Whoami, &plan).await?.view().revision();
+        let unsupported =
+            "this node has no continuous archive: set backup.continuous or cluster.from_archive";
+        let past = self
+            .past()
+            .ok_or_else(|| Error::new(ErrorKind::Unsupported, unsupported))?;
+        if revision > latest {
+            let message = format!("revision {revision} does not exist: the store has revision {latest}");
+            return Err(Error::new(ErrorKind::FutureRevision, message));
+        }
+        let late = || {
+            Error::new(
+                ErrorKind::Timeout,
+                format!("the archive does not have revision {revision} yet"),
+            )
+        };
+        tokio::time::timeout_at(deadline, past.secure(revision))
+            .await
+            .map_err(|_| late())?
+    }
+
+    /// Adds the last takeover to the error for a state that is not kept.
+    fn with_takeover(&self, error: Error) -> Error {
+        let status = self.service().node().status().epoch;
+        let Some(takeover) = status
+            .and_then(|status| status.takeover)
+            .filter(|_| error.kind() == ErrorKind::Compacted)
+        else {
+            return error;
+        };
+        let message = format!(
+            "{}. The history begins with the takeover at {}, which has continued from revision {} ({})",
+            error.message(),
+            text_ms(takeover.at),
+            takeover.revision,
+            text_ms(takeover.state_at)
+        );
+        error.with_message(message)
     }
 
     /// Continues a read of keys in the archive, if it has failed because its revision is compacted.

@@ -3,6 +3,10 @@
 use super::samples::{count, counts, each_kind, each_peer, each_role, known, number, one, only, put, times};
 use super::{Family, Kind};
 
+fn takeover(status: &concord_kv::cluster::NodeStatus) -> Option<concord_kv::cluster::TakeoverStatus> {
+    status.epoch.as_ref()?.takeover
+}
+
 pub(super) static FAMILIES: &[Family] = &[
     Family {
         name: "build_info",
@@ -131,6 +135,66 @@ pub(super) static FAMILIES: &[Family] = &[
         labels: &[],
         about: "Other clusters that this node has found under its seeds, or at the addresses of its members",
         read: |from, out| only(out, from.status.other_clusters.len() as u64),
+    },
+    Family {
+        name: "epoch",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "The epoch in the cluster record, as this node has last seen it; 0 without `cluster.from_archive`",
+        read: |from, out| only(out, from.status.epoch.as_ref().map_or(0, |epoch| epoch.epoch)),
+    },
+    Family {
+        name: "cluster_record_failing",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "1 if the last request of this node for the cluster record has failed",
+        read: |from, out| {
+            only(
+                out,
+                u64::from(
+                    from.status
+                        .epoch
+                        .as_ref()
+                        .is_some_and(|epoch| epoch.error.is_some()),
+                ),
+            )
+        },
+    },
+    Family {
+        name: "takeover_timestamp_seconds",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "When the last takeover has happened; 0 if none has",
+        read: |from, out| {
+            only(
+                out,
+                takeover(&from.status).map_or(0, |takeover| takeover.at.get() / 1_000),
+            )
+        },
+    },
+    Family {
+        name: "takeover_revision",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "The revision from which the last takeover has continued",
+        read: |from, out| {
+            only(
+                out,
+                takeover(&from.status).map_or(0, |takeover| takeover.revision.get()),
+            )
+        },
+    },
+    Family {
+        name: "takeover_state_timestamp_seconds",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "The time of the state from which the last takeover has continued",
+        read: |from, out| {
+            only(
+                out,
+                takeover(&from.status).map_or(0, |takeover| takeover.state_at.get() / 1_000),
+            )
+        },
     },
     Family {
         name: "quorum_lost",

@@ -175,6 +175,10 @@ impl Index {
         time.is_none_or(|time| Duration::from_millis(now.since(time).get()) > self.keep)
     }
 
+    pub(super) fn wish_to_look(&self) {
+        self.wants_look.store(true, Relaxed);
+    }
+
     pub(super) fn take_wish_to_look(&self) -> bool {
         self.wants_look.swap(false, Relaxed)
     }
@@ -368,7 +372,7 @@ impl Past {
         let confirming = async {
             while !self.read(is_over) {
                 self.reach(|end| end.revision >= revision).await;
-                self.0.index.wants_look.store(true, Relaxed);
+                self.0.index.wish_to_look();
                 self.0.hurry.notify_one();
                 drop(
                     timeout(

@@ -198,9 +198,36 @@ impl Run {
             (known.checked, known.turn) = (Some((base, Instant::now())), Some(turn.wrapping_add(1)));
             if past.read(|progress| progress.damage.is_none()) {
                 known.repairs = 0;
+                self.look_around(archive)?;
             }
         }
         based.and(tidied)
+    }
+
+    /// Removes the expired archives of earlier takeovers. Without a cluster record, reports the archive of a lost cluster.
+    fn look_around(&self, archive: &Archive) -> Result<(), Error> {
+        if self.past.0.plan.has_record {
+            return Ok(archive.expire_replaced(self.oldest())?);
+        }
+        let found = archive
+            .predecessor()?
+            .map(|(other, newest)| (other.location(), newest));
+        let is_new = self.past.read(|progress| progress.predecessor != found);
+        self.past.update(|progress| progress.predecessor = found);
+        if let Some((risk, advice)) = self.past.predecessor_risk().filter(|_| is_new) {
+            tracing::warn!("this node {risk}: {advice}");
+        }
+        Ok(())
+    }
+
+    /// Returns the time of the oldest state to keep. The replicated clock decides, because that of one node can be wrong.
+    fn oldest(&self) -> Timestamp {
+        Timestamp::new(
+            self.mark
+                .at
+                .get()
+                .saturating_sub(millis(self.past.0.plan.keep).get()),
+        )
     }
 
     fn list(&self, archive: &Archive) -> Result<(Catalog, Series), Error> {
@@ -257,13 +284,7 @@ impl Run {
         series: &Series,
         known: &mut Known,
     ) -> Result<(), Error> {
-        // The replicated clock decides, because the wall clock of one node can be wrong.
-        let oldest = self
-            .mark
-            .at
-            .get()
-            .saturating_sub(millis(self.past.0.plan.keep).get());
-        match archive.expire(catalog, Timestamp::new(oldest)) {
+        match archive.expire(catalog, self.oldest()) {
             // The older files still lead to all states. They go when the next base is old enough.
             Err(error @ StorageError::Corrupt { .. }) => self.past.suspect(&error.with_cause()),
             expired => expired?,

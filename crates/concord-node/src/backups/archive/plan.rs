@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use concord_raft::log::Host;
 
+use crate::configuration::config::Config;
 use crate::configuration::settings::BackupConfig;
 use crate::os::device_of;
 use crate::surroundings::Surroundings;
@@ -21,15 +22,13 @@ pub(crate) struct Plan {
     pub(super) segment_bytes: Option<u64>,
     /// Whether the archive is inside the data directory.
     pub(super) is_inside: bool,
+    /// Whether the cluster has a record beside the archive.
+    pub(super) has_record: bool,
 }
 
 impl Plan {
-    pub(crate) fn new(
-        config: &BackupConfig,
-        data_dir: &Path,
-        segment_bytes: u64,
-        around: &dyn Surroundings,
-    ) -> Self {
+    pub(crate) fn new(node: &Config, around: &dyn Surroundings) -> Self {
+        let (config, data_dir, segment_bytes) = (&node.backup, &*node.data_dir, node.log.segment_bytes);
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let (data, own) = (
             absolute(data_dir),
@@ -45,6 +44,7 @@ impl Plan {
             keep: config.archive_keep.unwrap_or(BackupConfig::ARCHIVE_KEEP_DEFAULT),
             check_interval: config.archive_check_interval,
             bytes_max: config.archive_bytes_max,
+            has_record: node.from_archive,
             segment_bytes: shares_disk.then_some(segment_bytes),
             is_inside: shares_disk && own.starts_with(&data),
         }

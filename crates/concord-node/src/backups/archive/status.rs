@@ -211,7 +211,24 @@ impl Past {
                 advice,
             );
         }
+        drop(progress);
+        risks.extend(self.predecessor_risk());
         risks
+    }
+
+    /// Describes the archive of a cluster that may have lost its disks, with its advice.
+    pub(super) fn predecessor_risk(&self) -> Option<(String, String)> {
+        let (folder, newest) = self.read(|progress| progress.predecessor.clone())?;
+        let folder = folder.display();
+        Some((
+            format!(
+                "belongs to a cluster that began empty beside the archive of another one, which ends with {newest}"
+            ),
+            format!(
+                "if that is your data, run `concord backup restore {folder} --other-cluster`, and set cluster.from_archive. \
+                 Then move that folder away, or delete it"
+            ),
+        ))
     }
 
     fn lag_max(&self) -> Duration {

@@ -115,7 +115,11 @@ impl Writer {
                 _ = ticks.tick() => false,
             };
             let (status, state) = (self.past.0.node.status(), self.past.0.node.published());
-            if status.cluster_id.is_none() || state.applied.get() == 0 || !Store::has_data(&state.view) {
+            if status.cluster_id.is_none()
+                || !self.past.0.node.may_archive()
+                || state.applied.get() == 0
+                || !Store::has_data(&state.view)
+            {
                 if is_hurried {
                     // The request stays until the node has a state.
                     tokio::time::sleep(self.tick / 50).await;
@@ -224,8 +228,10 @@ impl Writer {
     }
 
     fn advance(&mut self, series: SeriesId, end: Mark) {
+        let is_new_series = self.end.is_none_or(|(known, _)| known != series);
         (self.end, self.first, self.stuck_since) = (Some((series, end)), None, None);
         self.past.update(|progress| {
+            progress.restores_from.take_if(|_| is_new_series);
             if progress.history.replace(series.history) != Some(series.history) {
                 progress.confirmed = None;
             }

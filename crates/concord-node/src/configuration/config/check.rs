@@ -74,6 +74,7 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
     check_backup(config)?;
     check_timing(config)?;
     check_silence(config)?;
+    check_from_archive(config)?;
     let voters = config.voter_settings().check();
     let mut rules = concord_raft::config::StartRules::default();
     rules.cluster_name.clone_from(&config.cluster_name);
@@ -83,7 +84,7 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
     config
         .peers
         .as_ref()
-        .map_or(Ok(()), |peers| check_peers(config.profile, peers))?;
+        .map_or(Ok(()), |peers| check_peers(config, peers))?;
     config
         .interfaces
         .iter()
@@ -150,6 +151,34 @@ fn check_silence(config: &Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
+fn check_from_archive(config: &Config) -> Result<(), ConfigError> {
+    let times = config.timing.election_max * SILENCE_ELECTIONS_MIN..=limits::TAKEOVER_AFTER_MAX;
+    let absolute = |path: &std::path::Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let has_own_place = config.backup.s3.is_some()
+        || config
+            .backup
+            .dir
+            .as_ref()
+            .is_some_and(|dir| !absolute(dir).starts_with(absolute(&config.data_dir)));
+    let (setting, reason) = match config.takeover_after {
+        Some(_) if !config.from_archive => ("cluster.takeover_after", "needs `cluster.from_archive`".to_owned()),
+        Some(after) if !times.contains(&after) => (
+            "cluster.takeover_after",
+            format!("must be at least {SILENCE_ELECTIONS_MIN} times timing.election_max, and at most a day"),
+        ),
+        _ if !config.from_archive => return Ok(()),
+        _ if !has_own_place => (
+            "cluster.from_archive",
+            "needs a place that all nodes share: set `backup.s3.url`, or `backup.dir` outside the data directory".to_owned(),
+        ),
+        _ if config.peers.as_ref().is_some_and(|peers| peers.members_only) => {
+            ("cluster.from_archive", "is not available in the place of etcd".to_owned())
+        }
+        _ => return Ok(()),
+    };
+    Err(ConfigError::invalid(setting, reason))
+}
+
 /// The smallest number of election timeouts after which a silent member can count as dead.
 const SILENCE_ELECTIONS_MIN: u32 = 10;
 
@@ -182,7 +211,8 @@ fn check_timing(config: &Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
-fn check_peers(profile: Profile, peers: &PeerConfig) -> Result<(), ConfigError> {
+fn check_peers(config: &Config, peers: &PeerConfig) -> Result<(), ConfigError> {
+    let (profile, uses_record) = (config.profile, config.from_archive && peers.start == Start::Alone);
     check_address("peers.listen", &peers.listen)?;
     for address in &peers.listen_also {
         check_address("peers.listen_also", address)?;
@@ -191,6 +221,7 @@ fn check_peers(profile: Profile, peers: &PeerConfig) -> Result<(), ConfigError> 
         check_reachable("peers.advertise", advertise)?;
     } else if is_unspecified(&peers.listen)
         && peers.expected_members().is_none()
+        && !uses_record
         && !matches!(peers.start, Start::Seeds(_))
     {
         let reason = "other nodes cannot connect to the address of peers.listen";
@@ -201,7 +232,9 @@ fn check_peers(profile: Profile, peers: &PeerConfig) -> Result<(), ConfigError> 
         Start::Join(member) => check_reachable("peers.join", member)?,
         Start::Seeds(seeds) => check_seeds(seeds)?,
     }
-    check_replica(peers)?;
+    if !uses_record {
+        check_replica(peers)?;
+    }
     tls::check_peers(peers)?;
     super::gossip::check(peers)?;
     let is_plain = peers.tls.is_none() && !peers.plaintext;

@@ -39,6 +39,20 @@ impl PeerConfig {
 }
 
 impl Config {
+    /// Returns whether the node keeps a continuous archive.
+    pub(crate) const fn has_archive(&self) -> bool {
+        self.backup.continuous || self.from_archive
+    }
+
+    /// Returns the number of voters that the node asks for. Instances that only the cluster record leads to keep three.
+    pub(crate) fn wanted_voters(&self) -> Option<u8> {
+        let has_no_seeds = self
+            .peers
+            .as_ref()
+            .is_some_and(|peers| peers.start == Start::Alone);
+        self.voters.or((self.from_archive && has_no_seeds).then_some(3))
+    }
+
     /// Returns whether a seed stands for all addresses of its name.
     pub(crate) fn resolves_seeds(&self) -> bool {
         self.peers.as_ref().is_some_and(|peers| {

@@ -55,11 +55,29 @@ async fn choose(
     match (&peers.advertise, seeds_of(peers)) {
         (Some(advertise), _) => Ok(advertise.clone()),
         (None, Some(seeds)) if bound.ip().is_unspecified() => towards(seeds, bound, transport).await,
+        (None, None) if bound.ip().is_unspecified() && peers.expected_members().is_none() => {
+            of_default_route(bound)
+        }
         (None, None) if bound.ip().is_unspecified() => gossip::own_address(peers, bound),
         // The seed list contains the configured text. For port 0, the port is known only after the bind.
         (None, _) if peers.listen.ends_with(":0") => Ok(bound.to_string()),
         (None, _) => Ok(peers.listen.clone()),
     }
+}
+
+/// Returns the address from which this machine reaches other networks.
+fn of_default_route(bound: SocketAddr) -> Result<String, ConfigError> {
+    // These addresses are reserved for documentation, so only the default route leads to them.
+    let targets = ["[2001:db8::1]:1", "198.51.100.1:1"]
+        .into_iter()
+        .filter_map(|target| target.parse().ok());
+    let mut usable = targets.filter(|target: &SocketAddr| target.is_ipv4() || bound.is_ipv6());
+    let own = usable
+        .find_map(source_towards)
+        .map(|own| SocketAddr::new(own, bound.port()).to_string());
+    let reason =
+        "this machine has no default route, so the node cannot choose the address at which others reach it";
+    own.ok_or_else(|| ConfigError::missing("peers.advertise", reason))
 }
 
 /// Returns the address from which this machine reaches its seeds.

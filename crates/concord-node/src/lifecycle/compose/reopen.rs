@@ -41,6 +41,20 @@ pub(super) fn supervise(node: &LocalNode, config: &Config, around: &Arc<dyn Surr
     });
 }
 
+/// Waits until a node without peers has continued from the archive, or waits for something. Its first caller expects a store.
+pub(super) async fn await_epoch(concord: &LocalNode) {
+    loop {
+        let node = concord.service().node();
+        let is_replaced = matches!(*node.stopped().borrow(), Some(StopReason::Restart { .. }));
+        let is_settled =
+            node.is_waiting() || node.status().is_ready() || concord.running().trouble().is_some();
+        if (is_settled && !is_replaced) || concord.stopped().borrow().is_some() {
+            return;
+        }
+        tokio::time::sleep(crate::limits::READY_POLL_INTERVAL).await;
+    }
+}
+
 /// Publishes why the node has stopped for good.
 struct End(tokio::sync::watch::Sender<Option<StopReason>>, StopReason);
 

@@ -24,12 +24,14 @@ pub(super) fn rules(config: &Config) -> StartRules {
     let mut rules = StartRules::default();
     rules.forms_no_cluster = !config.allow_new_cluster;
     rules.cluster_name.clone_from(&config.cluster_name);
+    (rules.from_archive, rules.takeover_after) = (config.from_archive, config.takeover_after);
     let Some(peers) = &config.peers else { return rules };
-    rules.rejoins = config.voters.is_some() && !peers.members_only;
+    rules.rejoins = config.wanted_voters().is_some() && !peers.members_only;
     rules.founders = peers.founders.or(config.voters).map(usize::from);
     rules.resolves_seeds = config.resolves_seeds();
     rules.has_fixed_address = peers.advertise.is_some() || !peers.listen.ends_with(":0");
     rules.listens = rules.has_fixed_address
+        && !config.from_archive
         && peers
             .founder
             .as_ref()

@@ -271,12 +271,15 @@ impl Running {
         self.stopped.get_or_init(|| self.stop(node)).await.clone()
     }
 
+    /// Accepts no more requests, and waits for those in flight.
+    pub(crate) async fn close_interfaces(&self) {
+        let servers = std::mem::take(&mut *self.servers.lock());
+        futures::future::join_all(servers.into_iter().map(Server::shutdown)).await;
+    }
+
     async fn stop(&self, node: &Node<Store>) -> Result<(), Error> {
         // Requests in flight need the node, so the interfaces stop first.
-        let servers = std::mem::take(&mut *self.servers.lock());
-        for server in servers {
-            server.shutdown().await;
-        }
+        self.close_interfaces().await;
         for task in [&self.forming, &self.renewing] {
             if let Some(task) = task.lock().take() {
                 task.abort();
@@ -300,6 +303,9 @@ impl Running {
             (Some(StopReason::Restart { .. }), Some(ended)) => ended.borrow().clone(),
             (reason, _) => reason,
         };
+        if let Some(unclosed) = node.unclosed_record() {
+            return Err(Error::new(crate::error::ErrorKind::BackupFailed, unclosed));
+        }
         match reason {
             None | Some(StopReason::Shutdown | StopReason::RuntimeEnded) => Ok(()),
             Some(reason) => Err(reason.into()),

@@ -1,6 +1,7 @@
 //! The health of the cluster: collects the figures of all members. The module `checks` evaluates them.
 
 mod checks;
+mod epoch;
 mod recovery;
 #[cfg(test)]
 mod tests;
@@ -173,6 +174,9 @@ impl LocalNode {
             cluster_id: status.cluster_id,
             is_held: status.yields_to_other_cluster,
             quorum_lost: status.quorum_lost,
+            epoch: status
+                .epoch
+                .map(|epoch| (epoch, self.service().backups().clock.now())),
             own: status.node_id,
             leader: status.leader,
             voters_wanted: status.voters_wanted,

@@ -136,6 +136,10 @@ rows! {
         "name of the cluster; a node with a name lets only nodes with the same name join";
     "cluster.allow_new": boolean => (node.allow_new_cluster),
         "let nodes without data form a new, empty cluster. In production, set it to `false` after the first start: nodes that find no cluster then wait";
+    "cluster.from_archive": boolean => (node.from_archive),
+        "let a record in `backup.s3.url` or `backup.dir` decide who forms or continues the cluster, so that nodes need neither lasting disks nor seeds; implies `backup.continuous`";
+    "cluster.takeover_after": duration => (node.takeover_after),
+        "with `cluster.from_archive`, take a cluster over whose record has not changed for this long, and lose its last writes. The cluster then serves only while it can renew the record";
     "cluster.remove_dead_after": duration => (node.remove_dead_after),
         "how long a member that does not vote may be silent before the leader forgets it. Without `cluster.voters`, the leader also removes voters that are silent for this long, one at a time and only if a quorum remains";
     "cluster.replace_damaged": boolean => (node.replace_damaged),

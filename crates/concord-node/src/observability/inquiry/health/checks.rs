@@ -34,6 +34,8 @@ pub(super) struct Cluster {
     pub(super) is_held: bool,
     /// Whether it has found no quorum for over a minute.
     pub(super) quorum_lost: bool,
+    /// What it knows of the cluster record, and the present time.
+    pub(super) epoch: Option<(concord_raft::EpochStatus, concord_core::ids::Timestamp)>,
     pub(super) own: NodeId,
     pub(super) leader: Option<NodeId>,
     pub(super) voters_wanted: Option<u8>,
@@ -77,7 +79,7 @@ impl Check {
     }
 
     /// Says that all is well, unless a problem was found.
-    fn or_ok(&mut self, message: String) {
+    pub(super) fn or_ok(&mut self, message: String) {
         if self.found.is_empty() {
             self.add(HealthLevel::Ok, message, "");
         }
@@ -86,11 +88,12 @@ impl Check {
 
 type Judge = fn(&Cluster, &mut Check);
 
-const CHECKS: [(&str, Judge); 15] = [
+const CHECKS: [(&str, Judge); 16] = [
     ("quorum", Cluster::quorum),
     ("clusters", Cluster::other_clusters),
     ("members", Cluster::members),
     ("zones", Cluster::zones),
+    ("epoch", Cluster::epoch),
     ("lag", Cluster::lag),
     ("state", Cluster::state),
     ("memory", Cluster::memory),

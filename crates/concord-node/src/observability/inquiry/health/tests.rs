@@ -33,6 +33,7 @@ fn healthy() -> Cluster {
         cluster_id: Some(7),
         is_held: false,
         quorum_lost: false,
+        epoch: None,
         own: NodeId::new(2),
         leader: Some(NodeId::new(1)),
         voters_wanted: Some(3),

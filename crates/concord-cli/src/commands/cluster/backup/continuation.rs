@@ -1,0 +1,76 @@
+//! `concord backup continue`: declares that the instances of an open cluster record are lost.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use concord_kv::config::S3Config;
+use concord_raft::Continuation;
+use concord_raft::backup::BackupRepository;
+use concord_raft::os::{OsDisk, OsEntropy};
+use serde_json::json;
+
+use crate::args::LocalArgs;
+use crate::error::CliError;
+use crate::output::Out;
+
+pub(super) fn run(
+    place: &Path,
+    is_confirmed: bool,
+    config: Option<&Path>,
+    local: LocalArgs,
+) -> Result<(), CliError> {
+    let backups = match place.to_str().filter(|text| S3Config::is_url(text)) {
+        Some(url) => super::place::bucket(url, config)?,
+        None => BackupRepository::directory(place, Arc::new(OsDisk)),
+    };
+    let found = Continuation::of(&backups)?;
+    let is_done = is_confirmed && found.is_awaited;
+    if is_done {
+        found.confirm(&OsEntropy)?;
+    }
+    let mut out = Out::new(local.output);
+    if out.is_json() {
+        out.json(&json!({
+            "epoch": found.epoch,
+            "cluster_id": format!("{:032x}", found.cluster_id),
+            "members": found.members,
+            "revision": found.newest.map(|newest| newest.revision.get()),
+            "state_at_ms": found.newest.map(|newest| newest.at.get()),
+            "needed": found.is_awaited,
+            "done": is_done,
+        }))?;
+    } else {
+        print(&mut out, &found, is_done)?;
+    }
+    out.flush()?;
+    match found.is_awaited && !is_done {
+        true => Err(CliError::Usage(
+            "nothing was changed; to continue from the archive, add --yes".to_owned(),
+        )),
+        false => Ok(()),
+    }
+}
+
+fn print(out: &mut Out, found: &Continuation, is_done: bool) -> Result<(), CliError> {
+    out.facts([
+        ("cluster", format!("{:032x}", found.cluster_id)),
+        ("epoch", found.epoch.to_string()),
+        (
+            "archive up to",
+            found
+                .newest
+                .map_or_else(|| "nothing".to_owned(), |newest| newest.to_string()),
+        ),
+    ])?;
+    if !found.is_awaited {
+        return out.line("nothing to do: the next instance continues by itself");
+    }
+    for address in &found.members {
+        out.line(format!("{:<18} {address}", "last member"))?;
+    }
+    out.line("lost: all later writes, unless an instance with its data directory still runs")?;
+    out.line(match is_done {
+        true => "done: an instance continues about 15 s after it has read this. A cluster that still works keeps running",
+        false => "make sure that the former instances have ended: if they run without the bucket, they still serve clients",
+    })
+}
