@@ -265,9 +265,12 @@ impl From<crate::storage::storage_error::StorageError> for StartError {
             | E::HalfRecovered { .. }
             | E::OfEtcd { .. }
             | E::HalfRestored { .. } => Self::Directory { reason },
-            E::Full { .. } | E::Io { .. } | E::TooLarge { .. } | E::Misuse { .. } | E::Closed => {
-                Self::Storage { reason }
-            }
+            E::Full { .. }
+            | E::Io { .. }
+            | E::TooLarge { .. }
+            | E::Misuse { .. }
+            | E::MissingKey { .. }
+            | E::Closed => Self::Storage { reason },
         }
     }
 }

@@ -6,6 +6,7 @@
 #![expect(clippy::unwrap_used, reason = "a test stops where its assumptions do")]
 
 mod archive;
+mod encryption;
 
 use std::io;
 use std::path::{Path, PathBuf};

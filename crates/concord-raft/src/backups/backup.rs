@@ -13,6 +13,7 @@
 
 mod checked;
 mod directory;
+mod encryption;
 #[cfg(test)]
 mod fuzz;
 mod header;
@@ -29,6 +30,7 @@ use concord_core::ids::Timestamp;
 use concord_core::machine::{Machine, Restorer};
 use concord_core::version::ClusterVersion;
 
+pub use encryption::{EncryptionKeys, KeyId, KeyUsage};
 pub use header::BackupHeader;
 pub use name::{BackupName, InvalidBackupName};
 pub use repository::{BackupRepository, Cleaned, Listed};
@@ -122,9 +124,10 @@ impl BackupFile {
     /// # Errors
     ///
     /// Returns [`StorageError::Corrupt`] if the file is not a backup, [`StorageError::Version`] if a newer release
-    /// wrote it, or [`StorageError::Io`].
+    /// wrote it, [`StorageError::MissingKey`] if it is encrypted ([`EncryptionKeys::open_file`] reads that), or
+    /// [`StorageError::Io`].
     pub fn open(disk: Arc<dyn Disk>, path: &Path) -> Result<Self, StorageError> {
-        Self::of(Arc::new(FileSource::new(disk, path)))
+        EncryptionKeys::none().open_file(disk, path)
     }
 
     /// Reads the header of a backup source.
@@ -159,7 +162,7 @@ impl BackupFile {
         self.source.location()
     }
 
-    /// Returns the size of the file in bytes.
+    /// Returns the size of the file in bytes, without what encryption adds.
     pub const fn file_bytes(&self) -> u64 {
         self.file_bytes
     }
@@ -230,7 +233,7 @@ impl BackupFile {
         Ok(BackupChunks(self.read()?))
     }
 
-    /// Returns the unchanged bytes of the backup.
+    /// Returns the bytes of the backup, decrypted if it is encrypted.
     ///
     /// # Errors
     ///

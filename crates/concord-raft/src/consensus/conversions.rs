@@ -110,6 +110,10 @@ impl From<StorageError> for Error {
             StorageError::Corrupt { .. } => ErrorKind::Corrupt,
             StorageError::Version { .. } | StorageError::NewerMachine { .. } => ErrorKind::Unsupported,
             StorageError::TooLarge { .. } => ErrorKind::ValueTooLarge,
+            StorageError::MissingKey { key_id, .. } => {
+                let failed = Self::new(ErrorKind::BackupFailed, error.to_string());
+                return failed.with(StorageError::MISSING_KEY, key_id.to_string());
+            }
             // Only files of backups cause these errors here: a failure of the log stops the node.
             StorageError::Io { .. } | StorageError::Full { .. } => ErrorKind::BackupFailed,
             StorageError::Foreign { .. }

@@ -30,7 +30,9 @@ use concord_core::machine::Machine;
 use concord_core::restore::unused_revision;
 
 pub use adopt::{Adoption, FormerCluster, FormerMember, adopt, adoption};
-pub use doctor::{Examination, Finding, LogFacts, SegmentFacts, Severity, SnapshotFacts, examine};
+pub use doctor::{
+    Examination, Finding, LogFacts, SegmentFacts, Severity, SnapshotFacts, examine, examine_with_keys,
+};
 pub use loss::{Intact, Loss, loss};
 pub(crate) use recover::recover_running;
 pub use recover::{Forced, Survivor, SurvivorFacts, resume_own_recovery, resume_recovery};

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use concord_core::version::{ClusterVersion, MachineVersion};
 
+use crate::backup::KeyId;
 use crate::os::codes::{NO_DESCRIPTOR, UNREADABLE};
 
 /// An error of the data directory, the log or a snapshot.
@@ -58,6 +59,17 @@ pub enum StorageError {
         found: u128,
         /// The id of the expected owner.
         expected: u128,
+    },
+    /// A file or a place is encrypted with a key that the caller does not have. This is no damage. Nothing was changed.
+    #[error("{} is encrypted with the key {key_id}, but {}", file.display(), key_advice(given))]
+    #[non_exhaustive]
+    MissingKey {
+        /// The file, or the directory or bucket.
+        file: PathBuf,
+        /// The key that is needed.
+        key_id: KeyId,
+        /// The keys that the caller has.
+        given: Vec<KeyId>,
     },
     /// The file system is full. The data was not stored; a retry can succeed when there is space again.
     #[error("no space left to {action} {}{}", file.display(), at(*offset))]
@@ -176,11 +188,31 @@ pub enum StorageError {
     Closed,
 }
 
+/// Damage that a reader finds behind an interface that returns `io::Error`. [`StorageError::io`] unwraps it.
+#[derive(Debug, thiserror::Error)]
+#[error("{what}")]
+pub(crate) struct Damage {
+    pub(crate) offset: u64,
+    pub(crate) what: &'static str,
+}
+
+impl From<Damage> for io::Error {
+    fn from(damage: Damage) -> Self {
+        Self::new(io::ErrorKind::InvalidData, damage)
+    }
+}
+
 impl StorageError {
+    /// The name of the detail with the id of the key, in the error of a request that [`StorageError::MissingKey`] caused.
+    pub const MISSING_KEY: &'static str = "missing_key";
+
     /// Wraps an error of the operating system: [`StorageError::Full`] if the file system is full or a quota is
     /// exhausted, [`StorageError::Corrupt`] if the action is `read` and the disk has lost the bytes, otherwise
     /// [`StorageError::Io`].
     pub fn io(action: &'static str, file: &Path, offset: u64, source: io::Error) -> Self {
+        if let Some(damage) = source.get_ref().and_then(|inner| inner.downcast_ref::<Damage>()) {
+            return Self::corrupt(file, damage.offset, damage.what);
+        }
         if action == "read" && is_unreadable(&source) {
             return Self::corrupt(
                 file,
@@ -236,6 +268,7 @@ impl StorageError {
             | Self::Version { .. }
             | Self::NewerMachine { .. }
             | Self::Foreign { .. }
+            | Self::MissingKey { .. }
             | Self::Locked { .. }
             | Self::OtherNode { .. }
             | Self::NoReplica { .. }
@@ -263,6 +296,18 @@ fn at(offset: u64) -> impl Display {
     })
 }
 
+/// Says which keys the caller has, and what to do.
+fn key_advice(given: &[KeyId]) -> String {
+    let ids: Vec<String> = given.iter().map(KeyId::to_string).collect();
+    match ids.is_empty() {
+        true => "no key is set: name its file in backup.encryption_key_file".to_owned(),
+        false => format!(
+            "the key file has only {}: add the key to that file",
+            ids.join(", ")
+        ),
+    }
+}
+
 /// Quotes a path for a command that an operator may paste into a shell.
 fn shell_word(path: &Path) -> String {
     let text = path.to_string_lossy();
@@ -288,6 +333,7 @@ impl From<StorageError> for io::Error {
             StorageError::Locked { .. } => io::ErrorKind::WouldBlock,
             StorageError::OtherNode { .. }
             | StorageError::NoReplica { .. }
+            | StorageError::MissingKey { .. }
             | StorageError::OtherCluster { .. } => io::ErrorKind::PermissionDenied,
             StorageError::TooLarge { .. } | StorageError::Misuse { .. } => io::ErrorKind::InvalidInput,
             StorageError::Closed => io::ErrorKind::BrokenPipe,

@@ -67,7 +67,7 @@ fn linked(archive: &Archive, (after, previous): (u64, Option<Link>), last: u64) 
 }
 
 /// Writes a base at revision 6, and parts.
-fn archive(backups: &BackupRepository, parts: &[(u64, u64)]) -> (Archive, Vec<PathBuf>) {
+pub(super) fn archive(backups: &BackupRepository, parts: &[(u64, u64)]) -> (Archive, Vec<PathBuf>) {
     let (archive, store) = (Archive::of(backups, 9), store(5));
     archive
         .write_base::<Store>(SERIES, &header(&store, 1_000), &store.view())
@@ -78,7 +78,7 @@ fn archive(backups: &BackupRepository, parts: &[(u64, u64)]) -> (Archive, Vec<Pa
     (archive, paths)
 }
 
-fn revision_at(archive: &Archive, point: Point) -> Result<u64, Error> {
+pub(super) fn revision_at(archive: &Archive, point: Point) -> Result<u64, Error> {
     let replay = Replay::<Store>::to(archive, &archive.catalog()?, point, u64::MAX)?;
     Ok(replay.view().revision().get())
 }

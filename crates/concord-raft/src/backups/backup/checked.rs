@@ -87,6 +87,9 @@ impl Checked {
 const fn is_of_the_bytes(error: &StorageError) -> bool {
     !matches!(
         error,
-        StorageError::Io { .. } | StorageError::Full { .. } | StorageError::Closed
+        StorageError::Io { .. }
+            | StorageError::Full { .. }
+            | StorageError::Closed
+            | StorageError::MissingKey { .. }
     )
 }

@@ -50,6 +50,11 @@ impl BackupName {
         Self(format!("{folder}/{name}"))
     }
 
+    /// Returns the name of a file that lies beside the backups, and is none itself.
+    pub(super) fn unchecked(name: &'static str) -> Self {
+        Self(name.to_owned())
+    }
+
     /// Returns how the names of backups from this time begin.
     pub fn time(created_at: Timestamp) -> String {
         let created = created_at.get();

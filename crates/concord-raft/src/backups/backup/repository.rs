@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 
 use super::checked::Checked;
 use super::directory::Directory;
+use super::encryption::{EncryptionKeys, KeyUsage, Layer};
 use super::retention;
 use super::{BackupFile, BackupHeader, BackupName, BackupTarget, Retention, Verified};
 use crate::blocking::standing_back;
@@ -20,7 +21,9 @@ use crate::storage::storage_error::StorageError;
 /// The backups in one place.
 #[derive(Clone, Debug)]
 pub struct BackupRepository {
+    /// The same as `layer`.
     target: Arc<dyn BackupTarget>,
+    layer: Arc<Layer>,
     checked: Arc<Checked>,
     /// The only cluster whose backups have an age and may be removed by a clean-up. `None`: those of all clusters.
     cluster_id: Option<u128>,
@@ -42,7 +45,7 @@ pub struct Listed {
 pub struct Cleaned {
     /// The removed backups, oldest first.
     pub removed: Vec<BackupName>,
-    /// The remaining backups, oldest first.
+    /// The remaining backups, oldest first. Those whose key is missing come first: they stay and do not count.
     pub kept: Vec<BackupName>,
     /// Files that are not intact backups. They are never removed and do not count as backups.
     pub damaged: Vec<BackupName>,
@@ -51,14 +54,65 @@ pub struct Cleaned {
 }
 
 impl BackupRepository {
-    /// Returns the backups of a target.
+    /// Returns the backups of a target, without keys: see [`BackupRepository::with_keys`].
     pub fn new(target: Arc<dyn BackupTarget>) -> Self {
+        let layer = Arc::new(Layer::new(target, EncryptionKeys::none()));
         Self {
-            target,
+            target: Arc::<Layer>::clone(&layer),
+            layer,
             checked: Arc::default(),
             cluster_id: None,
             strangers: Arc::default(),
         }
+    }
+
+    /// Returns the same place with these keys, for its backups and its archives. The first key encrypts new files, and
+    /// all decrypt. Plain files stay readable. The target must support [`BackupTarget::draft_in_folder`].
+    ///
+    /// The first encrypted file marks the place. Writers without its key then get [`StorageError::MissingKey`].
+    #[must_use]
+    pub fn with_keys(&self, keys: EncryptionKeys) -> Self {
+        let layer = Arc::new(Layer::new(Arc::clone(self.plain_target()), keys));
+        Self {
+            target: Arc::<Layer>::clone(&layer),
+            layer,
+            checked: Arc::default(),
+            ..self.clone()
+        }
+    }
+
+    /// Returns the keys.
+    pub fn keys(&self) -> &EncryptionKeys {
+        &self.layer.keys
+    }
+
+    /// Checks that the place is not marked with a key that is missing. Reads one small file, and writes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StorageError::MissingKey`], [`StorageError::Version`] or [`StorageError::Io`].
+    pub fn check_keys(&self) -> Result<(), StorageError> {
+        self.layer.check_keys()
+    }
+
+    /// Lists the backups and archives, and reads the header of each new file for [`BackupRepository::key_usage`].
+    ///
+    /// # Errors
+    ///
+    /// Returns [`StorageError::Io`].
+    pub fn survey_keys(&self) -> Result<(), StorageError> {
+        self.layer.survey()
+    }
+
+    /// Returns what [`BackupRepository::survey_keys`] has found so far. Does not wait for the place.
+    pub fn key_usage(&self) -> KeyUsage {
+        self.layer.key_usage()
+    }
+
+    /// Returns the target below the encryption, for files without data of users.
+    #[doc(hidden)]
+    pub fn plain_target(&self) -> &Arc<dyn BackupTarget> {
+        &self.layer.plain
     }
 
     /// Returns the same place for one cluster. [`BackupRepository::newest_at`] and [`BackupRepository::clean_up`] then
@@ -258,7 +312,7 @@ impl BackupRepository {
 
     /// Removes the backups that `retention` does not keep at `now`.
     ///
-    /// It never removes the newest intact backup, a damaged file, or a backup of another cluster
+    /// It never removes the newest intact backup, a damaged file, one whose key is missing, or one of another cluster
     /// ([`BackupRepository::of_cluster`]). Only intact backups count, so it reads each backup once before it counts or
     /// removes it. With `dry_run` it removes nothing and only returns the result.
     ///
@@ -272,13 +326,14 @@ impl BackupRepository {
         dry_run: bool,
     ) -> Result<Cleaned, StorageError> {
         let mut cleaned = Cleaned::default();
-        let mut backups = Vec::new();
+        let (mut backups, mut unread) = (Vec::new(), Vec::new());
         for listed in self.list()? {
             match listed.file {
                 Ok(file) if !self.is_own(file.header()) => cleaned.other_clusters.push(listed.name),
                 Ok(file) => backups.push((listed.name, file)),
                 // The file was removed after the names were listed, or cannot be read now.
                 Err(StorageError::Io { .. }) => {}
+                Err(StorageError::MissingKey { .. }) => unread.push(listed.name),
                 Err(_) => cleaned.damaged.push(listed.name),
             }
         }
@@ -305,6 +360,7 @@ impl BackupRepository {
             }
             cleaned.removed.push(name);
         }
+        cleaned.kept.extend(unread.into_iter().rev());
         cleaned.kept.reverse();
         cleaned.removed.reverse();
         cleaned.damaged.sort_unstable();

@@ -134,6 +134,7 @@ impl Files {
             | StorageError::OtherNode { .. }
             | StorageError::OtherCluster { .. }
             | StorageError::NoReplica { .. }
+            | StorageError::MissingKey { .. }
             | StorageError::HalfRecovered { .. }
             | StorageError::OfEtcd { .. }
             | StorageError::HalfRestored { .. }

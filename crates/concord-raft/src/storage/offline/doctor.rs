@@ -7,7 +7,7 @@ use concord_core::batch::Batch;
 
 use super::readonly::ReadOnly;
 use super::replace_state::SAVED_PREFIX;
-use crate::backups::backup::{BackupHeader, BackupRepository};
+use crate::backups::backup::{BackupHeader, BackupRepository, EncryptionKeys};
 use crate::consensus::adapter::copy_detector::{self, OUTDATED, TERMS};
 use crate::consensus::types::{LogId, Payload};
 use crate::lifecycle::bootstrap::markers;
@@ -124,6 +124,10 @@ impl Examination {
             StorageError::Io {
                 file, offset, source, ..
             } => (file, Some(*offset), source.to_string()),
+            // The file may be intact.
+            StorageError::MissingKey { file, .. } => {
+                return self.note(Severity::Warning, file, None, error.to_string());
+            }
             StorageError::Version { file, .. }
             | StorageError::NewerMachine { file, .. }
             | StorageError::Foreign { file, .. }
@@ -146,6 +150,11 @@ impl Examination {
 /// Reads and verifies everything in a data directory. It takes no lock, so it also works on a read-only disk. If a
 /// node runs in the directory, the log can change during the examination.
 pub fn examine(data_dir: &Path, disk: Arc<dyn Disk>) -> Examination {
+    examine_with_keys(data_dir, disk, EncryptionKeys::none())
+}
+
+/// Does the same as [`examine`], and also verifies the backups that these keys have encrypted.
+pub fn examine_with_keys(data_dir: &Path, disk: Arc<dyn Disk>, keys: EncryptionKeys) -> Examination {
     let root = &identity::node_files(data_dir, &*disk);
     let disk: Arc<dyn Disk> = Arc::new(ReadOnly(disk));
     let mut found = Examination::default();
@@ -173,7 +182,7 @@ pub fn examine(data_dir: &Path, disk: Arc<dyn Disk>) -> Examination {
     look_at_small_files(root, &disk, &mut found);
     look_at_snapshots(root, &disk, &mut found);
     look_at_log(root, &disk, &mut found);
-    look_at_backups(data_dir, &disk, &mut found);
+    look_at_backups(data_dir, &disk, keys, &mut found);
     found
         .findings
         .sort_by_key(|finding| std::cmp::Reverse(finding.severity));
@@ -366,8 +375,8 @@ fn log_facts(survey: &Survey, directory: &Path, found: &mut Examination) -> LogF
     facts
 }
 
-fn look_at_backups(root: &Path, disk: &Arc<dyn Disk>, found: &mut Examination) {
-    let backups = BackupRepository::directory(&root.join("backups"), Arc::clone(disk));
+fn look_at_backups(root: &Path, disk: &Arc<dyn Disk>, keys: EncryptionKeys, found: &mut Examination) {
+    let backups = BackupRepository::directory(&root.join("backups"), Arc::clone(disk)).with_keys(keys);
     for listed in backups.list().unwrap_or_default() {
         let whole = listed.file.and_then(|file| file.verify(|_| {}).map(|_| file));
         match whole {
