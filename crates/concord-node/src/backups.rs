@@ -5,6 +5,7 @@
 pub mod archive;
 pub mod backup;
 pub(crate) mod header;
+pub(crate) mod key_file;
 pub(crate) mod location;
 #[cfg(feature = "s3")]
 pub(crate) mod s3;

@@ -81,7 +81,7 @@ pub struct BackupInfo {
 pub struct ListedBackup {
     /// The name of the file.
     pub name: String,
-    /// The header of the backup, or a description of the known damage.
+    /// The header of the backup, or a description of the known damage or of the missing key.
     pub backup: Result<BackupInfo, String>,
 }
 

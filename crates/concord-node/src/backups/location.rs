@@ -15,6 +15,7 @@ use crate::backups::archive::{Past, Plan};
 use crate::configuration::settings::{BackupConfig, ConfigError, S3Config};
 use crate::error::Error;
 use crate::memory::budget::Budget;
+use crate::requests::compression::blocking;
 use crate::surroundings::Surroundings;
 
 /// The default directory of backups, inside the data directory.
@@ -26,6 +27,8 @@ pub struct BackupPlace {
     pub(crate) repository: BackupRepository,
     /// A local directory for received backups that wait to be restored.
     arriving: PathBuf,
+    /// The directory for them in the data directory, where plain files do no harm.
+    private: PathBuf,
     interval: Option<std::time::Duration>,
     pub(crate) counts: BackupCounts,
     archive: Option<Past>,
@@ -42,16 +45,21 @@ impl BackupPlace {
     ) -> Result<Self, ConfigError> {
         let beside = data_dir.join(DIRECTORY);
         let (repository, arriving) = match &config.s3 {
-            Some(s3) => (s3.backups()?, beside),
+            Some(s3) => (s3.backups()?, beside.clone()),
             None => {
-                let directory = config.dir.clone().unwrap_or(beside);
+                let directory = config.dir.clone().unwrap_or_else(|| beside.clone());
                 let repository = BackupRepository::directory(&directory, around.backup_disk());
                 (repository, directory)
             }
         };
+        let keys = config.encryption_keys()?;
+        if let Some(key_id) = keys.ids().first() {
+            tracing::info!(%key_id, "new backups and files of the archive are encrypted");
+        }
         Ok(Self {
-            repository,
+            repository: repository.with_keys(keys),
             arriving,
+            private: beside,
             interval: config.interval,
             counts: BackupCounts::default(),
             archive: None,
@@ -98,8 +106,14 @@ impl BackupPlace {
         self.interval
     }
 
-    pub(crate) fn arriving(&self) -> &Path {
-        &self.arriving
+    /// Returns the directory for a received backup. That is plain, so it must not wait beside encrypted ones.
+    pub(crate) async fn arriving(&self) -> Result<&Path, Error> {
+        let repository = self.repository.clone();
+        let is_plain = move || repository.keys().is_empty() && repository.check_keys().is_ok();
+        match self.arriving != self.private && blocking(is_plain).await? {
+            true => Ok(&self.arriving),
+            false => Ok(&self.private),
+        }
     }
 
     /// Returns how many backups this node has made.
@@ -111,6 +125,7 @@ impl BackupPlace {
 impl S3Config {
     /// Returns the stored backups, for programs without a running node: to verify them or to restore one to a data
     /// directory. Its methods block, so do not call them in an async task. This sends no request to a bucket yet.
+    /// For encrypted backups, pass [`BackupConfig::encryption_keys`] to [`BackupRepository::with_keys`].
     ///
     /// # Errors
     ///

@@ -48,6 +48,9 @@ pub struct BackupConfig {
     pub archive_check_interval: Option<Duration>,
     /// The size at which the archive drops its oldest states; at least 1 MiB. `None`: only its disk limits it.
     pub archive_bytes_max: Option<u64>,
+    /// The file with the keys of backups and of the archive: 32 bytes in Base64 on each line. The first key encrypts,
+    /// and all decrypt. The node reads it when it starts. `None`: no encryption.
+    pub encryption_key_file: Option<PathBuf>,
 }
 
 impl BackupConfig {

@@ -131,6 +131,7 @@ fn storage_kind(error: &StorageError) -> OpenErrorKind {
         | StorageError::Io { .. }
         | StorageError::TooLarge { .. }
         | StorageError::Misuse { .. }
+        | StorageError::MissingKey { .. }
         | StorageError::Closed
         | _ => OpenErrorKind::StorageFailed,
     }

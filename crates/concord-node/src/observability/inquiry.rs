@@ -26,6 +26,8 @@ use crate::lifecycle::local::LocalNode;
 
 /// The maximum number of items in all lists of a question or an answer.
 const ITEMS_MAX: usize = 16_384;
+/// The refusal of a question of a later release. Other members recognize this text.
+const UNKNOWN_QUESTION: &str = "it does not know this question";
 
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "there is one for each member")]
@@ -36,10 +38,12 @@ enum Question {
     Checksum(u64),
     Recovery,
     OtherClusters,
+    Encryption,
 }
 
 wire_enums! {
-    Question { 0 Vitals, 1 AuditLines(wanted), 8 StartComparison, 9 Checksum(index), 16 Recovery, 17 OtherClusters }
+    Question { 0 Vitals, 1 AuditLines(wanted), 8 StartComparison, 9 Checksum(index), 16 Recovery, 17 OtherClusters,
+        24 Encryption }
 }
 
 /// Lets a node answer the other members from now on, and compare its state with theirs.
@@ -55,11 +59,12 @@ pub(crate) fn serve(node: &LocalNode) {
 }
 
 async fn answer(node: &LocalNode, question: &Bytes) -> Result<Bytes, String> {
-    match read(question).map_err(|_| "it does not know this question")? {
+    match read(question).map_err(|_| UNKNOWN_QUESTION)? {
         Question::Vitals => Ok(health::vitals(node).await.to_wire()),
         Question::AuditLines(wanted) => Ok(audit::own_lines(node, wanted).await?.to_wire()),
         Question::Recovery => Ok(health::recovery(node).to_wire()),
         Question::OtherClusters => Ok(health::sightings(node).to_wire()),
+        Question::Encryption => Ok(health::encryption(node).await.to_wire()),
         Question::StartComparison => Ok(comparison::start(node).await.to_wire()),
         Question::Checksum(index) => Ok(comparison::own(node, index).to_wire()),
     }

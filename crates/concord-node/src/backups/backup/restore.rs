@@ -120,7 +120,8 @@ impl Backups<'_> {
 
     /// Opens a file to restore. If it is not a backup, the error does not mean that this node is damaged.
     async fn open_file(&self, path: std::path::PathBuf) -> Result<BackupFile, Error> {
-        let opened = blocking(move || BackupFile::open(Arc::new(OsDisk), &path)).await?;
+        let keys = self.repository()?.keys().clone();
+        let opened = blocking(move || keys.open_file(Arc::new(OsDisk), &path)).await?;
         match opened.map_err(Error::from) {
             Ok(file) => Ok(file),
             Err(error) => {
@@ -481,7 +482,7 @@ impl<'a> Backups<'a> {
     pub async fn receive(&'a self) -> Result<Arriving<'a>, Error> {
         let turn = self.restore_turn()?;
         self.permit_restore().await?;
-        let directory = self.node()?.service().backups().arriving().to_path_buf();
+        let directory = self.node()?.service().backups().arriving().await?.to_path_buf();
         let name = format!(
             "{}{:032x}{}",
             ARRIVING.0,

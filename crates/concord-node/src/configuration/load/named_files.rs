@@ -10,6 +10,7 @@ use zeroize::Zeroizing;
 use super::layers::Layers;
 use super::raw::Raw;
 use super::{table, written};
+use crate::backups::key_file;
 use crate::configuration::config::{ConfigError, Secret};
 
 /// The first start creates the file with the root token, and a second secret exists only while the secret changes.
@@ -20,6 +21,10 @@ pub(super) fn unreadable(layers: &Layers) -> Vec<ConfigError> {
     let keys = table::all().map(|setting| setting.key);
     let errors = keys.filter(|key| written::is_file(key)).filter_map(|key| {
         let path = layers.get(key, Raw::text)?;
+        if key == key_file::SETTING {
+            let error = key_file::read(Path::new(&path)).err()?;
+            return Some(error.placed(|key| layers.sources().of_value(key)));
+        }
         let error = File::open(&path).err()?;
         if OPTIONAL.contains(&key) && error.kind() == io::ErrorKind::NotFound {
             return None;

@@ -1,6 +1,7 @@
 //! The health of the cluster: collects the figures of all members. The module `checks` evaluates them.
 
 mod checks;
+mod encryption;
 mod recovery;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use concord_core::wire_structs;
 use concord_raft::os::{OsClock, usable_memory_bytes};
 use concord_raft::ports::Clock as _;
 
+pub(super) use self::encryption::encryption;
 use self::recovery::Recovery;
 pub(super) use self::recovery::recovery;
 use self::topology::Sighting;
@@ -156,11 +158,12 @@ impl LocalNode {
             to_each(|| Question::Recovery),
             to_each(|| Question::OtherClusters),
         );
-        let (sightings, recoveries, answers, comparison) = futures::join!(
+        let (sightings, recoveries, answers, comparison, of_encryption) = futures::join!(
             ask_each::<Vec<Sighting>>(self, &others, PATIENCE),
             ask_each::<Recovery>(self, &further, PATIENCE),
             ask_each(self, &questions, PATIENCE),
-            comparison::fresh(self, PATIENCE)
+            comparison::fresh(self, PATIENCE),
+            encryption::findings(self, to_each(|| Question::Encryption))
         );
         let members = questions.into_iter().map(|(member, _)| member);
         let recoveries = further.into_iter().zip(recoveries);
@@ -179,7 +182,7 @@ impl LocalNode {
             store: size.limit_bytes.map(|limit| (size.data_bytes, limit)),
             members: members.zip(answers).collect(),
         };
-        let findings = cluster.findings();
+        let findings = [cluster.findings(), of_encryption].concat();
         Ok(Health {
             level: findings
                 .iter()

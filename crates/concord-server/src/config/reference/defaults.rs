@@ -73,6 +73,7 @@ const DESCRIBED: &[(&str, &str)] = &[
     ("backup.s3.secret_access_key", "the variable `AWS_SECRET_ACCESS_KEY`"),
     ("backup.s3.secret_access_key_file", "none"),
     ("backup.s3.session_token_file", "the variable `AWS_SESSION_TOKEN`, if the access key comes from variables too"),
+    ("backup.encryption_key_file", "none: no encryption"),
     ("backup.interval", "none: no scheduled backups"),
     ("backup.keep_count", "no limit"),
     ("backup.keep_days", "no limit"),

@@ -96,6 +96,8 @@ rows! {
         "file with the secret access key";
     "backup.s3.session_token_file": path,
         "file with the session token of temporary access keys";
+    "backup.encryption_key_file": path => (node.backup.encryption_key_file),
+        "file with the keys that encrypt backups and the archive, one on each line; the first encrypts, and all decrypt. `concord backup new-key` makes one; set it on every node";
     "backup.interval": duration => (node.backup.interval),
         "the leader creates a backup when the newest one is this old";
     "backup.keep_count": count => (node.backup.keep_count),

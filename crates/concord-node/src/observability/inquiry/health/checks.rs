@@ -45,10 +45,17 @@ pub(super) struct Cluster {
 /// The results of one check.
 pub(super) struct Check {
     name: &'static str,
-    found: Vec<HealthFinding>,
+    pub(super) found: Vec<HealthFinding>,
 }
 
 impl Check {
+    pub(super) const fn new(name: &'static str) -> Self {
+        Self {
+            name,
+            found: Vec::new(),
+        }
+    }
+
     pub(super) fn add(&mut self, level: HealthLevel, message: String, advice: &str) {
         self.found.push(HealthFinding {
             check: self.name,
@@ -60,7 +67,7 @@ impl Check {
     }
 
     /// Adds a problem of a member. The cluster does not depend on one without a vote, so that is at most a warning.
-    fn add_of(&mut self, member: &MemberStatus, level: HealthLevel, message: &str, advice: &str) {
+    pub(super) fn add_of(&mut self, member: &MemberStatus, level: HealthLevel, message: &str, advice: &str) {
         let (id, level) = (
             member.node_id,
             if member.voter { level } else { level.min(Warning) },
@@ -77,7 +84,7 @@ impl Check {
     }
 
     /// Says that all is well, unless a problem was found.
-    fn or_ok(&mut self, message: String) {
+    pub(super) fn or_ok(&mut self, message: String) {
         if self.found.is_empty() {
             self.add(HealthLevel::Ok, message, "");
         }
@@ -108,10 +115,7 @@ impl Cluster {
     /// Runs all checks. One that does not apply, or has no figures, has no finding.
     pub(super) fn findings(&self) -> Vec<HealthFinding> {
         let run = |(name, judge): (&'static str, Judge)| {
-            let mut check = Check {
-                name,
-                found: Vec::new(),
-            };
+            let mut check = Check::new(name);
             judge(self, &mut check);
             check.found
         };
