@@ -41,7 +41,8 @@ mod watch;
 pub(crate) use self::access::{AclCommand, CanIArgs, ExplainAccessArgs, RoleCommand, TakeArgs, TokenCommand};
 pub(crate) use self::audit::{AuditCommand, AuditDirArgs, AuditFilterArgs, AuditQueryArgs, AuditVerifyArgs};
 pub(crate) use self::backup::{
-    BackupCommand, CleanupArgs, CreateBackupArgs, DoctorArgs, LocalArgs, RecoverArgs, RestoreArgs,
+    BackupCommand, CleanupArgs, CreateBackupArgs, DoctorArgs, EncryptionArgs, LocalArgs, RecoverArgs,
+    RestoreArgs,
 };
 pub(crate) use self::bench::BenchArgs;
 pub(crate) use self::cert::{

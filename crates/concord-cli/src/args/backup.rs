@@ -24,9 +24,11 @@ pub(crate) enum BackupCommand {
         /// for one store.
         #[arg(long)]
         replay: bool,
-        /// The settings of a node (TOML), for access to a bucket.
+        /// The settings of a node (TOML), for access to a bucket and for the key file.
         #[arg(long, value_name = "FILE", env = "CONCORD_CONFIG")]
         config: Option<PathBuf>,
+        #[command(flatten)]
+        keys: EncryptionArgs,
         #[command(flatten)]
         local: LocalArgs,
     },
@@ -36,16 +38,35 @@ pub(crate) enum BackupCommand {
     /// Delete old backups of the cluster from the directory or bucket of the node. With both limits, a backup must
     /// satisfy both to be kept. The newest complete backup is always kept.
     Cleanup(CleanupArgs),
+    /// Create a file with a new key for the setting `backup.encryption_key_file`. Needs no cluster.
+    NewKey {
+        /// The file. It must not exist. Only its owner can read it.
+        file: PathBuf,
+        #[command(flatten)]
+        local: LocalArgs,
+    },
+}
+
+/// The keys of a command that reads or writes a backup itself.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct EncryptionArgs {
+    /// The file with the keys of encrypted backups. Without it, the variable CONCORD_BACKUP_ENCRYPTION_KEY_FILE names
+    /// the file.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) encryption_key_file: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("encrypted").arg("encryption_key_file").requires("to"))]
 pub(crate) struct CreateBackupArgs {
-    /// Write the backup to this file on this machine.
+    /// Write the backup to this file on this machine. The file is encrypted only if this command has a key file.
     #[arg(long, value_name = "FILE")]
     pub(crate) to: Option<PathBuf>,
     /// `eventual` works without a quorum, and may lack the latest acknowledged writes.
     #[arg(long, value_enum)]
     pub(crate) consistency: Option<Consistency>,
+    #[command(flatten)]
+    pub(crate) keys: EncryptionArgs,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }
@@ -63,7 +84,7 @@ pub(crate) struct RestoreArgs {
     /// The history to restore. Required if the archive has several. `backup verify` lists them.
     #[arg(long, value_name = "N", conflicts_with = "on_node")]
     pub(crate) history: Option<u64>,
-    /// The settings of a node (TOML), for access to a bucket.
+    /// The settings of a node (TOML), for access to a bucket and for the key file.
     #[arg(long, value_name = "FILE", env = "CONCORD_CONFIG")]
     pub(crate) config: Option<PathBuf>,
     /// Create this data directory instead of using a cluster. It must not exist, or must be empty.
@@ -76,8 +97,8 @@ pub(crate) struct RestoreArgs {
     /// tokens keep their order. 0 keeps the revision and the history: use it only for a copy without the old clients.
     #[arg(long, value_name = "N", requires = "data_dir", value_parser = clap::value_parser!(u64).range(..=SKIPPED_MAX))]
     pub(crate) skip_revisions: Option<u64>,
-    /// FILE is the name of a backup in the directory or bucket of the node.
-    #[arg(long)]
+    /// FILE is the name of a backup in the directory or bucket of the node. The node uses its own keys.
+    #[arg(long, conflicts_with = "encryption_key_file")]
     pub(crate) on_node: bool,
     /// Keep the current tokens, roles, tenants and quotas. Without it, those of the backup replace them,
     /// including tokens that were revoked since.
@@ -89,6 +110,8 @@ pub(crate) struct RestoreArgs {
     /// Do not ask for confirmation before current data is replaced. Only a terminal is asked.
     #[arg(long)]
     pub(crate) yes: bool,
+    #[command(flatten)]
+    pub(crate) keys: EncryptionArgs,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
 }
@@ -146,6 +169,8 @@ pub(crate) struct DoctorArgs {
     /// The data directory.
     pub(crate) data_dir: PathBuf,
     #[command(flatten)]
+    pub(crate) keys: EncryptionArgs,
+    #[command(flatten)]
     pub(crate) local: LocalArgs,
 }
 
@@ -157,7 +182,7 @@ impl BackupCommand {
             Self::List(client) => Some(client),
             Self::Cleanup(args) => Some(&args.client),
             Self::Restore(args) if args.data_dir.is_none() => Some(&args.client),
-            Self::Verify { .. } | Self::Restore(_) => None,
+            Self::Verify { .. } | Self::NewKey { .. } | Self::Restore(_) => None,
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod archive;
 mod download;
+pub(crate) mod keys;
 mod place;
 mod restore;
 mod tokens;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use concord_core::Store;
 use concord_core::ids::NodeId;
 use concord_raft::StorageError;
-use concord_raft::backup::{BackupFile, BackupHeader};
+use concord_raft::backup::{BackupFile, BackupHeader, EncryptionKeys};
 use concord_raft::offline::{self, OfflineError};
 use concord_raft::os::{OsClock, OsDisk, OsEntropy};
 use concord_raft::ports::{Clock as _, Disk};
@@ -40,7 +41,7 @@ pub(crate) async fn run(session: &mut Session, command: &BackupCommand) -> Resul
         BackupCommand::List(_) => list(session).await,
         BackupCommand::Cleanup(args) => clean_up(session, args).await,
         BackupCommand::Restore(args) => restore::restore(session, args).await,
-        BackupCommand::Verify { .. } => Ok(()),
+        BackupCommand::Verify { .. } | BackupCommand::NewKey { .. } => Ok(()),
     }
 }
 
@@ -51,8 +52,13 @@ pub(crate) fn run_here(command: &BackupCommand) -> Result<(), CliError> {
             file,
             replay,
             config,
+            keys,
             local,
-        } => verify(file, *replay, config.as_deref(), *local),
+        } => {
+            let keys = keys::of(keys, config.as_deref())?;
+            verify(file, *replay, config.as_deref(), &keys, *local)
+        }
+        BackupCommand::NewKey { file, local } => keys::create(file, local.output),
         BackupCommand::Restore(args) => match &args.data_dir {
             Some(data_dir) => restore_to(args, data_dir),
             None => Ok(()),
@@ -87,7 +93,7 @@ async fn create(session: &mut Session, args: &CreateBackupArgs) -> Result<(), Cl
     };
     let request = Request::get(format!("{BACKUPS}/now")).query("consistency", consistency);
     place::check_file(to)?;
-    download::to(session, &request, to).await
+    download::to(session, &request, to, &keys::of(&args.keys, None)?).await
 }
 
 /// Each node has its own backups, unless several nodes share a bucket. All given endpoints are therefore
@@ -222,11 +228,17 @@ async fn clean_up(session: &mut Session, args: &CleanupArgs) -> Result<(), CliEr
     Ok(())
 }
 
-fn verify(path: &Path, replays: bool, config: Option<&Path>, local: LocalArgs) -> Result<(), CliError> {
-    if let Some(found) = archive::find(path, config)? {
+fn verify(
+    path: &Path,
+    replays: bool,
+    config: Option<&Path>,
+    keys: &EncryptionKeys,
+    local: LocalArgs,
+) -> Result<(), CliError> {
+    if let Some(found) = archive::find(path, config, keys)? {
         return verify::archive(&found, replays, local.output);
     }
-    let file = place::open(path, config)?;
+    let file = place::open(path, config, keys)?;
     let mut progress = Progress::new("checking", Some(file.file_bytes()));
     let verified = file.verify(|done| progress.show(done));
     progress.end();
@@ -360,6 +372,9 @@ pub(crate) fn storage(error: StorageError) -> CliError {
     if let StorageError::Version { .. } | StorageError::NewerMachine { .. } = error {
         let code = "unsupported";
         return CliError::Request { code, message };
+    }
+    if let StorageError::MissingKey { .. } = error {
+        return concord_kv::Error::from(error).into();
     }
     if let StorageError::Io { source, .. } = &error
         && source.kind() == std::io::ErrorKind::NotFound

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use concord_core::Store;
-use concord_raft::offline::{self, Examination, LogFacts, Loss, Severity, examine};
+use concord_raft::offline::{self, Examination, LogFacts, Loss, Severity, examine_with_keys};
 use concord_raft::os::OsDisk;
 use serde_json::{Value, json};
 
 use crate::args::{DoctorArgs, Output};
+use crate::commands::cluster::backup::keys;
 use crate::error::CliError;
 use crate::output::Out;
 
@@ -27,7 +28,7 @@ pub(crate) fn run(args: &DoctorArgs) -> Result<(), CliError> {
         let message = format!("cannot read the directory {}: {error}", args.data_dir.display());
         CliError::Request { code, message }
     })?;
-    let found = examine(&args.data_dir, Arc::new(OsDisk));
+    let found = examine_with_keys(&args.data_dir, Arc::new(OsDisk), keys::of(&args.keys, None)?);
     // The findings name the damage even if the rest of the directory cannot be read.
     let loss = (found.severity() == Some(Severity::Damage))
         .then(|| offline::loss::<Store>(&args.data_dir, Arc::new(OsDisk)).ok())

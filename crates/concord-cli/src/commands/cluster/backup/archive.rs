@@ -12,11 +12,13 @@ use concord_kv::interface::backup_counts;
 use concord_query::when::When;
 use concord_raft::StorageError;
 use concord_raft::archive::{Archive, Catalog, Point, Replay};
-use concord_raft::backup::{BackupEncoder, BackupFile, BackupHeader, BackupRepository, BackupSource};
+use concord_raft::backup::{
+    BackupEncoder, BackupFile, BackupHeader, BackupRepository, BackupSource, EncryptionKeys,
+};
 use concord_raft::os::{OsClock, OsDisk};
 use concord_raft::ports::{Clock as _, ReadAt};
 
-use super::{place, storage, tokens};
+use super::{keys, place, storage, tokens};
 use crate::args::RestoreArgs;
 use crate::error::CliError;
 use crate::output::Out;
@@ -26,15 +28,19 @@ const CLOCK_AHEAD_MS_MAX: u64 = 60_000;
 
 /// Returns the archive at a place: its folder, or the directory or bucket of the backups if that has only one. `None`
 /// if the place is neither.
-pub(super) fn find(place: &Path, config: Option<&Path>) -> Result<Option<Archive>, CliError> {
+pub(super) fn find(
+    place: &Path,
+    config: Option<&Path>,
+    keys: &EncryptionKeys,
+) -> Result<Option<Archive>, CliError> {
     let is_url = place.to_str().is_some_and(S3Config::is_url);
     let is_backup = place.extension().is_some_and(|extension| extension == "backup");
     if !(place.is_dir() || is_url && !is_backup) {
         return Ok(None);
     }
     let backups = |place: &Path| match is_url {
-        true => place::bucket(&place.to_string_lossy(), config),
-        false => Ok(BackupRepository::directory(place, Arc::new(OsDisk))),
+        true => place::bucket(&place.to_string_lossy(), config, keys),
+        false => Ok(BackupRepository::directory(place, Arc::new(OsDisk)).with_keys(keys.clone())),
     };
     let whole = if is_url { None } else { place.canonicalize().ok() };
     let whole = whole.as_deref().unwrap_or(place);
@@ -66,7 +72,8 @@ pub(super) fn find(place: &Path, config: Option<&Path>) -> Result<Option<Archive
 /// Returns the backup to restore: the given one, or one that is made from an archive. For a new data directory, it also
 /// returns a warning about tokens.
 pub(super) fn backup_for(args: &RestoreArgs) -> Result<(BackupFile, Option<String>), CliError> {
-    let Some(archive) = find(&args.file, args.config.as_deref())? else {
+    let keys = keys::of(&args.keys, args.config.as_deref())?;
+    let Some(archive) = find(&args.file, args.config.as_deref(), &keys)? else {
         if args.to_revision.is_some() || args.to.is_some() || args.history.is_some() {
             return Err(CliError::Usage(format!(
                 "{} has no continuous archive, and a backup has only one state: name the directory or bucket of a \
@@ -74,7 +81,7 @@ pub(super) fn backup_for(args: &RestoreArgs) -> Result<(BackupFile, Option<Strin
                 args.file.display()
             )));
         }
-        let file = place::open(&args.file, args.config.as_deref())?;
+        let file = place::open(&args.file, args.config.as_deref(), &keys)?;
         let warning = args.data_dir.as_ref().and_then(|_| tokens::in_backup(&file));
         return Ok((file, warning));
     };

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use concord_raft::backup::BackupFile;
+use concord_raft::backup::{BackupFile, EncryptionKeys};
 use concord_raft::os::OsDisk;
 use concord_raft::ports::Disk as _;
 use concord_remote::http::Request;
@@ -73,8 +73,13 @@ impl Destination {
     }
 }
 
-/// Writes the answer to the request to a file or a stream, and reports it.
-pub(super) async fn to(session: &mut Session, request: &Request, to: &Path) -> Result<(), CliError> {
+/// Writes the answer to the request to a file or a stream, and reports it. With a key, it encrypts the answer.
+pub(super) async fn to(
+    session: &mut Session,
+    request: &Request,
+    to: &Path,
+    keys: &EncryptionKeys,
+) -> Result<(), CliError> {
     let name = if input::is_standard(to) {
         Path::new("standard output")
     } else {
@@ -87,7 +92,7 @@ pub(super) async fn to(session: &mut Session, request: &Request, to: &Path) -> R
             let mut arriving = path.clone().into_os_string();
             arriving.push(".tmp");
             let file = create(Path::new(&arriving)).map_err(failed)?;
-            let received = receive(session, request, &file, to, failed).await;
+            let received = store(session, request, (&file, keys), to, failed).await;
             let landed = received.and_then(|backup| {
                 land(&file, Path::new(&arriving), path)
                     .map(|()| backup)
@@ -97,7 +102,7 @@ pub(super) async fn to(session: &mut Session, request: &Request, to: &Path) -> R
         }
         Destination::Stream(stream) | Destination::Output(stream) => {
             let file = input::temporary().map_err(failed)?;
-            let backup = receive(session, request, &file, to, |error| {
+            let backup = store(session, request, (&file, keys), to, |error| {
                 failed(input::in_temporary(error))
             })
             .await?;
@@ -123,14 +128,38 @@ fn create(path: &Path) -> io::Result<File> {
     os::create_new(path, 0o600)
 }
 
-/// Downloads the answer into a file and verifies it.
+/// Downloads the answer into a file, encrypts it if there is a key, and verifies the file.
+async fn store(
+    session: &Session,
+    request: &Request,
+    (file, keys): (&File, &EncryptionKeys),
+    name: &Path,
+    failed: impl Fn(io::Error) -> CliError,
+) -> Result<BackupFile, CliError> {
+    if keys.is_empty() {
+        receive(session, request, file, &failed).await?;
+    } else {
+        // The plain bytes must not reach the directory of the destination.
+        let mut plain = input::temporary().map_err(&failed)?;
+        receive(session, request, &plain, |error| {
+            failed(input::in_temporary(error))
+        })
+        .await?;
+        let encrypted = plain.rewind().and_then(|()| keys.encrypt_download(&plain, file));
+        encrypted.map_err(&failed)?;
+    }
+    let backup = place::of_file(file.try_clone().map_err(&failed)?, name.to_owned(), keys)?;
+    backup.verify(|_| {}).map_err(storage)?;
+    Ok(backup)
+}
+
+/// Downloads the answer into a file.
 async fn receive(
     session: &Session,
     request: &Request,
     mut file: &File,
-    name: &Path,
     failed: impl Fn(io::Error) -> CliError,
-) -> Result<BackupFile, CliError> {
+) -> Result<(), CliError> {
     let mut download = session.client.download(request).await?;
     let mut progress = Progress::new("receiving", None);
     let mut received = 0_u64;
@@ -140,9 +169,7 @@ async fn receive(
         progress.show(received);
     }
     progress.end();
-    let backup = place::of_file(file.try_clone().map_err(&failed)?, name.to_owned())?;
-    backup.verify(|_| {}).map_err(storage)?;
-    Ok(backup)
+    Ok(())
 }
 
 /// Gives the file its final name, durably.

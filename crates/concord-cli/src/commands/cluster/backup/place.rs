@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use concord_raft::StorageError;
-use concord_raft::backup::{BackupFile, BackupName, BackupRepository, BackupSource};
+use concord_raft::backup::{BackupFile, BackupName, BackupRepository, BackupSource, EncryptionKeys};
 use concord_raft::ports::ReadAt;
 
 use super::storage;
@@ -18,7 +18,11 @@ use concord_kv::config::S3Config;
 
 /// Opens a file, a pipe, or the object that `s3://BUCKET/PREFIX/NAME` names. The settings of a node determine the
 /// access to the bucket. They come from the file `config` and from the environment.
-pub(super) fn open(place: &Path, config: Option<&Path>) -> Result<BackupFile, CliError> {
+pub(super) fn open(
+    place: &Path,
+    config: Option<&Path>,
+    keys: &EncryptionKeys,
+) -> Result<BackupFile, CliError> {
     let Some(url) = place.to_str().filter(|text| S3Config::is_url(text)) else {
         let file =
             input::open_seekable(place).map_err(|error| match error.kind() == io::ErrorKind::NotFound {
@@ -34,19 +38,23 @@ pub(super) fn open(place: &Path, config: Option<&Path>) -> Result<BackupFile, Cl
         } else {
             place.to_owned()
         };
-        return of_file(file, name);
+        return of_file(file, name, keys);
     };
     check_s3(url)?;
     let (prefix, name) = url.rsplit_once('/').unwrap_or((url, ""));
     let name = BackupName::parse(name).map_err(|invalid| CliError::Usage(format!("{url}: {invalid}")))?;
-    bucket(prefix, config)?.open(&name).map_err(storage)
+    bucket(prefix, config, keys)?.open(&name).map_err(storage)
 }
 
 /// Returns the backups under `s3://BUCKET/PREFIX`.
-pub(super) fn bucket(url: &str, config: Option<&Path>) -> Result<BackupRepository, CliError> {
+pub(super) fn bucket(
+    url: &str,
+    config: Option<&Path>,
+    keys: &EncryptionKeys,
+) -> Result<BackupRepository, CliError> {
     check_s3(url)?;
     match (node::commands()?.bucket)(url, config)? {
-        Some(s3) => Ok(s3.backups()?),
+        Some(s3) => Ok(s3.backups()?.with_keys(keys.clone())),
         None => Err(CliError::Usage(format!("{url} is not a bucket"))),
     }
 }
@@ -71,9 +79,10 @@ pub(super) fn check_file(to: &Path) -> Result<(), CliError> {
 }
 
 /// Reads the header of the backup in an open file. Messages use `name` for it.
-pub(super) fn of_file(file: File, name: PathBuf) -> Result<BackupFile, CliError> {
+pub(super) fn of_file(file: File, name: PathBuf, keys: &EncryptionKeys) -> Result<BackupFile, CliError> {
     let file = Arc::new(file);
-    BackupFile::of(Arc::new(OpenFile { file, name })).map_err(storage)
+    keys.open_source(Arc::new(OpenFile { file, name }))
+        .map_err(storage)
 }
 
 /// A backup in a file that may have no name.
