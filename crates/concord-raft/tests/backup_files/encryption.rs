@@ -284,3 +284,56 @@ fn a_damaged_marker_still_stops_plain_files_and_is_written_again() {
     back_up(&keyed, 2_000).unwrap();
     assert_needs(plain.check_keys(), 1);
 }
+
+/// A place that denies every read, as a bucket does for a missing object if its policy limits listings to a prefix.
+#[derive(Clone, Debug)]
+struct Denying(Arc<dyn BackupTarget>);
+
+impl BackupSource for Denying {
+    fn location(&self) -> &Path {
+        self.0.location()
+    }
+
+    fn open(&self) -> Result<Box<dyn ReadAt>, StorageError> {
+        let denied = io::ErrorKind::PermissionDenied.into();
+        Err(StorageError::io("open", self.0.location(), 0, denied))
+    }
+}
+
+impl BackupTarget for Denying {
+    fn location(&self) -> &Path {
+        self.0.location()
+    }
+
+    fn names(&self) -> Result<Vec<String>, StorageError> {
+        self.0.names()
+    }
+
+    fn contains(&self, name: &BackupName) -> Result<bool, StorageError> {
+        self.0.contains(name)
+    }
+
+    fn source(&self, _: &BackupName) -> Arc<dyn BackupSource> {
+        Arc::new(self.clone())
+    }
+
+    fn draft(&self, name: &BackupName, node_id: NodeId) -> Result<Box<dyn BackupDraft>, StorageError> {
+        self.0.draft(name, node_id)
+    }
+
+    fn remove(&self, name: &BackupName) -> Result<(), StorageError> {
+        self.0.remove(name)
+    }
+}
+
+#[test]
+fn a_marker_that_cannot_be_read_is_absent_only_if_the_listing_lacks_it() {
+    let root = TempDir::new().unwrap();
+    let keyed = place(root.path(), &[1]);
+    let denied = BackupRepository::new(Arc::new(Denying(Arc::clone(keyed.plain_target()))));
+    denied.check_keys().unwrap();
+    back_up(&keyed, 1_000).unwrap();
+    assert!(matches!(denied.check_keys(), Err(StorageError::Io { .. })));
+    back_up(&denied, 2_000).unwrap_err();
+    assert_eq!(keyed.list().unwrap().len(), 1);
+}

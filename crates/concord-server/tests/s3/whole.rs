@@ -197,7 +197,8 @@ async fn an_object_that_is_replaced_while_it_is_read_is_refused() {
     let key = format!("of/us/{}", made.name);
     let longer = [&server.state().objects.get(&key).unwrap()[..], b"more"].concat();
     server.state().objects.insert(key, longer.into());
-    let read = tokio::task::spawn_blocking(move || bytes.read_at(0, 10))
+    // The first bytes were fetched when the object was opened.
+    let read = tokio::task::spawn_blocking(move || bytes.read_at(50 << 10, 10))
         .await
         .unwrap();
     assert!(format!("{read:?}").contains("object was replaced"), "{read:?}");

@@ -42,6 +42,12 @@ impl Marker {
             Err(StorageError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 return Ok(None);
             }
+            // A bucket denies a missing object to a user who may list only a prefix.
+            Err(StorageError::Io { source, .. })
+                if source.kind() == io::ErrorKind::PermissionDenied && !self.is_listed()? =>
+            {
+                return Ok(None);
+            }
             Ok(header) => header.map(|header| header.key_id),
             Err(StorageError::Corrupt { .. }) => None,
             Err(error) => return Err(error),
