@@ -62,7 +62,7 @@ impl BackupDraft for Plain {
     }
 
     fn land(self: Box<Self>) -> Result<(), StorageError> {
-        if self.written_bytes > QUICK_BYTES_MAX {
+        if self.written_bytes > QUICK_BYTES_MAX && self.marker.is_listed()? {
             self.marker.check()?;
         }
         self.stored.land()
