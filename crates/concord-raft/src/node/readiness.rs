@@ -60,12 +60,9 @@ impl<M: Machine> Inner<M> {
         status.voters_wanted.is_some() && !votes(status) && self.formation.wants_to_vote()
     }
 
-    /// The node could not take the vote of the next one that stops.
+    /// The node could not take the vote of the next one that stops. A restart by its supervisor does not change that.
     fn too_small(&self, status: &NodeStatus) -> Option<String> {
-        let is_new = self.engine.lifecycle.read(|state| state.was_new);
-        self.members
-            .own_shortage()
-            .filter(|_| is_new && self.may_succeed(status))
+        self.members.own_shortage().filter(|_| self.may_succeed(status))
     }
 
     /// A voter has not answered this node, and has not been replaced yet.

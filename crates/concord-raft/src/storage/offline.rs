@@ -31,7 +31,9 @@ use concord_core::machine::Machine;
 use concord_core::restore::unused_revision;
 
 pub use adopt::{Adoption, FormerCluster, FormerMember, adopt, adoption};
-pub use doctor::{Examination, Finding, LogFacts, SegmentFacts, Severity, SnapshotFacts, examine};
+pub use doctor::{
+    Examination, Finding, LogFacts, SegmentFacts, Severity, SnapshotFacts, examine, examine_with_keys,
+};
 pub use loss::{Intact, Loss, loss};
 pub(crate) use new_epoch::{NewEpoch, Source, begin_epoch};
 pub(crate) use recover::recover_running;

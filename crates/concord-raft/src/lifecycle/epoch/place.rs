@@ -50,7 +50,7 @@ impl Place {
     }
 
     fn target(&self) -> &Arc<dyn BackupTarget> {
-        self.backups.target()
+        self.backups.plain_target()
     }
 
     fn names(&self) -> Result<Vec<String>, StorageError> {

@@ -28,6 +28,7 @@ pub(super) fn find_archive(
     place: &Place,
     record: &ClusterRecord,
 ) -> Result<Option<(Archive, Catalog)>, String> {
+    place.backups.check_keys().map_err(|error| error.with_cause())?;
     // A cluster that has taken over writes a base first. Until then, the archive of the former one counts.
     let former = record.archived.filter(|former| *former != record.cluster_id);
     for cluster_id in std::iter::once(record.cluster_id).chain(former) {

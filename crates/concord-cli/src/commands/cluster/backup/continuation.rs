@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use concord_kv::config::S3Config;
 use concord_raft::Continuation;
-use concord_raft::backup::BackupRepository;
+use concord_raft::backup::{BackupRepository, EncryptionKeys};
 use concord_raft::os::{OsDisk, OsEntropy};
 use serde_json::json;
 
@@ -16,12 +16,12 @@ use crate::output::Out;
 pub(super) fn run(
     place: &Path,
     is_confirmed: bool,
-    config: Option<&Path>,
+    (config, keys): (Option<&Path>, EncryptionKeys),
     local: LocalArgs,
 ) -> Result<(), CliError> {
     let backups = match place.to_str().filter(|text| S3Config::is_url(text)) {
-        Some(url) => super::place::bucket(url, config)?,
-        None => BackupRepository::directory(place, Arc::new(OsDisk)),
+        Some(url) => super::place::bucket(url, config, &keys)?,
+        None => BackupRepository::directory(place, Arc::new(OsDisk)).with_keys(keys),
     };
     let found = Continuation::of(&backups)?;
     let is_done = is_confirmed && found.is_awaited;
