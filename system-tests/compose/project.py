@@ -69,13 +69,20 @@ class Project:
         self.nodes = [known.get(name) or kind(name, self.network) for name in names]
         return [node for node in self.nodes if node.name not in known]
 
-    def up(self, count: int | None = None) -> list[Server]:
-        """Runs `docker compose up`. Returns the new instances."""
+    def up(self, count: int | None = None, may_wait: bool = False) -> list[Server]:
+        """Runs `docker compose up`. Returns the new instances. With `may_wait`, all may wait long for a cluster."""
         self.compose("up", "--detach", "--no-build", *([f"--scale=node={count}"] if count else []))
         new = self.refresh()
+        if may_wait:
+            self.allow_restarts(self.nodes)
         for node in self.nodes:
             node.inspect()
         return new
+
+    def allow_restarts(self, nodes: list[Server]) -> None:
+        """The application exits if its node is not ready a minute after the start. Docker then starts it again."""
+        for node in nodes:
+            node.may_fail = self.is_application
 
     def create(self, count: int, ips: Iterable[str | None] = (), alias: str = "node") -> list[Server]:
         """Creates further instances, and starts none."""
@@ -182,9 +189,9 @@ class Project:
         self.load.report(f"{self.title}: {step}")
 
     def fill(self, mebibytes: int) -> None:
-        """Writes large values."""
+        """Writes large values, which have this size after compression."""
         for number in range(mebibytes * 4):
-            path, body = f"/kv/large:{number}", {"value": secrets.token_hex(2**17)}
+            path, body = f"/kv/large:{number}", {"value": secrets.token_urlsafe(2**18)}
             wait("a large write", lambda path=path, body=body: call(self.admin().address, "PUT", path, body))
 
     def logs(self) -> str:

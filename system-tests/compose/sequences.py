@@ -55,12 +55,6 @@ def none_has_formed(nodes: list[Server]) -> bool:
     return not any(FORMED in node.logs() for node in nodes)
 
 
-def allow_restarts(project: Project, nodes: list[Server]) -> None:
-    """The application exits if its node is not ready a minute after the start. Docker then starts it again."""
-    for node in nodes:
-        node.may_fail = project.is_application
-
-
 def assert_handed_over(nodes: list[Server]) -> None:
     assert docker("wait", *nodes).split() == ["0"] * len(nodes), "a node has stopped with an error"
     for node in nodes:
@@ -125,8 +119,7 @@ def pause_and_scale(project: Project) -> None:
     old = begin(project)
     assert not none_has_formed(old), "no warning says that a cluster was formed"
     stop_all(project)
-    new = project.up(10)
-    allow_restarts(project, new)
+    new = project.up(10, may_wait=True)
     if project.is_application:
         # The application writes at its start. So a second cluster of it keeps its data, and joins no other.
         for node in new:
@@ -173,7 +166,7 @@ def no_new_cluster(project: Project) -> None:
     project.forbid_new_clusters()
     stop_all(project)
     new = project.add(4)
-    allow_restarts(project, new)
+    project.allow_restarts(new)
     project.serve(new)
     all_wait_for(new, "cluster.allow_new forbids")
     stays("no new instance serves", lambda: none_is_ready(new), 4)
@@ -208,7 +201,7 @@ def slow_successors(project: Project) -> None:
 def successors_catch_up(project: Project) -> None:
     """All voters stop as soon as their successors are members, and before those have the data."""
     old = begin(project)
-    project.fill(24)
+    project.fill(12)
     project.report("large writes")
     new = project.create(3, [project.network.ip(0, number) for number in (11, 12, 13)])
     count = len(project.status()["members"]) + len(new)
@@ -221,7 +214,7 @@ def successors_catch_up(project: Project) -> None:
     assert_handed_over(old)
     project.remove(old)
     project.settle()
-    assert call(project.admin().address, "GET", "/kv/large:95")
+    assert call(project.admin().address, "GET", "/kv/large:47")
     project.report("handover")
 
 
@@ -241,7 +234,7 @@ def stopped_survivor(project: Project) -> None:
     docker("stop", survivor)
     docker("restart", *new)
     new += project.add(1, [ip(0, 5)])
-    allow_restarts(project, project.nodes)
+    project.allow_restarts(project.nodes)
     all_wait_for(new, "has seen a cluster")
     project.serve(new)
     stays("no empty cluster serves", lambda: none_is_ready(new))
@@ -290,11 +283,11 @@ def lost_machine(project: Project) -> None:
 def less_memory(project: Project) -> None:
     """A new instance is too small for a vote. It is not ready, so that the deploy halts."""
     old = begin(project)
-    project.fill(20)
+    project.fill(18)
     project.report("large writes")
     [small] = project.create(1)
-    allow_restarts(project, [small])
-    # That is enough for a store of 20 MiB, and the values count as 25 MiB.
+    project.allow_restarts([small])
+    # That is enough for a store of 20 MiB, and the values count as 22 MiB.
     docker("update", "--memory=160m", "--memory-swap=160m", small)
     start([small])
     all_wait_for([small], "gets no vote")
@@ -347,7 +340,7 @@ def shared_network(project: Project) -> None:
     """A second project of scale.yaml starts on the same network, and so under the same name in DNS."""
     begin(project)
     with neighbour(project) as other:
-        allow_restarts(other, other.up())
+        other.up(may_wait=True)
         all_wait_for(other.nodes, "cluster.name")
         project.add(1)
         project.settle()
@@ -405,7 +398,7 @@ def scale_to_one(project: Project) -> None:
     project.make_leader(survivor)
     project.remove_replica()
     project.up(1)
-    allow_restarts(project, project.up(3))
+    project.allow_restarts(project.up(3))
     project.serve(project.nodes)
     admin = project.admin()
     all_wait_for([*project.nodes, admin], RECOVER, 120)
@@ -445,7 +438,7 @@ def removed_voters(project: Project) -> None:
     stop_all(project)
     project.up()
     assert project.nodes == first
-    allow_restarts(project, first)
+    project.allow_restarts(first)
     project.serve(first)
     project.load.start()
     stays("no instance serves", lambda: none_is_ready(first), 3)
@@ -461,7 +454,7 @@ def old_voters_return(project: Project) -> None:
     wait("a write that only the voters have", lambda: voters[0].put("lost", 1))
     stop_all(project)
     start(first)
-    allow_restarts(project, project.nodes)
+    project.allow_restarts(project.nodes)
     project.serve(first)
     project.load.start()
     recover(project)
