@@ -87,7 +87,7 @@ pub enum StopReason {
     },
     /// The node belongs in another cluster or under another id, or it recovers its cluster. It continues at its next start,
     /// after [`crate::node::Node::shutdown`]. No write that this node has is lost.
-    #[error("{reason}: it continues at its next start")]
+    #[error("{reason}: the node starts again")]
     Restart {
         /// What the node has found.
         reason: String,

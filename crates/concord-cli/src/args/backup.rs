@@ -160,7 +160,7 @@ pub(crate) struct LocalArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RecoverArgs {
-    /// The data directory of the surviving node. The node must be stopped.
+    /// The data directory of the surviving node. The node must be stopped. While nodes run, use `concord cluster recover`.
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,
     /// Create a new cluster of one node. Required, to prevent accidents.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use concord_server::{Concord, Config};
+use concord_kv::{Concord, Config};
 
 use crate::process::eventually;
 use crate::s3::server::{Fault, Server};

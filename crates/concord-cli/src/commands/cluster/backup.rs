@@ -42,7 +42,9 @@ pub(crate) async fn run(session: &mut Session, command: &BackupCommand) -> Resul
         BackupCommand::List(_) => list(session).await,
         BackupCommand::Cleanup(args) => clean_up(session, args).await,
         BackupCommand::Restore(args) => restore::restore(session, args).await,
-        BackupCommand::Verify { .. } | BackupCommand::NewKey { .. } => Ok(()),
+        BackupCommand::Verify { .. } | BackupCommand::Continue { .. } | BackupCommand::NewKey { .. } => {
+            Ok(())
+        }
     }
 }
 

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::addresses::PeerSocket;
 use super::{Observers, open_directory, start_rules, start_service, start_tasks};
 use crate::configuration::config::Config;
+use crate::lifecycle::local::running::Running;
 use crate::lifecycle::local::{LocalNode, WeakNode};
 use crate::lifecycle::open_error::OpenError;
 use crate::surroundings::{Step, Surroundings};
@@ -107,6 +108,14 @@ fn with_cause(error: &OpenError) -> String {
     format!("{error}{}", cause.unwrap_or_default())
 }
 
+/// Closes the peer listener. Its connections have proven the former identity, so they end too.
+async fn close_listener(running: &Running) {
+    let serving = running.serving.lock().take();
+    if let Some(serving) = serving {
+        serving.shutdown().await;
+    }
+}
+
 async fn reopen(
     concord: &LocalNode,
     config: &Config,
@@ -122,7 +131,10 @@ async fn reopen(
     old.node().shutdown().boxed().await;
     let directory = open_directory(config, around).await?;
     running.identity.store(directory.identity());
-    if let Some(address) = running.next_address.lock().take() {
+    let (bound, next_address) = (running.peers_listen_on(), running.next_address.lock().take());
+    if let Some(address) = next_address {
+        // The old listener states the old address. The new node would take it for the original, and itself for a copy.
+        close_listener(running).await;
         if let Some(gossip) = &running.gossip {
             gossip.set_peer_address(address.clone());
         }
@@ -136,12 +148,9 @@ async fn reopen(
     let service = start_service(config, around, directory, running, observers).await?;
     let node = service.node().clone();
     let begun = async {
-        let serving = running.serving.lock().take();
-        if let (Some(serving), Some(peers), Some(transport)) = (serving, &config.peers, &running.transport) {
-            let bound = serving.local_addr().to_string();
-            // The connections have proven the former identity, so they end too.
-            serving.shutdown().await;
-            let socket = PeerSocket::bind(peers, &bound, transport.secret().clone()).await?;
+        if let (Some(bound), Some(peers), Some(transport)) = (bound, &config.peers, &running.transport) {
+            close_listener(running).await;
+            let socket = PeerSocket::bind(peers, &bound.to_string(), transport.secret().clone()).await?;
             *running.serving.lock() = Some(socket.secured(&running.certificates).serve(node.inbound()));
         }
         around.reached(Step::Started(node.inbound()));

@@ -95,7 +95,7 @@ impl Check {
 
 type Judge = fn(&Cluster, &mut Check);
 
-const CHECKS: [(&str, Judge); 17] = [
+const CHECKS: [(&str, Judge); 16] = [
     ("quorum", Cluster::quorum),
     ("clusters", Cluster::other_clusters),
     ("members", Cluster::members),
