@@ -226,3 +226,78 @@ tests:
               summary: "the disk of a has 953.7MiB left"
               description: "The next snapshot and the log after it need about that much space. If the disk fills up, the node rejects new data."
               runbook: "docs/operations/runbook.md#concorddiskfillsup"
+
+  - name: a lost quorum alerts at once, and another cluster only if it stays
+    interval: 15s
+    input_series:
+      - series: 'concord_quorum_lost{job="concord", instance="a"}'
+        values: "0x7 1x32"
+      - series: 'concord_other_clusters{job="concord", instance="a"}'
+        values: "1x2 0x8 1x28"
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: ConcordQuorumLost
+      - eval_time: 2m
+        alertname: ConcordQuorumLost
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              severity: critical
+            exp_annotations:
+              summary: "a node of concord has found no quorum for over a minute"
+              description: "Start the missing voters, or repair the network. If they are lost for good, run `concord cluster recover`."
+              runbook: "docs/operations/runbook.md#concordquorumlost"
+      - eval_time: 1m15s
+        alertname: ConcordOtherCluster
+      - eval_time: 5m
+        alertname: ConcordOtherCluster
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              severity: critical
+            exp_annotations:
+              summary: "a member of concord has found another cluster"
+              description: "Each cluster may have writes that the other lacks. `concord health` names both, and says which serves."
+              runbook: "docs/operations/runbook.md#concordothercluster"
+
+  - name: the cluster record fails for a moment, and then for good
+    interval: 15s
+    input_series:
+      - series: 'concord_cluster_record_failing{job="concord", instance="a"}'
+        values: "1x2 0x8 1x28"
+      - series: 'concord_cluster_record_failing{job="concord", instance="b"}'
+        values: "0x40"
+    alert_rule_test:
+      - eval_time: 1m15s
+        alertname: ConcordClusterRecordFails
+      - eval_time: 5m
+        alertname: ConcordClusterRecordFails
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              severity: critical
+            exp_annotations:
+              summary: "a node of concord cannot use the cluster record"
+              description: "Do not stop or replace instances until the bucket or directory works. `concord health` shows the reason."
+              runbook: "docs/operations/runbook.md#concordclusterrecordfails"
+
+  - name: a takeover alerts for an hour
+    interval: 1m
+    input_series:
+      - series: 'concord_takeover_timestamp_seconds{job="concord", instance="a"}'
+        values: "0x9 600x80"
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: ConcordTakeover
+      - eval_time: 12m
+        alertname: ConcordTakeover
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              severity: warning
+            exp_annotations:
+              summary: "an instance has taken concord over in the last hour"
+              description: "The last writes before the takeover may be lost. `concord health` names the revision from which it has continued."
+              runbook: "docs/operations/runbook.md#concordtakeover"
+      - eval_time: 75m
+        alertname: ConcordTakeover

@@ -295,6 +295,27 @@ groups:
           summary: "the archive of {{ $labels.job }} is not proven"
           description: "A restore from the archive may fail. Make a backup now. `concord health` shows the reason."
           runbook: "docs/operations/runbook.md#concordarchiveunproven"
+      - alert: ConcordClusterRecordFails
+        expr: |-
+          max by (job) (concord_cluster_record_failing) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "a node of {{ $labels.job }} cannot use the cluster record"
+          description: "Do not stop or replace instances until the bucket or directory works. `concord health` shows the reason."
+          runbook: "docs/operations/runbook.md#concordclusterrecordfails"
+      - alert: ConcordTakeover
+        expr: |-
+          max by (job) (concord_takeover_timestamp_seconds) > 0
+          and time() - max by (job) (concord_takeover_timestamp_seconds) < 3600
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          summary: "an instance has taken {{ $labels.job }} over in the last hour"
+          description: "The last writes before the takeover may be lost. `concord health` names the revision from which it has continued."
+          runbook: "docs/operations/runbook.md#concordtakeover"
       - alert: ConcordTenantNearQuota
         expr: |-
           max by (job, tenant) (concord_tenant_stored_bytes / (concord_tenant_max_stored_bytes > 0)) > 0.9
