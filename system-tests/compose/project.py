@@ -40,6 +40,7 @@ class Project:
         self.nodes: list[Server] = []
         self.replica: Server | None = None
         self.serving: list[Server] = []
+        self.volumes: set[str] = set()
         self.load: Load | None = None
         self.work = pathlib.Path(tempfile.mkdtemp())
         shutil.copy(SCALE, self.work)
@@ -71,6 +72,8 @@ class Project:
 
     def up(self, count: int | None = None, may_wait: bool = False) -> list[Server]:
         """Runs `docker compose up`. Returns the new instances. With `may_wait`, all may wait long for a cluster."""
+        # Compose keeps the volumes of the containers that it removes.
+        self.volumes |= {mount.get("Name") for node in self.nodes for mount in node.inspect()["Mounts"]} - {None}
         self.compose("up", "--detach", "--no-build", *([f"--scale=node={count}"] if count else []))
         new = self.refresh()
         if may_wait:
@@ -206,4 +209,6 @@ class Project:
         self.refresh()
         if self.nodes:
             self.remove(self.nodes)
+        if self.volumes:
+            docker("volume", "rm", "--force", *self.volumes)
         shutil.rmtree(self.work)
