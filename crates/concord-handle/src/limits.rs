@@ -122,3 +122,7 @@ pub const MIRROR_RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long `Concord::from_env` waits for an embedded node to become ready.
 pub const SETUP_READY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How much longer the start of a node waits while an instance loads the archive.
+#[cfg(feature = "embedded")]
+pub(crate) const SETUP_LOAD_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10 * 60);

@@ -102,7 +102,8 @@ impl Setup {
     }
 
     /// Opens or connects the handle, and waits until it is ready: a node for up to a minute, because the other members
-    /// may start later, and a remote handle for its timeout.
+    /// may start later, and a remote handle for its timeout. A node also waits for `cluster.takeover_after`, and for up to
+    /// ten more minutes while an instance loads the archive.
     ///
     /// # Errors
     ///
@@ -110,7 +111,10 @@ impl Setup {
     pub async fn start(self) -> Result<Concord, SetupError> {
         let (concord, patience) = match self {
             #[cfg(feature = "embedded")]
-            Self::Embedded(config) => (Concord::open(*config).await?, crate::limits::SETUP_READY_TIMEOUT),
+            Self::Embedded(config) => {
+                let timeout = crate::limits::SETUP_READY_TIMEOUT + config.takeover_after.unwrap_or_default();
+                (Concord::open(*config).await?, timeout)
+            }
             #[cfg(feature = "remote")]
             Self::Remote(config) => {
                 let concord = Concord::connect_with(config)?;
@@ -118,7 +122,15 @@ impl Setup {
                 (concord, timeout)
             }
         };
-        if let Err(error) = concord.wait_until_ready(patience).await {
+        let ready = concord.wait_until_ready(patience).await;
+        #[cfg(feature = "embedded")]
+        let ready = match concord.status().ok().and_then(|status| status.epoch) {
+            Some(epoch) if ready.is_err() && epoch.is_beginning => {
+                concord.wait_until_ready(crate::limits::SETUP_LOAD_TIMEOUT).await
+            }
+            _ => ready,
+        };
+        if let Err(error) = ready {
             // The caller can open the directory again at once. The first error is the cause.
             drop(concord.shutdown().await);
             return Err(error.into());

@@ -228,6 +228,28 @@ async fn without_the_setting_a_new_cluster_names_the_archive_that_it_finds() {
     db.shutdown().await.unwrap();
 }
 
+/// An empty mount point must not get a second record.
+#[tokio::test]
+async fn a_cluster_whose_record_has_vanished_stops_serving_before_a_takeover() {
+    let root = tempfile::tempdir().unwrap();
+    let (place, away) = (root.path().join("place"), root.path().join("away"));
+    let mut config = config(&place);
+    config.takeover_after = Some(Duration::from_secs(3));
+    let db = open(config).await;
+    db.archived(db.put("k", "v").await.unwrap().revision)
+        .await
+        .unwrap();
+    std::fs::rename(&place, &away).unwrap();
+    let stops = async {
+        while db.get("k").await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(LONG, stops).await.unwrap();
+    assert!(db.readiness().reason().is_some());
+    assert!(db.shutdown().await.is_err());
+}
+
 #[test]
 fn settings_that_cannot_work_are_refused() {
     let refusal = |change: fn(&mut Config)| {

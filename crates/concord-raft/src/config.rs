@@ -98,6 +98,11 @@ impl NodeConfig {
     }
 }
 
+/// Returns the error for a setting, and the rule that it breaks.
+pub(crate) fn broken_rule((name, rule): (&str, String)) -> StartError {
+    invalid(&format!("{name} {rule}"))
+}
+
 fn invalid(reason: &str) -> StartError {
     StartError::InvalidConfig {
         reason: reason.to_owned(),

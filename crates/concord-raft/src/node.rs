@@ -137,12 +137,7 @@ impl<M: Machine> Node<M> {
         kept_bytes: Option<u64>,
     ) -> Result<Self, StartError> {
         config.check()?;
-        directory
-            .rules()
-            .check()
-            .map_err(|(name, rule)| StartError::InvalidConfig {
-                reason: format!("{name} {rule}"),
-            })?;
+        directory.rules().check().map_err(crate::config::broken_rule)?;
         let stop = Stop::new();
         let disk = Arc::clone(&ports.disk);
         let read = move || {

@@ -13,6 +13,8 @@ pub struct EpochStatus {
     pub epoch: u64,
     /// For how long the record must be unchanged before a takeover. `None`: not all members have that setting.
     pub takeover_after: Option<std::time::Duration>,
+    /// Whether an instance has claimed this epoch, and does not serve yet.
+    pub is_beginning: bool,
     /// The last takeover.
     pub takeover: Option<TakeoverStatus>,
     /// Why the last request of this node for the record has failed.

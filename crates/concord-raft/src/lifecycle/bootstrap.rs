@@ -223,7 +223,11 @@ impl<M: Machine> Formation<M> {
         if self.has_just_rejoined() {
             return false;
         }
-        let has_joined = !matches!(*self.mode.read(), Some(StartMode::Alone) | None);
+        let has_joined = match *self.mode.read() {
+            Some(StartMode::Alone) => self.rules.from_archive,
+            Some(_) => true,
+            None => false,
+        };
         !self.is_replica()
             && (self.was_voter() || (has_joined && !self.stays_learner.load(Ordering::Acquire)))
     }

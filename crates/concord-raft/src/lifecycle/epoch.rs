@@ -195,7 +195,12 @@ impl<M: Machine> Formation<M> {
     async fn read_record(&self) -> bool {
         let (epochs, sent) = (&self.epochs, self.epochs.uptime.now());
         let writes = epochs.known.lock().writes;
-        match self.ask_place(Place::read).await {
+        let seen = epochs.record().map_or(0, |record| record.number);
+        match self
+            .ask_place(Place::read)
+            .await
+            .and_then(|found| self.check_not_lost(found, seen))
+        {
             Ok(_) if epochs.known.lock().writes != writes => {}
             Ok(record) => {
                 // No instance takes such a record over by itself.
@@ -213,6 +218,25 @@ impl<M: Machine> Formation<M> {
             }
         }
         true
+    }
+
+    /// Rejects a place that has lost the record. It may be an empty mount point, beside the real place.
+    fn check_not_lost(
+        &self,
+        found: Option<ClusterRecord>,
+        seen: u64,
+    ) -> Result<Option<ClusterRecord>, String> {
+        let (number, place) = (
+            found.as_ref().map_or(0, |record| record.number),
+            self.place_name(),
+        );
+        if number >= seen.max(self.has_seen_record_in(&place).into()) {
+            return Ok(found);
+        }
+        Err(format!(
+            "{place} lacks the cluster record that this node has seen there. Check that it is mounted. If it was emptied \
+             for good, stop this node, delete the file `record-place` in its data directory, and start it again"
+        ))
     }
 
     /// Writes the record that follows the one with the number of `record`. Returns `false` if another node has done so.

@@ -70,6 +70,7 @@ impl<M: Machine> Inner<M> {
         Some(EpochStatus {
             epoch: record.epoch,
             takeover_after: record.takeover_after,
+            is_beginning: record.claim.is_some(),
             takeover,
             error: epochs.error(),
         })

@@ -28,11 +28,7 @@ impl<M: Machine> Node<M> {
     ///
     /// Returns [`StartError::InvalidConfig`] with the name of the invalid setting.
     pub fn configure_voters(&self, settings: VoterSettings) -> Result<(), StartError> {
-        settings
-            .check()
-            .map_err(|(name, rule)| StartError::InvalidConfig {
-                reason: format!("{name} {rule}"),
-            })?;
+        settings.check().map_err(crate::config::broken_rule)?;
         self.inner.members.own.lock().settings = settings;
         Ok(())
     }

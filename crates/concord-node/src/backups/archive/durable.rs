@@ -33,6 +33,9 @@ impl Past {
             Some(oldest) => oldest,
             None => self.restorable(index).await?.1,
         };
+        // I27: the upload may have arrived after a takeover has read the archive. The node then answers no read.
+        let (node, now) = (&self.0.node, tokio::time::Instant::now());
+        node.read(concord_raft::ReadConsistency::Eventual, now).await?;
         if revision < oldest {
             let message = format!(
                 "the archive begins with revision {oldest}. Revision {revision} is older, or a takeover has lost it"

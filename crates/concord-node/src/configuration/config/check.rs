@@ -73,14 +73,7 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
     }
     check_backup(config)?;
     check_timing(config)?;
-    check_silence(config)?;
-    check_from_archive(config)?;
-    let voters = config.voter_settings().check();
-    let mut rules = concord_raft::config::StartRules::default();
-    rules.cluster_name.clone_from(&config.cluster_name);
-    voters
-        .and(rules.check())
-        .map_err(|(setting, rule)| ConfigError::invalid(setting, rule))?;
+    check_cluster(config)?;
     config
         .peers
         .as_ref()
@@ -89,6 +82,15 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
         .interfaces
         .iter()
         .try_for_each(|interface| interface.check(config))
+}
+
+fn check_cluster(config: &Config) -> Result<(), ConfigError> {
+    check_silence(config)?;
+    check_from_archive(config)?;
+    let mut rules = concord_raft::config::StartRules::default();
+    rules.cluster_name.clone_from(&config.cluster_name);
+    let checked = config.voter_settings().check().and(rules.check());
+    checked.map_err(|(setting, rule)| ConfigError::invalid(setting, rule))
 }
 
 fn check_backup(config: &Config) -> Result<(), ConfigError> {

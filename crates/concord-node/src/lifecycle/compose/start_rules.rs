@@ -10,7 +10,7 @@ use concord_core::view::ReadView;
 use concord_net::gossip::Gossip;
 use concord_raft::config::StartRules;
 use concord_raft::offline::SurvivorFacts;
-use concord_raft::{Node, StartError, StartMode};
+use concord_raft::{Node, StartError, StartMode, StopReason};
 use futures::future::{BoxFuture, FutureExt as _};
 
 use crate::configuration::config::{Config, ConfigError, Start, peer_tls};
@@ -112,6 +112,10 @@ pub(super) async fn begin(
     let task = tokio::spawn(async move {
         loop {
             let formed = node.form(mode.clone()).boxed().await;
+            if matches!(formed, Err(StartError::Stopped(StopReason::Restart { .. }))) {
+                // The next consensus node continues, so a caller that waits for it must not give up.
+                return;
+            }
             around.reached(Step::Formed(formed.as_ref().copied()));
             *trouble.lock() = formed.as_ref().err().map(ToString::to_string);
             match formed {

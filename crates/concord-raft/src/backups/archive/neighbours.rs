@@ -44,7 +44,11 @@ impl Archive {
     ///
     /// Returns [`StorageError::Io`].
     pub fn expire_replaced(&self, oldest: Timestamp) -> Result<(), StorageError> {
-        let is_replaced = |other: &Self| cluster_id::replaces(self.cluster_id, other.cluster_id);
+        // The count of recoveries in an id has a limit, so an earlier cluster may have the same.
+        let is_replaced = |other: &Self| {
+            Lineage::of(self.cluster_id).is_related_to(Lineage::of(other.cluster_id))
+                && !cluster_id::replaces(other.cluster_id, self.cluster_id)
+        };
         for other in self.others()?.into_iter().filter(is_replaced) {
             if other
                 .catalog()?

@@ -51,6 +51,12 @@ struct Opened {
     history: Arc<CopyDetector>,
 }
 
+impl<M: Machine> Started<M> {
+    const fn new(engine: Arc<Engine<M>>, inbox: Arc<SnapshotInbox>, log: LogHandle) -> Self {
+        Self { engine, inbox, log }
+    }
+}
+
 /// Opens the data directory and recovers the state machine. openraft is created but does not run yet, so the node
 /// cannot vote or lead until the owner of [`Engine`] allows it.
 pub(crate) async fn start<M: Machine>(
@@ -92,7 +98,7 @@ pub(crate) async fn start<M: Machine>(
     let log = GatedLog::new(log, &sole_voter, watching.clone(), &opened.history, &news, &tasks);
     let network = Network::<M>::new(&ports.transport, &book, &news, backlog.retention(), config);
     let raft = build(config, node_id, &tasks, (network, log, machine), stop).await?;
-    let is_member = identity.current().cluster_id.is_some();
+    let lifecycle = Lifecycle::new(identity.current().cluster_id.is_some(), directory.may_rejoin());
     let engine = Arc::new(Engine {
         node_id,
         identity,
@@ -110,7 +116,7 @@ pub(crate) async fn start<M: Machine>(
         news,
         votes: VoteGate::default(),
         election_timer: parking_lot::Mutex::default(),
-        lifecycle: Lifecycle::new(is_member, directory.may_rejoin()),
+        lifecycle,
         log: log_handle.clone(),
         sole_voter,
         contact: LeaderContact::new(config.timing),
@@ -123,11 +129,8 @@ pub(crate) async fn start<M: Machine>(
         leadership: watch::Sender::new(Leadership::default()),
     });
     spawn_alone(watcher::run(Arc::clone(&engine), log_handle.health()));
-    Ok(Started {
-        engine,
-        inbox: Arc::new(SnapshotInbox::new(opened.snapshots, opened.history, blocking)),
-        log: log_handle,
-    })
+    let inbox = Arc::new(SnapshotInbox::new(opened.snapshots, opened.history, blocking));
+    Ok(Started::new(engine, inbox, log_handle))
 }
 
 /// Creates openraft from its network, log and state machine.

@@ -34,6 +34,8 @@ pub(crate) const REPLACED: &str = "replaced";
 pub(crate) const RECOVERED_FROM: &str = "recovered-from";
 /// The directory serves only when the cluster record names it. The text is `closed`, `earlier`, or `claim` and an id.
 pub(crate) const AWAITS_RECORD: &str = "awaits-record";
+/// The node has seen the cluster record. The text is the place.
+pub(crate) const RECORD_PLACE: &str = "record-place";
 
 /// The marks of a directory.
 #[derive(Debug)]
@@ -43,6 +45,7 @@ pub(crate) struct Marks {
     pub(crate) replaced_by: Option<String>,
     pub(super) recovered_from: Option<RecoveredFrom>,
     awaits_record: Option<Awaited>,
+    record_place: Option<String>,
     /// The subdirectories with files of earlier epochs that may have writes that the cluster lacks.
     kept_epochs: Vec<PathBuf>,
 }
@@ -76,6 +79,7 @@ pub(crate) fn check(directory: &DataDirectory) -> Result<Marks, StartError> {
             .filter(|name| name.starts_with(EARLIER_EPOCH))
             .map(|name| root.join(name))
             .collect(),
+        record_place: read(directory, RECORD_PLACE)?,
         other_cluster: read(directory, OTHER_CLUSTER)?.unwrap_or_default(),
         seen_cluster: read(directory, SEEN_CLUSTER)?,
         replaced_by: read(directory, REPLACED)?,
@@ -169,6 +173,7 @@ impl<M: Machine> Formation<M> {
         let (store_id, text) = (directory.stored().identity.store_id, text.to_owned());
         match name {
             SEEN_CLUSTER => self.marks.lock().seen_cluster = Some(text.clone()),
+            RECORD_PLACE => self.marks.lock().record_place = Some(text.clone()),
             REPLACED => self.marks.lock().replaced_by = Some(text.clone()),
             AWAITS_RECORD => self.marks.lock().awaits_record = Some(parse_awaited(&text)),
             _ => {}
@@ -183,6 +188,10 @@ impl<M: Machine> Formation<M> {
 
     pub(crate) fn awaited_record(&self) -> Option<Awaited> {
         self.marks.lock().awaits_record
+    }
+
+    pub(crate) fn has_seen_record_in(&self, place: &str) -> bool {
+        self.marks.lock().record_place.as_deref() == Some(place)
     }
 
     pub(crate) fn recovered_upto(&self) -> Option<LogPosition> {

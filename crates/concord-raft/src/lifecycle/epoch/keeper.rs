@@ -14,7 +14,7 @@ use super::record::{ClusterRecord, MEMBERS_MAX, State, log_epoch};
 use super::{Failure, lease};
 use crate::backups::archive::Archive;
 use crate::consensus::interface::Consensus as _;
-use crate::lifecycle::bootstrap::{ANSWER_TIMEOUT, Formation, ask_profile};
+use crate::lifecycle::bootstrap::{ANSWER_TIMEOUT, Formation, ask_profile, markers};
 use crate::lifecycle::decision::epoch::LEADER_READS;
 use crate::lifecycle::driver::Driver;
 use crate::lifecycle::phase::Phase;
@@ -31,6 +31,7 @@ pub(crate) async fn keep<M: Machine>(formation: Arc<Formation<M>>, driver: Arc<D
     let mut keeper = Keeper {
         node: &formation,
         is_probed: false,
+        probes: [formation.draw(), formation.draw()],
         read_at: None,
         renewed_at: None,
     };
@@ -63,6 +64,8 @@ struct Keeper<'a, M: Machine> {
     node: &'a Formation<M>,
     /// Whether the place is known to honour the conditions of writes.
     is_probed: bool,
+    /// The names of its probes. A repetition uses the same, so that files which cannot be removed do not pile up.
+    probes: [u128; 2],
     read_at: Option<Instant>,
     /// When this node has last tried to renew its lease or its claim.
     renewed_at: Option<Instant>,
@@ -101,6 +104,9 @@ impl<M: Machine> Keeper<'_, M> {
             && record
                 .as_ref()
                 .is_some_and(|record| record.number > 0 && record.is_open());
+        if serves && is_settled && !node.has_seen_record_in(&node.place_name()) {
+            node.mark(markers::RECORD_PLACE, &node.place_name()).await;
+        }
         if follows && self.ask_leader().await && is_settled {
             return;
         }
@@ -132,7 +138,7 @@ impl<M: Machine> Keeper<'_, M> {
             return true;
         }
         // Another node may have removed the file of one probe.
-        for random in [node.draw(), node.draw()] {
+        for random in self.probes {
             match node
                 .ask_place(move |place| place.honours_conditions(random, host))
                 .await

@@ -90,8 +90,13 @@ impl Place {
         })
     }
 
-    /// Writes a version. Returns `false` if another writer has taken its number.
+    /// Writes a version. Returns `false` if another writer has taken its number, or the place lacks the one before it.
     pub(super) fn write(&self, record: &ClusterRecord) -> Result<bool, StorageError> {
+        // An empty mount point would accept any number.
+        let previous = record.number.saturating_sub(1);
+        if newest(&self.names()?).unwrap_or(0) < previous {
+            return Ok(false);
+        }
         let created = self
             .target()
             .create_in_folder(&file(record.number, RECORD), &record.encode());
@@ -168,6 +173,10 @@ mod tests {
             Arc::new(SimDisk::new(1)),
         ));
         assert_eq!(place.read().unwrap(), None);
+        assert!(
+            !place.write(&version(2, 1)).unwrap(),
+            "the place has lost the record"
+        );
         assert!(place.honours_conditions(5, Host::Thread).unwrap());
         for number in 1..=1_000 {
             assert!(place.write(&version(number, 1)).unwrap());

@@ -190,7 +190,7 @@ pub fn examine_with_keys(data_dir: &Path, disk: Arc<dyn Disk>, keys: EncryptionK
 }
 
 fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Examination) {
-    const OURS: [&str; 16] = [
+    const OURS: [&str; 17] = [
         LOCK,
         IDENTITY,
         RESTORING,
@@ -201,6 +201,7 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         markers::SEEN_CLUSTER,
         markers::RECOVERED_FROM,
         markers::AWAITS_RECORD,
+        markers::RECORD_PLACE,
         "removed",
         OUTDATED,
         TERMS,

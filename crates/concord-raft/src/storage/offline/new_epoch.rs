@@ -40,7 +40,7 @@ pub(crate) struct NewEpoch {
     pub(crate) issued: Option<Revision>,
 }
 
-/// Replaces the state in the directory of a stopped node. Returns where its former files are, if it had any. Blocks.
+/// Replaces the state in the directory of a stopped node. Returns where its former files are, if they may have more. Blocks.
 pub(crate) fn begin_epoch<M: Machine>(
     directory: &DataDirectory,
     (new, source): (NewEpoch, Source<M>),
@@ -75,7 +75,8 @@ pub(crate) fn begin_epoch<M: Machine>(
     markers::write_awaited(&*disk, root, identity.store_id, Awaited::Claim(new.claim))?;
     exchange.commit(&identity)?;
     let saved = exchange.finish(now)?;
-    if former.cluster_id.is_some() {
+    // After an orderly stop, the archive has all that the directory had.
+    if former.cluster_id.is_some() && new.issued.is_some() {
         return Ok(Some(saved));
     }
     for name in [LOG, SNAPSHOTS] {

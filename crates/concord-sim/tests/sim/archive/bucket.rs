@@ -35,8 +35,8 @@ struct Faults {
     delay_percent: u64,
     /// Such writes: their time of arrival, the draft and its name.
     delayed: Vec<(u64, PathBuf, PathBuf)>,
-    /// What a paused node has read before its pause. It acts on that until its next conditional write.
-    read_before: BTreeMap<usize, SimDisk>,
+    /// What a paused node has read before its pause. It acts on that until its next conditional write, or this time.
+    read_before: BTreeMap<usize, (SimDisk, Option<u64>)>,
     ignores_conditions: bool,
 }
 
@@ -88,7 +88,10 @@ impl Bucket {
 
     /// Lets a node pause between its next reads and the write that follows them.
     pub(crate) fn read_now(&self, node: usize) {
-        self.faults.lock().read_before.insert(node, self.disk.fork(0));
+        self.faults
+            .lock()
+            .read_before
+            .insert(node, (self.disk.fork(0), None));
     }
 
     pub(crate) fn ignore_conditions(&self) {
@@ -96,7 +99,16 @@ impl Bucket {
     }
 
     fn read<T>(&self, path: &Path, read: impl FnOnce(&SimDisk) -> io::Result<T>) -> io::Result<T> {
-        let before = self.faults.lock().read_before.get(&self.node).cloned();
+        let before = self
+            .faults
+            .lock()
+            .read_before
+            .get_mut(&self.node)
+            .and_then(|(disk, until_ms)| {
+                // The first call after the pause sets the time.
+                let is_late = real_ms() > *until_ms.get_or_insert(real_ms() + 2_000);
+                (!is_late).then(|| disk.clone())
+            });
         match before.filter(|_| path.to_string_lossy().contains("cluster-record")) {
             Some(before) => read(&before),
             None => self.call(read),

@@ -418,10 +418,10 @@ impl Site<'_> {
                     number,
                     async move { request(&db, key, 2 * BOUND, &history).await },
                 );
-                self.bucket.read_now(number);
             }
             self.world.run_for(Duration::from_millis(1))?;
             self.pause(old, u64::MAX);
+            old.iter().for_each(|number| self.bucket.read_now(*number));
             self.start([new]);
             self.settle(&[new])?;
             self.world.run_for(longer)?;

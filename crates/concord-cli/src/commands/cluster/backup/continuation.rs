@@ -70,7 +70,7 @@ fn print(out: &mut Out, found: &Continuation, is_done: bool) -> Result<(), CliEr
     }
     out.line("lost: all later writes, unless an instance with its data directory still runs")?;
     out.line(match is_done {
-        true => "done: an instance continues about 15 s after it has read this. A cluster that still works keeps running",
+        true => "done: an instance continues when this has stood for 15 s, or for cluster.takeover_after. A cluster that still works keeps running",
         false => "make sure that the former instances have ended: if they run without the bucket, they still serve clients",
     })
 }
