@@ -7,9 +7,10 @@ use concord_kv::testing::Cluster;
 
 use alarms::Alarms;
 
-/// A subscriber without any filter, as most programs install it.
+/// A subscriber without any filter, as most programs install it. Two events concern an operator: a new cluster, and a
+/// voter that stops.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_starts_and_stops_without_a_warning() {
+async fn a_cluster_warns_only_of_its_formation_and_of_stopped_voters() {
     let alarms = Alarms::install();
     let cluster = Cluster::start(3).await.unwrap();
     let leader = cluster.leader().await.unwrap();
@@ -25,6 +26,9 @@ async fn a_cluster_starts_and_stops_without_a_warning() {
     cluster.node(leader).put("after", "x").await.unwrap();
     cluster.node(leader).shutdown().await.unwrap();
     cluster.stop().await.unwrap();
-    let alarms = alarms.lines();
+    let mut alarms = alarms.lines();
+    alarms.retain(|line| !line.contains("stops with its vote"));
+    let formed = alarms.remove(0);
+    assert!(formed.contains("has formed a new, empty cluster"), "{formed}");
     assert!(alarms.is_empty(), "{}", alarms.join("\n"));
 }

@@ -21,9 +21,8 @@ impl Stop {
             let first = current.is_none();
             if first {
                 // The runtime also ends when a program returns from `main`.
-                if matches!(reason, StopReason::Restart { .. }) {
-                    tracing::warn!(%reason, "this node stops");
-                } else if !matches!(reason, StopReason::Shutdown | StopReason::RuntimeEnded) {
+                let is_restart = matches!(reason, StopReason::Restart { .. });
+                if !is_restart && !matches!(reason, StopReason::Shutdown | StopReason::RuntimeEnded) {
                     tracing::error!(%reason, "this node stops");
                 }
                 *current = Some(reason);

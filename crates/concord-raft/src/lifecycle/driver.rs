@@ -329,6 +329,7 @@ impl<M: Machine> Driver<M> {
             // A load can take long, and a node that stops would leave its claim behind.
             Decision::Epoch(EpochStep::Claim(_) | EpochStep::Load(_))
                 if !self.rounds.borrow().has_begun || self.members.own.lock().stops > 0 => {}
+            Decision::Epoch(_) if self.engine.stop.reason().is_some() => {}
             Decision::Epoch(step) => formation.take_epoch_step(step).await?,
             Decision::AwaitRecord { reason, is_earlier } => {
                 formation.hold_for_record(reason);

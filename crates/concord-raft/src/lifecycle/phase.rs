@@ -225,8 +225,11 @@ impl Lifecycle {
             return None;
         }
         self.read(|state| {
-            let has_ended =
-                || (state.phase == Phase::Member && self.has_lease_ended()).then_some(lease::ENDED);
+            let why = match state.progress < Progress::CaughtUp {
+                true => lease::AWAITED,
+                false => lease::ENDED,
+            };
+            let has_ended = || (state.phase == Phase::Member && self.has_lease_ended()).then_some(why);
             state.held().or_else(has_ended).map(str::to_owned)
         })
     }

@@ -129,6 +129,8 @@ const PROMISED: &[&str] = &[
     "post /api/v1/cluster/snapshot",
     "post /api/v1/cluster/transfer",
     "post /api/v1/cluster/leave",
+    "post /api/v1/cluster/recover",
+    "get /api/v1/archived",
     "get /api/v1/cluster/voters",
     "put /api/v1/cluster/voters",
     "post /api/v1/kv/{key}/increment",

@@ -63,10 +63,18 @@ impl<M: Machine> Formation<M> {
 
     /// Does the same if `is_from` accepts the present phase. Returns whether it has.
     pub(crate) fn restart_from(&self, is_from: impl FnOnce(&Phase) -> bool, restart: Restart) -> bool {
-        let reason = restart.reason.clone();
+        let (reason, is_usual) = (
+            restart.reason.clone(),
+            matches!(restart.next, NextStart::Epoch(_)),
+        );
         let is_due =
             self.engine.stop.reason().is_none() && self.switch_phase(is_from, Phase::Restarting(restart));
         if is_due {
+            if is_usual {
+                tracing::info!("{reason}");
+            } else {
+                tracing::warn!(%reason, "this node stops");
+            }
             self.engine.stop.set(StopReason::Restart { reason });
         }
         is_due

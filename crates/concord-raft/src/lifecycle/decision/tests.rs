@@ -194,6 +194,7 @@ fn the_committed_bytes_of_a_profile_are_read_with_later_fields() {
         &number(9),
         &[0; 20],
         &[61, 0, 0, 0, 0],
+        &[0; 4],
     ]
     .concat();
     assert_eq!(encode_answer(&Ok(profile.clone())), later);

@@ -16,6 +16,9 @@ use crate::ports::Clock;
 pub(crate) const ENDED: &str = "the cluster has not renewed its record in the place of the archive in time, so another \
      instance may take over. This node serves again when its leader reaches that place";
 
+/// The same for a node that has not caught up since its start.
+pub(crate) const AWAITED: &str = "this node waits until its leader has renewed the cluster record";
+
 /// Returns for how long one write of the record lets a cluster serve.
 pub(crate) fn length(takeover_after: Duration) -> Duration {
     match mutant!("lease-has-no-margin") {

@@ -40,6 +40,11 @@ fn file(number: u64, ending: &str) -> BackupName {
     BackupName::in_folder(FOLDER, &format_args!("{number:0DIGITS$}{ending}"))
 }
 
+/// Makes a request up to three times. MinIO closes a connection after a refused write, so the next request on it fails.
+fn repeated<T>(request: impl Fn() -> Result<T, StorageError>) -> Result<T, StorageError> {
+    request().or_else(|_| request()).or_else(|_| request())
+}
+
 impl Place {
     pub(crate) const fn new(backups: BackupRepository) -> Self {
         Self { backups }
@@ -142,8 +147,8 @@ impl Place {
         };
         let winners = answers.iter().filter(|answer| matches!(answer, Ok(true))).count();
         // The name exists by now, or this write is its first.
-        let later = create(PROBE_WRITES);
-        let removed = self.target().remove(&name);
+        let later = repeated(|| create(PROBE_WRITES));
+        let removed = repeated(|| self.target().remove(&name));
         if winners + usize::from(matches!(later, Ok(true))) > 1 {
             return Ok(false);
         }
