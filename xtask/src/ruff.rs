@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     /// Lower this number when a file leaves the list. Never raise it.
-    const EXEMPT_FILES: usize = 11;
+    const EXEMPT_FILES: usize = 10;
 
     #[test]
     fn the_list_of_exempt_files_only_shrinks() {

@@ -15,8 +15,6 @@ pub use concord_raft::{
     EpochStatus, MemberStatus, NodeStatus, OtherCluster, Role, StopReason, TakeoverStatus,
 };
 
-pub use crate::concord::{Archived, RecoverCluster};
-
 /// A member of the cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

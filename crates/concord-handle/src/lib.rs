@@ -32,6 +32,7 @@ pub mod write;
 pub mod blocking;
 pub mod mirror;
 pub mod recipes;
+pub mod recovery;
 pub mod setup;
 pub mod table;
 

@@ -113,7 +113,6 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(cluster::leave))
         .routes(routes!(voters::get_voters, voters::set_voters))
         .routes(routes!(recovery::recover_cluster))
-        .routes(routes!(recovery::archived))
         .routes(routes!(cluster::snapshot))
         .routes(routes!(cluster::compact))
         .routes(routes!(settings::settings, settings::configure))
@@ -128,6 +127,7 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
 /// Returns the routes that show and undo changes.
 fn past() -> OpenApiRouter<Shared> {
     OpenApiRouter::new()
+        .routes(routes!(recovery::archived))
         .routes(routes!(changes::revision_at))
         .routes(routes!(changes::changes))
         .routes(routes!(changes::deleted))

@@ -1,5 +1,7 @@
 //! Nodes without lasting disks, which share a directory for their archive.
 
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
+
 use std::path::Path;
 use std::time::Duration;
 
@@ -40,6 +42,7 @@ fn with_peers(place: &Path) -> Config {
 async fn waits_for(db: &Concord, text: &str) {
     let named = async {
         while !db.readiness().reason().expect("it should wait").contains(text) {
+            // tidy-allow(sleep): the pause between two looks at a condition, which has a deadline
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
@@ -221,6 +224,7 @@ async fn without_the_setting_a_new_cluster_names_the_archive_that_it_finds() {
     let db = open(plain()).await;
     let named = async {
         while !format!("{:?}", db.health().await.unwrap()).contains(&format!("{folder} --other-cluster")) {
+            // tidy-allow(sleep): the pause between two looks at a condition, which has a deadline
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
@@ -242,6 +246,7 @@ async fn a_cluster_whose_record_has_vanished_stops_serving_before_a_takeover() {
     std::fs::rename(&place, &away).unwrap();
     let stops = async {
         while db.get("k").await.is_ok() {
+            // tidy-allow(sleep): the pause between two looks at a condition, which has a deadline
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };

@@ -10,6 +10,7 @@
 
 pub(crate) mod adapter;
 pub mod checksum;
+pub(crate) mod committed_entry;
 pub(crate) mod conversions;
 pub(crate) mod deadline_timer;
 pub(crate) mod engine;

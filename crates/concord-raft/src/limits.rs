@@ -169,3 +169,6 @@ pub(crate) const SUGGESTIONS_ASKED_MAX: usize = 8;
 
 /// How far a ready node may fall behind the leader, in time, before it is no longer ready.
 pub const READY_LAG_MAX: Duration = Duration::from_secs(10);
+
+/// A log that begins in an epoch has this many times its number as its first term. So every entry names its epoch.
+pub(crate) const TERMS_PER_EPOCH: u64 = 1_000_000_000;

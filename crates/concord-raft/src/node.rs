@@ -41,10 +41,10 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-pub use self::committed::CommittedEntry;
 pub use self::snapshots::SnapshotError;
 use crate::blocking::Blocking;
 use crate::config::{NodeConfig, StartMode};
+pub use crate::consensus::committed_entry::CommittedEntry;
 use crate::consensus::engine::{Engine, recovery};
 use crate::consensus::inbound::Server;
 use crate::consensus::interface::{Consensus, LeaderRef, Published, Views};

@@ -109,7 +109,7 @@ pub struct MemberStatus {
 impl MemberStatus {
     /// Returns the network of its peer address, such as `10.0.1.0/24`. `None` for a name, and for a loopback address.
     pub fn network(&self) -> Option<String> {
-        crate::lifecycle::decision::voters::network_of(&self.address)
+        crate::networks::network_of(&self.address)
     }
 
     /// Returns a member with only these facts, for code that evaluates members and for its tests.

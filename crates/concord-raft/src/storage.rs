@@ -5,6 +5,7 @@
 
 pub(crate) mod block_file;
 pub mod identity;
+pub(crate) mod key_id;
 pub mod log;
 pub mod offline;
 pub mod repair;

@@ -24,8 +24,7 @@ const KNOWN: [(&str, &str); 6] = [
     ("concord-etcd", "kv maintenance node snapshot watch"),
     (
         "concord-raft",
-        "adapter bootstrap decision engine error fast_failover identity inbound membership message node proposer repair \
-         runtime storage_error tasks versions",
+        "adapter bootstrap decision engine error identity membership message repair runtime storage_error tasks versions",
     ),
 ];
 

@@ -266,6 +266,7 @@ const RESTRICTED: [(&str, &[&str]); 28] = [
     (
         "tokio",
         &[
+            "concord-dns",
             "concord-tls",
             "concord-raft",
             "concord-net",

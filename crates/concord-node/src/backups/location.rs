@@ -12,7 +12,6 @@ use concord_raft::os::OsClock;
 use concord_raft::ports::Clock;
 
 use crate::backups::archive::{Past, Plan};
-use crate::configuration::config::Config;
 use crate::configuration::settings::{BackupConfig, ConfigError, S3Config};
 use crate::error::Error;
 use crate::memory::budget::Budget;
@@ -73,19 +72,19 @@ impl BackupPlace {
         self,
         node: &Node<Store>,
         budget: &Budget,
-        config: &Config,
+        plan: Option<Plan>,
         around: &dyn Surroundings,
     ) -> Self {
-        let start = || {
+        let start = |plan: Plan| {
             Past::start(
                 node.clone(),
                 budget.clone(),
                 self.repository.clone(),
-                Plan::new(config, around),
+                plan,
                 around,
             )
         };
-        let archive = config.has_archive().then(start);
+        let archive = plan.map(start);
         if let Some(archive) = &archive {
             node.start_from_archive(self.repository.clone(), archive.last_upload());
         }

@@ -42,6 +42,7 @@ use tokio::time::Instant;
 
 use self::addresses::{Addresses, PeerSocket};
 use self::no_transport::NoTransport;
+use crate::backups::archive::Plan;
 use crate::backups::location::BackupPlace;
 use crate::configuration::certificates::Certificates;
 use crate::configuration::config::{Config, ConfigError, PeerConfig};
@@ -104,7 +105,15 @@ async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<Lo
     let node_id = directory.identity().current().node_id;
     let audit = open_audit(config, around, node_id).await?;
     let certificates = open_certificates(config, around, node_id).await?;
-    let mut running = Running::new(config, around.host(), directory.identity(), certificates);
+    let files = (config.data_dir.clone(), config.temporary.clone());
+    let peer_address = config.peers.as_ref().map(|peers| peers.listen.clone());
+    let mut running = Running::new(
+        files,
+        peer_address,
+        around.host(),
+        directory.identity(),
+        certificates,
+    );
     running.waits_for_root = AtomicBool::new(root.is_some());
     let listener = match (&config.peers, addresses.peers.take()) {
         (Some(peers), Some(socket)) => Some(open_peers(peers, socket, &mut running).await?),
@@ -164,7 +173,16 @@ async fn start_service(
     start_rules::prepare(config, &node, running.gossip.as_ref());
     let limits = service_config(config, around);
     let budget = budget_of(&node, &**around);
-    let backups = backups.archiving(&node, &budget, config, &**around);
+    let plan = || {
+        Plan::new(
+            &config.backup,
+            &config.data_dir,
+            config.log.segment_bytes,
+            config.from_archive,
+            &**around,
+        )
+    };
+    let backups = backups.archiving(&node, &budget, config.has_archive().then(plan), &**around);
     Ok(Service::new(
         node,
         budget,

@@ -41,10 +41,9 @@ pub use self::replay::{Point, Replay};
 #[doc(hidden)]
 pub use self::{chain::Link, lineage::OwnLog, proof::Witness, retention::Usage};
 use crate::backups::backup::{self, BackupFile, BackupHeader, BackupName, BackupRepository, BackupTarget};
+use crate::backups::backup::{ARCHIVE_FOLDER, cluster_of_folder};
 use crate::storage::storage_error::StorageError;
 
-/// How the name of an archive's folder begins. The id of the cluster follows.
-const FOLDER: &str = "archive-";
 /// How often a listing or a read is repeated because a writer has merged files meanwhile.
 const ATTEMPTS: usize = 5;
 
@@ -80,8 +79,7 @@ impl Archive {
 
     /// Returns the cluster whose archive has a folder with this name.
     pub fn cluster_of(folder: &str) -> Option<u128> {
-        let digits = folder.strip_prefix(FOLDER).filter(|digits| digits.len() == 32)?;
-        u128::from_str_radix(digits, 16).ok()
+        cluster_of_folder(folder)
     }
 
     /// Returns the id of the cluster.
@@ -191,7 +189,7 @@ impl Archive {
     }
 
     fn folder(&self) -> String {
-        format!("{FOLDER}{:032x}", self.cluster_id)
+        format!("{ARCHIVE_FOLDER}{:032x}", self.cluster_id)
     }
 
     fn file(&self, name: &impl std::fmt::Display) -> BackupName {

@@ -294,3 +294,14 @@ impl Iterator for BackupChunks {
         self.0.next()
     }
 }
+
+/// The start of the name of an archive's folder. The id of its cluster follows.
+pub(crate) const ARCHIVE_FOLDER: &str = "archive-";
+
+/// Returns the cluster whose archive has a folder with this name.
+pub(crate) fn cluster_of_folder(folder: &str) -> Option<u128> {
+    let digits = folder
+        .strip_prefix(ARCHIVE_FOLDER)
+        .filter(|digits| digits.len() == 32)?;
+    u128::from_str_radix(digits, 16).ok()
+}

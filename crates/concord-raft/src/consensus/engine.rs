@@ -14,6 +14,8 @@ pub(crate) mod recovery;
 mod server_changes;
 mod watcher;
 
+pub(crate) use self::watcher::role_of;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

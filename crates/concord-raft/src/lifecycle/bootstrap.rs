@@ -10,6 +10,7 @@
 //! leads to a decision: the node waits for a missing seed. Every decision is on disk before the node reports it, so a
 //! restart at any point continues from there.
 
+pub(crate) mod epoch;
 mod findings;
 pub(crate) mod markers;
 pub(crate) mod promise;
@@ -37,16 +38,17 @@ use crate::consensus::message::admin::{
 use crate::consensus::message::{self, Body, Kind, Refusal};
 use crate::consensus::types::Peer;
 use crate::error::{MembershipError, StartError};
+use crate::lifecycle::bootstrap::epoch::Epochs;
 use crate::lifecycle::decision::admission::{self, Admission, Known};
 use crate::lifecycle::decision::reasons::{self, REPLICA_JOINS};
-use crate::lifecycle::epoch::Epochs;
-use crate::lifecycle::epoch::lease::{Lease, Uptime};
+use crate::lifecycle::lease::{Lease, Uptime};
 use crate::lifecycle::phase::Phase;
 use crate::limits::SEEDS_MAX;
 use crate::ports::{Clock, Entropy, Lane, PeerAddress, PeerIdentity, Transport};
 use crate::storage::identity::{self, DataDirectory, Identity, Stored};
 use crate::storage::storage_error::StorageError;
 use promise::PromiseBook;
+pub(super) use steps::rejoin_state;
 pub(crate) use survey::{Scope, ask_profile};
 
 /// How long an administrative call between nodes may take.
@@ -61,11 +63,11 @@ pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct Formation<M: Machine> {
     pub(super) engine: Arc<Engine<M>>,
     /// Released, and thereby unlocked, at shutdown.
-    directory: RwLock<Option<Arc<DataDirectory>>>,
+    pub(super) directory: RwLock<Option<Arc<DataDirectory>>>,
     identity: Arc<Identity>,
     promises: Arc<PromiseBook>,
     pub(super) transport: Arc<dyn Transport>,
-    entropy: Arc<dyn Entropy>,
+    pub(super) entropy: Arc<dyn Entropy>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) blocking: Blocking,
     /// The address at which peers reach this node.
@@ -169,7 +171,7 @@ impl<M: Machine> Formation<M> {
     }
 
     /// Returns whether the applied state may have writes of clients.
-    fn has_writes(&self) -> bool {
+    pub(crate) fn has_writes(&self) -> bool {
         let latest = self.engine.views().load();
         self.has_writes
             .get()

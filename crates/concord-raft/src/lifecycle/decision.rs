@@ -23,15 +23,12 @@ pub(crate) mod survivor;
 mod tests;
 pub(crate) mod voters;
 
-use concord_core::ids::NodeId;
-
 pub(crate) use self::inputs::{Answer, Founding, Inputs, Source};
 pub(crate) use self::joiner::only_cluster;
 pub(crate) use self::member::{after_refusal, after_removal};
 use crate::consensus::message::admin::Seat;
-use crate::consensus::message::profile::LogPosition;
+pub(crate) use crate::lifecycle::next_start::{NextStart, Place, Restart};
 use crate::ports::PeerAddress;
-use crate::storage::offline::NewEpoch;
 
 /// What a node does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,17 +85,6 @@ pub(crate) enum Step {
     },
 }
 
-/// The place in a cluster that a new directory asks for.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
-    pub(crate) cluster_id: u128,
-    /// The least generation that the directory needs.
-    pub(crate) generation: u32,
-    pub(crate) was_voter: bool,
-    /// The members to ask.
-    pub(crate) through: Vec<PeerAddress>,
-}
-
 /// Why a member serves no client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hold {
@@ -107,37 +93,6 @@ pub(crate) struct Hold {
     pub(crate) addresses: Vec<String>,
     /// The cluster that has replaced this one for good, if a recovery on running nodes has.
     pub(crate) replaced_by: Option<u128>,
-}
-
-/// Why and how a node starts again.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Restart {
-    pub(crate) reason: String,
-    pub(crate) next: NextStart,
-}
-
-/// What a node is at its next start.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum NextStart {
-    /// A node without data that asks for this place.
-    Enter {
-        node_id: NodeId,
-        place: Place,
-        /// The other cluster has the log of this one up to here. `None`: this one must have no writes of clients.
-        kept_upto: Option<LogPosition>,
-    },
-    /// A node without data that asks for this place in a later epoch.
-    Follow {
-        place: Place,
-        /// Whether its directory may have writes that this epoch lacks.
-        has_more: bool,
-    },
-    /// The only member of a new epoch.
-    Epoch(NewEpoch),
-    /// The only member of a recovered cluster.
-    Recover,
-    /// The same member, with other settings.
-    Unchanged,
 }
 
 /// Why a member stops.

@@ -16,8 +16,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::lifecycle::decision::Restart;
-use crate::lifecycle::epoch::lease::{self, Lease};
+use crate::lifecycle::lease::{self, Lease};
+use crate::lifecycle::next_start::Restart;
 use crate::mutants::mutant;
 
 const CLOSING: &str = "the last voter of this cluster stops. The next instance continues from the archive";

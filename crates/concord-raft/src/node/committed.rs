@@ -3,24 +3,14 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
 use concord_core::ids::{LogIndex, Term};
 use concord_core::machine::Machine;
 
 use super::{Inner, Node};
+use crate::backups::archive::{OwnLog, PART_BYTES};
+use crate::consensus::committed_entry::CommittedEntry;
 use crate::consensus::types::Payload;
 use crate::storage::storage_error::StorageError;
-
-/// A committed log entry with a batch.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CommittedEntry {
-    /// Its position in the log.
-    pub index: LogIndex,
-    /// The term in which it was proposed.
-    pub term: Term,
-    /// The encoded batch.
-    pub batch: Bytes,
-}
 
 /// The entries that the reader lacks.
 #[derive(Debug)]
@@ -93,5 +83,17 @@ impl<M: Machine> Node<M> {
             }
         }
         Ok((last == upto.get()).then_some((entries, upto)))
+    }
+}
+
+impl OwnLog {
+    /// Returns the log of a node, up to the entry that it has applied now.
+    pub fn of<M: Machine>(node: &Node<M>) -> Self {
+        let node = node.clone();
+        Self {
+            purged: node.status().purged_index,
+            applied: node.published().applied,
+            read: Box::new(move |after, upto| node.committed_entries(after, upto, PART_BYTES).ok()?),
+        }
     }
 }

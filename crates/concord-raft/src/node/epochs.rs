@@ -9,8 +9,8 @@ use futures::future::{BoxFuture, FutureExt as _};
 use super::{Inner, Node};
 use crate::backups::backup::BackupRepository;
 use crate::consensus::tasks::spawn_alone;
-use crate::lifecycle::epoch::record::End;
-use crate::lifecycle::epoch::{self, Place};
+use crate::lifecycle::bootstrap::epoch::record::End;
+use crate::lifecycle::bootstrap::epoch::{self, Place};
 use crate::lifecycle::phase::Phase;
 use crate::status::{EpochStatus, TakeoverStatus};
 
@@ -29,7 +29,10 @@ impl<M: Machine> Node<M> {
     ) {
         let (formation, driver) = (&self.inner.formation, &self.inner.server.driver);
         if formation.use_place(Place::new(backups), Box::new(upload)) {
-            spawn_alone(epoch::keep(Arc::clone(formation), Arc::clone(driver)));
+            let driver = Arc::clone(driver);
+            spawn_alone(epoch::keep(Arc::clone(formation), move || {
+                driver.request_round();
+            }));
         }
     }
 

@@ -9,6 +9,7 @@ use openraft::ServerState;
 use openraft::metrics::RaftMetrics;
 
 use super::{Inner, stalled_disk};
+use crate::consensus::engine::role_of;
 use crate::consensus::interface::Consensus;
 use crate::consensus::message::admin::VersionsKnown;
 use crate::consensus::types::{LogId, Peer, TypeConfig};
@@ -304,16 +305,6 @@ fn uncommitted_entry(status: &NodeStatus, waited: Duration) -> String {
 /// Returns a text that a member states about itself. `None` if it is empty.
 fn stated(known: Option<&VersionsKnown>, text: fn(&VersionsKnown) -> &String) -> Option<String> {
     known.map(text).filter(|text| !text.is_empty()).cloned()
-}
-
-pub(crate) const fn role_of(state: ServerState) -> Role {
-    match state {
-        ServerState::Learner => Role::Learner,
-        ServerState::Follower => Role::Follower,
-        ServerState::Candidate => Role::Candidate,
-        ServerState::Leader => Role::Leader,
-        ServerState::Shutdown => Role::Stopped,
-    }
 }
 
 fn warnings<M: Machine>(

@@ -35,7 +35,7 @@ pub use doctor::{
     Examination, Finding, LogFacts, SegmentFacts, Severity, SnapshotFacts, examine, examine_with_keys,
 };
 pub use loss::{Intact, Loss, loss};
-pub(crate) use new_epoch::{NewEpoch, Source, begin_epoch};
+pub(crate) use new_epoch::begin_epoch;
 pub(crate) use recover::recover_running;
 pub use recover::{Forced, Survivor, SurvivorFacts, resume_own_recovery, resume_recovery};
 pub use restore::{RestoreTarget, Restored, restore, restore_to};

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use concord_core::version::{ClusterVersion, MachineVersion};
 
-use crate::backup::KeyId;
 use crate::os::codes::{NO_DESCRIPTOR, UNREADABLE};
+use crate::storage::key_id::KeyId;
 
 /// An error of the data directory, the log or a snapshot.
 ///

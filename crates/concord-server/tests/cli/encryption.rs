@@ -1,5 +1,7 @@
 //! Encrypted backups as an operator meets them: a new key, the commands that need it, and `health`.
 
+#![expect(clippy::indexing_slicing, reason = "tests fail by panicking")]
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;

@@ -1,5 +1,7 @@
 //! What an encrypted bucket reveals, and what a node reads from it.
 
+#![expect(clippy::indexing_slicing, reason = "tests fail by panicking")]
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;

@@ -360,22 +360,27 @@ impl Plan {
             plan.bandwidth.bytes_per_ms = *random.pick(&[250, 1_000]);
         }
         plan.workload.remote_percent = *random.pick(&[0, 50, 50, 100]);
-        match seed % SPECIAL_EVERY {
-            LATE_ANSWERS_AT => plan.answer_late(),
-            OLDER_COPIES_AT => plan.copy_directories(),
-            GROWTH_AT => plan.grow(),
-            ROTTING_AT => plan.rot(),
-            REMOVALS_AT => plan.shrink(),
-            TRANSACTIONS_AT => plan.add_transactions(),
-            SLOWNESS_AT => plan.slow_down(),
+        plan.specialize();
+        plan
+    }
+
+    /// Turns the plan into the special kind that its seed stands for, if there is one.
+    fn specialize(&mut self) {
+        match self.seed % SPECIAL_EVERY {
+            LATE_ANSWERS_AT => self.answer_late(),
+            OLDER_COPIES_AT => self.copy_directories(),
+            GROWTH_AT => self.grow(),
+            ROTTING_AT => self.rot(),
+            REMOVALS_AT => self.shrink(),
+            TRANSACTIONS_AT => self.add_transactions(),
+            SLOWNESS_AT => self.slow_down(),
             // The watchers must see all changes of a crowd before they are compacted.
-            CROWDS_AT => (plan.workload.crowds, plan.kept_revisions) = (2, 1_000),
-            _ if seed % REPLICAS_EVERY == REPLICAS_AT => plan.add_replicas(),
-            _ if seed % REPLICAS_EVERY == DEPLOYS_AT => plan.deploy(),
-            _ if seed % REPLICAS_EVERY == OUTAGES_AT => plan.have_outage(),
+            CROWDS_AT => (self.workload.crowds, self.kept_revisions) = (2, 1_000),
+            _ if self.seed % REPLICAS_EVERY == REPLICAS_AT => self.add_replicas(),
+            _ if self.seed % REPLICAS_EVERY == DEPLOYS_AT => self.deploy(),
+            _ if self.seed % REPLICAS_EVERY == OUTAGES_AT => self.have_outage(),
             _ => {}
         }
-        plan
     }
 
     /// Lets two read replicas join three voters at the start. They have clients, and meet all faults except removals.

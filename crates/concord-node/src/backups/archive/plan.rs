@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use concord_raft::log::Host;
 
-use crate::configuration::config::Config;
 use crate::configuration::settings::BackupConfig;
 use crate::os::device_of;
 use crate::surroundings::Surroundings;
@@ -27,8 +26,13 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn new(node: &Config, around: &dyn Surroundings) -> Self {
-        let (config, data_dir, segment_bytes) = (&node.backup, &*node.data_dir, node.log.segment_bytes);
+    pub(crate) fn new(
+        config: &BackupConfig,
+        data_dir: &Path,
+        segment_bytes: u64,
+        has_record: bool,
+        around: &dyn Surroundings,
+    ) -> Self {
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let (data, own) = (
             absolute(data_dir),
@@ -44,7 +48,7 @@ impl Plan {
             keep: config.archive_keep.unwrap_or(BackupConfig::ARCHIVE_KEEP_DEFAULT),
             check_interval: config.archive_check_interval,
             bytes_max: config.archive_bytes_max,
-            has_record: node.from_archive,
+            has_record,
             segment_bytes: shares_disk.then_some(segment_bytes),
             is_inside: shares_disk && own.starts_with(&data),
         }

@@ -20,7 +20,6 @@ use tokio::task::JoinHandle;
 
 use super::latest::Latest;
 use crate::configuration::certificates::Certificates;
-use crate::configuration::config::Config;
 use crate::configuration::settings::temporary::Temporary;
 use crate::error::Error;
 use concord_auth::Secret;
@@ -85,7 +84,8 @@ impl fmt::Debug for Running {
 impl Running {
     /// Returns the parts of a node that has no transport and no listener yet.
     pub(crate) fn new(
-        config: &Config,
+        (data_dir, temporary): (std::path::PathBuf, Option<Arc<Temporary>>),
+        peer_address: Option<String>,
         host: Host,
         identity: Arc<Identity>,
         certificates: Arc<Certificates>,
@@ -93,11 +93,11 @@ impl Running {
         Self {
             node_id: identity.current().node_id,
             identity: Arc::new(ArcSwap::new(identity)),
-            peer_address: Latest::new(config.peers.as_ref().map(|peers| peers.listen.clone())),
+            peer_address: Latest::new(peer_address),
             next_address: Mutex::new(None),
             reopening: tokio::sync::Mutex::new(()),
             ended: OnceLock::new(),
-            data_dir: config.data_dir.clone(),
+            data_dir,
             started_at: std::time::SystemTime::now(),
             host,
             leave: Leave::default(),
@@ -115,7 +115,7 @@ impl Running {
             servers: Mutex::default(),
             addresses: Mutex::default(),
             stopped: OnceCell::new(),
-            temporary: config.temporary.clone(),
+            temporary,
         }
     }
 

@@ -9,7 +9,7 @@ use concord_core::ids::LogIndex;
 
 use super::{Archive, Catalog, Part, Series, is_gone};
 use crate::consensus::checksum::checksum;
-use crate::node::CommittedEntry;
+use crate::consensus::committed_entry::CommittedEntry;
 use crate::storage::storage_error::StorageError;
 
 pub(super) const UNLINKED: &str =

@@ -3,11 +3,10 @@
 use std::fmt;
 
 use concord_core::ids::{LogIndex, NodeId};
-use concord_core::machine::Machine;
 
 use super::name::{Fact, Note};
-use super::{Archive, Catalog, Link, Mark, PART_BYTES, Part, Series, SeriesId};
-use crate::node::{CommittedEntry, Node};
+use super::{Archive, Catalog, Link, Mark, Part, Series, SeriesId};
+use crate::consensus::committed_entry::CommittedEntry;
 use crate::storage::storage_error::StorageError;
 
 /// How many entries without a batch are passed in the search for a link.
@@ -17,9 +16,9 @@ type Read = dyn Fn(LogIndex, LogIndex) -> Option<(Vec<CommittedEntry>, LogIndex)
 
 /// The applied entries that a node still has in its log.
 pub struct OwnLog {
-    purged: LogIndex,
-    applied: LogIndex,
-    read: Box<Read>,
+    pub(crate) purged: LogIndex,
+    pub(crate) applied: LogIndex,
+    pub(crate) read: Box<Read>,
 }
 
 /// The result of comparing a part with the log.
@@ -37,16 +36,6 @@ impl fmt::Debug for OwnLog {
 }
 
 impl OwnLog {
-    /// Returns the log of a node, up to the entry that it has applied now.
-    pub fn of<M: Machine>(node: &Node<M>) -> Self {
-        let node = node.clone();
-        Self {
-            purged: node.status().purged_index,
-            applied: node.published().applied,
-            read: Box::new(move |after, upto| node.committed_entries(after, upto, PART_BYTES).ok()?),
-        }
-    }
-
     /// Returns the last entry with a batch up to this one, if the log has it.
     pub fn link_at(&self, upto: LogIndex) -> Option<Link> {
         for after in (self.purged.get()..upto.get()).rev().take(BLANK_ENTRIES_MAX) {

@@ -5,8 +5,8 @@ use concord_core::ids::{LogIndex, NodeId, Term};
 
 use super::{Archive, Link, Mark, Part, SeriesId};
 use crate::codec::{Decoder, Malformed};
+use crate::consensus::committed_entry::CommittedEntry;
 use crate::limits;
-use crate::node::CommittedEntry;
 use crate::storage::block_file::{BlockReader, BlockWriter, Head, Kind};
 use crate::storage::storage_error::StorageError;
 

@@ -11,8 +11,8 @@ use concord_core::machine::{Machine, Meta};
 
 use super::part::Content;
 use super::{ATTEMPTS, Archive, Base, Catalog, Link, Mark, Part, is_gone};
+use crate::consensus::committed_entry::CommittedEntry;
 use crate::consensus::versions;
-use crate::node::CommittedEntry;
 use crate::storage::storage_error::StorageError;
 
 /// A point in the history of a cluster.

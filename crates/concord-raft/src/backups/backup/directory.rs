@@ -148,9 +148,9 @@ impl BackupTarget for Directory {
             return sync_parent(&*self.disk, &path).map(|()| true);
         };
         drop(self.discard(&temporary));
-        match error.kind() {
-            std::io::ErrorKind::AlreadyExists => Ok(false),
-            _ => Err(StorageError::io("create", &path, 0, error)),
+        match error.kind() == std::io::ErrorKind::AlreadyExists {
+            true => Ok(false),
+            false => Err(StorageError::io("create", &path, 0, error)),
         }
     }
 

@@ -19,9 +19,9 @@ use crate::consensus::interface::{LeaderRef, Leadership};
 use crate::consensus::types::{Peer, TypeConfig};
 use crate::error::StopReason;
 use crate::lifecycle::decision;
-use crate::node::report::role_of;
 use crate::observe::Standing;
 use crate::ports::PeerAddress;
+use crate::status::Role;
 use crate::storage::log::LogHealth;
 
 /// Runs until the node stops. If the runtime drops this task before that, the node has stopped too.
@@ -163,5 +163,15 @@ impl<M: Machine> Engine<M> {
             term: Term::new(now.vote.leader_id.term),
             leader,
         }
+    }
+}
+
+pub(crate) const fn role_of(state: ServerState) -> Role {
+    match state {
+        ServerState::Learner => Role::Learner,
+        ServerState::Follower => Role::Follower,
+        ServerState::Candidate => Role::Candidate,
+        ServerState::Leader => Role::Leader,
+        ServerState::Shutdown => Role::Stopped,
     }
 }

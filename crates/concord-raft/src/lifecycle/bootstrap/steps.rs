@@ -232,7 +232,7 @@ impl<M: Machine> Formation<M> {
     }
 }
 
-pub(super) fn rejoin_state(place: &Place) -> RejoinState {
+pub(crate) fn rejoin_state(place: &Place) -> RejoinState {
     RejoinState {
         generation: place.generation,
         was_voter: place.was_voter,

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use super::{Cause, Decision, Founding, Inputs, NextStart, Place, Restart, founder, joiner, member};
 use crate::consensus::message::profile::{LogPosition, Profile};
+use crate::lifecycle::bootstrap::epoch::record::{ClusterRecord, State, log_epoch};
 use crate::lifecycle::cluster_id::{self, Lineage};
-use crate::lifecycle::epoch::record::{ClusterRecord, State, log_epoch};
 use crate::mutants::mutant;
 use crate::storage::identity::ANY_CLUSTER;
 

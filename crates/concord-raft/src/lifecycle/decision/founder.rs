@@ -5,6 +5,11 @@
 //! then asks all addresses again, and forms the cluster only if no node holds another promise. Of two initiators, at
 //! least the later one sees the promise of the other.
 
+#![expect(
+    clippy::result_large_err,
+    reason = "a decision is made once in a round, not for each request"
+)]
+
 use std::collections::BTreeMap;
 
 use super::{Decision, Founding, Inputs, Source, Step, reasons};

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use concord_core::ids::Timestamp;
+use concord_core::ids::{NodeId, Timestamp};
 
 use super::*;
 use crate::config::StartRules;
 use crate::consensus::message::admin::{Acquaintance, Description, PromiseRequest};
-use crate::consensus::message::profile::{Details, Profile};
+use crate::consensus::message::profile::{Details, LogPosition, Profile};
 use crate::consensus::message::{decode_answer, encode_answer};
 use crate::consensus::types::Peer;
 use crate::lifecycle::cluster_id::{self, Origin};

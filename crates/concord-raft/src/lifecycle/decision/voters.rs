@@ -16,7 +16,6 @@ use std::time::Duration;
 use concord_core::ids::NodeId;
 
 use self::placement::Closeness;
-pub(crate) use self::placement::network_of;
 use crate::limits::VOTERS_MAX;
 use crate::mutants::mutant;
 

@@ -3,49 +3,33 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use concord_core::ids::{LogIndex, Revision, Timestamp};
+use concord_core::ids::Timestamp;
 use concord_core::machine::Machine;
 use concord_core::restore::unused_revision;
 
 use super::replace_state::{Exchange, empty_directory};
 use super::{OfflineError, Survivor, new_cluster};
 use crate::consensus::types::log_id;
-use crate::lifecycle::bootstrap::markers;
 use crate::lifecycle::cluster_id::{self, Origin};
-use crate::lifecycle::decision::epoch::Awaited;
-use crate::lifecycle::epoch::record::TERMS_PER_EPOCH;
+use crate::lifecycle::next_start::{NewEpoch, Source};
+use crate::limits::TERMS_PER_EPOCH;
 use crate::mutants::mutant;
 use crate::ports::Entropy;
 use crate::storage::identity::{DataDirectory, LOG, SNAPSHOTS};
+use crate::storage::storage_error::StorageError;
 
 /// The least number of revisions that a takeover skips, whatever the clocks show.
 const SKIPPED_MIN: u64 = 1_000_000_000;
 
-/// Where the state of a new epoch comes from.
-pub(crate) enum Source<M> {
-    /// The archive has given this state, after this entry.
-    Archive(M, LogIndex),
-    /// The directory has a newer one.
-    OwnLog,
-}
-
-/// An epoch that a node has claimed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NewEpoch {
-    pub(crate) epoch: u64,
-    pub(crate) claim: u128,
-    /// The cluster of the former epoch.
-    pub(crate) cluster_id: u128,
-    /// A revision that this cluster has issued, if its last writes may be lost. The new epoch is then a recovery.
-    pub(crate) issued: Option<Revision>,
-}
-
 /// Replaces the state in the directory of a stopped node. Returns where its former files are, if they may have more. Blocks.
+///
+/// `mark` gets the new store id, before the new state becomes that of the directory.
 pub(crate) fn begin_epoch<M: Machine>(
     directory: &DataDirectory,
     (new, source): (NewEpoch, Source<M>),
     now: Timestamp,
     entropy: &dyn Entropy,
+    mark: impl FnOnce(u128) -> Result<(), StorageError>,
 ) -> Result<Option<PathBuf>, OfflineError> {
     let (root, disk, former) = (
         directory.root(),
@@ -72,7 +56,7 @@ pub(crate) fn begin_epoch<M: Machine>(
     let exchange = Exchange { root, disk: &*disk };
     let applied = log_id(new.epoch.saturating_mul(TERMS_PER_EPOCH), last.get());
     new_cluster::write_state::<M>(&exchange.prepare()?, &disk, &identity, applied, &machine.view())?;
-    markers::write_awaited(&*disk, root, identity.store_id, Awaited::Claim(new.claim))?;
+    mark(identity.store_id)?;
     exchange.commit(&identity)?;
     let saved = exchange.finish(now)?;
     // After an orderly stop, the archive has all that the directory had.

@@ -6,25 +6,11 @@ use std::sync::Arc;
 use ring::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, KeyType, Prk, Salt};
 
+use crate::storage::key_id::KEY_ID_BYTES;
+pub use crate::storage::key_id::KeyId;
+
 /// Separates these keys from every other use of the same bytes.
 const PURPOSE: &[u8] = b"concord backup encryption 1";
-const KEY_ID_BYTES: usize = 8;
-
-/// Names a key in files and messages. It reveals nothing about the key.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct KeyId(pub(super) [u8; KEY_ID_BYTES]);
-
-impl fmt::Display for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}", u64::from_be_bytes(self.0))
-    }
-}
-
-impl fmt::Debug for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
 
 /// The keys of backups and of the archive. The first one encrypts, and all decrypt. Cloning is cheap.
 #[derive(Clone)]

@@ -9,8 +9,7 @@ use parking_lot::Mutex;
 
 use super::KeyId;
 use super::format::Header;
-use crate::backups::archive::Archive;
-use crate::backups::backup::{BackupName, BackupTarget};
+use crate::backups::backup::{BackupName, BackupTarget, cluster_of_folder};
 use crate::storage::storage_error::StorageError;
 
 /// How long a survey waits for another one, before it returns what that one has found so far.
@@ -96,7 +95,7 @@ fn list(plain: &dyn BackupTarget) -> Result<BTreeSet<File>, StorageError> {
         .filter_map(|name| Some((BackupName::parse(&name).ok()?, 0)))
         .collect();
     for folder in plain.folders()? {
-        if Archive::cluster_of(&folder).is_none() {
+        if cluster_of_folder(&folder).is_none() {
             continue;
         }
         for (name, bytes) in plain.sizes_in_folder(&folder)? {

@@ -3,9 +3,10 @@
 use super::super::tests::{inputs, node};
 use super::*;
 use crate::consensus::message::profile::Details;
+use crate::lifecycle::bootstrap::epoch::record::{End, Takeover};
 use crate::lifecycle::cluster_id::Origin;
 use crate::lifecycle::decision::Step;
-use crate::lifecycle::epoch::record::{End, TERMS_PER_EPOCH, Takeover};
+use crate::limits::TERMS_PER_EPOCH;
 
 const CLUSTER: u128 = 7;
 const SECOND: Duration = Duration::from_secs(1);
@@ -81,7 +82,15 @@ fn decided(own: &Profile, others: &[Profile], seen: Seen, awaits: Option<Awaited
             true => "keeps its files and follows",
             false => "follows",
         },
-        other => panic!("{other:?}"),
+        other @ (Decision::Start(_)
+        | Decision::Listen
+        | Decision::Refuse(_)
+        | Decision::Hold(_)
+        | Decision::Epoch(_)
+        | Decision::AwaitRecovery
+        | Decision::Rejoin { .. }
+        | Decision::Restart(_)
+        | Decision::Stop(_)) => panic!("{other:?}"),
     }
 }
 

@@ -3,14 +3,11 @@
 //! Kubernetes gives each machine one range of addresses, and clouds give each zone one. The sizes of these ranges differ.
 //! So two members count as closer the more leading bits their addresses share.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::ops::Add;
 
 use super::Member;
-
-/// The leading bits that the addresses of one network have in common.
-const IPV4_NETWORK_BITS: u32 = 24;
-const IPV6_NETWORK_BITS: u32 = 64;
+use crate::networks::{IPV4_NETWORK_BITS, IPV6_NETWORK_BITS, ip_of};
 
 /// The closeness of two members, or the sum for several pairs. A change of the voters that lowers the sum over all pairs
 /// cannot be undone by another such change.
@@ -50,25 +47,4 @@ impl Add for Closeness {
             by_address: self.by_address + other.by_address,
         }
     }
-}
-
-fn ip_of(address: &str) -> Option<IpAddr> {
-    address
-        .parse()
-        .ok()
-        .map(|address: SocketAddr| address.ip().to_canonical())
-}
-
-/// Returns the network of a peer address, such as `10.0.1.0/24`. `None` for a name, and for a loopback address.
-pub(crate) fn network_of(address: &str) -> Option<String> {
-    Some(match ip_of(address).filter(|ip| !ip.is_loopback())? {
-        IpAddr::V4(ip) => {
-            let network = ip & std::net::Ipv4Addr::from_bits(u32::MAX << (u32::BITS - IPV4_NETWORK_BITS));
-            format!("{network}/{IPV4_NETWORK_BITS}")
-        }
-        IpAddr::V6(ip) => {
-            let network = ip & std::net::Ipv6Addr::from_bits(u128::MAX << (u128::BITS - IPV6_NETWORK_BITS));
-            format!("{network}/{IPV6_NETWORK_BITS}")
-        }
-    })
 }

@@ -1,6 +1,7 @@
 //! The plan, by example and over all small clusters.
 
 use super::*;
+use crate::networks::network_of;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -10,13 +10,13 @@ use concord_core::machine::Machine;
 use futures::FutureExt as _;
 use tokio::time::{Instant, timeout};
 
+use super::Failure;
 use super::record::{ClusterRecord, MEMBERS_MAX, State, log_epoch};
-use super::{Failure, lease};
 use crate::backups::archive::Archive;
 use crate::consensus::interface::Consensus as _;
 use crate::lifecycle::bootstrap::{ANSWER_TIMEOUT, Formation, ask_profile, markers};
 use crate::lifecycle::decision::epoch::LEADER_READS;
-use crate::lifecycle::driver::Driver;
+use crate::lifecycle::lease;
 use crate::lifecycle::phase::Phase;
 use crate::limits::READY_LAG_MAX;
 use crate::mutants::mutant;
@@ -26,8 +26,8 @@ const RENEWALS: u32 = 5;
 /// The time between two renewals of a claim, in longest election timeouts.
 const CLAIM_RENEWAL: u32 = 3;
 
-/// Runs until the node stops.
-pub(crate) async fn keep<M: Machine>(formation: Arc<Formation<M>>, driver: Arc<Driver<M>>) {
+/// Runs until the node stops. Calls `on_change` when the life cycle must decide again.
+pub(crate) async fn keep<M: Machine>(formation: Arc<Formation<M>>, on_change: impl Fn() + Send + Sync) {
     let mut keeper = Keeper {
         node: &formation,
         is_probed: false,
@@ -41,7 +41,7 @@ pub(crate) async fn keep<M: Machine>(formation: Arc<Formation<M>>, driver: Arc<D
             let before = keeper.summary();
             keeper.turn(is_woken).await;
             if keeper.summary() != before {
-                driver.request_round();
+                on_change();
             }
             let pause = formation.timing.election_max / 4;
             is_woken = timeout(pause, formation.epochs.wake.notified()).await.is_ok();

@@ -9,7 +9,6 @@
 
 mod closing;
 mod keeper;
-pub(crate) mod lease;
 mod operator;
 mod place;
 pub(crate) mod record;
@@ -25,14 +24,14 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub(crate) use self::keeper::keep;
-use self::lease::Uptime;
 pub use self::operator::Continuation;
 pub(crate) use self::place::Place;
 use self::record::ClusterRecord;
-use super::bootstrap::Formation;
-use super::decision::epoch::{EpochInputs, Seen};
+use super::Formation;
+use crate::lifecycle::decision::epoch::{EpochInputs, Seen};
+use crate::lifecycle::lease::{self, Uptime};
+use crate::lifecycle::next_start::Source;
 use crate::mutants::mutant;
-use crate::storage::offline::Source;
 use crate::storage::storage_error::StorageError;
 
 /// Waits until the archive can restore the state after an entry. Returns the history that has it.

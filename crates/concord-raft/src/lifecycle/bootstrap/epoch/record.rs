@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::consensus::message::profile::LogPosition;
+use crate::limits::TERMS_PER_EPOCH;
 use crate::mutants::mutant;
 
 const MAGIC: &[u8; 8] = b"CNCRDrec";
@@ -13,8 +14,6 @@ const VERSION: u32 = 1;
 pub(super) const BYTES_MAX: usize = 64 << 10;
 /// The most addresses in a record.
 pub(crate) const MEMBERS_MAX: usize = 8;
-/// A log that begins in an epoch has this many times its number as its first term. So every entry names its epoch.
-pub(crate) const TERMS_PER_EPOCH: u64 = 1_000_000_000;
 /// The highest epoch. Its terms are still exact in 64-bit floats.
 const EPOCH_MAX: u64 = 9_000_000;
 
@@ -175,7 +174,7 @@ mod tests {
 
     #[test]
     fn the_committed_bytes_of_version_1_are_read_and_written() {
-        let committed = include_bytes!("../../../testdata/cluster-record-1.record");
+        let committed = include_bytes!("../../../../testdata/cluster-record-1.record");
         assert_eq!(ClusterRecord::decode(committed), Ok(sample()));
         assert_eq!(sample().encode(), committed);
     }

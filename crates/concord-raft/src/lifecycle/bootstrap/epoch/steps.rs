@@ -13,9 +13,9 @@ use crate::lifecycle::bootstrap::{Formation, Setback, markers};
 use crate::lifecycle::cluster_id::{self, Origin};
 use crate::lifecycle::decision::epoch::EpochStep;
 use crate::lifecycle::decision::{NextStart, Restart};
+use crate::lifecycle::next_start::{NewEpoch, Source};
 use crate::lifecycle::phase::Phase;
 use crate::mutants::mutant;
-use crate::storage::offline::{NewEpoch, Source};
 
 /// The time before a failed load is repeated, in longest election timeouts.
 const LOAD_PAUSE: u32 = 5;

@@ -1,0 +1,67 @@
+//! What a node that starts again in its process is afterwards.
+
+use concord_core::ids::{LogIndex, NodeId, Revision};
+
+use crate::consensus::message::profile::LogPosition;
+use crate::ports::PeerAddress;
+
+/// Why and how a node starts again.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Restart {
+    pub(crate) reason: String,
+    pub(crate) next: NextStart,
+}
+
+/// What a node is at its next start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum NextStart {
+    /// A node without data that asks for this place.
+    Enter {
+        node_id: NodeId,
+        place: Place,
+        /// The other cluster has the log of this one up to here. `None`: this one must have no writes of clients.
+        kept_upto: Option<LogPosition>,
+    },
+    /// A node without data that asks for this place in a later epoch.
+    Follow {
+        place: Place,
+        /// Whether its directory may have writes that this epoch lacks.
+        has_more: bool,
+    },
+    /// The only member of a new epoch.
+    Epoch(NewEpoch),
+    /// The only member of a recovered cluster.
+    Recover,
+    /// The same member, with other settings.
+    Unchanged,
+}
+
+/// The place in a cluster that a new directory asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Place {
+    pub(crate) cluster_id: u128,
+    /// The least generation that the directory needs.
+    pub(crate) generation: u32,
+    pub(crate) was_voter: bool,
+    /// The members to ask.
+    pub(crate) through: Vec<PeerAddress>,
+}
+
+/// Where the state of a new epoch comes from.
+pub(crate) enum Source<M> {
+    /// The archive has given this state, after this entry.
+    Archive(M, LogIndex),
+    /// The directory has a newer one.
+    OwnLog,
+}
+
+/// An epoch that a node has claimed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct NewEpoch {
+    pub(crate) epoch: u64,
+    pub(crate) claim: u128,
+    /// The cluster of the former epoch.
+    pub(crate) cluster_id: u128,
+    /// A revision that this cluster has issued, if its last writes may be lost. The new epoch is then a recovery.
+    pub(crate) issued: Option<Revision>,
+}
