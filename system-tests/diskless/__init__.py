@@ -1,0 +1,1 @@
+"""The parts of diskless_test.py."""

@@ -1,0 +1,58 @@
+"""A TCP relay on loopback, by which a test interrupts the way to its bucket."""
+
+import contextlib
+import socket
+import threading
+from collections.abc import Iterator
+
+
+class Relay:
+    def __init__(self, target: str) -> None:
+        host, port = target.split(":")
+        self.target, self.listener = (host, int(port)), socket.create_server(("127.0.0.1", 0))
+        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
+        self.is_broken, self.flows = False, threading.Event()
+        self.flows.set()
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def close(self) -> None:
+        self.listener.shutdown(socket.SHUT_RDWR)
+        self.listener.close()
+
+    @contextlib.contextmanager
+    def broken(self) -> Iterator[None]:
+        """Closes each connection that sends something."""
+        self.is_broken = True
+        try:
+            yield
+        finally:
+            self.is_broken = False
+
+    @contextlib.contextmanager
+    def silent(self) -> Iterator[None]:
+        """Holds all bytes back. They arrive afterwards, also if their sender has given up."""
+        self.flows.clear()
+        try:
+            yield
+        finally:
+            self.flows.set()
+
+    def accept(self) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self.serve, args=(self.listener.accept()[0],), daemon=True).start()
+
+    def serve(self, client: socket.socket) -> None:
+        with contextlib.suppress(OSError), client, socket.create_connection(self.target) as server:
+            answers = threading.Thread(target=self.copy, args=(server, client), daemon=True)
+            answers.start()
+            self.copy(client, server)
+            answers.join()
+
+    def copy(self, source: socket.socket, sink: socket.socket) -> None:
+        with contextlib.suppress(OSError):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            while (data := source.recv(1 << 16)) and self.flows.wait() and not self.is_broken:
+                sink.sendall(data)
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)

@@ -1,0 +1,136 @@
+"""Measures instances without disks beside the same work without the setting. Only the server program runs."""
+
+import json
+import secrets
+import signal
+import statistics
+import time
+from collections.abc import Callable
+
+from checked_load import wait
+
+from .fleet import CLOSED, SERVER, Fleet, Instance
+from .processes import spawn
+
+START_RATIO_MAX, CLOSING_MAX_S, RATE_RATIO_MIN = 1.5, 8, 0.95
+VALUE_BYTES = 1000
+
+NewFleet = Callable[[str], Fleet]
+
+
+def seconds_until(what: str, condition: Callable[[], object], began: float) -> float:
+    while not condition():
+        assert time.monotonic() < began + 300, f"not within 300 s: {what}"
+        time.sleep(0.02)
+    return time.monotonic() - began
+
+
+def show(name: str, samples: list[float], unit: str) -> float:
+    """Prints samples, and returns their median."""
+    median = statistics.median(samples)
+    print(f"    {name}: median {median:.2f} {unit} of {', '.join(f'{one:.2f}' for one in samples)}", flush=True)
+    return median
+
+
+def judge(name: str, value: float, target: str, is_met: bool) -> None:
+    print(f"  {name}: {value:.2f} (target: {target}; {'met' if is_met else 'MISSED'})", flush=True)
+
+
+def fill(fleet: Fleet) -> int:
+    """Leaves the data in a closed place. Returns the number of keys."""
+    count, file = (fleet.options.mebibytes << 20) // VALUE_BYTES, fleet.work / "data.jsonl"
+    with file.open("w") as lines:
+        for number in range(count):
+            print(
+                json.dumps({"key": f"data/{number}", "value": secrets.token_urlsafe(VALUE_BYTES * 3 // 4)}), file=lines
+            )
+    (server,) = fleet.grow(1)
+    fleet.command("--endpoints", server.address, "--timeout", "60s", "import", str(file))
+    fleet.stop_all()
+    return count
+
+
+def start(fleet: Fleet) -> None:
+    keys = fill(fleet)
+
+    def measure(instance: Instance, began: float) -> float:
+        seconds = seconds_until(f"{instance} is ready", fleet.launch(instance).is_ready, began)
+        assert instance.ask("GET", "/kv?prefix=data/&count_only=true")["count"] == keys
+        fleet.stop([instance])
+        return seconds
+
+    by_itself, by_hand = [], []
+    for _ in range(fleet.options.repeats):
+        by_itself.append(measure(fleet.prepare(SERVER, fleet.settings), time.monotonic()))
+        restored, began = fleet.prepare(SERVER, fleet.peers), time.monotonic()
+        fleet.command("backup", "restore", fleet.url, "--data-dir", str(restored.directory))
+        by_hand.append(measure(restored, began))
+    ratio = show("empty instance", by_itself, "s") / show("restore and start", by_hand, "s")
+    name = f"start with {fleet.options.mebibytes} MiB, as a ratio to restore and start"
+    judge(name, ratio, f"at most {START_RATIO_MAX}", ratio <= START_RATIO_MAX)
+
+
+def close_under_load(fleet: Fleet) -> float:
+    servers = fleet.admit(fleet.start([SERVER] * 3))
+    fleet.await_voters(3)
+    endpoints, before = ",".join(server.address for server in servers), servers[0].status()["revision"]
+    words = [fleet.options.program, "bench", "--endpoints", endpoints, "--reads", "0", "--duration", "120s"]
+    bench = spawn(words, fleet.work / "bench.log", {})
+    try:
+        wait("the load", lambda: servers[0].status()["revision"] > before + 100)
+        time.sleep(fleet.options.seconds)
+        assert bench.poll() is None, "the load has ended early"
+        began = time.monotonic()
+        fleet.send(signal.SIGTERM, servers)
+        seconds = seconds_until("a closed record", lambda: any(CLOSED.search(one.log()) for one in servers), began)
+    finally:
+        bench.kill()
+        bench.wait()
+    fleet.await_exits(servers)
+    return seconds
+
+
+def closing(new_fleet: NewFleet, repeats: int) -> None:
+    samples = [close_under_load(new_fleet(f"closing-{number}")) for number in range(repeats)]
+    show("three instances", samples, "s")
+    longest = max(samples)
+    judge("longest time from SIGTERM to a closed record", longest, f"{CLOSING_MAX_S} s", longest <= CLOSING_MAX_S)
+
+
+def write_rate(fleet: Fleet, variant: str) -> float:
+    """Measures one node without peers, in a new place."""
+    setting = "CONCORD_BACKUP_CONTINUOUS" if variant == "continuous" else "CONCORD_CLUSTER_FROM_ARCHIVE"
+    fleet.settings = fleet.access | {setting: "true"}
+    if variant == "encrypted":
+        fleet.encrypt()
+    (server,) = fleet.grow(1)
+    # The archive works before the measurement begins.
+    server.ask("GET", f"/archived?revision={server.ask('PUT', '/kv/first', {'value': 1})['revision']}")
+    flags = ["--reads", "0", "--duration", f"{fleet.options.seconds}s", "--output", "json"]
+    writes = json.loads(fleet.command("bench", "--endpoints", server.address, *flags))["writes"]
+    assert not writes["failed"], writes
+    fleet.stop([server])
+    return writes["per_second"]
+
+
+def rates(new_fleet: NewFleet, repeats: int) -> None:
+    variants = ["continuous", "from_archive", "encrypted"]
+    samples = {variant: [] for variant in variants}
+    for number in range(repeats):
+        for variant in variants[number % 3 :] + variants[: number % 3]:
+            samples[variant].append(write_rate(new_fleet(f"{variant}-{number}"), variant))
+    medians = {variant: show(variant, samples[variant], "writes/s") for variant in variants}
+    for variant in variants[1:]:
+        ratio = medians[variant] / medians["continuous"]
+        judge(
+            f"writes, {variant} as a ratio to continuous", ratio, f"at least {RATE_RATIO_MIN}", ratio >= RATE_RATIO_MIN
+        )
+
+
+def speed(new_fleet: NewFleet) -> str:
+    """Prints the figures. A missed target fails no test, because a busy machine can cause it."""
+    fleet = new_fleet("start")
+    start(fleet)
+    closing(new_fleet, fleet.options.repeats)
+    rates(new_fleet, fleet.options.repeats)
+    return "measured"
