@@ -255,6 +255,50 @@ async fn a_cluster_whose_record_has_vanished_stops_serving_before_a_takeover() {
     assert!(db.shutdown().await.is_err());
 }
 
+/// Whether the place vanishes under the node or before its start, nothing counts as archived there.
+#[tokio::test]
+async fn an_empty_mount_point_gets_no_archive() {
+    let root = tempfile::tempdir().unwrap();
+    let (place, away) = (root.path().join("place"), root.path().join("away"));
+    let with_disk = || {
+        let mut config = Config::at(root.path().join("data"));
+        (config.from_archive, config.backup.dir) = (true, Some(place.clone()));
+        config.timing = self::config(&place).timing;
+        config
+    };
+    open(with_disk()).await.shutdown().await.unwrap();
+    let db = open(with_disk()).await;
+    let marked = async {
+        while !root.path().join("data/record-place").exists() {
+            // tidy-allow(sleep): the pause between two looks at a condition, which has a deadline
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(LONG, marked).await.unwrap();
+    std::fs::rename(&place, &away).unwrap();
+    std::fs::create_dir(&place).unwrap();
+    let check = async |db: Concord, key: &str| {
+        let revision = db.put(key, "v").await.unwrap().revision;
+        let archived = tokio::time::timeout(Duration::from_millis(500), async { db.archived(revision).await });
+        assert!(!matches!(archived.await, Ok(Ok(_))));
+        let error = db.shutdown().await.unwrap_err().to_string();
+        assert!(error.contains("is mounted"), "{error}");
+        let names = std::fs::read_dir(&place).unwrap().map(|entry| entry.unwrap().file_name());
+        assert_eq!(names.filter(|name| name != "cluster-record").count(), 0);
+    };
+    check(db, "running").await;
+    check(open(with_disk()).await, "restarted").await;
+
+    std::fs::remove_dir_all(&place).unwrap();
+    std::fs::rename(&away, &place).unwrap();
+    open(with_disk()).await.shutdown().await.unwrap();
+    let db = open(config(&place)).await;
+    for key in ["running", "restarted"] {
+        assert!(db.get(key).await.unwrap().data.is_some(), "{key}");
+    }
+    db.shutdown().await.unwrap();
+}
+
 #[test]
 fn settings_that_cannot_work_are_refused() {
     let refusal = |change: fn(&mut Config)| {

@@ -59,6 +59,11 @@ pub(super) const PARTS: &[Part] = &[
         "python3 weed rclone",
     ),
     part(
+        "without-disks",
+        "system-tests/diskless_test.py NEW",
+        "python3 minio weed rclone",
+    ),
+    part(
         "chart",
         "unshare --map-root-user --net --mount system-tests/chart/test.py NEW",
         "python3 unshare ip openssl helm kubectl kube-apiserver kube-controller-manager",

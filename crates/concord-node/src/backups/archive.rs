@@ -21,7 +21,7 @@ mod writer;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -63,6 +63,7 @@ struct Shared {
     /// Makes the writer work now, also on a follower.
     hurry: Notify,
     gaps: AtomicU64,
+    is_finished: AtomicBool,
     /// The last state that was rebuilt, and its last use. The lock allows one replay at a time.
     rebuilt: Arc<tokio::sync::Mutex<Option<(Earlier, Instant)>>>,
     index: index::Index,
@@ -140,6 +141,7 @@ impl Past {
             plan,
             hurry: Notify::new(),
             gaps: AtomicU64::new(0),
+            is_finished: AtomicBool::new(false),
             rebuilt: Arc::default(),
             index: index::Index::new(plan.keep),
         }));
@@ -159,6 +161,12 @@ impl Past {
             };
             drop(tokio::time::timeout(FLUSH_TIMEOUT, reached).await);
         }
+    }
+
+    /// Archives the last changes. The caller then cancels the requests to the place, so later errors are not logged.
+    pub(crate) async fn finish(&self) {
+        self.flush().await;
+        self.0.is_finished.store(true, Ordering::Release);
     }
 
     /// Waits until the end of the archive meets a condition, or it cannot be written.
@@ -214,15 +222,18 @@ impl Past {
 
     /// Records the result of an attempt. Logs only the first failure, and the first success after it.
     fn note(&self, error: Option<&Error>, field: fn(&mut Progress) -> &mut Option<String>) {
+        let has_ended = self.0.is_finished.load(Ordering::Acquire) || self.0.node.stopped().borrow().is_some();
         if error.is_some_and(|error| error.kind() == ErrorKind::ShuttingDown) {
             return;
         }
         self.0.progress.send_modify(|progress| {
             let before = std::mem::replace(field(progress), error.map(ToString::to_string));
             match (before, error) {
-                (None, Some(error)) => tracing::error!(%error, "cannot write the archive: trying again"),
+                (None, Some(error)) if !has_ended => {
+                    tracing::error!(%error, "cannot write the archive: trying again");
+                }
                 (Some(_), None) => tracing::info!("the archive is written again"),
-                (None, None) | (Some(_), Some(_)) => {}
+                (None, _) | (Some(_), Some(_)) => {}
             }
         });
     }

@@ -99,7 +99,7 @@ impl BackupPlace {
     /// Archives the last changes, and ends all waits for a disk or a bucket.
     pub(crate) async fn close(&self) {
         if let Some(archive) = &self.archive {
-            archive.flush().await;
+            archive.finish().await;
         }
         self.repository.close();
     }

@@ -37,7 +37,7 @@ impl<M: Machine> Node<M> {
     }
 
     /// Returns whether the entries of this node may go to the archive. They may not while the cluster record does not name
-    /// its log.
+    /// its log, or while the place may have lost that record.
     pub fn may_archive(&self) -> bool {
         self.inner.may_archive()
     }
@@ -80,10 +80,9 @@ impl<M: Machine> Inner<M> {
     }
 
     pub(super) fn may_archive(&self) -> bool {
-        !self
-            .engine
-            .lifecycle
-            .read(|state| matches!(state.phase, Phase::AwaitsRecord { .. }))
+        let (formation, lifecycle) = (&self.formation, &self.engine.lifecycle);
+        let is_in_doubt = formation.rules.from_archive && formation.epochs.is_place_in_doubt();
+        !is_in_doubt && !lifecycle.read(|state| matches!(state.phase, Phase::AwaitsRecord { .. }))
     }
 
     /// Uploads the rest of the log. No member joins, and none gets a vote, while the result exists.

@@ -4,7 +4,7 @@
 //! name contains the cluster, because nodes of several clusters may have the same id and use the same directory.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use concord_core::ids::NodeId;
 
@@ -17,11 +17,22 @@ use crate::storage::storage_error::StorageError;
 /// Backups in a directory. It is created when it is needed.
 #[derive(Debug)]
 pub(super) struct Directory {
-    pub(super) directory: PathBuf,
-    pub(super) disk: Arc<dyn Disk>,
+    directory: PathBuf,
+    disk: Arc<dyn Disk>,
+    /// The folder of the cluster record, once this process has written there. Without it, the directory is another one,
+    /// such as an empty mount point.
+    record_folder: OnceLock<PathBuf>,
 }
 
 impl Directory {
+    pub(super) const fn new(directory: PathBuf, disk: Arc<dyn Disk>) -> Self {
+        Self {
+            directory,
+            disk,
+            record_folder: OnceLock::new(),
+        }
+    }
+
     fn list(&self) -> Result<Vec<String>, StorageError> {
         self.disk
             .list(&self.directory)
@@ -42,6 +53,13 @@ impl Directory {
     fn make_folder(&self, path: &Path) -> Result<(), StorageError> {
         let folder = path.parent().unwrap_or(&self.directory);
         if !self.has(folder)? {
+            if let Some(record) = self.record_folder.get().filter(|record| *record != folder)
+                && !self.has(record)?
+            {
+                let cause = "the folder of the cluster record is gone. Check that the directory is mounted";
+                let error = std::io::Error::new(std::io::ErrorKind::NotFound, cause);
+                return Err(StorageError::io("write to", &self.directory, 0, error));
+            }
             self.disk
                 .create_dir_all(folder)
                 .map_err(|e| StorageError::io("create directory", folder, 0, e))?;
@@ -108,7 +126,7 @@ impl BackupTarget for Directory {
 
     fn names_in_folder(&self, folder: &str, _: &str) -> Result<Vec<String>, StorageError> {
         let (directory, disk) = (self.directory.join(folder), Arc::clone(&self.disk));
-        Self { directory, disk }.names()
+        Self::new(directory, disk).names()
     }
 
     fn free_bytes(&self) -> Option<u64> {
@@ -136,6 +154,8 @@ impl BackupTarget for Directory {
     fn create_in_folder(&self, name: &BackupName, bytes: &[u8]) -> Result<bool, StorageError> {
         let path = self.path(name);
         self.make_folder(&path)?;
+        self.record_folder
+            .get_or_init(|| path.parent().unwrap_or(&self.directory).to_owned());
         // Each writer has other bytes.
         let writer = crate::consensus::checksum::checksum(std::iter::once(bytes.to_vec().into()));
         let temporary = self.directory.join(format!("{name}.{writer:016x}{TEMPORARY}"));

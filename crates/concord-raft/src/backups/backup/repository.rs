@@ -129,7 +129,7 @@ impl BackupRepository {
     /// Returns the backups in `directory`, which need not exist yet.
     pub fn directory(directory: &Path, disk: Arc<dyn Disk>) -> Self {
         let directory = directory.to_path_buf();
-        Self::new(Arc::new(Directory { directory, disk }))
+        Self::new(Arc::new(Directory::new(directory, disk)))
     }
 
     pub(crate) const fn target(&self) -> &Arc<dyn BackupTarget> {

@@ -67,6 +67,8 @@ struct Known {
     claim: Option<u128>,
     /// Whether it loads the archive.
     is_loading: bool,
+    /// Whether the last answer of the place lacked a record that this node had seen there.
+    is_lost: bool,
 }
 
 /// Why the place is of no use.
@@ -103,6 +105,12 @@ impl<M> Epochs<M> {
 
     pub(crate) fn is_loading(&self) -> bool {
         self.known.lock().is_loading
+    }
+
+    /// Returns whether the place may be another one than that of the record, such as an empty mount point.
+    pub(crate) fn is_place_in_doubt(&self) -> bool {
+        let known = self.known.lock();
+        known.is_lost || known.outcome.is_none()
     }
 
     fn note(&self, record: Option<ClusterRecord>) {
@@ -169,16 +177,25 @@ impl<M: Machine> Formation<M> {
         )
     }
 
-    /// Runs a request to the place. A request that has timed out may still take effect.
+    /// Runs a request to the place, with a timeout that leaves time for another one before the lease ends.
     async fn ask_place<T: Send + 'static>(
         &self,
         request: impl FnOnce(&Place) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, String> {
-        let (place, _) = self.epochs.place.get().ok_or("this node has not started yet")?;
         let limit = self
             .rules
             .takeover_after
             .map_or(REQUEST_TIMEOUT, |after| REQUEST_TIMEOUT.min(after / 3));
+        self.ask_place_within(limit, request).await
+    }
+
+    /// Runs a request to the place. A request that has timed out may still take effect.
+    async fn ask_place_within<T: Send + 'static>(
+        &self,
+        limit: Duration,
+        request: impl FnOnce(&Place) -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, String> {
+        let (place, _) = self.epochs.place.get().ok_or("this node has not started yet")?;
         let own = place.clone();
         match tokio::time::timeout(limit, self.blocking.run(move || request(&own))).await {
             Ok(answer) => answer.map_err(|error| error.with_cause()),
@@ -229,7 +246,9 @@ impl<M: Machine> Formation<M> {
             found.as_ref().map_or(0, |record| record.number),
             self.place_name(),
         );
-        if number >= seen.max(self.has_seen_record_in(&place).into()) {
+        let is_lost = number < seen.max(self.has_seen_record_in(&place).into());
+        self.epochs.known.lock().is_lost = is_lost;
+        if !is_lost {
             return Ok(found);
         }
         Err(format!(

@@ -59,7 +59,14 @@ pub(super) fn decide(inputs: &Inputs) -> Decision {
     if let Some(cause) = after_removal(inputs.may_rejoin).filter(|_| was_removed || inputs.is_removed) {
         return Decision::Stop(cause);
     }
-    let through = removing.or_else(|| informed(&|node| has_forgotten(node, own)));
+    let is_known_later = |node: &Profile| {
+        members().any(|later| {
+            later.applied > node.applied
+                && !later.is_of(own)
+                && later.description.acquaintance == Acquaintance::Member
+        })
+    };
+    let through = removing.or_else(|| informed(&|node| has_forgotten(node, own) && !is_known_later(node)));
     match (beside_others(inputs), through) {
         (Decision::Serve | Decision::Listen, Some(through)) => Decision::Rejoin { through, was_removed },
         (decision, _) => decision,

@@ -257,3 +257,19 @@ fn of_two_clusters_under_one_name_exactly_the_younger_or_the_replaced_one_stops(
         }
     ));
 }
+
+/// A follower may not have the entry that adds a new node yet.
+#[test]
+fn a_node_is_not_forgotten_while_a_member_with_a_later_state_knows_it() {
+    let member = |id, applied, acquaintance| {
+        let mut profile = node(id, Some(9));
+        profile.description.acquaintance = acquaintance;
+        (profile.applied, profile.members, profile.has_leader) = (applied, 3, true);
+        profile
+    };
+    let own = member(4, 0, Acquaintance::Member);
+    let rejoins = |others: &[Profile]| matches!(member::decide(&inputs(&own, others)), Decision::Rejoin { .. });
+    let unknown = |applied| member(2, applied, Acquaintance::Unknown);
+    assert!(!rejoins(&[member(1, 8, Acquaintance::Member), unknown(7)]));
+    assert!(rejoins(&[member(1, 8, Acquaintance::Member), unknown(9)]));
+}

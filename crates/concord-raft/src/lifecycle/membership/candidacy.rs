@@ -132,7 +132,14 @@ impl<M: Machine> Members<M> {
             return obstacles;
         }
         let membership = self.engine.membership();
-        let is_silent = |id: &u64| self.engine.versions.has_answered(*id) == Some(false);
+        let contact = &self.engine.contact;
+        let leader = self.engine.server_metrics().current_leader;
+        let leader = leader.filter(|_| contact.hears_leader(self.timing.election_max));
+        // A node that still catches up may not know the number of voters yet.
+        if leader.is_some() && !contact.is_fresh(READY_LAG_MAX) {
+            return obstacles;
+        }
+        let is_silent = |id: &u64| leader != Some(*id) && self.engine.versions.has_answered(*id) == Some(false);
         obstacles.extend(membership.voter_ids().filter(is_silent).filter_map(|voter| {
             let address = &membership.membership().get_node(&voter)?.address;
             (!address.is_empty() && self.formation.address() != Some(address)).then(|| {

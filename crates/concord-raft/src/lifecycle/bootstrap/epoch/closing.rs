@@ -71,7 +71,19 @@ impl<M: Machine> Formation<M> {
                 engine
                     .until(|now| now.last_applied.is_some_and(|id| id.index >= index))
                     .await;
-                upload(LogIndex::new(index)).await
+                let lost = async {
+                    loop {
+                        tokio::time::sleep(self.timing.election_max).await;
+                        if let Err(reason) = self.check_place().await {
+                            break Err(reason);
+                        }
+                    }
+                };
+                tokio::select! {
+                    biased; // an upload that has ended counts
+                    uploaded = upload(LogIndex::new(index)) => uploaded,
+                    lost = lost => lost,
+                }
             };
             let uploaded = timeout(UPLOAD_TIMEOUT, uploading).await;
             let store_id = self.identity().store_id;
@@ -90,6 +102,14 @@ impl<M: Machine> Formation<M> {
         }
     }
 
+    /// Fails if the place has lost the record. The archive is not written then.
+    async fn check_place(&self) -> Result<(), String> {
+        match self.epochs.is_place_in_doubt() && !self.read_record().await {
+            true => Err(self.epochs.error().unwrap_or_default()),
+            false => Ok(()),
+        }
+    }
+
     /// Closes the record. Consensus has ended.
     pub(crate) async fn close_record(&self, end: End) -> Result<(), String> {
         if self.engine.log.last().is_none_or(|last| last.index != end.index) {
@@ -102,7 +122,10 @@ impl<M: Machine> Formation<M> {
         loop {
             let failure = match self.try_closing(end).await {
                 Ok(true) => return Ok(()),
-                Ok(false) => "other nodes write the record".to_owned(),
+                Ok(false) => self
+                    .epochs
+                    .error()
+                    .unwrap_or_else(|| "other nodes write the record".to_owned()),
                 Err(reason) => reason,
             };
             if began.elapsed() >= self.timing.election_max * RETRIES {

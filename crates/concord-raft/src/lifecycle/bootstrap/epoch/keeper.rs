@@ -10,8 +10,8 @@ use concord_core::machine::Machine;
 use futures::FutureExt as _;
 use tokio::time::{Instant, timeout};
 
-use super::Failure;
 use super::record::{ClusterRecord, MEMBERS_MAX, State, log_epoch};
+use super::{Failure, REQUEST_TIMEOUT};
 use crate::backups::archive::Archive;
 use crate::consensus::interface::Consensus as _;
 use crate::lifecycle::bootstrap::{ANSWER_TIMEOUT, Formation, ask_profile, markers};
@@ -50,6 +50,8 @@ pub(crate) async fn keep<M: Machine>(formation: Arc<Formation<M>>, on_change: im
     tokio::select! {
         biased;
         _ = formation.engine.stop.stopped() => {}
+        // A request to the place can hang, and must not delay this.
+        () = formation.follow_lease().boxed() => {}
         () = turns.boxed() => {}
     }
 }
@@ -59,6 +61,15 @@ type Summary = (
     Option<Result<(), Failure>>,
     Option<(u64, State, Option<u128>, u128)>,
 );
+
+/// What a serving member does in its cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Leads,
+    Follows,
+    /// It has no quorum, hears no leader, or is behind.
+    Isolated,
+}
 
 struct Keeper<'a, M: Machine> {
     node: &'a Formation<M>,
@@ -88,16 +99,8 @@ impl<M: Machine> Keeper<'_, M> {
 
     async fn turn(&mut self, is_woken: bool) {
         let (node, unit) = (self.node, self.node.timing.election_max);
-        let (engine, record) = (&node.engine, node.epochs.record());
-        let serves = engine
-            .lifecycle
-            .read(|state| matches!(state.phase, Phase::Member | Phase::Closing));
-        let leads = serves
-            && engine
-                .quorum_silence(&engine.metrics())
-                .is_some_and(|silence| silence < unit);
-        let follows =
-            serves && !leads && engine.contact.hears_leader(unit) && engine.contact.is_fresh(READY_LAG_MAX);
+        let (role, record) = (node.role(), node.epochs.record());
+        let (serves, leads, follows) = (role.is_some(), role == Some(Role::Leads), role == Some(Role::Follows));
         let has_failed = node.epochs.error().is_some();
         let is_settled = self.is_probed
             && !has_failed
@@ -107,7 +110,7 @@ impl<M: Machine> Keeper<'_, M> {
         if serves && is_settled && !node.has_seen_record_in(&node.place_name()) {
             node.mark(markers::RECORD_PLACE, &node.place_name()).await;
         }
-        if follows && self.ask_leader().await && is_settled {
+        if follows && is_settled && !node.is_lease_short() {
             return;
         }
         let interval = match record.as_ref().is_some_and(|record| record.claim.is_some()) {
@@ -140,7 +143,7 @@ impl<M: Machine> Keeper<'_, M> {
         // Another node may have removed the file of one probe.
         for random in self.probes {
             match node
-                .ask_place(move |place| place.honours_conditions(random, host))
+                .ask_place_within(REQUEST_TIMEOUT, move |place| place.honours_conditions(random, host))
                 .await
             {
                 Ok(true) => {
@@ -160,30 +163,6 @@ impl<M: Machine> Keeper<'_, M> {
             node.place_name()
         )));
         false
-    }
-
-    /// Gets the rest of the leader's lease, if that is due. Returns whether this node needs no record for its own.
-    async fn ask_leader(&mut self) -> bool {
-        let (node, engine) = (self.node, &self.node.engine);
-        let (Some(lease), Some(after)) = (engine.lifecycle.lease(), node.rules.takeover_after) else {
-            return true;
-        };
-        let leader = engine
-            .server_metrics()
-            .current_leader
-            .and_then(|id| engine.book.get(id));
-        if let Some(leader) = leader.filter(|_| is_due(self.renewed_at, after / RENEWALS / 2)) {
-            self.renewed_at = Some(Instant::now());
-            let sent = node.epochs.uptime.now();
-            let answer = ask_profile(&*node.transport, &leader.address, node.seat(), ANSWER_TIMEOUT).await;
-            let own = answer
-                .ok()
-                .filter(|answer| answer.description.node.peer.store_id == leader.store_id);
-            if let Some(details) = own.and_then(|answer| answer.details) {
-                lease.extend(sent, details.lease_left.min(lease::length(after)));
-            }
-        }
-        lease.left() > after / RENEWALS
     }
 
     /// Writes the first record of a running cluster. As the leader, also renews the record and keeps it true.
@@ -254,6 +233,51 @@ impl<M: Machine> Keeper<'_, M> {
 }
 
 impl<M: Machine> Formation<M> {
+    /// Returns `None` if this node is no serving member.
+    fn role(&self) -> Option<Role> {
+        let (engine, unit) = (&self.engine, self.timing.election_max);
+        let serves = engine
+            .lifecycle
+            .read(|state| matches!(state.phase, Phase::Member | Phase::Closing));
+        serves.then(|| match engine.quorum_silence(&engine.metrics()) {
+            Some(silence) if silence < unit => Role::Leads,
+            _ if engine.contact.hears_leader(unit) && engine.contact.is_fresh(READY_LAG_MAX) => Role::Follows,
+            _ => Role::Isolated,
+        })
+    }
+
+    fn is_lease_short(&self) -> bool {
+        let lease = self.engine.lifecycle.lease().zip(self.rules.takeover_after);
+        lease.is_some_and(|(lease, after)| lease.left() <= after / RENEWALS)
+    }
+
+    /// Gets the rest of the leader's lease, whenever this node follows one. Never returns.
+    async fn follow_lease(&self) {
+        let engine = &self.engine;
+        let (Some(lease), Some(after)) = (engine.lifecycle.lease(), self.rules.takeover_after) else {
+            return std::future::pending().await;
+        };
+        let mut asked_at = None;
+        loop {
+            tokio::time::sleep(self.timing.election_max / 4).await;
+            let is_needed = self.is_lease_short() || is_due(asked_at, after / RENEWALS / 2);
+            let leader = engine.server_metrics().current_leader;
+            let leader = leader.filter(|_| is_needed && self.role() == Some(Role::Follows));
+            let Some(leader) = leader.and_then(|id| engine.book.get(id)) else {
+                continue;
+            };
+            asked_at = Some(Instant::now());
+            let sent = self.epochs.uptime.now();
+            let answer = ask_profile(&*self.transport, &leader.address, self.seat(), ANSWER_TIMEOUT).await;
+            let own = answer
+                .ok()
+                .filter(|answer| answer.description.node.peer.store_id == leader.store_id);
+            if let Some(details) = own.and_then(|answer| answer.details) {
+                lease.extend(sent, details.lease_left.min(lease::length(after)));
+            }
+        }
+    }
+
     /// Returns the addresses that the record has.
     pub(super) fn recorded_addresses(&self) -> Vec<String> {
         let (membership, own) = (self.engine.membership(), self.engine.node_id.get());
