@@ -13,7 +13,6 @@ use crate::consensus::types::log_id;
 use crate::lifecycle::cluster_id::{self, Origin};
 use crate::lifecycle::next_start::{NewEpoch, Source};
 use crate::limits::TERMS_PER_EPOCH;
-use crate::mutants::mutant;
 use crate::ports::Entropy;
 use crate::storage::identity::{DataDirectory, LOG, SNAPSHOTS};
 use crate::storage::storage_error::StorageError;
@@ -44,9 +43,7 @@ pub(crate) fn begin_epoch<M: Machine>(
     if let Some(issued) = new.issued {
         let known = M::revision_of(&machine.view());
         let least = known.max(issued).get().saturating_add(SKIPPED_MIN);
-        if !mutant!("takeover-skips-no-revision") {
-            machine.skip_revisions(unused_revision(known, now).get().max(least) - known.get());
-        }
+        machine.skip_revisions(unused_revision(known, now).get().max(least) - known.get());
         super::take_over(&mut machine, now);
     }
     let identity = new_cluster::draw(Some(former.node_id), entropy, |random| match new.issued {

@@ -38,6 +38,8 @@ struct Faults {
     /// What a paused node has read before its pause. It acts on that until its next conditional write, or this time.
     read_before: BTreeMap<usize, (SimDisk, Option<u64>)>,
     ignores_conditions: bool,
+    /// Whether only the cluster record can be written.
+    refuses_uploads: bool,
 }
 
 impl Bucket {
@@ -55,6 +57,7 @@ impl Bucket {
             delayed: Vec::new(),
             read_before: BTreeMap::new(),
             ignores_conditions: false,
+            refuses_uploads: false,
         };
         Self {
             disk: SimDisk::new(seed),
@@ -92,6 +95,10 @@ impl Bucket {
             .lock()
             .read_before
             .insert(node, (self.disk.fork(0), None));
+    }
+
+    pub(crate) fn refuse_uploads(&self, refuses: bool) {
+        self.faults.lock().refuses_uploads = refuses;
     }
 
     pub(crate) fn ignore_conditions(&self) {
@@ -164,8 +171,10 @@ impl Disk for Bucket {
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
+        let is_refused = self.faults.lock().refuses_uploads && !path.to_string_lossy().contains("cluster-record");
         match mode {
             OpenMode::Read => self.read(path, |disk| disk.open(path, mode)),
+            OpenMode::Create if is_refused => Err(io::ErrorKind::StorageFull.into()),
             OpenMode::Write | OpenMode::Create => self.call(|disk| disk.open(path, mode)),
         }
     }

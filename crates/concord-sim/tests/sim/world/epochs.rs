@@ -28,6 +28,8 @@ const SECOND: Duration = Duration::from_secs(1);
 /// How long a step may take. A claim that an instance has given up lapses after 9 s.
 const BOUND: Duration = Duration::from_secs(45);
 const TAKEOVER_AFTER: Duration = Duration::from_secs(6);
+/// With this time, the margin of a lease is longer than the steps of a takeover.
+const LONG_TAKEOVER_AFTER: Duration = Duration::from_secs(20);
 const REQUEST_EVERY: Duration = Duration::from_millis(200);
 /// The terms of a log begin with this multiple of its epoch.
 const TERMS_PER_EPOCH: u64 = 1_000_000_000;
@@ -72,7 +74,7 @@ async fn request(db: &Concord, key: Option<String>, timeout: Duration, history: 
 struct Site<'a> {
     world: &'a mut World,
     bucket: Bucket,
-    takes_over: bool,
+    takeover_after: Option<Duration>,
     handles: BTreeMap<usize, Arc<Mutex<Option<Concord>>>>,
     history: History,
 }
@@ -82,7 +84,11 @@ impl World {
         let mut site = Site {
             bucket: Bucket::working(self.random.bits()),
             world: self,
-            takes_over: !matches!(day, Diskless::ScaleToZero | Diskless::CrashOfAll),
+            takeover_after: match day {
+                Diskless::ScaleToZero | Diskless::CrashOfAll => None,
+                Diskless::IsolatedOwner => Some(LONG_TAKEOVER_AFTER),
+                Diskless::PausedOwner | Diskless::Survivors => Some(TAKEOVER_AFTER),
+            },
             handles: BTreeMap::new(),
             history: Arc::default(),
         };
@@ -109,7 +115,7 @@ impl Site<'_> {
     fn start_with_its_disk(&mut self, number: usize) {
         let mut config = self.world.config_of(number, Start::Alone);
         (config.from_archive, config.voters, config.backup.dir) = (true, None, Some(DIRECTORY.into()));
-        config.takeover_after = self.takes_over.then_some(TAKEOVER_AFTER);
+        config.takeover_after = self.takeover_after;
         let (history, began) = (Arc::clone(&self.history), self.world.now_ms);
         let work = async move |db: Concord| {
             for count in 0.. {
@@ -198,7 +204,7 @@ impl Site<'_> {
                 let status = site
                     .status(*number)
                     .filter(|status| status.is_ready() && !status.changing_members)?;
-                let is_fenced = status.epoch.as_ref()?.takeover_after.is_some() == site.takes_over;
+                let is_fenced = status.epoch.as_ref()?.takeover_after == site.takeover_after;
                 (status.voters().count() >= voters && is_fenced).then(|| status.term.get() / TERMS_PER_EPOCH)
             };
             let epoch = numbers.first().and_then(epoch_of);
@@ -256,7 +262,7 @@ impl Site<'_> {
             let are_writes = old.key.is_some() && new.key.is_some();
             // After an orderly stop, the answer to a write that was archived may still be on its way.
             let is_late =
-                old.began_ms > new.ended_ms || (self.takes_over && are_writes && old.ended_ms > new.ended_ms);
+                old.began_ms > new.ended_ms || (self.takeover_after.is_some() && are_writes && old.ended_ms > new.ended_ms);
             if old.epoch < new.epoch && is_late {
                 return Err(format!("I27: two epochs serve at once: {old:?} and {new:?}"));
             }
@@ -369,7 +375,7 @@ impl Site<'_> {
         self.settle(&[0])?;
         self.world.cut_off(&[0]);
         self.start([1]);
-        self.check_waits(1, TAKEOVER_AFTER + SECOND)?;
+        self.check_waits(1, LONG_TAKEOVER_AFTER + SECOND)?;
         let archived = self.keys_until(self.world.now_ms - 1_000);
         self.bucket.cut_off([0]);
         self.settle(&[1])?;
@@ -438,7 +444,8 @@ impl Site<'_> {
     fn take_over_with_survivors(&mut self) -> Result<(), String> {
         self.start(0..3);
         self.settle(&[0, 1, 2])?;
-        self.bucket.cut_off(0..3);
+        // Otherwise the survivor would complete the archive before the takeover.
+        self.bucket.refuse_uploads(true);
         self.world.run_for(SECOND)?;
         self.kill(0..2);
         let applied = self.applied_by(2, self.world.now_ms);
@@ -448,6 +455,7 @@ impl Site<'_> {
         self.bucket.cut_off([]);
         self.settle(&[2, 3])?;
         self.check_has(3, &applied)?;
+        self.bucket.refuse_uploads(false);
         self.start([4]);
         self.settle(&[2, 3, 4])?;
         self.world.cut_off(&[4]);

@@ -193,7 +193,8 @@ impl<M: Machine> Formation<M> {
                 epoch: record.epoch,
                 claim: record.claim.unwrap_or_default(),
                 cluster_id: record.cluster_id,
-                issued: is_takeover.then(|| Revision::new(record.revision)),
+                issued: (is_takeover && !mutant!("takeover-skips-no-revision"))
+                    .then(|| Revision::new(record.revision)),
             }),
         });
         Ok(())
