@@ -15,7 +15,7 @@ use super::{Failure, REQUEST_TIMEOUT};
 use crate::backups::archive::Archive;
 use crate::consensus::interface::Consensus as _;
 use crate::lifecycle::bootstrap::{ANSWER_TIMEOUT, Formation, ask_profile, markers};
-use crate::lifecycle::decision::epoch::LEADER_READS;
+use crate::lifecycle::decision::epoch::{Awaited, LEADER_READS};
 use crate::lifecycle::lease;
 use crate::lifecycle::phase::Phase;
 use crate::limits::READY_LAG_MAX;
@@ -30,7 +30,8 @@ const CLAIM_RENEWAL: u32 = 3;
 pub(crate) async fn keep<M: Machine>(formation: Arc<Formation<M>>, on_change: impl Fn() + Send + Sync) {
     let mut keeper = Keeper {
         node: &formation,
-        is_probed: false,
+        // The start that made the claim has probed the place. Another probe could outlast the claim.
+        is_probed: matches!(formation.awaited_record(), Some(Awaited::Claim(_))),
         probes: [formation.draw(), formation.draw()],
         read_at: None,
         renewed_at: None,

@@ -18,8 +18,8 @@ const RECORD: &str = ".record";
 const DIGITS: usize = 20;
 /// The number of versions that stay. A writer whose number is among them has not created a removed one again.
 const KEPT: u64 = 8;
-/// The number of concurrent writes of a probe.
-const PROBE_WRITES: u8 = 8;
+/// The number of concurrent writes of a probe. SeaweedFS takes up to a second for each.
+const PROBE_WRITES: u8 = 4;
 
 /// The directory or bucket with the record and the archive.
 #[derive(Clone, Debug)]
