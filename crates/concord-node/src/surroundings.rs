@@ -8,7 +8,7 @@ use std::fmt::{Debug, Display};
 use std::sync::Arc;
 
 use concord_raft::log::Host;
-use concord_raft::os::{OsClock, OsDisk, OsEntropy, usable_memory_bytes};
+use concord_raft::os::{BackupDisk, OsClock, OsDisk, OsEntropy, usable_memory_bytes};
 use concord_raft::ports::{Clock, Disk, Entropy, Inbound, Transport};
 use concord_raft::{NodeConfig, StartError};
 
@@ -21,7 +21,7 @@ pub trait Surroundings: Debug + Send + Sync + 'static {
 
     /// Returns the disk with the directory of backups and of the archive.
     fn backup_disk(&self) -> Arc<dyn Disk> {
-        Arc::new(OsDisk)
+        Arc::new(BackupDisk::default())
     }
 
     /// Returns the time between two writes to the archive. All its other intervals are multiples of it.

@@ -2,6 +2,7 @@
 //!
 //! Every call blocks. The callers choose the thread. `docs/reference/systems.md` lists how the systems differ.
 
+mod backup_disk;
 pub(crate) mod codes;
 #[cfg(any(target_os = "linux", target_os = "android"))]
 mod linux;
@@ -18,6 +19,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use concord_core::ids::Timestamp;
 
+pub use self::backup_disk::BackupDisk;
 pub use self::memory::usable_memory_bytes;
 #[cfg(unix)]
 use self::unix as system;
@@ -45,18 +47,7 @@ impl Disk for OsDisk {
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
-        let mut options = system::private_file();
-        options.read(true);
-        match mode {
-            OpenMode::Read => {}
-            OpenMode::Write => {
-                options.write(true);
-            }
-            OpenMode::Create => {
-                options.write(true).create_new(true);
-            }
-        }
-        Ok(Box::new(OsFile(options.open(path)?)))
+        Ok(Box::new(OsFile(open_file(path, mode)?, File::sync_data)))
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -110,6 +101,21 @@ impl Disk for OsDisk {
     }
 }
 
+fn open_file(path: &Path, mode: OpenMode) -> io::Result<File> {
+    let mut options = system::private_file();
+    options.read(true);
+    match mode {
+        OpenMode::Read => {}
+        OpenMode::Write => {
+            options.write(true);
+        }
+        OpenMode::Create => {
+            options.write(true).create_new(true);
+        }
+    }
+    options.open(path)
+}
+
 /// Returns how many files and connections this process may have open at once. `None`: unlimited.
 pub fn open_files_max() -> Option<u64> {
     system::open_files_max()
@@ -134,8 +140,9 @@ pub(crate) fn lower_thread_priority() {
     linux::lower_thread_priority();
 }
 
+/// A file, and the call that makes it durable.
 #[derive(Debug)]
-struct OsFile(File);
+struct OsFile(File, fn(&File) -> io::Result<()>);
 
 impl DiskFile for OsFile {
     fn len(&self) -> io::Result<u64> {
@@ -161,7 +168,7 @@ impl DiskFile for OsFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.1(&self.0)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

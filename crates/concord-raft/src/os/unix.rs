@@ -8,6 +8,7 @@ use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
+use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -26,6 +27,19 @@ pub(super) fn private_file() -> OpenOptions {
 
 pub(super) fn open_dir(path: &Path) -> io::Result<File> {
     File::open(path)
+}
+
+/// Replaces a sync that the file system does not support. Any other error stays: after it, an `fsync` can succeed although
+/// the data is lost.
+pub(super) fn or_fsync(synced: io::Result<()>, file: &File) -> io::Result<()> {
+    // These are two codes on macOS, and one on Linux.
+    let unsupported = [Errno::NOTSUP, Errno::OPNOTSUPP];
+    match synced.as_ref().err().and_then(Errno::from_io_error) {
+        Some(code) if unsupported.contains(&code) => {
+            Ok(rustix::io::retry_on_intr(|| rustix::fs::fsync(file))?)
+        }
+        Some(_) | None => synced,
+    }
 }
 
 pub(super) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -64,4 +78,21 @@ pub(super) fn uptime() -> Option<Duration> {
     #[cfg(not(any(target_os = "linux", target_os = "android")))]
     let clock = ClockId::Monotonic;
     clock_gettime(clock).try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unsupported_sync_is_replaced_by_fsync() {
+        let file = tempfile::tempfile().unwrap();
+        or_fsync(Err(Errno::NOTSUP.into()), &file).unwrap();
+        let failed = or_fsync(Err(Errno::IO.into()), &file).unwrap_err();
+        assert_eq!(Errno::from_io_error(&failed), Some(Errno::IO));
+        // A socket has no `fsync`.
+        let (socket, _) = std::os::unix::net::UnixStream::pair().unwrap();
+        let socket = File::from(std::os::fd::OwnedFd::from(socket));
+        or_fsync(Err(Errno::NOTSUP.into()), &socket).unwrap_err();
+    }
 }

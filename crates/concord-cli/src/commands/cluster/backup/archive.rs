@@ -15,7 +15,7 @@ use concord_raft::archive::{Archive, Catalog, Point, Replay};
 use concord_raft::backup::{
     BackupEncoder, BackupFile, BackupHeader, BackupRepository, BackupSource, EncryptionKeys,
 };
-use concord_raft::os::{OsClock, OsDisk};
+use concord_raft::os::{BackupDisk, OsClock};
 use concord_raft::ports::{Clock as _, ReadAt};
 
 use super::{keys, place, storage, tokens};
@@ -40,7 +40,9 @@ pub(super) fn find(
     }
     let backups = |place: &Path| match is_url {
         true => place::bucket(&place.to_string_lossy(), config, keys),
-        false => Ok(BackupRepository::directory(place, Arc::new(OsDisk)).with_keys(keys.clone())),
+        false => {
+            Ok(BackupRepository::directory(place, Arc::new(BackupDisk::default())).with_keys(keys.clone()))
+        }
     };
     let whole = if is_url { None } else { place.canonicalize().ok() };
     let whole = whole.as_deref().unwrap_or(place);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use concord_kv::config::S3Config;
 use concord_raft::Continuation;
 use concord_raft::backup::{BackupRepository, EncryptionKeys};
-use concord_raft::os::{OsDisk, OsEntropy};
+use concord_raft::os::{BackupDisk, OsEntropy};
 use serde_json::json;
 
 use crate::args::LocalArgs;
@@ -21,7 +21,7 @@ pub(super) fn run(
 ) -> Result<(), CliError> {
     let backups = match place.to_str().filter(|text| S3Config::is_url(text)) {
         Some(url) => super::place::bucket(url, config, &keys)?,
-        None => BackupRepository::directory(place, Arc::new(OsDisk)).with_keys(keys),
+        None => BackupRepository::directory(place, Arc::new(BackupDisk::default())).with_keys(keys),
     };
     let found = Continuation::of(&backups)?;
     let is_done = is_confirmed && found.is_awaited;

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use concord_raft::backup::{BackupFile, EncryptionKeys};
-use concord_raft::os::OsDisk;
+use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
 use concord_remote::http::Request;
 
@@ -174,10 +174,10 @@ async fn receive(
 
 /// Gives the file its final name, durably.
 fn land(file: &File, arriving: &Path, to: &Path) -> io::Result<()> {
-    file.sync_data()?;
+    BackupDisk::sync(file)?;
     fs::rename(arriving, to)?;
     let parent = to.parent().filter(|parent| !parent.as_os_str().is_empty());
-    OsDisk.sync_dir(parent.unwrap_or(Path::new(".")))
+    BackupDisk::default().sync_dir(parent.unwrap_or(Path::new(".")))
 }
 
 /// Copies the file into a stream. A reader that ends early is an error, because it has no complete backup.
@@ -185,7 +185,7 @@ fn pour(mut file: &File, mut stream: &File) -> io::Result<()> {
     file.rewind()?;
     io::copy(&mut file, &mut stream)?;
     if os::is_regular(stream)? {
-        stream.sync_data()?;
+        BackupDisk::sync(stream)?;
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use concord_input::text::TextFile;
 use concord_input::value::Origin;
 use concord_kv::config::{BackupConfig, ConfigError};
 use concord_raft::backup::EncryptionKeys;
-use concord_raft::os::OsDisk;
+use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -103,8 +103,8 @@ pub(super) fn create(path: &Path, output: Output) -> Result<(), CliError> {
 /// Creates a private file with one line, durably.
 fn write(path: &Path, line: &str) -> io::Result<()> {
     let mut file = os::create_new(path, 0o600)?;
-    let written = writeln!(file, "{line}").and_then(|()| file.sync_all());
+    let written = writeln!(file, "{line}").and_then(|()| BackupDisk::sync(&file));
     written.inspect_err(|_| drop(fs::remove_file(path)))?;
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    OsDisk.sync_dir(parent.unwrap_or(Path::new(".")))
+    BackupDisk::default().sync_dir(parent.unwrap_or(Path::new(".")))
 }
