@@ -254,7 +254,7 @@ impl Cluster for Members {
         {
             return Err(change.reject(EtcdError::PeerUrlExists).await);
         }
-        // The other nodes use the new address as soon as the node announces it.
+        // All nodes use the new address as soon as the member answers only there.
         let record = Record {
             node: entry.seat.map(|seat| seat.node_id.get()),
             peer_urls: urls.clone(),

@@ -33,12 +33,9 @@ pub(crate) fn add(routes: Routes, node: &Node) -> Routes {
     routes.add_service(service.accept_compressed(CompressionEncoding::Gzip))
 }
 
-/// Returns the counted size of all data and history. There is no unused space in between that a client could free.
+/// Returns the size that etcd's tools compare with the quota. History does not count, because it makes room for data.
 pub(crate) const fn stored_bytes(statistics: &Statistics) -> u64 {
-    statistics
-        .size
-        .data_bytes
-        .saturating_add(statistics.size.history_bytes)
+    statistics.size.data_bytes
 }
 
 #[derive(Debug)]
@@ -220,7 +217,7 @@ impl Maintenance for Upkeep {
         request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let concord = self.node.of(request.extensions());
-        let stream = snapshots::stream(&concord)
+        let stream = snapshots::stream(&concord, self.node.config().quota_bytes)
             .await
             .map_err(|error| status(&error))?;
         Ok(Response::new(stream))

@@ -169,7 +169,7 @@ impl Reading {
         let bytes = stored_bytes(&statistics);
         text.gauge(
             "etcd_mvcc_db_total_size_in_bytes",
-            "The counted size of data and history",
+            "The counted size of the data, without the history",
             bytes,
         );
         let about = "The same, because no space in between is unused";

@@ -3,9 +3,10 @@
 //! A node needs its address before it has read its state. So it keeps a copy of the stored URLs in a small file. The
 //! file is a cache: without it, the start reads the state twice.
 //!
-//! A member that was stopped during `member update` has outdated URLs. So the flags apply if they have changed since
-//! the last start, and the node does not listen at a stored URL. It then announces its address like any node that has
-//! moved, and the others can detect a copied directory (I13).
+//! A member that was stopped during `member update` starts with outdated URLs, and learns the new ones from the others.
+//!
+//! The flags apply if they have changed since the last start, and the node does not listen at a stored URL. It then
+//! announces its address like any node that has moved, and the others can detect a copied directory (I13).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -39,15 +40,16 @@ impl Cached {
         cached.filter(|cached| cached.version == VERSION)
     }
 
-    /// A torn file is no JSON, and counts as missing.
-    fn write(&self, data_dir: &Path) {
+    /// Returns whether it has succeeded. A torn file is no JSON, and counts as missing.
+    fn write(&self, data_dir: &Path) -> bool {
         let path = Self::path(data_dir);
         let written = serde_json::to_vec(self)
             .map_err(std::io::Error::from)
             .and_then(|json| fs::write(&path, json));
-        if let Err(error) = written {
+        if let Err(error) = &written {
             tracing::warn!(%error, "cannot write {}", path.display());
         }
+        written.is_ok()
     }
 
     fn new(stored: Vec<String>, flagged: &[String]) -> Self {
@@ -101,6 +103,8 @@ fn of_state(data_dir: &Path) -> Option<Vec<String>> {
 pub(crate) struct Keeper {
     data_dir: PathBuf,
     cached: Cached,
+    /// Whether the file has `cached`.
+    is_written: bool,
     /// Whether the node has started with the stored URLs. It must not undo a `member update` that it has missed.
     pub(crate) follows_record: bool,
 }
@@ -114,19 +118,22 @@ impl Keeper {
         let cached = Cached::read(data_dir).filter(|cached| cached.stored == configured);
         Some(Self {
             data_dir: data_dir.to_owned(),
+            is_written: cached.is_some(),
             follows_record: cached.is_some(),
             cached: cached.unwrap_or_else(|| Cached::new(Vec::new(), configured)),
         })
     }
 
-    /// Notes the URLs in the record of this member.
-    pub(crate) async fn note(&mut self, stored: &[String]) {
+    /// Notes the URLs in the record of this member. Returns whether the next start finds them.
+    pub(crate) async fn note(&mut self, stored: &[String]) -> bool {
         if !stored.is_empty() && stored != self.cached.stored {
             self.cached.stored = stored.to_vec();
             let (cached, data_dir) = (self.cached.clone(), self.data_dir.clone());
             // This fails only if the runtime stops.
-            let _ = tokio::task::spawn_blocking(move || cached.write(&data_dir)).await;
+            let written = tokio::task::spawn_blocking(move || cached.write(&data_dir)).await;
+            self.is_written = written.unwrap_or(false);
         }
+        self.is_written
     }
 }
 

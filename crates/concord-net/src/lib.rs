@@ -55,6 +55,8 @@ pub use client::TcpTransport;
 pub use concord_tls as tls;
 pub use config::NetConfig;
 pub use dialer::IdentitySource;
+#[doc(hidden)]
+pub use hosts::rejected_source;
 pub use listener::{ListenError, Listener, Serving, wildcard_hosts};
 pub use proof::{ClusterSecret, SecretChangeError, UnfitSecret};
 pub use stats::{NetStats, RefusalReason};

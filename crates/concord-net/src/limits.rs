@@ -108,5 +108,6 @@ pub const MULTICAST_SETTLE: Duration = Duration::from_secs(3);
 /// The time between two calls to the multicast group from a member. A new node calls in every round.
 pub const MULTICAST_MEMBER_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The number of host names in the certificate of a peer that are resolved to find its address.
+/// The number of host names that are resolved to find the address of a peer: of those in its certificate, and of the hosts
+/// that its wildcards cover.
 pub(crate) const RESOLVED_NAMES_MAX: usize = 64;

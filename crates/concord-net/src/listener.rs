@@ -274,8 +274,8 @@ impl Reception {
         let handshake = async {
             let (stream, facts) = tls.accept(bare.stream, self.config.handshake_timeout).await?;
             if let Some(facts) = facts.as_ref().filter(|_| tls.rules().check_source) {
-                crate::hosts::check_source(&self.resolver, facts, remote.ip(), self.config.handshake_timeout)
-                    .await?;
+                let (peers, limit) = (self.inbound.peer_addresses(), self.config.handshake_timeout);
+                crate::hosts::check_source(&self.resolver, facts, remote.ip(), &peers, limit).await?;
             }
             Ok::<_, TlsFailure>((stream, facts))
         };

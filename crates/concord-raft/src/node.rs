@@ -25,6 +25,7 @@ pub(crate) mod report;
 mod rollout;
 mod snapshots;
 mod stalled_disk;
+mod stored_addresses;
 mod transition_log;
 mod voters;
 mod watchdog;

@@ -342,6 +342,11 @@ pub trait Inbound: Send + Sync + 'static {
     fn receiving(&self, lane: Lane, since: Instant) {
         let _ = (lane, since);
     }
+    /// Returns the `host:port` of each peer that this node knows of, voters first. A transport compares their hosts with
+    /// wildcard names in certificates. The list admits no peer.
+    fn peer_addresses(&self) -> Vec<String> {
+        Vec::new()
+    }
     /// Returns the current identity of this node. It changes once, when the node joins or forms a cluster.
     fn identity(&self) -> PeerIdentity;
 }

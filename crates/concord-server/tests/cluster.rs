@@ -17,6 +17,7 @@
 mod chaos;
 mod crash;
 mod directory;
+mod etcd_tools;
 mod in_flight;
 mod kube;
 mod largest;

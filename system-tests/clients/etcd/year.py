@@ -250,6 +250,18 @@ def restart_without_initial_flags(cluster):
     cluster.check_access("restarted")
 
 
+def move_a_member(cluster):
+    flags, member = cluster.initial("c", "abc", "second"), cluster.members()["c"]["ID"]
+    [cluster.peer["c"]] = free_urls(1)
+    cluster.must(f"member update {member:x} --peer-urls={cluster.peer['c']}")
+    cluster.kill("c")
+    cluster.start("c", *flags)
+    cluster.note("start with outdated flags after member update", cluster.state("c"))
+    cluster.note("members after the update", cluster.voters("abc"))
+    cluster.kill("b")
+    cluster.note("the updated member votes", cluster.state("ac"))
+
+
 YEAR = [
     form,
     enable_authentication,
@@ -260,6 +272,7 @@ YEAR = [
     lose_the_quorum_and_restore,
     fill_the_quota_and_compact,
     restart_without_initial_flags,
+    move_a_member,
 ]
 
 

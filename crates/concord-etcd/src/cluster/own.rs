@@ -1,11 +1,14 @@
 //! What a node does for its own member: it stores its name and URLs, and takes the vote that `member add` has promised.
+//! It also follows the stored peer URLs of all members, which `member update` changes.
 
 use std::time::Duration;
 
+use concord_core::ids::NodeId;
 use concord_kv::{Concord, Error};
 use concord_raft::tasks::spawn_alone;
 
-use super::roll::{Roll, default_name};
+use super::roll::{Entry, Roll, default_name};
+use super::urls::peer_address;
 use crate::members::Record;
 use crate::node::{Node, catch_up};
 use crate::peer_urls::Keeper;
@@ -64,6 +67,7 @@ impl Own {
     /// Returns whether nothing is left to do.
     async fn step(&mut self) -> Result<bool, Error> {
         let id = self.concord.node_id();
+        self.follow_urls().await;
         let known = Roll::of(&self.node);
         let Some(entry) = known.of_node(id.get()) else {
             return Ok(false);
@@ -82,6 +86,31 @@ impl Own {
             raft.promote(id).await?;
         }
         Ok(self.stored.is_some())
+    }
+
+    /// Lets this node reach the members at their stored URLs. Starts it again if it answers only at its own stored URL.
+    async fn follow_urls(&mut self) {
+        let (roll, service) = (Roll::of(&self.node), self.concord.service());
+        let urls = roll.entries.iter().flat_map(|entry| &entry.record.peer_urls);
+        service
+            .node()
+            .expect_peers(urls.filter_map(|url| peer_address(url)).collect());
+        let stored = |entry: &Entry| -> Option<(NodeId, String)> {
+            let first = peer_address(entry.record.peer_urls.first()?)?;
+            Some((entry.seat.as_ref()?.node_id, first))
+        };
+        let stored = roll.entries.iter().filter_map(stored).collect();
+        if service.node().find_members(stored).await
+            && self.node.config().follows_member_update
+            && let Some(keeper) = &mut self.peer_urls
+            && let Some(own) = roll.of_node(self.concord.node_id().get())
+            && keeper.note(&own.record.peer_urls).await
+        {
+            let urls = own.record.peer_urls.join(",");
+            service
+                .node()
+                .restart(format!("`member update` has moved this member to {urls}"));
+        }
     }
 
     async fn publish(&mut self) -> Result<(), Error> {

@@ -291,6 +291,37 @@ async fn a_waiting_node_is_added_only_once() {
     db.shutdown().await.unwrap();
 }
 
+/// The listener accepts a wildcard certificate from the hosts in this list.
+#[tokio::test]
+async fn a_node_knows_the_addresses_of_its_seeds_and_of_members_that_have_not_joined() {
+    let etcd = Etcd::new(EtcdConfig::new("127.0.0.1:0"));
+    let db = Concord::open(Config::temporary().peers(peers()).interface(etcd))
+        .await
+        .unwrap();
+    db.wait_until_ready(PATIENCE).await.unwrap();
+    db.service().node().stay_learner();
+    let known = |db: &Concord| db.service().node().inbound().peer_addresses();
+    assert!(known(&db).contains(&db.peer_address().unwrap()));
+
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = silent.local_addr().unwrap().to_string();
+    let (service, peer_ur_ls) = (members(&db), vec![format!("http://{address}")]);
+    let add = pb::MemberAddRequest {
+        peer_ur_ls,
+        is_learner: true,
+    };
+    service.member_add(by_anyone(add)).await.unwrap();
+    until(&service, |_| known(&db).contains(&address)).await;
+
+    drop(silent);
+    let joining = Concord::open(Config::temporary().peers(peers().join(&address)))
+        .await
+        .unwrap();
+    assert_eq!(known(&joining), [address]);
+    joining.shutdown().await.unwrap();
+    db.shutdown().await.unwrap();
+}
+
 #[tokio::test]
 async fn a_node_stores_its_name_again_if_its_record_was_overwritten() {
     let mut config = EtcdConfig::new("127.0.0.1:0");

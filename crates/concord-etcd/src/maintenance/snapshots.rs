@@ -16,9 +16,10 @@ use crate::snapshot::{Unfinished, write};
 /// The number of pieces that wait for a slow client.
 const PIECES_AHEAD: usize = 4;
 
-/// Returns the snapshot file in pieces.
+/// Returns the snapshot file in pieces. Warns if it leaves no room in an etcd with this quota.
 pub(super) async fn stream(
     concord: &Concord,
+    mut quota_bytes: Option<u64>,
 ) -> Result<BoxStream<'static, Result<SnapshotResponse, Status>>, Error> {
     let view = match concord.backups().view("create").await {
         // Without a quorum, a snapshot of this node may be the best that is left.
@@ -44,6 +45,13 @@ pub(super) async fn stream(
             &access,
             || !sender.is_closed(),
             |piece| {
+                // The first piece shows the size of the file.
+                if let Some(quota_bytes) = quota_bytes.take() {
+                    warn_near_quota(
+                        piece.remaining.saturating_add(piece.bytes.len() as u64),
+                        quota_bytes,
+                    );
+                }
                 let piece = SnapshotResponse {
                     header: None,
                     remaining_bytes: piece.remaining,
@@ -67,6 +75,17 @@ pub(super) async fn stream(
         })
     });
     Ok(pieces.boxed())
+}
+
+/// The protocol has no place for a warning, so it goes to the log.
+fn warn_near_quota(file_bytes: u64, quota_bytes: u64) {
+    if file_bytes > quota_bytes - quota_bytes / 10 {
+        tracing::warn!(
+            "the snapshot has {file_bytes} bytes, and etcd's quota is {quota_bytes}: an etcd that restores it would reject \
+             writes with NOSPACE, at once or soon. Run `etcdctl compact` and save again, or give that etcd a higher \
+             --quota-backend-bytes"
+        );
+    }
 }
 
 fn is_leaderless(error: &Error) -> bool {

@@ -208,7 +208,7 @@ async fn maintenance_needs_the_rights_of_an_administrator() {
 
 /// Returns the store that a restore of the node's snapshot gives.
 async fn restored(db: &Concord) -> concord_core::ReadView {
-    let pieces: Vec<_> = super::snapshots::stream(db)
+    let pieces: Vec<_> = super::snapshots::stream(db, None)
         .await
         .unwrap()
         .try_collect()

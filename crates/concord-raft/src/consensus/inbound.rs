@@ -494,6 +494,15 @@ impl<M: Machine> Inbound for Server<M> {
         self.engine.contact.receiving(lane, since);
     }
 
+    fn peer_addresses(&self) -> Vec<String> {
+        [
+            self.members.addresses(),
+            self.engine.book.expected(),
+            self.formation.contacts(),
+        ]
+        .concat()
+    }
+
     fn identity(&self) -> PeerIdentity {
         self.formation.identity()
     }

@@ -246,6 +246,18 @@ impl<M: Machine> Formation<M> {
         rejoin_state.is_some_and(|rejoin_state| rejoin_state.was_voter)
     }
 
+    /// Returns the addresses that the node knows without a membership: those of its settings and of its former members.
+    pub(crate) fn contacts(&self) -> Vec<String> {
+        let former = self.stored().and_then(|stored| stored.rejoin_state);
+        let mut addresses = former.unwrap_or_default().addresses;
+        match &*self.mode.read() {
+            Some(StartMode::Seeds(seeds)) => addresses.extend_from_slice(seeds),
+            Some(StartMode::Join(member)) => addresses.push(member.clone()),
+            Some(StartMode::Alone | StartMode::Discover(_)) | None => {}
+        }
+        addresses
+    }
+
     /// Returns this node's address in the membership if peers now reach it at another one.
     pub(crate) fn old_address(&self) -> Option<String> {
         let (own, membership) = (self.seat(), self.engine.membership());

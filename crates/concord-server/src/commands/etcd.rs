@@ -78,11 +78,22 @@ impl Plan {
         if let Some((_, path)) = variables.iter().find(is_file) {
             loader = loader.file(path);
         }
+        let mut loaded = loader
+            .environment(variables)
+            .overrides(translation.flags)
+            .load()?;
+        let config = &mut loaded.config;
+        // Any other node starts again behind its handle, where the stored URLs are not read.
+        let is_restarted_here = config.peers.as_ref().is_some_and(|peers| peers.members_only);
+        if let Some(etcd) = &mut config.etcd {
+            etcd.follows_member_update = is_restarted_here;
+            match given.text("quota-backend-bytes") {
+                Some(text) if text.starts_with('-') => etcd.quota_bytes = None,
+                Some(_) | None => etcd.quota_bytes = translate::quota(given).or(etcd.quota_bytes),
+            }
+        }
         Ok(Self {
-            loaded: loader
-                .environment(variables)
-                .overrides(translation.flags)
-                .load()?,
+            loaded,
             first_id: translation.first_id,
             founder: translation.founder,
             notes: translation.notes,
@@ -105,7 +116,12 @@ fn serve(given: &Given, arguments: Vec<String>, variables: Vec<(String, String)>
     if !has_identity(data_dir) && !data_dir.join("member").exists() {
         plan.first_id.clone().map_err(CliError::Usage)?;
     }
-    start::run_with(plan.loaded, load, |config| {
+    let prepare_again = |config: &mut Config| {
+        if has_identity(&config.data_dir) {
+            stored_urls::apply(given, config, false);
+        }
+    };
+    let prepare_first = |config: &mut Config| {
         for note in &plan.notes {
             tracing::warn!("{note}");
         }
@@ -124,8 +140,9 @@ fn serve(given: &Given, arguments: Vec<String>, variables: Vec<(String, String)>
             peers.founder = plan.founder;
         }
         Ok(())
-    })
-    .inspect_err(|_| concord_etcd::adopt::remove_unused_member_directory(data_dir))
+    };
+    start::run_with(plan.loaded, load, prepare_first, &prepare_again)
+        .inspect_err(|_| concord_etcd::adopt::remove_unused_member_directory(data_dir))
 }
 
 /// Whether a node of Concord has started in this directory. Its id is then fixed.

@@ -40,15 +40,18 @@ pub(super) fn run(args: &StartArgs) -> Result<(), CliError> {
         config::load(args)?,
         Box::new(move || config::load(&again)),
         |_| Ok(()),
+        &|_| {},
     )
 }
 
 /// Runs a node with these settings. `load` reads them again on SIGHUP.
-/// `prepare` runs after the log has started, and before the node opens its data.
+/// `prepare` runs after the log has started, and before the node opens its data. `prepare_again` runs before each
+/// further start of the node in this process.
 pub(super) fn run_with(
     loaded: Loaded,
     load: Load,
     prepare: impl FnOnce(&mut Config) -> Result<(), CliError>,
+    prepare_again: &dyn Fn(&mut Config),
 ) -> Result<(), CliError> {
     let set_filter = start_logging(&loaded.config.logging)?;
     for warning in loaded.warnings() {
@@ -74,14 +77,13 @@ pub(super) fn run_with(
     let settings = Settings::new(&loaded, config, load, set_filter);
     // It has the secrets of the start, which a reload may withdraw.
     drop(loaded);
-    let served = runtime.block_on(again::serve(&settings));
+    let served = runtime.block_on(again::serve(&settings, prepare_again));
     // All acknowledged writes are on disk. A thread may still wait for a server or a disk that does not respond.
     runtime.shutdown_timeout(END_TIMEOUT);
     served.map_err(|error| announce::failure(error, format))
 }
 
-async fn serve(settings: &Arc<Settings>, again: &mut again::Again) -> Result<(), CliError> {
-    let config = settings.in_use().await;
+async fn serve(settings: &Arc<Settings>, config: Config, again: &mut again::Again) -> Result<(), CliError> {
     let no_signals = |error| CliError::io("cannot listen for signals", error);
     let mut stop = StopSignals::new().map_err(no_signals)?;
     // Without a listener, SIGHUP ends the process, also while it still reads its log.

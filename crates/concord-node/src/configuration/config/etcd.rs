@@ -33,6 +33,14 @@ pub struct EtcdConfig {
     pub name: Option<String>,
     /// The peer URLs of this member for the tools of etcd. Empty: derived from its address for peers.
     pub peer_urls: Vec<String>,
+    /// Whether the node stops with `StopReason::Restart` when it answers only at the peer URL of a `member update`. Its
+    /// owner must then start it with that URL, as `concord etcd` does.
+    #[doc(hidden)]
+    pub follows_member_update: bool,
+    /// The quota of the etcd that may restore a snapshot of this node. A snapshot near that size causes a warning. Default:
+    /// 2 GiB, as in etcd. `None`: no quota.
+    #[doc(hidden)]
+    pub quota_bytes: Option<u64>,
     /// The version of etcd that the node reports: three numbers.
     pub version: String,
     /// Whether the list of members needs no token.
@@ -70,6 +78,8 @@ impl EtcdConfig {
             builtin_roles: true,
             name: None,
             peer_urls: Vec::new(),
+            follows_member_update: false,
+            quota_bytes: Some(2 << 30),
             version: "3.6.5".to_owned(),
             members_public: false,
             key_bytes_max: concord_core::limits::KEY_BYTES_MAX,

@@ -1,6 +1,7 @@
 //! Finds all obstacles of a move from etcd, and changes nothing: `--check`, and the first step of every adoption.
 
 mod peers;
+mod source;
 
 use std::path::Path;
 
@@ -46,9 +47,12 @@ pub(super) fn source<'a>(given: &'a Given, data_dir: &'a Path) -> Source<'a> {
 /// Prints the findings of `--check`. Fails if there is an obstacle.
 pub(super) fn run(given: &Given, variables: Vec<(String, String)>) -> Result<(), CliError> {
     let (mut found, mut out) = (Findings::of_flags(given), Out::new(Output::Table));
+    let mut checks_source = false;
     let store_bytes = match Plan::new(given, variables) {
         Ok(plan) => {
             found.warnings.extend(plan.notes);
+            let peers = plan.loaded.config.peers.as_ref();
+            checks_source = peers.is_some_and(|peers| peers.tls_rules.check_source);
             plan.loaded.config.store_bytes_max
         }
         Err(error) => {
@@ -56,11 +60,7 @@ pub(super) fn run(given: &Given, variables: Vec<(String, String)>) -> Result<(),
             if found.obstacles.is_empty() {
                 found.obstacles.push(error.to_string());
             }
-            given
-                .text("quota-backend-bytes")
-                .and_then(|text| text.parse().ok())
-                .filter(|bytes| *bytes > 0)
-                .map(translate::store_limit)
+            translate::quota(given).map(translate::store_limit)
         }
     };
     let by_name = format!("{}.etcd", given.text("name").unwrap_or("default"));
@@ -70,6 +70,9 @@ pub(super) fn run(given: &Given, variables: Vec<(String, String)>) -> Result<(),
             out.line(summary(&survey, data_dir))?;
             found.add_data(given, &survey, data_dir, store_bytes);
             found.add_rest(given, &survey, data_dir);
+            if checks_source && survey.members.len() > 1 && !given.is_on("force-new-cluster") {
+                found.add_sources(given, &survey.members);
+            }
         }
         Ok(None) if super::has_identity(data_dir) => out.line(format!("{} has data of Concord already", data_dir.display()))?,
         Ok(None) => found.obstacles.push(format!(

@@ -46,7 +46,7 @@ pub(super) fn apply(given: &Given, config: &mut Config, is_adopted: bool) {
 }
 
 /// Returns the address in a URL, if a peer can connect to it.
-fn address_of(url: &str) -> Option<String> {
+pub(super) fn address_of(url: &str) -> Option<String> {
     let url = Url::parse(url, &Value::default()).ok()?;
     (!url.is_file() && url.port != "0").then(|| url.reached())
 }

@@ -58,6 +58,13 @@ pub(super) fn translate(given: &Given) -> Result<Translation, String> {
     }
 }
 
+/// Returns the quota of the flags. `None`: they give no valid one, or turn it off.
+pub(super) fn quota(given: &Given) -> Option<u64> {
+    number(given.get("quota-backend-bytes")?)
+        .ok()
+        .filter(|bytes| *bytes > 0)
+}
+
 /// Returns the limit of the store that holds what fits a quota of etcd. Concord counts a quarter more than the bytes of
 /// a value, and up to twice the bytes of etcd for small keys with leases.
 pub(super) fn store_limit(quota: u64) -> u64 {

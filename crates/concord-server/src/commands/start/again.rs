@@ -2,8 +2,8 @@
 //!
 //! A node repairs its data directory when it starts. So one that finds damage or an outdated directory while it runs needs
 //! another start, also if no supervisor watches the process.
-//! So does a node in the place of etcd to which the life cycle gives another cluster or id. Any other node takes that step
-//! behind its handle.
+//! So does a node in the place of etcd to which the life cycle gives another cluster or id, or `member update` another
+//! address. Any other node takes that step behind its handle.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,17 +17,23 @@ use crate::{Concord, Config};
 /// The time after which the process starts its node again a further time. Before, it ends: the disk is probably failing.
 const PAUSE: Duration = Duration::from_secs(10 * 60);
 
-/// The most starts for another cluster or id. Each one leads on, unless the directory cannot be written.
+/// The most starts for another cluster, id or address. Each one leads on, unless the directory cannot be written.
 const RESTARTS_MAX: u32 = 8;
 
 /// Runs the node until it stops for another reason than a repair.
-pub(super) async fn serve(settings: &Arc<Settings>) -> Result<(), CliError> {
-    let mut again = Again::new(&settings.in_use().await);
+pub(super) async fn serve(
+    settings: &Arc<Settings>,
+    prepare_again: &dyn Fn(&mut Config),
+) -> Result<(), CliError> {
+    let mut config = settings.in_use().await;
+    let mut again = Again::new(&config);
     loop {
-        let served = super::serve(settings, &mut again).await;
+        let served = super::serve(settings, config, &mut again).await;
         if !again.take() {
             return served;
         }
+        config = settings.in_use().await;
+        prepare_again(&mut config);
     }
 }
 

@@ -23,6 +23,10 @@ struct Entries {
     met: BTreeMap<u64, String>,
     /// Other addresses that members have reported, not tried yet.
     hinted: BTreeMap<u64, String>,
+    /// Members that answer only at the address that an operator has stored for them.
+    redirected: BTreeMap<u64, String>,
+    /// All addresses that an operator has stored, also for nodes that have not joined yet.
+    expected: Vec<String>,
     /// For each member with a new directory: its store id, and the term in which this node must not replicate to it.
     suspended: BTreeMap<u64, (u128, u64)>,
 }
@@ -35,12 +39,15 @@ impl AddressBook {
             recorded,
             met,
             hinted,
+            redirected,
+            expected: _,
             suspended,
         } = &mut *entries;
         suspended.retain(|id, _| peers.contains_key(id));
         let is_as_before = |id: &u64| recorded.contains_key(id) && recorded.get(id) == peers.get(id);
         met.retain(|id, _| is_as_before(id));
         hinted.retain(|id, _| is_as_before(id));
+        redirected.retain(|id, _| is_as_before(id));
         *recorded = peers;
     }
 
@@ -64,7 +71,7 @@ impl AddressBook {
     pub(crate) fn get(&self, id: u64) -> Option<Peer> {
         let entries = self.0.read();
         let mut peer = entries.recorded.get(&id)?.clone();
-        if let Some(address) = entries.met.get(&id) {
+        if let Some(address) = entries.met.get(&id).or_else(|| entries.redirected.get(&id)) {
             peer.address.clone_from(address);
         }
         Some(peer)
@@ -88,9 +95,30 @@ impl AddressBook {
         }
     }
 
-    /// Returns the addresses that members have reported.
+    /// Returns the addresses that members have reported, and the stored ones at which members answer.
     pub(crate) fn hints(&self) -> Vec<String> {
-        self.0.read().hinted.values().cloned().collect()
+        let entries = self.0.read();
+        entries
+            .hinted
+            .values()
+            .chain(entries.redirected.values())
+            .cloned()
+            .collect()
+    }
+
+    /// Replaces the members that answer only at the address that an operator has stored for them.
+    pub(crate) fn redirect(&self, found: BTreeMap<u64, String>) {
+        self.0.write().redirected = found;
+    }
+
+    /// Replaces the addresses that an operator has stored.
+    pub(crate) fn expect(&self, addresses: Vec<String>) {
+        self.0.write().expected = addresses;
+    }
+
+    /// Returns the addresses that an operator has stored.
+    pub(crate) fn expected(&self) -> Vec<String> {
+        self.0.read().expected.clone()
     }
 }
 
@@ -122,6 +150,20 @@ mod tests {
         assert_eq!(address(&book, 2).as_deref(), Some("c:1"), "nothing new of it");
         book.replace(peers(&["x:1", "e:1"]));
         assert_eq!(address(&book, 2).as_deref(), Some("e:1"));
+    }
+
+    #[test]
+    fn a_stored_address_applies_until_it_is_withdrawn_or_the_member_has_moved() {
+        let book = AddressBook::default();
+        book.replace(peers(&["a:1", "b:1"]));
+        book.redirect(BTreeMap::from([(1, "x:1".to_owned()), (2, "y:1".to_owned())]));
+        book.meet(BTreeMap::new());
+        assert_eq!(address(&book, 1).as_deref(), Some("x:1"));
+        book.replace(peers(&["c:1", "b:1"]));
+        assert_eq!(address(&book, 1).as_deref(), Some("c:1"));
+        assert_eq!(book.hints(), ["y:1"]);
+        book.redirect(BTreeMap::new());
+        assert_eq!(address(&book, 2).as_deref(), Some("b:1"));
     }
 
     #[test]
