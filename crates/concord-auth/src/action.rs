@@ -230,7 +230,8 @@ pub enum Read<'a> {
     /// The plan of a query of keys in this range. It counts the records that the query would read, so nothing
     /// can be omitted.
     Explain(&'a KeyRange),
-    /// Changes of keys. The watch omits changes of keys that the caller may not read.
+    /// Changes of keys. The watch omits changes of keys that the caller may not read. It is denied if the caller may
+    /// read none of its keys.
     Watch(Place<'a>),
     /// All changes of keys in this range. The watch is denied if the caller may not read every key in the range.
     WatchAll(&'a KeyRange),
@@ -277,6 +278,12 @@ pub trait Request {
         Vec::new()
     }
 
+    /// Returns a range in which the caller must have the right to read at least one key, whether that key exists or not.
+    #[doc(hidden)]
+    fn needs_part_of(&self) -> Option<&KeyRange> {
+        None
+    }
+
     /// Returns the union of all permissions that the request needs.
     fn needs(&self) -> Permissions {
         let mut all = NOTHING;
@@ -286,6 +293,10 @@ pub trait Request {
 }
 
 impl<T: Request> Request for &T {
+    fn needs_part_of(&self) -> Option<&KeyRange> {
+        (**self).needs_part_of()
+    }
+
     fn action(&self) -> Action {
         (**self).action()
     }
@@ -449,6 +460,14 @@ impl Request for Read<'_> {
             // Every authenticated caller may read its own identity.
             Self::Whoami => {}
         }
+    }
+
+    /// A watch that can see no key would wait for ever.
+    fn needs_part_of(&self) -> Option<&KeyRange> {
+        let Self::Watch(Place::Range(range)) = self else {
+            return None;
+        };
+        Some(range)
     }
 
     fn part(&self, asked_before: usize) -> Vec<(RequestPart, usize)> {

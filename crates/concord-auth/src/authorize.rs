@@ -167,6 +167,12 @@ pub fn authorize_or_return<T: Request>(
             }
             asked += 1;
         });
+        if request
+            .needs_part_of()
+            .is_some_and(|range| !rights.reads_part_of(range))
+        {
+            missing = Some((0, request.needs(), Spot::Anywhere));
+        }
     }
     let is_free = || principal.shares_leases() && ABOUT_LEASES.contains(&request.action());
     let Some((asked, needs, spot)) = missing.filter(|_| !is_free()) else {

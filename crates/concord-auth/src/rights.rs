@@ -203,6 +203,13 @@ impl Rights {
         self.everywhere.covers(needed)
     }
 
+    /// Returns whether a key of a range may be readable. A pattern such as `a*b` counts for all keys with its literal
+    /// prefix, so `false` is certain.
+    pub(crate) fn reads_part_of(&self, range: &KeyRange) -> bool {
+        let overlaps = |readable: &KeyRange| !readable.intersection(range).is_empty();
+        self.everywhere.covers(READ) || self.readable.iter().any(overlaps)
+    }
+
     /// Returns the index of the segment in which a key lies.
     fn segment_of(&self, key: &[u8]) -> Option<usize> {
         let behind = self
@@ -502,6 +509,8 @@ mod tests {
                 prop_assert_eq!(at, sum(&|pattern| pattern.matches(key)), "{:?}", key);
                 if at.covers(READ) && !everywhere.covers(READ) {
                     prop_assert!(rights.ranges().iter().any(|range| range.contains(key)));
+                    let mut around = ranges.iter().filter(|range| range.contains(key));
+                    prop_assert!(around.all(|range| rights.reads_part_of(range)));
                 }
             }
             // Between two bounds of ACLs the permissions are the same, so it is enough to look at the bounds.

@@ -57,6 +57,33 @@ fn a_denial_names_the_part() {
 }
 
 #[test]
+fn a_watch_needs_a_key_that_it_could_see() {
+    let [read, write] = [Permission::Read, Permission::Write].map(|one| Permissions::of(&[one]));
+    let scoped = [
+        ("shop/pub/*", read),
+        ("shop/inbox/*", write),
+        ("jobs/*/log", read),
+    ];
+    let scoped = scoped.map(|(text, permissions)| (Pattern::new(text).unwrap(), permissions));
+    let somebody = Principal::holding(Rights::new(Permissions::NONE, scoped));
+    let may_watch = |prefix: &'static str| {
+        let range = KeyRange::prefix(prefix);
+        let watch = crate::Read::Watch(crate::Place::Range(&range));
+        // The node authorizes a reference.
+        [
+            authorize::<&_>(&somebody, &watch).is_ok(),
+            authorize(&somebody, watch).is_ok(),
+        ]
+    };
+    for prefix in ["", "shop/", "shop/pub/", "shop/pub/a", "jobs/7/"] {
+        assert_eq!(may_watch(prefix), [true; 2], "{prefix}");
+    }
+    for prefix in ["shop/secret/", "shop/inbox/", "shop/pub0", "z"] {
+        assert_eq!(may_watch(prefix), [false; 2], "{prefix}");
+    }
+}
+
+#[test]
 fn a_denial_says_where_the_right_is_missing_without_the_key() {
     let scoped = [(Pattern::new("a*").unwrap(), Permissions::ALL)];
     let somebody = Principal::holding(Rights::new(Permissions::NONE, scoped));

@@ -502,12 +502,8 @@ impl Service {
 
     /// Opens a watch for a caller who was authorized to do so.
     pub fn watch(&self, seen: &AuthorizedView, caller: Caller, plan: watch::Plan) -> Result<Watcher, Error> {
-        Watcher::open(
-            &self.watches,
-            plan,
-            WatchAccess::new(&self.authorizer, caller, seen, self.audit.refusals())
-                .counted(&self.watches, seen.view())?,
-        )
+        let access = WatchAccess::new(&self.authorizer, caller, seen, &plan, self.audit.refusals());
+        Watcher::open(&self.watches, plan, access.counted(&self.watches, seen.view())?)
     }
 
     /// Returns the metrics of requests to this node.

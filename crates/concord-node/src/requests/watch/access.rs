@@ -17,7 +17,7 @@ use concord_core::view::{KeyFilter, ReadView};
 use concord_query::watch::Selector;
 use tokio::time::Sleep;
 
-use super::Hub;
+use super::{Hub, Plan};
 use crate::error::Error;
 use crate::requests::authorizer::AuthorizedView;
 use crate::requests::authorizer::{Authorizer, Caller, KeyVisibility};
@@ -61,9 +61,8 @@ pub(crate) struct WatchAccess {
     authorizer: Arc<Authorizer>,
     caller: Caller,
     refusals: LateRefusals,
-    /// The keys that the caller must always have the right to read. `None`: the watch omits the keys that the caller
-    /// may not read.
-    whole: Option<Watched>,
+    /// The request that each new policy must allow.
+    watched: Watched,
     sight: KeyVisibility,
     /// The revision of the policy that gives these rights.
     authorized_by: u64,
@@ -79,13 +78,14 @@ impl WatchAccess {
         authorizer: &Arc<Authorizer>,
         caller: Caller,
         seen: &AuthorizedView,
+        plan: &Plan,
         refusals: LateRefusals,
     ) -> Self {
         Self {
             authorizer: Arc::clone(authorizer),
             caller,
             refusals,
-            whole: None,
+            watched: Watched::new(&plan.filter.selector, plan.is_whole),
             sight: seen.sight().clone(),
             authorized_by: seen.view().policy_revision(),
             end: sleep_until_end(seen.principal(), authorizer.present(seen.view())),
@@ -105,11 +105,6 @@ impl WatchAccess {
         })
     }
 
-    /// Ends the watch as soon as the caller may not read all of these keys.
-    pub(super) fn require(&mut self, whole: Watched) {
-        self.whole = Some(whole);
-    }
-
     /// Whether the caller's rights depend on the policy.
     pub(super) const fn is_restricted(&self) -> bool {
         self.caller.depends_on_policy()
@@ -117,7 +112,7 @@ impl WatchAccess {
 
     /// Returns the filter of visible keys. `None`: all keys are visible.
     pub(super) fn filter(&self) -> Option<&dyn KeyFilter> {
-        if self.whole.is_some() {
+        if self.watched.is_whole {
             return None;
         }
         self.sight.filter()
@@ -146,11 +141,9 @@ impl WatchAccess {
         {
             return Ok(false);
         }
-        let request = match &self.whole {
-            Some(watched) => watched.read(),
-            None => Read::Watch(Place::Anywhere),
-        };
-        let principal = self.authorizer.authorize(&self.caller, request, view)?;
+        let principal = self
+            .authorizer
+            .authorize(&self.caller, self.watched.read(), view)?;
         self.end = sleep_until_end(&principal, self.authorizer.present(view));
         self.sight = KeyVisibility::of(principal);
         self.authorized_by = view.policy_revision();

@@ -13,7 +13,7 @@ use concord_query::watch::{self, Filter, Page, Position, WatchBatch};
 use futures::Stream;
 use tokio::time::{Instant, Sleep};
 
-use super::access::{WatchAccess, Watched};
+use super::access::WatchAccess;
 use super::hub::{Hub, Registration};
 use super::shared_filter::{PAGE, Span};
 use super::slot::{Due, WatcherStatus};
@@ -56,10 +56,7 @@ pub struct Watcher {
 }
 
 impl Watcher {
-    pub(crate) fn open(hub: &Hub, plan: Plan, mut access: WatchAccess) -> Result<Self, Error> {
-        if plan.is_whole {
-            access.require(Watched::new(&plan.filter.selector, true));
-        }
+    pub(crate) fn open(hub: &Hub, plan: Plan, access: WatchAccess) -> Result<Self, Error> {
         let registration = hub.open(plan.filter.clone(), plan.after)?;
         let silence = plan.progress.map(|after| Box::pin(tokio::time::sleep(after)));
         Ok(Self {
