@@ -60,6 +60,8 @@ impl Concord {
 
     /// Returns the time until a key expires, or `None` if the key does not exist. Errors and consistency are those of
     /// [`Concord::get`].
+    ///
+    /// A key with a lease has no TTL of its own, but ends with its lease. [`Concord::get`] returns that lease.
     pub fn ttl<K: AsRef<[u8]>>(&self, key: K) -> GetTtl<'_, K> {
         GetTtl(self.get(key))
     }

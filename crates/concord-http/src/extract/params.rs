@@ -245,11 +245,12 @@ impl<'de> Deserializer<'de> for Parameter<'_> {
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Problem> {
-        match self.0 {
+        // Python and PowerShell write `True`.
+        match self.0.to_ascii_lowercase().as_str() {
             // `?keys_only` without a value means true.
             "true" | "1" | "" => visitor.visit_bool(true),
             "false" | "0" => visitor.visit_bool(false),
-            other => Err(Problem::Other(format!("must be true or false, not `{other}`"))),
+            _ => Err(Problem::Other(format!("must be true or false, not `{}`", self.0))),
         }
     }
 
@@ -298,6 +299,12 @@ mod tests {
 
     fn parse<T: DeserializeOwned>(query: &str) -> Result<T, ApiError> {
         super::parse::<T, Nothing, Nothing>(query).map(|Query(own, ..)| own)
+    }
+
+    #[test]
+    fn true_and_false_may_have_capitals() {
+        assert!(parse::<Params>("keys_only=True").unwrap().keys_only);
+        assert!(!parse::<Params>("keys_only=FALSE").unwrap().keys_only);
     }
 
     #[test]

@@ -97,6 +97,8 @@ pub(crate) async fn increment(
 }
 
 /// Returns the remaining time to live of a key.
+///
+/// A key with a lease has no TTL of its own, so all fields are null. Its record names the lease.
 #[utoipa::path(
     get, path = "/api/v1/kv/{key}/ttl", tag = "kv",
     params(("key" = String, Path, description = "The key, percent-encoded"), ReadParams),

@@ -34,6 +34,17 @@ fn refusal(toml: &str) -> String {
 }
 
 #[test]
+fn true_and_false_may_have_capitals() {
+    let shown = |word| {
+        load_with("", &[("CONCORD_AUDIT_ENABLED", word)], Overrides::new())
+            .unwrap()
+            .show()
+    };
+    assert_eq!(shown("True"), shown("true"));
+    assert_eq!(shown("FALSE"), shown("false"));
+}
+
+#[test]
 fn defaults_are_the_dev_profile_on_loopback() {
     let loaded = Loader::new().load().unwrap();
     assert_eq!(loaded.config.profile, Profile::Dev);

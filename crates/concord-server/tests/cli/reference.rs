@@ -88,7 +88,9 @@ async fn tenants_work_under_cluster() {
         assert!(usage.contains(part), "{usage}");
     }
     tenant(&["create", "m", "--namespace=m:*", "--name", "Müller, \"M\" & Co"]);
+    tenant(&["create", "f", "--name", "=1+1; @a"]);
     let csv = tenant(&["export", "--format", "csv"]);
+    assert!(csv.contains(",f,'=1+1;' @a,0,"), "{csv}");
     assert!(csv.contains(r#",m,"Müller, ""M"" & Co",0,"#), "{csv}");
     fails(
         node,

@@ -99,11 +99,7 @@ impl<'a> Line<'a> {
                     created_at,
                     ..
                 } = self;
-                // RFC 4180. Only a name can have these characters, and it has no line breaks.
-                let name = match name.contains([',', '"']) {
-                    true => format!("\"{}\"", name.replace('"', "\"\"")),
-                    false => (*name).to_owned(),
-                };
+                let (tenant, name) = (text_cell(tenant), text_cell(name));
                 let line = format!(
                     "{at},{revision},{tenant},{name},{keys},{storage_bytes},{max_keys},{max_storage_bytes},\
                      {max_ops_per_sec},{created_at}"
@@ -112,6 +108,22 @@ impl<'a> Line<'a> {
             }
         }
         out.push(b'\n');
+    }
+}
+
+/// Returns a cell of RFC 4180 that spreadsheets read as text. Ids and names have no control characters.
+fn text_cell(text: &str) -> String {
+    let guarded = |part: &str| {
+        let is_formula = part
+            .trim_start_matches([' ', '"'])
+            .starts_with(['=', '+', '-', '@']);
+        format!("{}{part}", if is_formula { "'" } else { "" })
+    };
+    // In many countries, a spreadsheet begins a new cell at each semicolon.
+    let text: String = text.split_inclusive(';').map(guarded).collect();
+    match text.contains([',', '"']) {
+        true => format!("\"{}\"", text.replace('"', "\"\"")),
+        false => text,
     }
 }
 

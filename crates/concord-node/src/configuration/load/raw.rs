@@ -83,7 +83,9 @@ impl Raw {
             Self::Text(word) => word.as_str(),
             Self::Number(_) | Self::List(_) | Self::Other(_) => "",
         };
-        word.parse().map_err(|_| self.instead_of("true or false"))
+        // Python and PowerShell write `True`.
+        let flag = word.to_ascii_lowercase().parse();
+        flag.map_err(|_| self.instead_of("true or false"))
     }
 
     /// Parses a duration greater than zero.
