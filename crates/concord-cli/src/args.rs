@@ -70,7 +70,7 @@ pub(crate) use self::suggest::suggest_command;
 pub(crate) use self::tenant::{CreateTenantArgs, ExportFormat, QuotaName, TenantCommand};
 pub(crate) use self::tls::{TlsArgs, TlsBeforeArgs};
 pub(crate) use self::top::TopArgs;
-pub(crate) use self::transfer::{ExportArgs, ImportArgs};
+pub(crate) use self::transfer::{ExportArgs, ImportArgs, InputFormat};
 pub(crate) use self::undo::{ChangesArgs, RevertArgs, RollbackArgs, UndoArgs};
 pub(crate) use self::watch::{SelectionArgs, WatchArgs};
 

@@ -1,4 +1,4 @@
-//! What differs between operating systems: open files, the terminal and signals.
+//! What differs between operating systems: open files, the terminal, signals and jobs.
 //!
 //! `unix` and `windows` have the same items. The first says what they do, the second how Windows differs.
 

@@ -14,8 +14,11 @@ mod etcd_import;
 mod expressions;
 #[cfg(target_os = "linux")]
 mod huge_pages;
+mod imports;
 mod jobs;
 mod leases;
+#[cfg(target_os = "linux")]
+mod locked_jobs;
 #[cfg(target_os = "linux")]
 mod log;
 mod mistakes;

@@ -324,7 +324,7 @@ const NEVER: [&str; 3] = ["aws-lc-rs", "aws-lc-sys", "openssl-sys"];
 const PINNED: [&str; 4] = ["openraft", "openraft-macros", "openraft-rt", "openraft-rt-tokio"];
 
 /// Crates with two versions in the lock file, and the crates that cause this.
-const TWICE: [(&str, &str); 17] = [
+const TWICE: [(&str, &str); 19] = [
     ("base64", "reqwest and hyper-util, object_store"),
     ("bit-vec", "proptest and rcgen"),
     ("block-buffer", "openraft's sha2"),
@@ -334,6 +334,8 @@ const TWICE: [(&str, &str); 17] = [
     ("itertools", "criterion and object_store"),
     ("sha2", "openraft's quorum-set"),
     ("synstructure", "a part of rcgen that is not built"),
+    ("thiserror", "win32job, only on Windows"),
+    ("thiserror-impl", "win32job, only on Windows"),
     ("windows-link", "fs4, only on Windows"),
     ("windows-sys", "ring and fs4, only on Windows"),
     ("syn", "derive macros of two generations"),

@@ -4,10 +4,25 @@ mod export;
 
 use std::path::PathBuf;
 
-use clap::{Args, ValueHint};
+use clap::{Args, ValueEnum, ValueHint};
 
 pub(crate) use self::export::ExportArgs;
 use super::ClientArgs;
+
+/// How the records of a file are written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum InputFormat {
+    /// Records as JSON.
+    Json,
+    /// One JSON object. Each field is a key.
+    Object,
+    /// A table whose first line names the columns `key` and `value`.
+    Csv,
+    /// Lines of NAME=VALUE, as in a .env file.
+    Env,
+    /// TOML. `host` in the table `db` is the key `db/host`.
+    Toml,
+}
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
@@ -15,6 +30,10 @@ pub(crate) struct ImportArgs {
     /// records, and the JSON of `scan`, `etcdctl get` and `consul kv export` work too.
     #[arg(value_hint = ValueHint::FilePath, required_unless_present = "etcd_snapshot")]
     pub(crate) file: Option<PathBuf>,
+    /// The format of the file. Without it, names that end in .csv, .tsv, .env and .toml give the format, and all other
+    /// input is JSON.
+    #[arg(long, value_enum, conflicts_with = "etcd_snapshot")]
+    pub(crate) format: Option<InputFormat>,
     /// Start with this line. A failed import prints the line to continue from.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) from_line: usize,

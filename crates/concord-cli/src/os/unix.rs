@@ -1,21 +1,20 @@
 //! Open files, the terminal and signals on Linux and macOS.
 
+mod descendants;
+mod job;
+
 use std::fs::{File, Metadata};
 use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
-use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
-use std::process::ExitStatus;
 
-use rustix::process::{Pid, kill_process};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
-use tokio::process::Child;
 use tokio::signal::unix::{Signal as Listener, SignalKind, signal};
 
-use super::Signal;
+pub(crate) use self::job::Job;
 
 /// The variable that names the home directory.
 pub(crate) const HOME: &str = "HOME";
@@ -111,7 +110,7 @@ impl Resizes {
     }
 }
 
-/// The signals that end a command or are forwarded to its child process.
+/// The signals that end a command or are forwarded to its job.
 #[derive(Debug)]
 pub(crate) struct Signals {
     pub(super) interrupt: Listener,
@@ -129,18 +128,4 @@ impl Signals {
             hangup: signal(SignalKind::hangup())?,
         })
     }
-}
-
-/// Sends a signal to a child process.
-pub(crate) fn send(child: &mut Child, signal: Signal) {
-    let pid = child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
-    if let Some((pid, signal)) = pid.zip(rustix::process::Signal::from_named_raw(signal as i32)) {
-        // A process that has already exited needs no signal.
-        kill_process(pid, signal).ok();
-    }
-}
-
-/// Returns the number of the signal that has ended a process.
-pub(crate) fn signal_of(status: ExitStatus) -> Option<i32> {
-    status.signal()
 }

@@ -1,17 +1,17 @@
 //! Open files, the console and its events on Windows.
 
+mod job;
+
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom};
 use std::os::windows::fs::FileExt as _;
 use std::os::windows::io::AsHandle;
 use std::path::{Component, Path, Prefix};
-use std::process::ExitStatus;
 
-use tokio::process::Child;
 use tokio::signal::windows as events;
 use winapi_util::{HandleRef, console};
 
-use super::Signal;
+pub(crate) use self::job::Job;
 
 pub(crate) const HOME: &str = "USERPROFILE";
 
@@ -120,17 +120,4 @@ impl Signals {
             hangup: events::ctrl_close()?,
         })
     }
-}
-
-/// The console sends its events to the child process itself. A single process cannot be asked to end, so it is killed:
-/// it would otherwise work on without its lock.
-pub(crate) fn send(child: &mut Child, signal: Signal) {
-    if signal == Signal::Terminate {
-        // This fails only for a process that has already exited.
-        child.start_kill().ok();
-    }
-}
-
-pub(crate) fn signal_of(_: ExitStatus) -> Option<i32> {
-    None
 }

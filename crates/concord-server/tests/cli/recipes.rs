@@ -45,9 +45,21 @@ impl Running {
         line.trim_end().to_owned()
     }
 
-    fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap()).unwrap();
         kill_process(pid, signal).unwrap();
+    }
+
+    /// Returns the next line of standard error.
+    pub(crate) fn error_line(&mut self) -> String {
+        let bytes = std::io::Read::bytes(BufReader::with_capacity(1, self.child.stderr.as_mut().unwrap()));
+        let line = bytes.map(Result::unwrap).take_while(|byte| *byte != b'\n');
+        String::from_utf8(line.collect()).unwrap()
+    }
+
+    /// Closes standard input.
+    pub(crate) fn end_input(&mut self) {
+        self.child.stdin = None;
     }
 
     /// Stops reading what it prints.
@@ -63,7 +75,7 @@ impl Running {
     }
 }
 
-async fn shown(node: &Node, path: &str) -> Value {
+pub(crate) async fn shown(node: &Node, path: &str) -> Value {
     let answer = node.client().send(&Request::get(format!("/api/v1/{path}"))).await;
     answer.unwrap().data().unwrap()
 }

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use super::{fails, ok, stdout};
+use super::recipes::Running;
+use super::{fails, ok, stderr, stdout};
 use crate::process::{Cluster, Node, eventually, run};
 
 /// A node with authentication, and the tokens of its administrator and of a tenant's member.
@@ -133,4 +134,51 @@ async fn invalid_limits_are_rejected_before_a_request_is_sent() {
     let reserved = run(node, &["tenant", "create", "lock"]);
     assert!(!reserved.status.success());
     assert_eq!(ok(node, &["tenant", "export"]), "", "nothing was made");
+}
+
+#[tokio::test]
+async fn missing_rights_do_not_look_like_missing_data() {
+    let site = Site::start().await;
+    site.as_root(&[
+        "role",
+        "create",
+        "r",
+        "--permissions",
+        "read",
+        "--at",
+        "shop/pub/*",
+    ]);
+    std::fs::write(&site.member, site.as_root(&["token", "create", "--role", "r"])).unwrap();
+    site.as_root(&["put", "shop/pub/a", "1"]);
+    let notes = |words: &[&str]| {
+        let output = run(site.node(), &[&["--token-file", &site.member], words].concat());
+        assert!(output.status.success(), "{output:?}");
+        stderr(&output).to_owned()
+    };
+    // No hidden key exists, so the note follows from the rights alone.
+    assert!(notes(&["export", "shop/"]).contains("may not read every key with the prefix `shop/`"));
+    assert!(notes(&["diff", "now", "--prefix", "shop/"]).contains("hidden keys"));
+    assert_eq!(notes(&["export", "shop/pub/"]), "");
+    site.is_refused(&["watch", "shop/secret/"], 6, "forbidden");
+
+    site.as_root(&["acl", "set", "r", "other/*", "--permissions", "read"]);
+    site.as_root(&["acl", "set", "r", "shop/*", "--permissions", "read"]);
+    let words = [
+        "--token-file",
+        &site.member,
+        "watch",
+        "shop/",
+        "--from-revision",
+        "2",
+    ];
+    let mut watch = Running::start(site.node(), &words);
+    assert!(watch.line().contains("shop/pub/a"));
+    site.as_root(&["acl", "delete", "r", "shop/*"]);
+    site.as_root(&["put", "shop/secret/k", "2"]);
+    site.as_root(&["put", "shop/pub/b", "3"]);
+    assert!(watch.error_line().contains("hidden keys are not shown"));
+    assert!(watch.line().contains("shop/pub/b"));
+    site.as_root(&["acl", "delete", "r", "shop/pub/*"]);
+    assert_eq!(watch.exit_code().await, Some(6));
+    assert_eq!(watch.line(), "");
 }

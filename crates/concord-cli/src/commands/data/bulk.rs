@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use concord_core::Timestamp;
+use concord_core::limits::BATCH_ITEMS_MAX;
 use concord_http::json::in_page;
 use concord_kv::Concord;
 use concord_kv::read::GetMany;
@@ -137,15 +138,21 @@ pub(super) async fn touch(Session { db, out, .. }: &mut Session, args: &TouchArg
 
 /// `concord put-many`
 pub(crate) async fn put(session: &mut Session, args: &PutManyArgs) -> Result<(), CliError> {
-    let (mut records, _) = Records::open(&args.file, 1)?;
+    let (mut records, _) = Records::open(&args.file, None, 1)?;
     let mut lines = Lines::default();
     while lines.read(&mut records)? {
         check_size(&name_of(&args.file), lines.bytes())?;
+        if lines.count() > BATCH_ITEMS_MAX {
+            let message = format!("the input has more than {BATCH_ITEMS_MAX} records: use `concord import`");
+            return Err(CliError::request("batch_too_large", message));
+        }
     }
+    lines.note_expired();
     lines.blank.check(&session.db).await?;
     if let Some(gap) = records.gap() {
         session.out.hint(&format!("the input is incomplete: {gap}"))?;
     }
+    lines.count_down();
     let request = Request::post(BULK)
         .body("application/json", operations(lines.records()).into())
         .idempotent(args.idempotency.idempotency_key.as_ref());

@@ -10,7 +10,6 @@
 mod sort;
 
 use std::cmp::Ordering;
-use std::path::Path;
 
 use bytes::Bytes;
 use concord_api::ValueBody;
@@ -77,11 +76,10 @@ pub(super) fn of_scan(scan: Scan<'_>, selection: Selection) -> Entries<'_> {
 
 /// Reads the selected records of a file, and lets `check` reject each. Also returns how the file is incomplete.
 pub(super) fn of_file(
-    (path, from_line): (&Path, usize),
+    mut records: Records,
     lines: &mut Lines,
     check: impl Fn(&PutRecord) -> Result<(), concord_kv::Error>,
 ) -> Result<(Sorter, Option<String>), CliError> {
-    let (mut records, _) = Records::open(path, from_line)?;
     let mut sorter = Sorter::default();
     while lines.read(&mut records)? {
         for record in lines.parsed() {

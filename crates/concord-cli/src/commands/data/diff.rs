@@ -9,11 +9,12 @@ use concord_api::{Format, KeyBody, ValueBody};
 use concord_kv::Concord;
 use concord_kv::read::Scan;
 use concord_kv::undo::When;
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 
 use super::compare::{self, Entries, Entry, Pair, Pairs};
-use super::lines::{Lines, Selection};
+use super::lines::{Lines, Records, Selection};
+use super::rights::warn_if_partial;
 use crate::args::{ClientArgs, DiffArgs, TlsArgs};
 use crate::commands::files::context;
 use crate::commands::options::{self, Given as _};
@@ -120,12 +121,15 @@ impl<'a> Side<'a> {
     ) -> Result<Entries<'d>, CliError> {
         let all = match self {
             Self::File(path) => {
-                let read = compare::of_file((&path, 1), &mut Lines::of(keys), |_| Ok(()));
+                let mut lines = Lines::of(keys);
+                let read = Records::open(&path, None, 1)
+                    .and_then(|(records, _)| compare::of_file(records, &mut lines, |_| Ok(())));
                 let in_file = |error| CliError::Stopped {
                     error: Box::new(error),
                     hint: format!("in {}", name_of(&path)),
                 };
                 let (records, gap) = read.map_err(in_file)?;
+                lines.note_expired();
                 if let Some(gap) = gap {
                     crate::output::note(&format!("{} is incomplete: {gap}", name_of(&path)));
                 }
@@ -133,7 +137,13 @@ impl<'a> Side<'a> {
             }
             Self::Cluster { revision, at, .. } => {
                 let revision = options::revision_at(db, revision, at).await?;
-                compare::of_scan(db.scan().prefix(&keys.from).given(revision, Scan::revision), keys)
+                let prefix = keys.from.clone();
+                let scan = db.scan().prefix(&prefix).given(revision, Scan::revision);
+                let mut entries = compare::of_scan(scan, keys).fuse();
+                // If the cluster does not answer, its error is the only message.
+                let first = entries.try_next().await?;
+                warn_if_partial(db, &prefix, "hidden keys count as absent").await;
+                stream::iter(first.map(Ok)).chain(entries).boxed_local()
             }
         };
         Ok(all

@@ -3,10 +3,12 @@
 use std::borrow::Cow;
 use std::io::Read;
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
 use concord_api::{DeleteAnswer, IncrementAnswer, TouchAnswer, TtlBody};
 use concord_core::Timestamp;
+use concord_core::limits::REQUEST_BYTES_MAX;
 use concord_core::value::ValueFormat;
 use concord_http::json::in_page;
 use concord_input::text;
@@ -16,6 +18,7 @@ use concord_kv::write::{Conditional, Increment, Put, Write};
 use concord_kv::{Error, ErrorKind, Key, Revision, Value};
 use concord_query::duration;
 use concord_value::{document_from_json, document_to_json};
+use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
@@ -27,9 +30,10 @@ use crate::input::is_standard;
 use crate::output::{Out, is_watched, note_on_terminal};
 use crate::session::Session;
 
-/// The maximum size of a value from a file or a pipe. The limit of the cluster is lower. This one prevents a
-/// wrong pipe from filling the memory.
-const INPUT_BYTES_MAX: u64 = 1 << 30;
+/// The maximum size of an input that is sent as one request. It leaves room for the largest request in Base64.
+const INPUT_BYTES_MAX: usize = REQUEST_BYTES_MAX / 2 * 3;
+/// The size up to which the buffer for a pipe grows by doubling.
+const DOUBLING_BYTES_MAX: usize = 8 << 20;
 
 /// `concord get`
 pub(crate) async fn get(session: &mut Session, args: &GetArgs) -> Result<(), CliError> {
@@ -137,10 +141,12 @@ fn input(args: &PutArgs) -> Result<Bytes, CliError> {
     }
 }
 
-/// Reads a file.
+/// Reads a file. One that is too large is not read at all.
 fn from_file(path: &Path) -> Result<Bytes, CliError> {
     let what = path.display().to_string();
     let mut file = std::fs::File::open(path).map_err(|e| CliError::io(&what, e))?;
+    let size = file.metadata().map_or(0, |facts| facts.len());
+    check_size(&what, size.try_into().unwrap_or(usize::MAX))?;
     read_all(&what, &mut file)
 }
 
@@ -173,17 +179,23 @@ fn unmarked(bytes: Bytes) -> Result<Bytes, CliError> {
 
 fn read_all(what: &str, source: &mut dyn Read) -> Result<Bytes, CliError> {
     let mut bytes = Vec::new();
-    source
-        .take(INPUT_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|e| CliError::io(what, e))?;
+    let mut read = |count: usize, bytes: &mut Vec<u8>| {
+        let read = (&mut *source).take(count as u64).read_to_end(bytes);
+        read.map_err(|error| CliError::io(what, error))
+    };
+    if read(DOUBLING_BYTES_MAX, &mut bytes)? == DOUBLING_BYTES_MAX {
+        let rest = INPUT_BYTES_MAX + 1 - DOUBLING_BYTES_MAX;
+        // Doubling would need twice the limit at its last step. If this fails, the read grows the buffer itself.
+        bytes.try_reserve_exact(rest).ok();
+        read(rest, &mut bytes)?;
+    }
     check_size(what, bytes.len())?;
     Ok(Bytes::from(bytes))
 }
 
 /// Rejects an input that is too large to keep in memory.
 pub(crate) fn check_size(what: &str, bytes: usize) -> Result<(), CliError> {
-    if bytes as u64 > INPUT_BYTES_MAX {
+    if bytes > INPUT_BYTES_MAX {
         let message = format!("{what} has more than {INPUT_BYTES_MAX} bytes");
         return Err(CliError::Request {
             code: "value_too_large",
@@ -263,12 +275,42 @@ pub(crate) async fn incr(Session { db, out, .. }: &mut Session, args: &IncrArgs)
 
 /// `concord ttl`
 pub(crate) async fn ttl(Session { db, out, .. }: &mut Session, args: &KeyArgs) -> Result<(), CliError> {
-    let found = db.ttl(&args.key).await?;
-    let left = found.data.ok_or_else(|| no_such_key(&args.key))?.duration();
-    let millis = left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX));
-    let expires_at = millis.map(|millis| Timestamp::new(found.now.get().saturating_add(millis)));
-    let line = left.map_or_else(|| "never expires".to_owned(), duration::format);
-    out.answer(&TtlBody::new(expires_at, found.now), line)
+    let found = db.get(&args.key).await?;
+    let entry = found.as_ref().ok_or_else(|| no_such_key(&args.key))?;
+    let own = TtlBody::new(entry.expires_at(), found.now);
+    let format = |millis| duration::format(Duration::from_millis(millis));
+    let Some(lease) = entry.lease() else {
+        return out.answer(
+            &own,
+            own.ttl_ms.map_or_else(|| "never expires".to_owned(), format),
+        );
+    };
+    let left = match db.lease_info(lease).await {
+        Ok(info) => Some(info.lease.expires_at.since(found.now).get()),
+        // The lease belongs to another token, or has just ended.
+        Err(error) if error.kind() == ErrorKind::LeaseNotFound => None,
+        Err(error) => return Err(error.into()),
+    };
+    let line = match left {
+        Some(left) => format!("{} unless lease {lease} is renewed", format(left)),
+        None => format!("expires with lease {lease}"),
+    };
+    let answer = LeasedTtl {
+        own,
+        lease: lease.get(),
+        lease_ttl_ms: left,
+    };
+    out.answer(&answer, line)
+}
+
+/// The answer of `concord ttl` for a key with a lease.
+#[derive(Serialize)]
+struct LeasedTtl {
+    #[serde(flatten)]
+    own: TtlBody,
+    lease: u64,
+    /// Null if the token may not see the lease.
+    lease_ttl_ms: Option<u64>,
 }
 
 fn print_revision(out: &mut Out, revision: Revision) -> Result<(), CliError> {

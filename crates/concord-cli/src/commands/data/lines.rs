@@ -1,28 +1,39 @@
 //! Records as JSON: the input of `put-many` and `import`, and the output of other commands.
 
 mod blank;
+mod csv;
+mod deadline;
+mod env;
 mod foreign;
+mod nested;
 mod pages;
 mod selection;
+mod source;
 mod split;
 #[cfg(test)]
 mod tests;
 
 use std::fmt::{self, Write as _};
+use std::io::{self, BufReader, Read};
 
+use concord_input::text::TextReader;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use self::blank::Blank;
+use self::deadline::Deadline;
 use self::foreign::Other;
 pub(crate) use self::foreign::record_of;
 pub(crate) use self::selection::Selection;
+pub(crate) use self::source::Records;
 use self::split::Found;
-pub(crate) use self::split::Records;
 use crate::error::CliError;
 use concord_http::json::PutRecord;
 use concord_kv::Error;
 use concord_remote::http::ClientError;
+
+/// An input as UTF-8, which is not checked yet.
+type Text = BufReader<TextReader<Box<dyn Read>>>;
 
 /// The records of an input file. Values keep their original text, because parsing their numbers here could
 /// round values that the node stores exactly.
@@ -31,6 +42,9 @@ pub(crate) struct Lines {
     /// Each record in the format of the node.
     records: Vec<String>,
     places: Vec<Place>,
+    deadlines: Vec<Option<Deadline>>,
+    /// The number of records that were left out because their deadline has passed.
+    expired: u64,
     bytes: usize,
     selection: Selection,
     /// The number of records that the selection has left out.
@@ -50,6 +64,14 @@ struct Place {
 }
 
 impl Place {
+    const fn line(line: usize) -> Self {
+        Self {
+            line,
+            column: 1,
+            is_item: false,
+        }
+    }
+
     /// Converts a line and a column of the record into those of the input.
     const fn outside(self, line: usize, column: usize) -> (usize, usize) {
         match line {
@@ -94,8 +116,8 @@ struct Line<'a> {
     mod_revision: Option<&'a RawValue>,
     #[serde(borrow, rename = "version")]
     _version: Option<&'a RawValue>,
-    #[serde(borrow, rename = "expires_at")]
-    _expires_at: Option<&'a RawValue>,
+    #[serde(borrow)]
+    expires_at: Option<&'a RawValue>,
 }
 
 /// Distinguishes a value of null from a missing value.
@@ -118,7 +140,7 @@ impl Lines {
             self.blank.end_answer();
             return Ok(false);
         };
-        let Some(record) = record(&found).map_err(invalid)? else {
+        let Some((record, deadline)) = record(&found).map_err(invalid)? else {
             return Ok(true);
         };
         let selected = self.selection.of_record(record);
@@ -129,13 +151,40 @@ impl Lines {
                 selected.take_if(|record| PutRecord::parse(record).is_ok_and(|it| it.lease.is_some()));
             *count += u64::from(leased.is_some());
         }
+        if let Some(deadline) = deadline
+            && let Some(record) = &mut selected
+        {
+            deadline.limit(record);
+            self.expired += u64::from(selected.take_if(|_| deadline.has_passed()).is_some());
+        }
         self.blank.add(&found, selected.as_deref());
         if let Some(record) = selected {
             self.bytes += record.len();
             self.records.push(record);
             self.places.push(found.place);
+            self.deadlines.push(deadline);
         }
         Ok(true)
+    }
+
+    /// Shortens the TTLs by the time that their records have waited for the rest of the input.
+    pub(crate) fn count_down(&mut self) {
+        for (record, deadline) in self.records.iter_mut().zip(&self.deadlines) {
+            if let Some(deadline) = deadline {
+                self.bytes -= record.len();
+                deadline.limit(record);
+                self.bytes += record.len();
+            }
+        }
+    }
+
+    pub(crate) fn note_expired(&self) {
+        if self.expired > 0 {
+            crate::output::note(&format!(
+                "left out {} records whose `expires_at` has passed",
+                self.expired
+            ));
+        }
     }
 
     /// Returns the number of records that the selection has left out so far.
@@ -185,6 +234,7 @@ impl Lines {
             .map(|record| record.len())
             .sum::<usize>();
         self.places.drain(..count);
+        self.deadlines.drain(..count);
     }
 
     /// Adds the line number to an error about an item.
@@ -209,19 +259,25 @@ fn invalid(message: String) -> CliError {
     CliError::Request { code, message }
 }
 
-/// Converts a record into an item of a bulk put, or returns a description of the error. `None`: there is nothing to write.
-fn record(found: &Found) -> Result<Option<String>, String> {
+fn unreadable(error: io::Error) -> CliError {
+    CliError::io("cannot read the records", error)
+}
+
+/// Converts a record into an item of a bulk put and its deadline, or returns a description of the error. `None`: there is
+/// nothing to write.
+fn record(found: &Found) -> Result<Option<(String, Option<Deadline>)>, String> {
+    let lasting = |record| Some((record, None));
     let placed = |reason: String| format!("{}: {reason}", found.place);
     let fields = || serde_json::from_str(&found.text).map_err(|error| in_input(&error, found.place));
     if found.is_etcd {
-        return foreign::of_etcd(&fields()?, true).map(Some).map_err(placed);
+        return foreign::of_etcd(&fields()?, true).map(lasting).map_err(placed);
     }
     let line: Line<'_> = match serde_json::from_str(&found.text) {
         Ok(line) => line,
         Err(error) => {
             let other = foreign::of_other(&fields()?).map_err(placed)?;
             return match other {
-                Other::Record(record) => Ok(Some(record)),
+                Other::Record(record) => Ok(lasting(record)),
                 Other::Nothing => Ok(None),
                 Other::Unknown => Err(in_input(&error, found.place)),
             };
@@ -232,9 +288,12 @@ fn record(found: &Found) -> Result<Option<String>, String> {
         && let Ok(fields) = fields()
         && foreign::is_of_etcd(&fields)
     {
-        return foreign::of_etcd(&fields, false).map(Some).map_err(placed);
+        return foreign::of_etcd(&fields, false).map(lasting).map_err(placed);
     }
-    own(&line).map(Some).map_err(placed)
+    // A key with a lease exists as long as that lease.
+    let deadline = line.expires_at.filter(|_| line.lease.is_none());
+    let deadline = deadline.map(Deadline::parse).transpose().map_err(placed)?;
+    Ok(Some((own(&line).map_err(placed)?, deadline)))
 }
 
 /// Converts a record of Concord.

@@ -94,7 +94,7 @@ async fn write_all(
     args: &ImportArgs,
     mut prune: Option<&mut Prune>,
 ) -> Result<Done, CliError> {
-    let (mut records, total) = Records::open(path, args.from_line)?;
+    let (mut records, total) = Records::open(path, args.format, args.from_line)?;
     let mut progress = Progress::new("importing", total);
     let (mut sender, mut done) = (Sender::new(), Done::default());
     let at = |error, written, line| interrupted(error, written, line, args);
@@ -112,6 +112,7 @@ async fn write_all(
         })?;
         while may_write && (sender.is_full(batch.count(), batch.bytes()) || (is_end && batch.count() > 0)) {
             let first = batch.first().unwrap_or(records.start());
+            batch.count_down();
             let sent = match args.if_absent {
                 true => send_absent(session, &batch).await,
                 false => match sender.send(session, batch.records()).await {

@@ -1,8 +1,8 @@
 //! `concord watch`: prints changes of keys until it is stopped.
 
 use concord_http::json::{event_body, kinds_of};
-use concord_kv::watch::{Watch, WatchEvent};
-use concord_kv::{Concord, Error};
+use concord_kv::watch::{Watch, WatchEvent, Watcher};
+use concord_kv::{Concord, Error, ErrorKind};
 
 use crate::args::{SelectionArgs, WatchArgs};
 use crate::commands::options::{self, Given as _};
@@ -19,17 +19,21 @@ pub(crate) async fn watch(Session { db, out, .. }: &mut Session, args: &WatchArg
     if left == 0 {
         return Ok(());
     }
-    let mut watcher = selected(
-        db,
-        &args.selection,
-        args.only_where.as_deref(),
-        args.from_revision,
-    )?
-    .given(args.positional.as_ref(), Watch::prefix)
-    .flag(args.previous, Watch::with_previous)
-    .await?;
+    // A watch for all keys fails as soon as one of them is hidden, so the command can say that.
+    let (mut watcher, mut is_whole) = match requested(db, args)?.whole().await {
+        Err(error) if error.kind() == ErrorKind::Forbidden => (partial(requested(db, args)?).await?, false),
+        opened => (opened?, true),
+    };
     while left > 0 {
-        for event in output::next(&mut watcher).await?.events.iter().take(left) {
+        let batch = match output::next(&mut watcher).await {
+            Err(error) if is_whole && error.code() == "forbidden" => {
+                let rest = requested(db, args)?.after(watcher.position());
+                (watcher, is_whole) = (partial(rest).await?, false);
+                continue;
+            }
+            batch => batch?,
+        };
+        for event in batch.events.iter().take(left) {
             left -= 1;
             print(out, event)?;
         }
@@ -37,6 +41,27 @@ pub(crate) async fn watch(Session { db, out, .. }: &mut Session, args: &WatchArg
         out.flush()?;
     }
     Ok(())
+}
+
+fn requested<'a>(db: &'a Concord, args: &WatchArgs) -> Result<Watch<'a>, Error> {
+    let watch = selected(
+        db,
+        &args.selection,
+        args.only_where.as_deref(),
+        args.from_revision,
+    )?;
+    Ok(watch
+        .given(args.positional.as_ref(), Watch::prefix)
+        .flag(args.previous, Watch::with_previous))
+}
+
+/// Opens a watch that omits hidden keys, and says so. Fails if all of its keys are hidden.
+async fn partial(watch: Watch<'_>) -> Result<Watcher, Error> {
+    let watcher = watch.await?;
+    output::note(
+        "the token may not read every key of the watched range: changes of hidden keys are not shown",
+    );
+    Ok(watcher)
 }
 
 /// Returns the changes that a watch or a subscription is about.

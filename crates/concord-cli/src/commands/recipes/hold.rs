@@ -1,10 +1,12 @@
-//! Runs a command while this process holds a lock or a leadership, and stops it if the name is lost.
+//! Runs a command while this process holds a lock or a leadership, and stops it if the name is lost. The name is
+//! held until the whole job has ended: the command, and the processes that it has started.
 //!
 //! The queue and the renewal are those of the handle. The lease belongs to this module, which revokes it before the
 //! process exits. So an interrupted wait leaves no place in the queue.
 
 use std::ffi::OsString;
-use std::process::ExitStatus;
+use std::pin::pin;
+use std::process::Command;
 use std::time::Duration;
 
 use concord_http::json::ttl_text;
@@ -12,13 +14,19 @@ use concord_kv::interface::recipes::{Application, Kind, Place};
 use concord_kv::lease::HeldLease;
 use concord_kv::recipes::Guard;
 use concord_kv::{Concord, Value};
-use tokio::process::Child;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::args::{HoldArgs, LockArgs};
 use crate::error::CliError;
-use crate::os::{self, Signal, Signals};
+use crate::os::{Job, Signal, Signals};
+use crate::output::note;
 use crate::session::Session;
+
+/// How long the rest of a job may outlast its command before a note says why the name is still held.
+const NOTE_DELAY: Duration = Duration::from_secs(1);
+/// How often a job is killed, and how long it gets to end each time.
+const KILLS_MAX: usize = 50;
+const KILL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// `concord lock`
 pub(crate) async fn lock(session: &mut Session, args: &LockArgs) -> Result<(), CliError> {
@@ -96,12 +104,9 @@ impl Held<'_> {
         tokio::select! {
             biased;
             // A loss is reported, even if a signal arrives at the same time.
-            () = self.lease.lost() => {}
-            () = self.guard.lost() => {}
-            kind = self.signals.next() => return Ok(kind),
+            lost = lost(&self.guard, self.lease) => Err(lost),
+            kind = self.signals.next() => Ok(kind),
         }
-        let message = format!("{} is no longer held: its lease ended", self.guard.name());
-        Err(CliError::request("lease_not_found", message))
     }
 
     /// Runs a command. An exit code other than 0 becomes that of this process.
@@ -114,63 +119,94 @@ impl Held<'_> {
         let Some((program, arguments)) = command.split_first() else {
             return Err(CliError::Usage("the command to run is missing".to_owned()));
         };
-        let mut child = tokio::process::Command::new(program)
-            .args(arguments)
-            .env(format!("CONCORD_{variables}_NAME"), self.guard.name())
-            .env(format!("CONCORD_{variables}_KEY"), self.guard.key().to_string())
-            .env(
-                format!("CONCORD_{variables}_TOKEN"),
-                self.guard.token().to_string(),
-            )
-            .env(
-                format!("CONCORD_{variables}_LEASE"),
-                self.guard.lease().to_string(),
-            )
-            .spawn()
-            .map_err(|source| CliError::NotRun {
-                program: program.display().to_string(),
-                source,
-            })?;
-        let status = loop {
+        let mut command = Command::new(program);
+        command.args(arguments);
+        for (fact, value) in [
+            ("NAME", self.guard.name().to_string()),
+            ("KEY", self.guard.key().to_string()),
+            ("TOKEN", self.guard.token().to_string()),
+            ("LEASE", self.guard.lease().to_string()),
+        ] {
+            command.env(format!("CONCORD_{variables}_{fact}"), value);
+        }
+        let mut job = Job::spawn(command).map_err(|source| CliError::NotRun {
+            program: program.display().to_string(),
+            source,
+        })?;
+        match self.follow(&mut job, grace).await {
+            Ok(0) => Ok(()),
+            Ok(code) => Err(CliError::Exited(code)),
+            Err(lost) => {
+                stop(&mut job, grace).await;
+                Err(lost)
+            }
+        }
+    }
+
+    /// Forwards signals until the job has ended. Returns the exit code of the command. Fails if the name is lost.
+    async fn follow(&mut self, job: &mut Job, grace: Duration) -> Result<u8, CliError> {
+        let mut had_signal = false;
+        let code = loop {
             tokio::select! {
                 biased;
+                // Ctrl-C reaches the command at the same time, and must be noticed before its exit.
+                signal = self.signals.next() => {
+                    had_signal = true;
+                    job.forward(signal);
+                }
                 // A result that is ready is used, even if the name is lost at the same time.
-                status = child.wait() => break status,
-                signal = self.signal() => match signal {
-                    Ok(kind) => hand_on(&mut child, kind),
-                    Err(lost) => {
-                        stop(&mut child, grace).await;
-                        return Err(lost);
-                    }
-                },
+                code = job.exited() => break code,
+                lost = lost(&self.guard, self.lease) => return Err(lost),
             }
         };
-        match exit_code(status.map_err(|error| CliError::io("cannot wait for the command", error))?) {
-            0 => Ok(()),
-            code => Err(CliError::Exited(code)),
+        // Background processes of a script ignore Ctrl-C, and a signal can miss a process that is just starting.
+        let mut must_end = had_signal && code != 0;
+        let (mut grace, mut delay) = (pin!(sleep(grace)), pin!(sleep(NOTE_DELAY)));
+        let mut is_noted = false;
+        loop {
+            tokio::select! {
+                biased;
+                () = job.ended() => return Ok(code),
+                signal = self.signal() => {
+                    signal?;
+                    job.terminate();
+                }
+                () = &mut grace, if must_end => {
+                    must_end = false;
+                    job.terminate();
+                }
+                () = &mut delay, if !is_noted => {
+                    is_noted = true;
+                    let name = self.guard.name();
+                    note(&format!("the command has exited, but {name} stays held until the processes that it started have ended"));
+                }
+            }
         }
     }
 }
 
-/// The terminal sends its signals to the child process too, so these are not forwarded.
-fn hand_on(child: &mut Child, signal: Signal) {
-    use std::io::IsTerminal as _;
-    let from_terminal = matches!(signal, Signal::Interrupt | Signal::Quit);
-    if !(from_terminal && std::io::stdin().is_terminal()) {
-        os::send(child, signal);
+/// Waits until the name is lost, and returns the error for that.
+async fn lost(guard: &Guard, lease: &HeldLease) -> CliError {
+    tokio::select! {
+        biased;
+        // Both mean the same.
+        () = lease.lost() => {}
+        () = guard.lost() => {}
     }
+    let message = format!("{} is no longer held: its lease ended", guard.name());
+    CliError::request("lease_not_found", message)
 }
 
-/// Asks the command to exit, and kills it after the grace period.
-async fn stop(child: &mut Child, grace: Duration) {
-    os::send(child, Signal::Terminate);
-    if timeout(grace, child.wait()).await.is_err() {
-        child.kill().await.ok();
+/// Asks the job to exit, and kills it after the grace period.
+async fn stop(job: &mut Job, grace: Duration) {
+    job.terminate();
+    timeout(grace, job.ended()).await.ok();
+    for _ in 0..KILLS_MAX {
+        if !job.is_running() {
+            return;
+        }
+        job.kill();
+        timeout(KILL_INTERVAL, job.ended()).await.ok();
     }
-}
-
-/// Returns the exit code as shells do: 128 plus the number of the signal that ended the command.
-fn exit_code(status: ExitStatus) -> u8 {
-    let code = status.code().or(os::signal_of(status).map(|signal| 128 + signal));
-    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
+    note("a process of the command cannot be killed, and still runs: it may belong to another user");
 }

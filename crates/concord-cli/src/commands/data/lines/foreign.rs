@@ -13,8 +13,6 @@ const ETCD: [&str; 6] = [
     "value",
     "lease",
 ];
-/// The command that turns the fields of an object into records.
-const TO_RECORDS: &str = "jq -c 'to_entries[]'";
 
 type Fields = Map<String, Value>;
 
@@ -117,13 +115,12 @@ pub(super) fn of_other(fields: &Fields) -> Result<Other, String> {
     if is_record || fields.is_empty() {
         return Ok(Other::Unknown);
     }
-    Err(format!(
-        "this object has no `key` and `value`: make a record of each of its fields with `{TO_RECORDS} FILE`, or store it \
-         whole with `concord put KEY --json --file FILE`"
-    ))
+    Err("this object has no `key` and `value`: make a record of each of its fields with `concord import --format \
+         object`, or store it whole with `concord put KEY --json --file FILE`"
+        .to_owned())
 }
 
-/// Names the form of a text that is no JSON, and how to convert it.
+/// Names the form of a text that is no JSON, and how to read it. It proposes no other program, which could change values.
 pub(super) fn form_of(sample: &[u8]) -> Option<String> {
     let text = String::from_utf8_lossy(sample);
     if text.contains('\0') {
@@ -141,22 +138,27 @@ pub(super) fn form_of(sample: &[u8]) -> Option<String> {
     let mark = line
         .find(['=', ':', ',', ';', '\t'])
         .and_then(|at| line.get(at..));
-    let (form, command) =
-        match mark.map(str::as_bytes) {
-            mark if line.starts_with('-') || matches!(mark, Some([b':'] | [b':', b' ', ..])) => {
-                ("YAML", format!("yq -o=json FILE | {TO_RECORDS}"))
-            }
-            Some([b'=', ..]) => (
-                "a .env file",
-                r#"jq -Rc 'capture("^(export )?(?<key>[^#= ]+) *= *(?<value>[^\r]*)")' FILE"#.to_owned(),
-            ),
-            Some([b',' | b';' | b'\t', ..]) => ("CSV", "mlr --icsv --ojsonl cat FILE".to_owned()),
-            _ => return Some(
-                "this is plain text: let the program that wrote it print JSON, as `etcdctl get -w json` does"
-                    .to_owned(),
-            ),
-        };
-    Some(format!(
-        "this looks like {form}: convert it, for example with `{command}`"
-    ))
+    let is_table = |line: &str| {
+        line.starts_with('[')
+            && !line.contains(',')
+            && line
+                .split('#')
+                .next()
+                .is_some_and(|it| it.trim_end().ends_with(']'))
+    };
+    let advice = match mark.map(str::as_bytes) {
+        _ if text.lines().map(str::trim).any(is_table) => {
+            "looks like TOML: use `concord import --format toml`"
+        }
+        mark if line.starts_with('-') || matches!(mark, Some([b':'] | [b':', b' ', ..])) => {
+            "looks like YAML, which is not read: store it whole with `concord put KEY --file FILE`, or save it as JSON \
+             for `concord import --format object`"
+        }
+        Some([b'=', ..]) => {
+            "looks like a .env file or TOML: use `concord import --format env` or `--format toml`"
+        }
+        Some([b',' | b';' | b'\t', ..]) => "looks like CSV: use `concord import --format csv`",
+        _ => "is plain text: let the program that wrote it print JSON, as `etcdctl get -w json` does",
+    };
+    Some(format!("this {advice}"))
 }

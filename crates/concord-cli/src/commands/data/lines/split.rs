@@ -2,16 +2,14 @@
 //!
 //! Records may be lines, indented objects, items of an array, or items of a page of `scan` or `etcdctl get`.
 
-use std::io::{self, BufRead as _, BufReader, Read};
-use std::path::Path;
+use std::io::{BufRead as _, Read as _};
 
-use concord_input::text::{self, TextReader};
+use concord_input::text;
 use concord_kv::limits::BODY_BYTES_MAX;
 
 use super::pages::Pages;
-use super::{Place, foreign, invalid};
+use super::{Place, Text, foreign, invalid, unreadable};
 use crate::error::CliError;
-use crate::input::{self, Binary};
 
 /// How much of a text that is no JSON is read to recognize its form.
 const SAMPLE_BYTES: u64 = 8 << 10;
@@ -39,9 +37,21 @@ pub(crate) struct Found {
     pub(super) answer: u64,
 }
 
-/// The records of an input.
-pub(crate) struct Records {
-    source: BufReader<TextReader<Box<dyn Read>>>,
+impl Found {
+    /// Returns a record that was made from another format.
+    pub(super) const fn converted(line: usize, text: String) -> Self {
+        Self {
+            place: Place::line(line),
+            text,
+            is_etcd: false,
+            answer: 0,
+        }
+    }
+}
+
+/// The records of an input in JSON.
+pub(super) struct Split {
+    source: Text,
     /// Records that start before this line are skipped, whatever they contain.
     from_line: usize,
     /// The line of the next byte.
@@ -64,24 +74,10 @@ enum End {
     Opens(Within),
 }
 
-impl Records {
-    /// Opens a file or standard input. Also returns its size in bytes, if it is known.
-    pub(crate) fn open(path: &Path, from_line: usize) -> Result<(Self, Option<u64>), CliError> {
-        let failed = |error| CliError::io(input::name_of(path), error);
-        let file = input::open(path).map_err(failed)?;
-        let head = input::head(&file).map_err(failed)?;
-        if let Some(binary) = Binary::of(&head) {
-            return Err(binary.refusal(path));
-        }
-        let size = file.metadata().ok().filter(std::fs::Metadata::is_file);
-        let records = Self::of(io::Cursor::new(head).chain(file), from_line)?;
-        Ok((records, size.map(|facts| facts.len())))
-    }
-
-    pub(super) fn of(source: impl Read + 'static, from_line: usize) -> Result<Self, CliError> {
-        let source: Box<dyn Read> = Box::new(source);
-        Ok(Self {
-            source: BufReader::new(TextReader::new(source).map_err(unreadable)?),
+impl Split {
+    pub(super) fn new(source: Text, from_line: usize) -> Self {
+        Self {
+            source,
             from_line,
             line: 1,
             column: 1,
@@ -91,25 +87,25 @@ impl Records {
             has_begun: false,
             pages: Pages::default(),
             answer: 0,
-        })
+        }
     }
 
     /// Returns the line in which the last record starts, or the text that stands in the place of one.
-    pub(crate) const fn start(&self) -> usize {
+    pub(super) const fn start(&self) -> usize {
         self.start
     }
 
-    pub(crate) const fn bytes_read(&self) -> u64 {
+    pub(super) const fn bytes_read(&self) -> u64 {
         self.bytes_read
     }
 
     /// Returns how the input says that records are missing. Call it at the end.
-    pub(crate) fn gap(&self) -> Option<String> {
+    pub(super) fn gap(&self) -> Option<String> {
         self.pages.gap()
     }
 
     /// Returns the next record, or `None` at the end.
-    pub(crate) fn take(&mut self) -> Result<Option<Found>, CliError> {
+    pub(super) fn take(&mut self) -> Result<Option<Found>, CliError> {
         loop {
             self.start = self.line;
             let is_wanted = self.line >= self.from_line;
@@ -295,7 +291,10 @@ impl Records {
     /// Returns the error for text in the place of a record. At the start of the input, it names the form of the text.
     fn no_record(&mut self) -> CliError {
         let mut sample = Vec::new();
-        if !self.has_begun && self.within == Within::Nothing {
+        // A table of TOML starts like an array.
+        let is_table = self.within == Within::Array(self.line) && self.column == 2;
+        if !self.has_begun && (is_table || self.within == Within::Nothing) {
+            sample.extend(is_table.then_some(b'['));
             // Without a sample, the message only lacks the form.
             let _ = self.source.by_ref().take(SAMPLE_BYTES).read_to_end(&mut sample);
         }
@@ -307,8 +306,4 @@ impl Records {
             form.unwrap_or_default()
         ))
     }
-}
-
-fn unreadable(error: io::Error) -> CliError {
-    CliError::io("cannot read the records", error)
 }

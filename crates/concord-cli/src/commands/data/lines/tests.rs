@@ -4,9 +4,13 @@ use concord_input::text::Encoding;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::args::InputFormat;
+
+mod formats;
 
 fn read(bytes: &[u8], from_line: usize) -> Result<Lines, String> {
-    let mut records = Records::of(std::io::Cursor::new(bytes.to_vec()), from_line).unwrap();
+    let mut records =
+        Records::of(std::io::Cursor::new(bytes.to_vec()), InputFormat::Json, from_line).unwrap();
     let mut lines = Lines::default();
     while lines.read(&mut records).map_err(|error| error.to_string())? {}
     Ok(lines)
@@ -37,7 +41,7 @@ fn lines_become_operations_digit_by_digit() {
 
 #[test]
 fn printed_records_are_taken_back() {
-    let printed = r#"{"key":"a","value":"AAE=","format":"binary","create_revision":2,"mod_revision":3,"version":2,"ttl":4,"ttl_ms":3001,"expires_at":9}"#;
+    let printed = r#"{"key":"a","value":"AAE=","format":"binary","create_revision":2,"mod_revision":3,"version":2,"ttl":4,"ttl_ms":3001,"expires_at":99999999999999}"#;
     assert_eq!(
         operations(printed).unwrap(),
         r#"{"operations":[{"key":"a","value":"AAE=","ttl":"3001ms","format":"binary"}]}"#
@@ -158,7 +162,7 @@ fn own_records_that_look_like_base64_stay_as_they_are() {
 }
 
 #[test]
-fn other_forms_are_named_with_their_conversion() {
+fn other_forms_are_named_with_the_way_to_read_them() {
     for (text, expected) in [
         ("# settings\nexport A=1\n", "a .env file"),
         ("db:\n  host: a\n", "YAML"),
@@ -166,7 +170,9 @@ fn other_forms_are_named_with_their_conversion() {
         ("// keys\n{}", "a comment"),
         ("key;value\na;1\n", "CSV"),
         ("app/name\nshop\n", "plain text"),
-        ("{\n \"db\": {\"host\": \"a\"}\n}", "to_entries"),
+        ("{\n \"db\": {\"host\": \"a\"}\n}", "--format object"),
+        ("[db]\nhost = 1\n", "like TOML"),
+        ("title = \"a\"\n[db] # x\nhost = 1\n", "like TOML"),
     ] {
         let error = operations(text).unwrap_err();
         assert!(error.contains(expected), "{text}: {error}");
@@ -215,7 +221,7 @@ fn lines_before_the_first_wanted_one_may_have_anything() {
 fn another_prefix_keeps_the_digits_of_values_and_the_bytes_of_keys() {
     let text = r#"{"key":"a/x","value":12345678901234567890123} {"key":"b","value":1}
         {"key_base64":"YS//","value":1.50} {"kvs":[{"key":"YS/+","value":"eA=="}]}"#;
-    let mut records = Records::of(text.as_bytes(), 1).unwrap();
+    let mut records = Records::of(text.as_bytes(), InputFormat::Json, 1).unwrap();
     let mut lines = Lines::of(Selection::new(Some("a/"), Some("new/")));
     while lines.read(&mut records).unwrap() {}
     let expected = [
@@ -225,4 +231,28 @@ fn another_prefix_keeps_the_digits_of_values_and_the_bytes_of_keys() {
     ];
     assert_eq!(lines.records(), expected);
     assert_eq!(lines.left_out(), 1);
+}
+
+#[test]
+fn a_deadline_limits_the_ttl_or_leaves_the_record_out() {
+    let hour = std::time::Duration::from_secs(3600);
+    let soon = jiff::Timestamp::now() + hour;
+    let ttls = |fields: &str| {
+        let lines = read(format!(r#"{{"key":"a","value":1,{fields}}}"#).as_bytes(), 1)?;
+        Ok::<Vec<_>, String>(lines.parsed().map(|record| record.unwrap().ttl).collect())
+    };
+    for fields in [
+        format!(r#""expires_at":{}"#, soon.as_millisecond()),
+        format!(r#""expires_at":{}.0,"ttl_ms":86400000"#, soon.as_millisecond()),
+        format!(r#""expires_at":"{soon}""#),
+    ] {
+        let ttl = ttls(&fields).unwrap()[0].unwrap();
+        assert!(hour / 2 < ttl && ttl <= hour, "{fields}: {ttl:?}");
+    }
+    assert_eq!(ttls(r#""expires_at":1700000000000,"ttl_ms":5000"#).unwrap(), []);
+    assert_eq!(ttls(r#""expires_at":1700000000000,"lease":7"#).unwrap(), [None]);
+    for time in ["1900000000", "0", "-1", "\"2030-01-31\"", "true"] {
+        let error = ttls(&format!(r#""expires_at":{time}"#)).unwrap_err();
+        assert!(error.starts_with("line 1: `expires_at` must be"), "{error}");
+    }
 }

@@ -21,7 +21,7 @@ pub(super) fn look_ahead(session: &mut Session, path: &Path, args: &ImportArgs) 
     if !args.prune || is_standard(path) || !path.is_file() {
         return Ok(());
     }
-    let (mut records, _) = Records::open(path, 1)?;
+    let (mut records, _) = Records::open(path, args.format, 1)?;
     while records.take()?.is_some() {}
     check_whole(session, records.gap(), args)
 }
@@ -57,6 +57,7 @@ pub(super) async fn may_write(
 }
 
 pub(super) fn note_left_out(session: &mut Session, lines: &Lines) -> Result<(), CliError> {
+    lines.note_expired();
     if let Some(count @ 1..) = lines.leased {
         session
             .out

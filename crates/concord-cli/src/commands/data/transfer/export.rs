@@ -9,6 +9,7 @@ use futures::TryStreamExt as _;
 use serde::Serialize;
 
 use crate::args::ExportArgs;
+use crate::commands::data::rights::warn_if_partial;
 use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
 use crate::session::Session;
@@ -28,9 +29,8 @@ struct Exported<'a> {
 
 /// `concord export`
 pub(crate) async fn export(Session { db, out, .. }: &mut Session, args: &ExportArgs) -> Result<(), CliError> {
-    let scan = db
-        .scan()
-        .given(args.prefix.as_ref().or(args.positional.as_ref()), Scan::prefix);
+    let prefix = args.prefix.as_deref().or(args.positional.as_deref());
+    let scan = db.scan().given(prefix, Scan::prefix);
     let scan = scan.given(
         options::revision_at(db, args.revision, args.at).await?,
         Scan::revision,
@@ -56,5 +56,8 @@ pub(crate) async fn export(Session { db, out, .. }: &mut Session, args: &ExportA
             "left out {left_out} keys that are attached to leases: see --with-leases"
         ))?;
     }
+    out.flush()?;
+    let effect = "the export lacks the hidden keys, and `import --prune` with more rights would delete them";
+    warn_if_partial(db, prefix.unwrap_or_default(), effect).await;
     Ok(())
 }

@@ -11,7 +11,8 @@ use serde::Serialize;
 use super::{checks, prune};
 use crate::args::ImportArgs;
 use crate::commands::data::compare::{self, Pair, Pairs};
-use crate::commands::data::lines::Selection;
+use crate::commands::data::lines::{Records, Selection};
+use crate::commands::data::rights::warn_if_partial;
 use crate::error::CliError;
 use crate::escape::shown;
 use crate::output::records::bytes_text;
@@ -43,7 +44,8 @@ pub(super) async fn show(
     let prefix = selection.to.clone();
     let check = |record: &PutRecord| Key::copy_of(&record.key).map(|_| ()).map_err(Error::from);
     let mut lines = checks::lines(selection, args);
-    let (records, gap) = compare::of_file((path, args.from_line), &mut lines, check)?;
+    let (input, _) = Records::open(path, args.format, args.from_line)?;
+    let (records, gap) = compare::of_file(input, &mut lines, check)?;
     checks::check_whole(session, gap, args)?;
     checks::may_write(session, &mut lines, args).await?;
     checks::note_left_out(session, &lines)?;
@@ -52,7 +54,7 @@ pub(super) async fn show(
     }
     let Session { db, out, .. } = session;
     let scan = records.bounds().map(|(first, last)| match args.prune {
-        true => db.scan().prefix(prefix),
+        true => db.scan().prefix(&prefix),
         false => db.scan().between(first, [&last, &[0][..]].concat()),
     });
     let stored = scan.map(|scan| compare::of_scan(scan, Selection::default()));
@@ -77,6 +79,9 @@ pub(super) async fn show(
             &Step { action, key },
             format!("{action} {}", shown(&bytes_text(&entry.key))),
         )?;
+    }
+    if args.prune {
+        warn_if_partial(db, &prefix, prune::KEEPS_HIDDEN).await;
     }
     let Counts {
         created,

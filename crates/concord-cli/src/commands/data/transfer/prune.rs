@@ -11,9 +11,12 @@ use concord_kv::{Concord, Revision, Value};
 use super::stopped;
 use crate::commands::data::compare::{self, Entry, Pair, Pairs, Sorter};
 use crate::commands::data::lines::Selection;
+use crate::commands::data::rights::warn_if_partial;
 use crate::commands::options::once;
 use crate::error::CliError;
 use crate::session::Session;
+
+pub(super) const KEEPS_HIDDEN: &str = "--prune does not delete hidden keys";
 
 /// The keys that an import has seen.
 pub(super) struct Prune {
@@ -39,6 +42,7 @@ pub(super) fn check_has_records(records: &Sorter) -> Result<(), CliError> {
 impl Prune {
     pub(super) async fn begin(db: &Concord, prefix: &str) -> Result<Self, CliError> {
         let began = db.scan().prefix(prefix).keys_only().limit(1).await?.revision;
+        warn_if_partial(db, prefix, KEEPS_HIDDEN).await;
         let (prefix, kept) = (prefix.to_owned(), Sorter::default());
         Ok(Self { prefix, began, kept })
     }

@@ -1,0 +1,134 @@
+//! Makes records of the settings in a TOML file, or of the fields of one JSON object. Values keep their types.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use concord_input::value::hidden_in;
+use concord_kv::limits::BODY_BYTES_MAX;
+use serde_json::value::RawValue;
+use serde_json::{Number, Value, json};
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+use super::split::Found;
+
+/// Stands between the name of a table and the names in it.
+const SEPARATOR: &str = "/";
+
+/// The offsets of the line feeds of a text.
+struct LineEnds(Vec<usize>);
+
+impl LineEnds {
+    fn of(text: &str) -> Self {
+        Self(text.match_indices('\n').map(|(offset, _)| offset).collect())
+    }
+
+    fn line(&self, offset: usize) -> usize {
+        1 + self.0.partition_point(|end| *end < offset)
+    }
+}
+
+/// Returns a record for each field. Its value keeps its text, so no number is rounded.
+pub(super) fn of_object(text: &str) -> Result<Vec<Found>, String> {
+    let fields: BTreeMap<String, &RawValue> =
+        serde_json::from_str(text).map_err(|error| format!("the input is not one JSON object: {error}"))?;
+    let ends = LineEnds::of(text);
+    let record = |(key, value): (String, &RawValue)| {
+        // The value is a part of the text.
+        let line = ends.line(value.get().as_ptr().addr() - text.as_ptr().addr());
+        Found::converted(line, format!("{{\"key\":{},\"value\":{value}}}", json!(key)))
+    };
+    Ok(in_order(fields.into_iter().map(record).collect()))
+}
+
+/// Returns a record for each value outside of arrays.
+pub(super) fn of_toml(text: &str) -> Result<Vec<Found>, String> {
+    let ends = LineEnds::of(text);
+    let root = DeTable::parse(text).map_err(|error| {
+        let line = ends.line(error.span().map_or(0, |span| span.start));
+        let hidden = text.lines().nth(line - 1).and_then(hidden_in);
+        let hidden = hidden
+            .map(|found| format!("; the line has {found}"))
+            .unwrap_or_default();
+        format!("line {line}: this is not TOML: {}{hidden}", error.message())
+    })?;
+    let mut walk = Walk {
+        ends,
+        keys: BTreeSet::new(),
+        key_bytes: 0,
+        records: Vec::new(),
+    };
+    walk.table("", root.get_ref())?;
+    Ok(in_order(walk.records))
+}
+
+/// `--from-line` needs the order of the file.
+fn in_order(mut records: Vec<Found>) -> Vec<Found> {
+    records.sort_by_key(|found| found.place.line);
+    records
+}
+
+/// The records of the tables so far.
+struct Walk {
+    ends: LineEnds,
+    keys: BTreeSet<String>,
+    /// Each key repeats the name of its table, so the keys can be much larger than the file.
+    key_bytes: usize,
+    records: Vec<Found>,
+}
+
+impl Walk {
+    /// The parser limits the depth.
+    fn table(&mut self, prefix: &str, table: &DeTable<'_>) -> Result<(), String> {
+        for (name, value) in table {
+            let (key, line) = (
+                format!("{prefix}{}", name.get_ref()),
+                self.ends.line(name.span().start),
+            );
+            self.key_bytes += key.len();
+            if self.key_bytes > BODY_BYTES_MAX / 2 {
+                return Err(format!(
+                    "line {line}: the keys are too large together: split the file"
+                ));
+            }
+            if let Some(inner) = value.get_ref().as_table() {
+                self.table(&format!("{key}{SEPARATOR}"), inner)?;
+                continue;
+            }
+            let value = json_of(value).map_err(|reason| format!("line {line}: `{key:.80}` {reason}"))?;
+            self.records.push(Found::converted(
+                line,
+                json!({ "key": key, "value": value }).to_string(),
+            ));
+            if let Some(key) = self.keys.replace(key) {
+                return Err(format!(
+                    "line {line}: two settings give the key `{key:.80}`: rename one"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn json_of(value: &Spanned<DeValue<'_>>) -> Result<Value, &'static str> {
+    const NO_NUMBER: &str = "has a number that a document cannot store: put it in quotes";
+    Ok(match value.get_ref() {
+        DeValue::String(text) => json!(text),
+        DeValue::Boolean(flag) => json!(flag),
+        DeValue::Datetime(time) => json!(time.to_string()),
+        DeValue::Integer(integer) => {
+            let number = i128::from_str_radix(integer.as_str(), integer.radix()).ok();
+            number.and_then(Number::from_i128).ok_or(NO_NUMBER)?.into()
+        }
+        DeValue::Float(float) => {
+            let number = float.as_str().parse().ok();
+            number.and_then(Number::from_f64).ok_or(NO_NUMBER)?.into()
+        }
+        DeValue::Array(items) => items.iter().map(json_of).collect::<Result<_, _>>()?,
+        DeValue::Table(table) => {
+            let fields = table
+                .iter()
+                .map(|(name, value)| Ok((name.get_ref().to_string(), json_of(value)?)));
+            Value::Object(fields.collect::<Result<_, &str>>()?)
+        }
+    })
+}

@@ -1,0 +1,151 @@
+//! Opens an input, and chooses the reader for its format. Each reader gives its records as JSON.
+
+use std::io::{self, BufReader, Read};
+use std::path::Path;
+
+use concord_input::text::{self, TextReader};
+
+use super::csv::Table;
+use super::split::{Found, Split};
+use super::{Text, env, invalid, nested, unreadable};
+use crate::args::InputFormat;
+use crate::error::CliError;
+use crate::input::{self, Binary};
+
+/// The largest file of a format that is read whole.
+const WHOLE_BYTES_MAX: u64 = 8 << 20;
+/// How much of a file is read to see whether it is JSON in spite of its name.
+const SAMPLE_BYTES: u64 = 1 << 10;
+
+/// The records of an input.
+pub(crate) struct Records {
+    reader: Reader,
+    from_line: usize,
+}
+
+enum Reader {
+    Json(Box<Split>),
+    Csv(Box<Table>),
+    /// The remaining records of a file that was read whole, and its size.
+    Whole(std::vec::IntoIter<Found>, u64),
+}
+
+impl Records {
+    /// Opens a file or standard input. Also returns its size in bytes, if it is known.
+    pub(crate) fn open(
+        path: &Path,
+        format: Option<InputFormat>,
+        from_line: usize,
+    ) -> Result<(Self, Option<u64>), CliError> {
+        let failed = |error| CliError::io(input::name_of(path), error);
+        let file = input::open(path).map_err(failed)?;
+        let mut head = input::head(&file).map_err(failed)?;
+        if let Some(binary) = Binary::of(&head) {
+            return Err(binary.refusal(path));
+        }
+        let format = match (format, format_by_name(path)) {
+            (Some(format), _) => format,
+            (None, Some(named)) => {
+                (&file)
+                    .take(SAMPLE_BYTES)
+                    .read_to_end(&mut head)
+                    .map_err(failed)?;
+                if is_json(&head) { InputFormat::Json } else { named }
+            }
+            (None, None) => InputFormat::Json,
+        };
+        let size = file.metadata().ok().filter(std::fs::Metadata::is_file);
+        let records = Self::of(io::Cursor::new(head).chain(file), format, from_line)?;
+        Ok((records, size.map(|facts| facts.len())))
+    }
+
+    pub(super) fn of(
+        source: impl Read + 'static,
+        format: InputFormat,
+        from_line: usize,
+    ) -> Result<Self, CliError> {
+        let source: Box<dyn Read> = Box::new(source);
+        let source = BufReader::new(TextReader::new(source).map_err(unreadable)?);
+        let reader = match format {
+            InputFormat::Json => Reader::Json(Box::new(Split::new(source, from_line))),
+            InputFormat::Csv => Reader::Csv(Box::new(Table::open(source)?)),
+            InputFormat::Env => whole(source, env::records)?,
+            InputFormat::Toml => whole(source, nested::of_toml)?,
+            InputFormat::Object => whole(source, nested::of_object)?,
+        };
+        Ok(Self { reader, from_line })
+    }
+
+    /// Returns the next record, or `None` at the end.
+    pub(crate) fn take(&mut self) -> Result<Option<Found>, CliError> {
+        match &mut self.reader {
+            Reader::Json(split) => split.take(),
+            Reader::Csv(table) => table.take(self.from_line),
+            Reader::Whole(rest, _) => Ok(rest.find(|found| found.place.line >= self.from_line)),
+        }
+    }
+
+    /// Returns a line from which an import can continue, if all earlier records are written.
+    pub(crate) fn start(&self) -> usize {
+        match &self.reader {
+            Reader::Json(split) => split.start(),
+            Reader::Csv(table) => table.start(),
+            Reader::Whole(..) => self.from_line,
+        }
+    }
+
+    pub(crate) fn bytes_read(&self) -> u64 {
+        match &self.reader {
+            Reader::Json(split) => split.bytes_read(),
+            Reader::Csv(table) => table.bytes_read(),
+            Reader::Whole(_, bytes) => *bytes,
+        }
+    }
+
+    /// Returns how the input says that records are missing. Call it at the end.
+    pub(crate) fn gap(&self) -> Option<String> {
+        match &self.reader {
+            Reader::Json(split) => split.gap(),
+            Reader::Csv(_) | Reader::Whole(..) => None,
+        }
+    }
+}
+
+fn format_by_name(path: &Path) -> Option<InputFormat> {
+    let name = path.file_name()?.to_string_lossy().to_ascii_lowercase();
+    match name.rsplit_once('.')?.1 {
+        "csv" | "tsv" => Some(InputFormat::Csv),
+        "toml" => Some(InputFormat::Toml),
+        "env" => Some(InputFormat::Env),
+        _ => name.starts_with(".env.").then_some(InputFormat::Env),
+    }
+}
+
+/// Returns whether a text starts with an object, or with an array of objects. No other format does.
+fn is_json(head: &[u8]) -> bool {
+    let head = text::converted(head);
+    let mut marks = head.iter().filter(|byte| !byte.is_ascii_whitespace());
+    matches!(
+        (marks.next(), marks.next()),
+        (Some(b'{'), _) | (Some(b'['), Some(b'{' | b']'))
+    )
+}
+
+/// Reads and checks a whole file, so that an error in it stops the import before the first write.
+fn whole(source: Text, parse: fn(&str) -> Result<Vec<Found>, String>) -> Result<Reader, CliError> {
+    let mut bytes = Vec::new();
+    let size = source
+        .take(WHOLE_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)
+        .map_err(unreadable)? as u64;
+    if size > WHOLE_BYTES_MAX {
+        let message =
+            format!("a file of this format can have {WHOLE_BYTES_MAX} bytes: use records in JSON or CSV");
+        return Err(CliError::request("value_too_large", message));
+    }
+    let text =
+        text::checked(&bytes).map_err(|place| CliError::request("invalid_value", place.to_string()))?;
+    // A file from Windows gives the same values of several lines.
+    let records = parse(&text.replace("\r\n", "\n").replace('\r', "\n")).map_err(invalid)?;
+    Ok(Reader::Whole(records.into_iter(), size))
+}

@@ -1,0 +1,159 @@
+//! Tests that .env, TOML, CSV and JSON objects keep every value, or are rejected with their line.
+
+use super::*;
+use crate::args::InputFormat::{Csv, Env, Object, Toml};
+
+/// Returns the values by their keys.
+fn stored(format: InputFormat, bytes: &[u8], from_line: usize) -> Result<Value, String> {
+    let read = || {
+        let mut records = Records::of(std::io::Cursor::new(bytes.to_vec()), format, from_line)?;
+        let mut lines = Lines::default();
+        while lines.read(&mut records)? {}
+        Ok::<_, CliError>(lines)
+    };
+    let lines = read().map_err(|error| error.to_string())?;
+    assert!(lines.parsed().all(|record| record.is_ok()));
+    let records = lines
+        .records()
+        .iter()
+        .map(|text| serde_json::from_str::<Value>(text).unwrap());
+    let pair = |record: Value| {
+        (
+            record["key"].as_str().unwrap().to_owned(),
+            record["value"].clone(),
+        )
+    };
+    Ok(records.map(pair).collect())
+}
+
+#[track_caller]
+fn check_in_every_encoding(format: InputFormat, text: &str, expected: &Value) {
+    for text in [text, text.trim_end(), &text.replace('\n', "\r\n")] {
+        for head in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe"] {
+            let found = stored(format, &Encoding::of(head).encode(text), 1);
+            assert_eq!(found.as_ref(), Ok(expected), "{text}");
+        }
+    }
+}
+
+#[test]
+fn env_files_keep_their_values() {
+    let text = r#"# the shop
+NAME="My Shop" # it's "ours"
+export PORT=80 # web
+  TITLE = Grüße aus Köln
+
+PEM="one
+# two
+three"
+PASSWORD=pa$word#1
+COLOR=#fff
+EMPTY= # nothing
+JSON={"a":"b"}
+DIR=C:\new\table
+RAW='${HOME}\n"'
+ESCAPES="a\nb\"\\\${x}"
+export=1.10
+"#;
+    let expected = json!({
+        "NAME": "My Shop", "PORT": "80", "TITLE": "Grüße aus Köln", "PEM": "one\n# two\nthree",
+        "PASSWORD": "pa$word#1", "COLOR": "#fff", "EMPTY": "", "JSON": r#"{"a":"b"}"#, "DIR": r"C:\new\table",
+        "RAW": r#"${HOME}\n""#, "ESCAPES": "a\nb\"\\${x}", "export": "1.10",
+    });
+    check_in_every_encoding(Env, text, &expected);
+}
+
+#[test]
+fn toml_tables_become_prefixes() {
+    let text = "title = \"Shop\"\n[db]\nhost = 'a'\nport = 0x10\nid = 9_007_199_254_740_993\n[cache]\nhost = \"\"\"\nb\nc\"\"\"\n\
+                on.since = 2020-01-31\nshare = -0.5\n[[users]]\nadmin = true\n";
+    let expected = json!({
+        "title": "Shop", "db/host": "a", "db/port": 16, "db/id": 9_007_199_254_740_993_u64, "cache/host": "b\nc",
+        "cache/on/since": "2020-01-31", "cache/share": -0.5, "users": [{"admin": true}],
+    });
+    check_in_every_encoding(Toml, text, &expected);
+}
+
+#[test]
+fn cells_are_text_with_every_separator() {
+    let text = "\nKey,Value,ttl,format,\nver,1.10,30,,\n,,,,\nzip,007,1h\n\"a \"\"b\"\"\", 5\" \nnone,\ndoc,[1],,document\n";
+    let expected = json!({"ver": "1.10", "zip": "007", "a \"b\"": " 5\" ", "none": "", "doc": [1]});
+    for separator in [",", ";", "\t", "|"] {
+        check_in_every_encoding(Csv, &text.replace(',', separator), &expected);
+    }
+    let long = "x,\n".repeat(10_000);
+    let text = format!("sep=;\nvalue ; key\n1,5;a\n\"{long}\";b");
+    assert_eq!(
+        stored(Csv, text.as_bytes(), 1),
+        Ok(json!({"a": "1,5", "b": long}))
+    );
+}
+
+#[test]
+fn the_fields_of_an_object_are_records() {
+    let expected = json!({"key": u64::MAX, "db": {"host": "a"}, "none": null});
+    check_in_every_encoding(Object, &format!("{expected:#}"), &expected);
+}
+
+#[test]
+fn ambiguous_input_is_rejected_with_its_line() {
+    for (format, text, expected) in [
+        (Env, "A='1\n2'\n[db]\nhost=a", "line 3: expected NAME=VALUE"),
+        (Env, "A=\"1\nB=2", "line 1: `A`: the closing quote"),
+        (Env, "A=\"1\nB=\"2\"", "line 1: `A`: text follows"),
+        (Env, "\nURL=http://${HOST}", "line 2: `URL`: `${`"),
+        (Env, "A=\"C:\\data\"", "line 1: `A`: a backslash"),
+        (Env, "A=“b”", "line 1: `A`: only"),
+        (Env, "A=b\u{a0}", "line 1: `A`: the value starts or ends"),
+        (Env, "set A=b", "line 1: a name"),
+        (Toml, "a = 1\na = 2", "line 2: this is not TOML"),
+        (Toml, "a = [inf]", "line 1: `a` has a number"),
+        (Toml, "a.b = 1\n\"a/b\" = 2", "line 2: two settings"),
+        (Csv, "ver,1.10", "line 1: the first line must name"),
+        (Csv, "key, value\na, 1", "line 2: a cell has spaces"),
+        (Csv, "key,value,note", "line 1: the column `note`"),
+        (Csv, "key,value,Key", "line 1: two columns"),
+        (
+            Csv,
+            "key,value\r\n\r\na,\"1\r\n2\"\r\nb,1,5",
+            "line 5: the row has more cells",
+        ),
+        (
+            Csv,
+            "key,value\na,\"1\nb,2\n",
+            "line 2: a cell starts with a quote",
+        ),
+        (
+            Csv,
+            "key,value\na,\"1\" or 2\n",
+            "line 2: a cell starts with a quote",
+        ),
+        (Csv, "key,value\na\n", "line 2: `value` is missing"),
+        (Csv, "key,value\na,1\nkey,value", "line 3: this row repeats"),
+        (
+            Csv,
+            "key,value,format\na,\"1,\"\"ttl\"\":1\",document",
+            "line 2: the document is not JSON",
+        ),
+        (Object, "[]", "the input is not one JSON object"),
+    ] {
+        let error = stored(format, text.as_bytes(), 1).unwrap_err();
+        assert!(error.starts_with(expected), "{text}: {error}");
+    }
+}
+
+#[test]
+fn every_format_continues_from_a_line() {
+    for (format, text) in [
+        (Env, "z='\n'\nb=2\n"),
+        (Toml, "z = 1\n\nb = '2'\n"),
+        (Csv, "key,value\nz,1,1\nb,2\n"),
+        (Object, "{\n\"z\":1,\n\"b\":\"2\"}"),
+    ] {
+        assert_eq!(
+            stored(format, text.as_bytes(), 3),
+            Ok(json!({"b": "2"})),
+            "{text}"
+        );
+    }
+}

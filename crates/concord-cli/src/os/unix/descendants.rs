@@ -1,0 +1,92 @@
+//! Finds the processes that descend from this one. It needs Linux.
+//!
+//! This process adopts orphans, so a descendant stays one when its parent exits. A child is listed until this process
+//! reaps it. So a list is empty only if no descendant is left, even if processes start and exit while it is made.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::{fs, io};
+
+use rustix::process::{Pid, getpid};
+
+/// The descendants that started after [`Descendants::adopt`], without those that began a session, as daemons do.
+#[derive(Debug)]
+pub(super) struct Descendants {
+    session: i32,
+    /// The children of a shell that has replaced itself with this program.
+    inherited: Vec<Pid>,
+}
+
+/// A line of the process table.
+struct Process {
+    parent: i32,
+    session: i32,
+}
+
+impl Descendants {
+    /// Returns `None` if the system cannot adopt orphans or list processes.
+    pub(super) fn adopt() -> Option<Self> {
+        // A process group needs this too: in a container, no other process may reap its orphans.
+        become_subreaper().ok()?;
+        let own = getpid();
+        // The `/proc` of another namespace has other ids.
+        let link = fs::read_link("/proc/self").ok()?;
+        (link.to_str()? == own.as_raw_pid().to_string()).then_some(())?;
+        let mut descendants = Self {
+            session: Process::read(own)?.session,
+            inherited: Vec::new(),
+        };
+        descendants.inherited = descendants.list().ok()?;
+        Some(descendants)
+    }
+
+    /// Notes that a child was reaped, so that its id can be used again.
+    pub(super) fn forget(&mut self, child: Pid) {
+        self.inherited.retain(|other| *other != child);
+    }
+
+    /// Lists parents before their children. In this order, a script gets a signal before it can start its next line.
+    pub(super) fn list(&self) -> io::Result<Vec<Pid>> {
+        let mut children: BTreeMap<i32, Vec<Pid>> = BTreeMap::new();
+        for entry in fs::read_dir("/proc")? {
+            let name = entry?.file_name();
+            if let Some(pid) = name.to_str().and_then(|name| Pid::from_raw(name.parse().ok()?))
+                && let Some(process) = Process::read(pid)
+                && process.session == self.session
+                && !self.inherited.contains(&pid)
+            {
+                children.entry(process.parent).or_default().push(pid);
+            }
+        }
+        let (mut found, mut parents) = (Vec::new(), VecDeque::from([getpid()]));
+        while let Some(parent) = parents.pop_front() {
+            let next = children.remove(&parent.as_raw_pid()).unwrap_or_default();
+            parents.extend(&next);
+            found.extend(next);
+        }
+        Ok(found)
+    }
+}
+
+impl Process {
+    /// Returns `None` if the process is gone.
+    fn read(pid: Pid) -> Option<Self> {
+        let line = fs::read(format!("/proc/{}/stat", pid.as_raw_pid())).ok()?;
+        // The name stands in parentheses, and can contain any byte. State, parent, group and session follow it.
+        let rest = line.rsplit(|byte| *byte == b')').next()?;
+        let mut fields = str::from_utf8(rest).ok()?.split_whitespace();
+        Some(Self {
+            parent: fields.nth(1)?.parse().ok()?,
+            session: fields.nth(1)?.parse().ok()?,
+        })
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn become_subreaper() -> io::Result<()> {
+    Ok(rustix::process::set_child_subreaper(Some(getpid()))?)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn become_subreaper() -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}

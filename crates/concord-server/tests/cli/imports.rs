@@ -1,0 +1,76 @@
+//! What `import`, `put` and `txn` make of files, and what `ttl` says about keys that expire.
+
+use serde_json::Value;
+
+use super::{fails, ok, stderr, stdout};
+use crate::process::{Cluster, run_with_input};
+
+#[tokio::test]
+async fn a_file_is_read_in_the_format_of_its_name() {
+    let cluster = Cluster::start(1).await;
+    let (node, desk) = (&cluster.nodes[0], tempfile::tempdir().unwrap());
+    for (name, text, key, value) in [
+        (".env.local", "NAME=\"My Shop\"\n", "NAME", "My Shop"),
+        (
+            "app.toml",
+            "[db]\nhost = 'a'\n[cache]\nhost = 'b'\n",
+            "db/host",
+            "a",
+        ),
+        ("Keys.CSV", "key;value\nver;1.10\n", "ver", "1.10"),
+        (
+            "records.csv",
+            r#"[{"key":"json","value":"still"}]"#,
+            "json",
+            "still",
+        ),
+    ] {
+        let file = desk.path().join(name);
+        std::fs::write(&file, text).unwrap();
+        ok(node, &["import", file.to_str().unwrap()]);
+        assert_eq!(ok(node, &["get", "--raw", key]), value);
+        assert_eq!(ok(node, &["diff", file.to_str().unwrap(), "--prefix", key]), "");
+    }
+    let refused = run_with_input(node, &["import", "-"], b"PORT=80 # web\n");
+    assert!(stderr(&refused).contains("--format env"), "{refused:?}");
+    run_with_input(node, &["import", "-", "--format", "env"], b"PORT=80 # web\n");
+    assert_eq!(ok(node, &["get", "PORT"]), "80\n");
+}
+
+#[tokio::test]
+async fn keys_that_expire_are_not_taken_for_permanent() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let records = br#"{"key":"old","value":"v","expires_at":1700000000000}
+        {"key":"new","value":"v","expires_at":"2060-01-01T00:00:00Z"}"#;
+    let done = run_with_input(node, &["import", "-"], records);
+    assert_eq!(stdout(&done), "wrote 1 records\n", "{done:?}");
+    assert!(stderr(&done).contains("left out 1 records"), "{done:?}");
+    fails(node, &["get", "old"], 3, "not_found");
+    let json = |words: &[&str]| {
+        serde_json::from_str::<Value>(&ok(node, &[words, &["-o", "json"]].concat())).unwrap()
+    };
+    let deadline = json(&["ttl", "new"])["expires_at"].as_u64().unwrap();
+    assert!(deadline.abs_diff(2_840_140_800_000) < 60_000, "{deadline}");
+
+    let lease = json(&["lease", "grant", "1h"])["id"].to_string();
+    ok(node, &["put", "svc", "v", "--lease", &lease]);
+    let line = ok(node, &["ttl", "svc"]);
+    assert!(
+        line.ends_with(&format!(" unless lease {lease} is renewed\n")),
+        "{line}"
+    );
+    let left = json(&["ttl", "svc"])["lease_ttl_ms"].as_u64().unwrap();
+    assert!((3_000_000..3_700_000).contains(&left), "{left}");
+}
+
+#[tokio::test]
+async fn an_input_that_no_request_can_hold_is_too_large() {
+    let cluster = Cluster::start(1).await;
+    let (node, file) = (&cluster.nodes[0], tempfile::NamedTempFile::new().unwrap());
+    file.as_file().set_len(400 << 20).unwrap();
+    for path in [file.path().to_str().unwrap(), "/dev/zero"] {
+        fails(node, &["put", "k", "--file", path], 4, "value_too_large");
+        fails(node, &["txn", "--file", path], 4, "value_too_large");
+    }
+}
