@@ -1,4 +1,4 @@
-"""A stand-in for the scheduler and the kubelet, for test.py. It runs the pods of an API server as plain processes.
+"""A stand-in for the kubelet, for test.py. It runs the pods of an API server as plain processes.
 
 Pod N has the address 127.0.1.N. A volume is a directory that is named after the uid of its claim.
 """
@@ -13,8 +13,8 @@ class Kubelet:
     def __init__(self, api, work):
         self.api, self.work = api, work
         self.processes, self.stopping = {}, set()
-        # The names of pods that never start, as if no machine had room for them.
-        self.unschedulable = set()
+        # The names of pods that never start, as if their image could not be pulled.
+        self.stuck = set()
 
     def step(self):
         for pod in self.api("GET", "pods")["items"]:
@@ -35,10 +35,8 @@ class Kubelet:
             elif uid not in self.stopping:
                 self.stopping.add(uid)
                 process.terminate()
-        elif name in self.unschedulable:
+        elif name in self.stuck or "nodeName" not in pod["spec"]:
             pass
-        elif "nodeName" not in pod["spec"]:
-            self.api("POST", f"pods/{name}/binding", {"metadata": {"name": name}, "target": {"name": "machine"}})
         elif runs:
             self.report(pod, "Running", all(probe(pod, kind) for kind in ("startup", "liveness", "readiness")))
         elif process and pod["spec"]["restartPolicy"] == "Never":

@@ -1,11 +1,13 @@
 #!/usr/bin/env python3
-"""Installs, scales, pauses and rolls back the chart, with the real API server and controllers of Kubernetes.
+"""Places, installs, scales, pauses and rolls back the chart, with the real control plane of Kubernetes.
 
 The pods are plain processes (kubelet.py), with TLS, client certificates and the etcd port. The test takes about eight
-minutes, in network and mount namespaces of its own. It needs helm, kubectl, kube-apiserver, kube-controller-manager,
-openssl and ip:
+minutes, in network and mount namespaces of its own. It needs Helm 4, kubectl, kube-apiserver, kube-controller-manager,
+kube-scheduler, openssl and ip:
 
     unshare --map-root-user --net --mount system-tests/chart/test.py target/debug/concord
+
+With the further argument `placement`, it only checks where the scheduler puts the pods (placement.py).
 """
 
 import base64
@@ -22,6 +24,7 @@ import time
 import urllib.request
 
 from kubelet import Kubelet, is_ready
+from placement import SCHEDULER, Placement
 
 PROGRAM = os.path.abspath(sys.argv[1])
 CHART = pathlib.Path(__file__).resolve().parents[2] / "deploy/helm/concord"
@@ -48,7 +51,7 @@ def spawn(line):
 def api(method, path, body=None):
     kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
     headers = {"authorization": "Bearer admin", "content-type": kind}
-    url = f"{SERVER}/api/v1/namespaces/default/{path}"
+    url = f"{SERVER}/api/v1{path if path.startswith('/') else f'/namespaces/default/{path}'}"
     request = urllib.request.Request(url, body and json.dumps(body).encode(), headers, method=method)
     return json.load(urllib.request.urlopen(request, context=ssl.create_default_context(cafile=work / "ca.crt")))
 
@@ -89,10 +92,13 @@ def prepare():
     spawn("""kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address 127.0.0.1 --advertise-address 127.0.0.1
         --endpoint-reconciler-type none --service-cluster-ip-range 127.0.2.0/24 --tls-cert-file tls.crt
         --tls-private-key-file tls.key --token-auth-file tokens --service-account-issuer test
-        --service-account-key-file ca.crt --service-account-signing-key-file ca.key""")
+        --service-account-key-file ca.crt --service-account-signing-key-file ca.key
+        --disable-admission-plugins TaintNodesByCondition""")
     wait("the API server", lambda: run("kubectl get --raw /readyz", check=False) == "ok", lambda: time.sleep(2))
     spawn("""kube-controller-manager --kubeconfig kubeconfig --leader-elect=false --secure-port 0
         --controllers statefulset,job,garbagecollector,serviceaccount,pvc-protection""")
+    (work / "scheduler.json").write_text(json.dumps(SCHEDULER))
+    spawn("kube-scheduler --config scheduler.json --secure-port 0")
     run("kubectl create secret generic tls --from-file tls.crt --from-file tls.key --from-file ca.crt")
 
 
@@ -133,26 +139,37 @@ def check(step, count, voters):
     print(f"{step}: {count} pods and {voters} voters after {time.monotonic() - began:.0f} s", flush=True)
 
 
-def main():
-    prepare()
-    helm(f"install concord {CHART} --set replicaCount=1,{VALUES}")
-    check("installation", 1, 1)
-    kubelet.unschedulable = {"concord-3"}
-    upgrade("replicaCount=3", "--atomic --timeout 30s", succeeds=False)
-    check("a failed scale-up", 1, 1)
-    kubelet.unschedulable = set()
-    upgrade("replicaCount=3")
-    check("helm upgrade", 3, 3)
-    for count in (0, 3, 6, 3):
+def scale(*counts):
+    for count in counts:
         run(f"kubectl scale statefulset concord --replicas {count}")
         check("kubectl scale", count, min(count, 3))
-    upgrade("replicaCount=5")
+
+
+def main():
+    prepare()
+    Placement(api, lambda line: run(f"helm install concord {CHART} {line}"), wait).check()
+    if sys.argv[2:] == ["placement"]:
+        return
+    helm(f"install concord {CHART} --set replicaCount=1,{VALUES}")
+    check("installation", 1, 1)
+    kubelet.stuck = {"concord-3"}
+    upgrade("replicaCount=3", "--atomic --timeout 30s", succeeds=False)
+    check("a failed scale-up", 1, 1)
+    kubelet.stuck = set()
+    upgrade("replicaCount=3")
+    check("helm upgrade", 3, 3)
+    # Scaling to 0 hides that kubectl takes the field `replicas` from Helm, so it comes last.
+    scale(6, 3)
+    upgrade("replicaCount=5", succeeds=False)
+    assert "conflict with" in (work / "helm.log").read_text(), "Helm fails for another reason than the manual gives"
+    upgrade("replicaCount=5", "--force-conflicts")
     check("helm upgrade", 5, 5)
     run("kubectl delete --wait=false pvc/data-concord-4 pvc/data-concord-5 pod/concord-4 pod/concord-5")
     check("two lost volumes", 5, 5)
     upgrade("replicaCount=3")
     check("helm upgrade", 3, 3)
-    helm("rollback concord 1")
+    scale(0, 3)
+    helm("rollback concord 1 --force-conflicts")
     check("helm rollback", 1, 1)
     assert len(api("GET", "persistentvolumeclaims")["items"]) == 6, "scaling has deleted a volume"
 

@@ -82,4 +82,9 @@ podAnnotations: {}
 nodeSelector: {}
 tolerations: []
 # `DoNotSchedule` never puts two nodes on one machine while another has none. `ScheduleAnyway` only prefers that.
+# Machines with a taint that the pods do not tolerate do not count.
 whenUnsatisfiable: DoNotSchedule
+# If empty, the pods spread over the machines, and prefer different zones. A list replaces both constraints. Each entry
+# needs `topologyKey` and `whenUnsatisfiable`. By default it has `maxSkew: 1`, honours taints and selects these pods.
+topologySpreadConstraints: []
+affinity: {}

@@ -61,7 +61,7 @@ pub(super) const PARTS: &[Part] = &[
     part(
         "chart",
         "unshare --map-root-user --net --mount system-tests/chart/test.py NEW",
-        "python3 unshare ip openssl helm kubectl kube-apiserver kube-controller-manager",
+        "python3 unshare ip openssl helm kubectl kube-apiserver kube-controller-manager kube-scheduler",
     ),
     part("api", "xtask api --complete", ""),
     part("simulation", "xtask sim", ""),

@@ -34,12 +34,7 @@ spec:
       {{- with .Values.serviceAccountName }}
       serviceAccountName: {{ . }}
       {{- end }}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: {{ .Values.whenUnsatisfiable }}
-          labelSelector:
-            matchLabels: {{- include "concord.selector" . | nindent 14 }}
+      {{- include "concord.placement" . | nindent 6 }}
       containers:
         - name: concord
           {{- include "concord.image" . | nindent 10 }}
