@@ -22,6 +22,7 @@
 pub mod calls;
 mod error;
 pub mod header;
+pub mod login;
 mod ok;
 
 mod params;

@@ -60,6 +60,8 @@
 mod action;
 mod authorize;
 mod conversions;
+#[doc(hidden)]
+pub mod etcd_name;
 mod hidden;
 mod login;
 mod name;

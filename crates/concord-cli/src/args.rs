@@ -36,6 +36,7 @@ mod tls;
 mod top;
 mod transfer;
 mod undo;
+mod user;
 mod watch;
 
 pub(crate) use self::access::{AclCommand, CanIArgs, ExplainAccessArgs, RoleCommand, TakeArgs, TokenCommand};
@@ -72,6 +73,7 @@ pub(crate) use self::tls::{TlsArgs, TlsBeforeArgs};
 pub(crate) use self::top::TopArgs;
 pub(crate) use self::transfer::{ExportArgs, ImportArgs};
 pub(crate) use self::undo::{ChangesArgs, RevertArgs, RollbackArgs, UndoArgs};
+pub(crate) use self::user::UserArgs;
 pub(crate) use self::watch::{SelectionArgs, WatchArgs};
 
 /// A strongly consistent key-value store: the server, and a client for running clusters.
@@ -104,6 +106,8 @@ pub(crate) struct BeforeArgs {
     /// A file with the token to use.
     #[arg(long, value_name = "PATH", help_heading = "Connection")]
     pub(crate) token_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) login: UserArgs,
 }
 
 const EXIT_CODES: &str = "\
@@ -321,6 +325,8 @@ pub(crate) struct ClientArgs {
     /// no flag for the token itself, because other users could see it in the list of processes.
     #[arg(long, value_name = "PATH", help_heading = "Connection")]
     pub(crate) token_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) login: Box<UserArgs>,
 }
 
 /// The idempotency key of a write.

@@ -8,6 +8,7 @@
 //! `docs/reference/cli.md`.
 
 mod args;
+mod credentials;
 mod input;
 mod node;
 mod os;

@@ -89,6 +89,8 @@ fn client_args(
         ("--client-cert", before.tls.client_cert.is_some()),
         ("--client-key", before.tls.client_key.is_some()),
         ("--token-file", before.token_file.is_some()),
+        ("--user", before.login.user.is_some()),
+        ("--password-file", before.login.password_file.is_some()),
     ];
     let Some(own) = command.client_args() else {
         return match given.into_iter().find(|(_, given)| *given) {
@@ -117,6 +119,12 @@ fn client_args(
     client.tls.take(&before.tls, is_own);
     if let Some(path) = before.token_file.as_ref().filter(|_| !is_own("token_file")) {
         client.token_file = Some(path.clone());
+    }
+    // A token after the command replaces a user before it.
+    if !is_own("token_file") {
+        let (own, earlier) = (&mut client.login, before.login.clone());
+        own.user = own.user.take().or(earlier.user);
+        own.password_file = own.password_file.take().or(earlier.password_file);
     }
     let wanted = match &before.context {
         Some(name) if !is_own("context") => Some(name.clone()),

@@ -6,17 +6,13 @@ use concord_remote::http::{Client, Request};
 use serde_json::Value;
 
 use crate::args::ClientArgs;
+use crate::credentials::{self, Variables};
 use crate::error::CliError;
-use crate::input;
 use crate::output::Out;
 
-/// Returns a handle for a second cluster. It never gets the token in `CONCORD_TOKEN`, which belongs to the first.
+/// Returns a handle for a second cluster. It never gets the credentials in the variables, which belong to the first.
 pub(crate) fn other_cluster(args: &ClientArgs) -> Result<Concord, CliError> {
-    let tls = args.tls.client_tls().map_err(CliError::Usage)?;
-    let token = args.token_file.as_deref().map(|file| input::token(Some(file)));
-    let token = token.transpose()?.flatten();
-    let token = token.as_deref().map(String::as_str);
-    Ok(Calls::new(Client::secured(&args.endpoints, args.timeout, &tls, token)?).into())
+    Ok(Calls::new(credentials::client(args, Variables::Ignored)?).into())
 }
 
 /// The state of a running client command.
@@ -31,10 +27,7 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn new(args: &ClientArgs) -> Result<Self, CliError> {
-        let tls = args.tls.client_tls().map_err(CliError::Usage)?;
-        let token = input::token(args.token_file.as_deref())?;
-        let token = token.as_deref().map(String::as_str);
-        let client = Client::secured(&args.endpoints, args.timeout, &tls, token)?;
+        let client = credentials::client(args, Variables::Used)?;
         Ok(Self {
             db: Calls::new(client.clone()).into(),
             client,

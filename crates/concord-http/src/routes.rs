@@ -18,6 +18,7 @@ pub(crate) mod index;
 pub(crate) mod kv;
 pub(crate) mod lease;
 pub(crate) mod lock;
+pub(crate) mod login;
 pub(crate) mod metrics;
 pub(crate) mod queries;
 mod recovery;
@@ -161,6 +162,7 @@ fn administration() -> OpenApiRouter<Shared> {
         .routes(routes!(tenants::show, tenants::update, tenants::remove))
         .routes(routes!(tenants::usage))
         .routes(routes!(tenants::export))
+        .routes(routes!(login::login_required, login::log_in))
         .routes(routes!(access::whoami))
         .routes(routes!(access::can_i))
 }

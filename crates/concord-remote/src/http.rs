@@ -14,6 +14,7 @@
 
 mod batches;
 mod connection;
+mod credentials;
 mod download;
 mod endpoint;
 mod error;
@@ -28,6 +29,7 @@ mod tests;
 mod tls;
 mod upload;
 
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,9 +39,10 @@ use concord_api::OkBody;
 use concord_api::header::REVISION;
 use concord_core::ids::Revision;
 use concord_dns::{LOOKUP_TIMEOUT, Resolver};
-use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
+use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 
 pub(crate) use self::batches::{HttpLink, Prompt, Step};
+use self::credentials::Credentials;
 pub use self::download::Download;
 pub use self::error::ClientError;
 pub use self::follow::{Event, Follow};
@@ -68,7 +71,9 @@ pub struct Client {
     /// The same settings for the route of calls, which has its own connections.
     connector: connection::Connector,
     resolver: Resolver,
-    headers: HeaderMap,
+    credentials: Credentials,
+    /// The header `Authorization` for each endpoint whose address had a user.
+    proxies: Arc<HashMap<String, HeaderValue>>,
     endpoints: Vec<String>,
     timeout: Duration,
     endpoint_order: Arc<EndpointOrder>,
@@ -115,7 +120,7 @@ impl Client {
         tls: &ClientTls,
         token: Option<&str>,
     ) -> Result<Self, ClientError> {
-        let endpoints: Vec<String> = endpoints
+        let mut endpoints: Vec<String> = endpoints
             .into_iter()
             // A comma at the end of a list leaves an empty address.
             .filter(|text| !text.as_ref().trim().is_empty())
@@ -128,8 +133,7 @@ impl Client {
         let resolver = Resolver::default();
         let names = resolver.clone();
         let (tls, connector) = tls.configure(is_secure, &resolver, CONNECT_TIMEOUT.min(timeout))?;
-        let headers = headers_of(token)?;
-        let default_headers = headers.clone();
+        let credentials = Credentials::of_token(token)?;
         // The addresses of nodes are explicit, so requests bypass proxies.
         let build = Arc::new(move || {
             reqwest::Client::builder()
@@ -138,22 +142,23 @@ impl Client {
                 .dns_resolver(names.clone())
                 .connect_timeout(CONNECT_TIMEOUT.min(timeout))
                 .pool_idle_timeout(IDLE_MAX)
-                .default_headers(default_headers.clone())
                 .build()
         });
+        let http = build().map_err(unbuilt)?;
         Ok(Self {
-            http: build().map_err(unbuilt)?,
+            proxies: Arc::new(credentials::take_users(&http, &mut endpoints)),
+            http,
             build,
             connector,
             resolver,
-            headers,
+            credentials,
             endpoint_order: Arc::new(EndpointOrder::of(endpoints.len())),
             endpoints,
             timeout: timeout.min(TIMEOUT_MAX),
         })
     }
 
-    /// Returns the endpoints in the given order.
+    /// Returns the endpoints in the given order, without the user and password that an address may have for a proxy.
     pub fn endpoints(&self) -> &[String] {
         &self.endpoints
     }
@@ -199,6 +204,21 @@ impl Client {
             .min(self.timeout * 9 / 10);
         let found = self.resolver.prepare(host, limit).await;
         found.map_err(|error| ClientError::broken(endpoint, &error, false))
+    }
+
+    /// Prepares an attempt at one endpoint: resolves its name, and logs in if that is due. Returns the headers that
+    /// authenticate the request. After an error, nothing of the request was sent.
+    async fn prepare(
+        &self,
+        endpoint: &str,
+        request: &Request,
+        limit: Duration,
+    ) -> Result<HeaderMap, ClientError> {
+        self.look_up(endpoint).await?;
+        match request.is_probe() && self.credentials.is_password() {
+            true => Ok(self.headers(endpoint, None)),
+            false => self.authenticate(endpoint, None, limit).await,
+        }
     }
 
     /// Returns an empty pool of connections with the settings of this client.
@@ -277,18 +297,6 @@ fn unbuilt(error: reqwest::Error) -> ClientError {
         endpoint: String::new(),
         reason: error.to_string(),
     }
-}
-
-fn headers_of(token: Option<&str>) -> Result<HeaderMap, ClientError> {
-    let mut headers = HeaderMap::new();
-    if let Some(token) = token {
-        let mut value =
-            HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| ClientError::BadToken)?;
-        // Hides the token when the request is printed.
-        value.set_sensitive(true);
-        headers.insert(AUTHORIZATION, value);
-    }
-    Ok(headers)
 }
 
 /// Returns the error for an answer that is not a success or does not come from Concord.

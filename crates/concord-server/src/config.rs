@@ -120,6 +120,7 @@ macro_rules! config {
                         config.metrics_listen,
                         (config.metrics_public, config.metrics_plaintext),
                         by_certificate,
+                        config.etcd.as_ref().map(|etcd| etcd.token_ttl),
                     ));
                 }
                 if let Some(mut etcd) = config.etcd {

@@ -1,5 +1,7 @@
 //! The configured listeners of a node, except the peer listener.
 
+use std::time::Duration;
+
 use concord_kv::config::{EtcdConfig, HttpConfig};
 use concord_kv::interface::Interface;
 
@@ -9,6 +11,7 @@ pub(crate) fn http(
     metrics_listen: Option<String>,
     (metrics_public, metrics_plaintext): (bool, bool),
     auth_by_certificate: bool,
+    login_ttl: Option<Duration>,
 ) -> impl Interface + 'static {
     let mut interface = concord_http::Http::default();
     interface.http = http;
@@ -16,6 +19,7 @@ pub(crate) fn http(
     interface.metrics_public = metrics_public;
     interface.metrics_plaintext = metrics_plaintext;
     interface.auth_by_certificate = auth_by_certificate;
+    interface.login_ttl = login_ttl;
     interface
 }
 
@@ -25,6 +29,7 @@ pub(crate) fn http(
     _: Option<String>,
     _: (bool, bool),
     _: bool,
+    _: Option<Duration>,
 ) -> impl Interface + 'static {
     missing::Missing("HTTP interface (feature `http`)")
 }

@@ -18,6 +18,7 @@ mod jobs;
 mod leases;
 #[cfg(target_os = "linux")]
 mod log;
+mod login;
 mod mistakes;
 mod programs;
 mod readiness;

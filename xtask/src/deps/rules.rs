@@ -253,7 +253,7 @@ pub(super) const NOT_EMBEDDED: [&str; 12] = [
 pub(super) const NOT_IN_CLIENT: [&str; 5] = ["axum", "concord-node", "openraft", "tonic", "utoipa"];
 
 /// External crates that only the listed workspace crates may use.
-const RESTRICTED: [(&str, &[&str]); 28] = [
+const RESTRICTED: [(&str, &[&str]); 29] = [
     ("openraft", &["concord-raft"]),
     ("openraft-macros", &["concord-raft"]),
     ("openraft-rt", &["concord-raft"]),
@@ -306,6 +306,7 @@ const RESTRICTED: [(&str, &[&str]); 28] = [
     ("utoipa", &["concord-api", "concord-http"]),
     ("clap", &["concord-cli", "concord-benches"]),
     ("comfy-table", &["concord-cli"]),
+    ("rpassword", &["concord-cli"]),
     ("hdrhistogram", &["concord-cli", "concord-benches"]),
     ("tracing-subscriber", &["concord-server", "concord-benches"]),
     ("mimalloc", &["concord-server", "concord-benches"]),

@@ -31,6 +31,7 @@ const FORMS: &[&str] = &[
     "concord token rotate n --grace 1h",
     "concord token grant n viewer",
     "concord --token-file f token list",
+    "concord --user joe token list --password-file f",
     "concord role create r --permissions read",
     "concord acl set r a:* --permissions read,write --token-file f",
     "concord acl delete r a:*",

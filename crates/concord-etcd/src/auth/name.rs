@@ -1,19 +1,10 @@
 //! The names of users and roles. etcd allows any text, and Concord only a [`Name`] that it has not reserved.
 //!
-//! Another name is stored with the prefix `etcd@`, and with `@XX` for each byte that a name cannot have:
-//! `system:node` becomes `etcd@system@3anode`, and the role `admin` becomes `etcd@admin`.
+//! Another name is stored in the escaped form of [`concord_auth::etcd_name`]: the role `admin` becomes `etcd@admin`.
 
+pub(crate) use concord_auth::etcd_name::of_user;
+use concord_auth::etcd_name::{escaped, unescaped};
 use concord_auth::{BuiltinRole, Name, TENANT_ROLE_PREFIX};
-
-const PREFIX: &str = "etcd@";
-
-/// Returns the name under which a user is stored.
-pub(crate) fn of_user(name: &str) -> String {
-    match name.is_empty() || Name::new(name).is_ok() {
-        true => name.to_owned(),
-        false => escaped(name),
-    }
-}
 
 /// Returns the name under which a role that a client has created is stored.
 pub(crate) fn of_role(name: &str) -> String {
@@ -41,27 +32,6 @@ pub(super) fn shown_role(stored: &Name) -> String {
 fn shown(stored: &str, store: fn(&str) -> String) -> String {
     let name = unescaped(stored).filter(|name| store(name) == stored);
     name.unwrap_or_else(|| stored.to_owned())
-}
-
-fn escaped(name: &str) -> String {
-    let parts = name.bytes().map(
-        |byte| match byte.is_ascii_alphanumeric() || b"_-.".contains(&byte) {
-            true => char::from(byte).to_string(),
-            false => format!("@{byte:02x}"),
-        },
-    );
-    std::iter::once(PREFIX.to_owned()).chain(parts).collect()
-}
-
-fn unescaped(stored: &str) -> Option<String> {
-    let mut parts = stored.strip_prefix(PREFIX)?.split('@');
-    let mut name = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (byte, rest) = part.split_at_checked(2)?;
-        name.push(u8::from_str_radix(byte, 16).ok()?);
-        name.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8(name).ok()
 }
 
 #[cfg(test)]

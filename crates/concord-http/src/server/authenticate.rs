@@ -1,10 +1,12 @@
 //! Authentication: the only place where a request gets the node handle that its handler uses.
 //!
 //! With authentication on, every path needs a token, also paths that do not exist. The exceptions are listed here:
-//! probes, the OpenAPI document and static pages. They get a handle without a caller, which can read and write
-//! nothing.
+//! probes, the login, the OpenAPI document and static pages. They get a handle without a caller, which can read and
+//! write nothing.
 
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, HeaderValue};
@@ -13,6 +15,7 @@ use tower_http::cors::CorsLayer;
 
 use crate::extract::app::App;
 use crate::prometheus::HttpStats;
+use crate::routes::login::Visitor;
 use crate::server::intake::Intake;
 use concord_kv::config::AuthMode;
 use concord_kv::interface::Caller;
@@ -22,7 +25,7 @@ use concord_kv::{Concord, Error};
 const API_KEY: &str = "x-api-key";
 
 /// The paths that need no token.
-const OPEN: [&str; 12] = [
+const OPEN: [&str; 13] = [
     "/",
     "/health",
     "/ready",
@@ -30,6 +33,7 @@ const OPEN: [&str; 12] = [
     "/readyz",
     "/api/v1/health",
     "/api/v1/ready",
+    concord_api::login::PATH,
     "/openapi.json",
     crate::routes::docs::DOCUMENT,
     "/api/docs",
@@ -49,14 +53,17 @@ pub(crate) struct Proofs {
     is_public: bool,
     /// Whether a client certificate is accepted if a request has no token.
     certificates: bool,
+    /// How long a login is valid after its last renewal.
+    login_ttl: Duration,
 }
 
 impl Proofs {
-    pub(crate) const fn new(auth: AuthMode, certificates: bool) -> Self {
+    pub(crate) const fn new(auth: AuthMode, certificates: bool, login_ttl: Duration) -> Self {
         Self {
             auth,
             is_public: false,
             certificates,
+            login_ttl,
         }
     }
 
@@ -138,17 +145,36 @@ impl Authenticator {
         } else if is_open(path) {
             Caller::Nobody
         } else {
-            let certificate = certificate.filter(|_| self.proofs.certificates);
-            let caller = caller_of(headers, certificate.and_then(ClientCertificate::common_name));
+            let caller = self.claimed(headers, certificate);
+            self.concord.extend_login(&caller, self.proofs.login_ttl);
             let timeout = self.concord.request_timeout();
-            self.concord.service().authenticate(&caller, timeout).await?;
-            caller
+            self.concord.service().admit(caller, timeout).await?
         };
         Ok(App {
             concord: self.concord.on_behalf_of(caller),
             body_bytes_max: self.body_bytes_max,
             stats: self.stats.clone(),
         })
+    }
+
+    /// Describes the client of a request for the login.
+    pub(crate) fn visitor(
+        &self,
+        headers: &HeaderMap,
+        certificate: Option<&ClientCertificate>,
+        address: Option<IpAddr>,
+    ) -> Visitor {
+        Visitor {
+            address,
+            has_credentials: !matches!(self.claimed(headers, certificate), Caller::Nobody),
+            login_ttl: self.proofs.login_ttl,
+        }
+    }
+
+    /// Returns the caller that a request claims to have. Does not check that it exists.
+    fn claimed(&self, headers: &HeaderMap, certificate: Option<&ClientCertificate>) -> Caller {
+        let certificate = certificate.filter(|_| self.proofs.certificates);
+        caller_of(headers, certificate.and_then(ClientCertificate::common_name))
     }
 }
 
@@ -157,8 +183,13 @@ pub(crate) fn is_open(path: &str) -> bool {
 }
 
 /// Returns the caller that the credentials of a request name.
+///
+/// Beside `X-API-Key`, an `Authorization` without a token of Concord belongs to a proxy. Alone it is still rejected, so
+/// that the clients of a proxy never get the rights of the proxy's certificate by it.
 fn caller_of(headers: &HeaderMap, certified: Option<&str>) -> Caller {
+    let is_ours = |token: &str| !matches!(Caller::showing(token), Caller::Nobody);
     let bearers = headers.get_all(AUTHORIZATION).iter().map(bearer);
+    let bearers = bearers.filter(|token| !headers.contains_key(API_KEY) || token.is_some_and(is_ours));
     let keys = headers.get_all(API_KEY).iter().map(|value| value.to_str().ok());
     Caller::presenting(bearers.chain(keys), certified).unwrap_or(Caller::Nobody)
 }
@@ -216,9 +247,27 @@ mod tests {
             &[("authorization", &format!("Basic {TOKEN}"))],
             &[("x-api-key", &bearer)],
             &[("authorization", &bearer), ("x-api-key", &other)],
-            &[("authorization", "Basic eA=="), ("x-api-key", TOKEN)],
         ] {
             assert!(!is_somebody(headers), "{headers:?}");
+        }
+    }
+
+    #[test]
+    fn the_credentials_of_a_proxy_are_ignored_beside_a_key() {
+        for proxy in [
+            "Basic eA==",
+            "Negotiate eA==",
+            "Bearer eyJhbGciOiJSUzI1NiJ9.e30.eA",
+        ] {
+            assert!(
+                is_somebody(&[("authorization", proxy), ("x-api-key", TOKEN)]),
+                "{proxy}"
+            );
+            assert!(
+                !is_somebody(&[("authorization", proxy), ("x-api-key", "x")]),
+                "{proxy}"
+            );
+            assert!(!is_somebody(&[("authorization", proxy)]), "{proxy}");
         }
     }
 

@@ -126,12 +126,17 @@ impl Browsers {
 }
 
 /// Returns whether a browser would send a `POST` with these headers without a preflight request. JSON and tokens need one.
+/// The password of a proxy does not: a browser adds it to the requests of every page.
 fn is_unasked(headers: &HeaderMap) -> bool {
     let is_json = |kind: &str| {
         let kind = kind.split(';').next().unwrap_or_default();
         kind.trim().eq_ignore_ascii_case("application/json")
     };
-    !headers.contains_key(AUTHORIZATION)
+    let is_bearer = |value: &str| {
+        let scheme = value.split(' ').next().unwrap_or_default();
+        scheme.eq_ignore_ascii_case("bearer")
+    };
+    !text(headers, &AUTHORIZATION).is_some_and(is_bearer)
         && !headers.contains_key(API_KEY)
         && !text(headers, &CONTENT_TYPE).is_some_and(is_json)
 }
@@ -195,6 +200,10 @@ mod tests {
         for page in [
             &[("origin", "https://evil.example")][..],
             &[("origin", "null")],
+            &[
+                ("origin", "https://evil.example"),
+                ("authorization", "Basic eA=="),
+            ],
             &[("origin", "http://db.example:4001")],
             &[
                 ("origin", "https://evil.example"),

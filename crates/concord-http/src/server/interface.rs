@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use concord_kv::config::{ConfigError, HttpConfig, Profile, check_address, is_loopback};
 use concord_kv::interface::{Bound, Interface, Server};
+use concord_kv::limits::ETCD_TOKEN_TTL;
 use concord_kv::{Concord, Config, OpenError};
 use concord_listener::{Address, Exposure, Limits, Listener, certificates, check_certificates};
 use concord_net::tls::Tls;
@@ -43,6 +44,8 @@ pub struct Http {
     /// Whether a client certificate can replace the token. A request without a token then has the rights of the token
     /// whose name equals the common name of the certificate. Requires authentication and a client CA.
     pub auth_by_certificate: bool,
+    /// How long the token of a login with a password is valid after its last renewal. `None`: five minutes.
+    pub login_ttl: Option<Duration>,
 }
 
 impl Http {
@@ -126,7 +129,8 @@ impl Bound for Addresses {
         let node = &Concord::from(node.clone());
         let mut servers: Vec<Box<dyn Server>> = Vec::new();
         let mut stats = None;
-        let proofs = Proofs::new(config.auth, self.interface.auth_by_certificate);
+        let login_ttl = self.interface.login_ttl.unwrap_or(ETCD_TOKEN_TTL);
+        let proofs = Proofs::new(config.auth, self.interface.auth_by_certificate, login_ttl);
         if let (Some(http), Some(reserved)) = (&self.interface.http, self.http) {
             let tls = tls.clone();
             let (server, counted) =

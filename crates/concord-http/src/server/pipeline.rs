@@ -109,6 +109,12 @@ impl Pipeline {
             if let Some(client) = &client {
                 request.extensions_mut().insert(client.clone());
             }
+            if request.uri().path() == concord_api::login::PATH {
+                let visitor = pipeline
+                    .authenticator
+                    .visitor(request.headers(), client.as_ref(), source);
+                request.extensions_mut().insert(visitor);
+            }
             let refused = pipeline.browsers.check(&request).err();
             let refused = refused.or_else(|| check_streams(&request, &progress).err().map(Box::new));
             health::treat_options_as_get(&mut request);

@@ -53,9 +53,10 @@ impl Client {
         request: &Request,
         deadline: Instant,
     ) -> Result<Download, ClientError> {
-        self.look_up(endpoint).await?;
-        let patience = deadline.saturating_duration_since(Instant::now());
-        let sent = tokio::time::timeout(patience, request.build(&self.http, endpoint, None).send());
+        let left = || deadline.saturating_duration_since(Instant::now());
+        let credentials = self.prepare(endpoint, request, left()).await?;
+        let request = request.build(&self.http, endpoint, None).headers(credentials);
+        let sent = tokio::time::timeout(left(), request.send());
         let sent = sent.await.map_err(|_| ClientError::Unreachable {
             tried: vec![format!("{endpoint}: timed out")],
         })?;

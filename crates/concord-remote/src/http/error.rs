@@ -14,6 +14,8 @@ use super::request::Effect;
 pub(super) const TIMED_OUT: &str = "timed out";
 /// The statuses of a gateway that gets no answer from the server behind it.
 const GATEWAY: [u16; 3] = [502, 503, 504];
+/// The status for missing or wrong credentials.
+const UNAUTHORIZED: u16 = 401;
 /// The status for a request that is too large.
 const TOO_LARGE: u16 = 413;
 /// The error codes with which nothing was written and another node may succeed.
@@ -241,7 +243,13 @@ impl ClientError {
                 details: serde_json::json!({ "gateway": true }),
             };
         }
-        let reason = format!("{kind} without X-Concord-Revision: this is not a node (default port: 4000)");
+        let cause = match status {
+            UNAUTHORIZED => {
+                "a proxy or another server wants its own credentials, as in https://USER:PASSWORD@HOST"
+            }
+            _ => "this is not a node (default port: 4000)",
+        };
+        let reason = format!("{kind} without X-Concord-Revision: {cause}");
         // A gateway does not forward requests that it rejects. Status 408 is different: the gateway may have forwarded
         // the request before its timeout.
         if (300..500).contains(&status) && status != 408 {

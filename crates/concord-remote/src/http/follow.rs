@@ -164,8 +164,11 @@ impl Follow {
         let endpoints = &self.client.endpoints;
         let at = self.place.checked_rem(endpoints.len()).unwrap_or_default();
         let endpoint = endpoints.get(at).cloned().unwrap_or_default();
-        self.client.look_up(&endpoint).await?;
-        let mut request = self.request.build(&self.client.http, &endpoint, None);
+        let credentials = self.client.prepare(&endpoint, &self.request, patience).await?;
+        let mut request = self
+            .request
+            .build(&self.client.http, &endpoint, None)
+            .headers(credentials);
         if let Some(id) = &self.last_id {
             request = request.header(LAST_EVENT_ID, id);
         }

@@ -167,6 +167,11 @@ impl Request {
         !self.is_write() || self.is_harmless || self.is_named()
     }
 
+    /// Whether the request asks if a node lives or is ready, which needs no credentials.
+    pub(super) fn is_probe(&self) -> bool {
+        matches!(self.path.trim_start_matches("/api/v1"), "/health" | "/ready")
+    }
+
     pub(super) fn is_write(&self) -> bool {
         self.effect == Effect::Writes
     }

@@ -1,7 +1,7 @@
 //! The route of calls on one endpoint, and the idle connections to it.
 //!
 //! A request is sent again only if none of it was sent, or if a gateway has redirected it. The general client takes over
-//! for an endpoint that redirects, or whose address has a user name.
+//! for an endpoint that redirects.
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +20,7 @@ use reqwest::{Body, Response, Url};
 use tokio::time::Instant;
 
 use super::connection::Connection;
-use super::{Client, ClientError, Effect, IDLE_MAX, headers_of};
+use super::{Client, ClientError, Effect, IDLE_MAX};
 
 /// The largest number of idle connections to one endpoint.
 const IDLE_CONNECTIONS_MAX: usize = 256;
@@ -46,8 +46,7 @@ struct Address {
 
 impl Address {
     fn of(endpoint: &str) -> Option<Self> {
-        let url = Url::parse(&format!("{endpoint}{PATH}")).ok();
-        let url = url.filter(|url| !url.authority().contains('@'))?;
+        let url = Url::parse(&format!("{endpoint}{PATH}")).ok()?;
         Some(Self {
             server: url.as_str().parse().ok()?,
             host: url.authority().parse().ok()?,
@@ -77,14 +76,15 @@ impl Route {
         batch: Bytes,
         effect: Effect,
     ) -> Result<Response, ClientError> {
+        // The error of a login must come before the timeout of the calls, after which their outcome would be unknown.
+        let limit = self.client.timeout * 9 / 10;
+        let credentials = self.client.authenticate(&self.endpoint, token, limit).await?;
+        let mut headers = described(credentials);
         if let (Some(address), None) = (&self.address, self.general.get()) {
             let mut request = Request::new(Body::from(batch.clone()));
             *request.method_mut() = Method::POST;
             *request.uri_mut() = address.path.clone();
-            *request.headers_mut() = described(match token {
-                Some(_) => headers_of(token)?,
-                None => self.client.headers.clone(),
-            });
+            *request.headers_mut() = headers;
             request.headers_mut().insert(HOST, address.host.clone());
             let response = self.send(address, request, effect).await?;
             // Only these two ask for the same request at another address.
@@ -92,6 +92,7 @@ impl Route {
             {
                 return Ok(response);
             }
+            headers = described(self.client.authenticate(&self.endpoint, token, limit).await?);
         }
         let general = match self.general.get() {
             Some(general) => general,
@@ -101,11 +102,7 @@ impl Route {
             }
         };
         let request = general.post(format!("{}{PATH}", self.endpoint));
-        let sent = request
-            .headers(described(headers_of(token)?))
-            .body(batch)
-            .send()
-            .await;
+        let sent = request.headers(headers).body(batch).send().await;
         sent.map_err(|error| ClientError::transport(&self.endpoint, &error, effect))
     }
 

@@ -53,10 +53,11 @@ impl Client {
         };
         let attempt = |at: usize| async move {
             let endpoint = self.endpoints.get(at).map(String::as_str).unwrap_or_default();
-            self.look_up(endpoint).await?;
+            let credentials = self.prepare(endpoint, request, failover.left()).await?;
             let left = failover.left();
             let sent = request
                 .build(&self.http, endpoint, Some(left))
+                .headers(credentials)
                 .timeout(left)
                 .send()
                 .await;

@@ -441,3 +441,89 @@ fn queries_are_encoded() {
         "http://h/kv?prefix=a%26b%3D%C3%BC&all=true"
     );
 }
+
+const LOGIN: Text = (
+    "200 OK",
+    r#"{"status":"ok","data":{"token":"first","ttl_ms":3600000}}"#,
+);
+const BRIEF_LOGIN: Text = ("200 OK", r#"{"status":"ok","data":{"token":"brief","ttl_ms":0}}"#);
+const NO_TOKEN: Text = (
+    "401 Unauthorized",
+    r#"{"status":"error","error":{"code":"unauthorized","message":"x","details":{}}}"#,
+);
+
+fn with_password(nodes: &[&Fake]) -> Client {
+    let endpoints = nodes.iter().map(|node| node.address.to_string());
+    Client::new(endpoints, Duration::from_secs(30))
+        .unwrap()
+        .with_password("joe", "secret")
+}
+
+#[tokio::test]
+async fn a_client_logs_in_again_only_when_its_login_is_due() {
+    let node = fake(&[
+        Step::Answer(BRIEF_LOGIN),
+        Step::Answer(OK),
+        Step::Answer(LOGIN),
+        Step::Answer(OK),
+    ])
+    .await;
+    let (client, request) = (with_password(&[&node]), Request::get("/api/v1/whoami"));
+    client.send(&request).await.unwrap();
+    tokio::try_join!(client.send(&request), client.send(&request)).unwrap();
+    let heads = node.heads.lock().unwrap();
+    let tokens: Vec<_> = heads
+        .iter()
+        .map(|head| {
+            head.lines()
+                .find_map(|line| line.strip_prefix("authorization: Bearer "))
+        })
+        .collect();
+    assert_eq!(tokens, [None, Some("brief"), None, Some("first"), Some("first")]);
+}
+
+#[tokio::test]
+async fn a_login_passes_nodes_that_fail_or_take_no_passwords() {
+    let (gone, old) = (fake(&[Step::Vanish]).await, fake(&[Step::Answer(NO_TOKEN)]).await);
+    let new = fake(&[Step::Answer(LOGIN), Step::Answer(OK)]).await;
+    let read = Request::get("/api/v1/whoami");
+    with_password(&[&gone, &old, &new]).send(&read).await.unwrap();
+    let error = with_password(&[&old]).send(&read).await.unwrap_err();
+    assert!(error.to_string().contains("upgrade it"), "{error}");
+    let write = Request::put("/api/v1/kv/a");
+    assert!(
+        !with_password(&[&gone])
+            .send(&write)
+            .await
+            .unwrap_err()
+            .may_have_happened()
+    );
+}
+
+#[tokio::test]
+async fn a_probe_needs_no_login() {
+    let node = fake(&[Step::Answer(OK)]).await;
+    with_password(&[&node])
+        .send(&Request::get("/ready"))
+        .await
+        .unwrap();
+    assert_eq!(node.requests(), 1);
+}
+
+#[tokio::test]
+async fn the_password_of_a_proxy_leaves_room_for_the_token() {
+    let node = fake(&[Step::Answer(OK)]).await;
+    let (endpoint, timeout) = (format!("http://a:b@{}", node.address), Duration::from_secs(30));
+    let client = Client::secured([endpoint], timeout, &ClientTls::default(), Some("mine")).unwrap();
+    client.send(&Request::get("/api/v1/whoami")).await.unwrap();
+    assert_eq!(
+        client.endpoints(),
+        [format!("http://{}", node.address)],
+        "errors show the endpoint"
+    );
+    let head = node.heads.lock().unwrap().concat();
+    assert!(
+        head.contains("authorization: Basic YTpi\r\n") && head.contains("x-api-key: mine\r\n"),
+        "{head}"
+    );
+}

@@ -45,9 +45,10 @@ impl Client {
         body: Body,
         patience: Duration,
     ) -> Result<Answer, ClientError> {
-        self.look_up(endpoint).await?;
+        let credentials = self.prepare(endpoint, request, self.timeout).await?;
         let request = request.build(&self.http, endpoint, None).timeout(patience);
         let request = request
+            .headers(credentials)
             .header(CONTENT_TYPE, "application/octet-stream")
             .body(body);
         let failed = |error| ClientError::transport(endpoint, &error, Effect::Writes);

@@ -5,6 +5,7 @@ mod bounds;
 mod browse;
 mod hidden;
 mod holds;
+mod login;
 pub(crate) mod paths;
 mod races;
 mod reads;

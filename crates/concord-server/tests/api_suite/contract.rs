@@ -151,6 +151,8 @@ const PROMISED: &[&str] = &[
     "put /api/v1/acls",
     "get /api/v1/can-i",
     "get /api/v1/whoami",
+    "get /api/v1/login",
+    "post /api/v1/login",
     "get /api/v1/roles",
     "post /api/v1/roles",
     "delete /api/v1/roles/{role}",

@@ -102,6 +102,7 @@ impl<'a> Side<'a> {
             endpoints: vec![(*name).to_owned()],
             tls: TlsArgs::default(),
             token_file: None,
+            login: Box::default(),
             ..client.clone()
         };
         if name.starts_with("https://") {

@@ -48,6 +48,8 @@ struct Context {
     client_cert: Option<String>,
     client_key: Option<String>,
     token_file: Option<String>,
+    user: Option<String>,
+    password_file: Option<String>,
 }
 
 fn length<'de, D: serde::Deserializer<'de>>(
@@ -96,11 +98,23 @@ pub(crate) fn fill(
     if let Some(timeout) = context.timeout.filter(|_| !is_said("timeout")) {
         client.timeout = timeout;
     }
+    if context.user.is_some() && context.token_file.is_some() {
+        return Err(file.wrong(format!("context `{name}` has both `user` and `token_file`")));
+    }
+    // Credentials from a flag or a variable replace those of the context as a whole.
+    let has_user = client.login.user.is_some() || (is_said("user") && is_said("password_file"));
+    if !has_user && !is_said("token_file") {
+        client.login.user = context.user;
+        if let Some(given) = context.password_file.filter(|_| !is_said("password_file")) {
+            client.login.password_file = Some(file.beside("password_file", &given)?);
+        }
+    }
+    let token_file = context.token_file.filter(|_| !has_user);
     for (own, given, name) in [
         (&mut client.tls.ca_cert, context.ca_cert, "ca_cert"),
         (&mut client.tls.client_cert, context.client_cert, "client_cert"),
         (&mut client.tls.client_key, context.client_key, "client_key"),
-        (&mut client.token_file, context.token_file, "token_file"),
+        (&mut client.token_file, token_file, "token_file"),
     ] {
         if let Some(given) = given.filter(|_| !is_said(name)) {
             *own = Some(file.beside(name, &given)?);

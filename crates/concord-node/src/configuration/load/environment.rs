@@ -22,10 +22,12 @@ pub(super) const CREDENTIALS: [&str; 6] = [
 ];
 
 /// Variables that the command line reads itself.
-const CLIENT: [&str; 11] = [
+const CLIENT: [&str; 13] = [
     "CONFIG",
     "ENDPOINTS",
     "TOKEN",
+    "USER",
+    "PASSWORD",
     "CONTEXT",
     "CONTEXTS",
     "OUTPUT",

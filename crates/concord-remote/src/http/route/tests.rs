@@ -21,7 +21,8 @@ async fn served(endpoint: &str) -> (TcpListener, Route) {
         &ClientTls::default(),
         Some("own"),
     );
-    (server, Route::new(&client.unwrap(), &endpoint))
+    let client = client.unwrap();
+    (server, Route::new(&client, &client.endpoints()[0]))
 }
 
 async fn begin(route: &Route, token: Option<&str>) -> Result<Response, ClientError> {
@@ -116,4 +117,5 @@ async fn a_gateway_can_redirect_or_ask_for_a_password() {
     let (server, route) = served("http://a:b@*").await;
     let ((), (_, request)) = tokio::join!(succeeds(&route, None), accept(&server, WHOLE));
     assert!(request.contains("authorization: Basic YTpi\r\n"), "{request}");
+    assert!(request.contains("x-api-key: own\r\n"), "{request}");
 }

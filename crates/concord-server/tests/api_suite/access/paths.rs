@@ -43,6 +43,7 @@ fn body_of(route: &str) -> &'static str {
         "post /api/v1/roles" => r#"{"role":"r","permissions":["*"]}"#,
         "put /api/v1/roles/{role}" => r#"{"permissions":["*"]}"#,
         "put /api/v1/acls" => r#"{"role":"r","pattern":"*","permissions":["*"]}"#,
+        "post /api/v1/login" => r#"{"name":"root","password":"p"}"#,
         "post /api/v1/tenants" => r#"{"id":"t"}"#,
         "patch /api/v1/tenants/{id}" => r#"{"max_keys":1}"#,
         _ => "{}",

@@ -1,0 +1,78 @@
+//! Chooses the credentials of a command: a token, or the name and password of a user.
+//!
+//! A user from a flag or a context comes first, then a token, then the user in the variables. No flag takes a secret,
+//! because other users could see it in the list of processes.
+
+use std::io::IsTerminal as _;
+
+use concord_input::secret::read_shared;
+use concord_input::value::{Origin, clean};
+use concord_remote::http::Client;
+use zeroize::Zeroizing;
+
+use crate::args::ClientArgs;
+use crate::error::CliError;
+use crate::input;
+
+/// Whether the variables of this process belong to the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Variables {
+    Used,
+    Ignored,
+}
+
+/// Returns a client with the endpoints, certificates and credentials of a command.
+pub(crate) fn client(args: &ClientArgs, variables: Variables) -> Result<Client, CliError> {
+    let tls = args.tls.client_tls().map_err(CliError::Usage)?;
+    let has_variables = variables == Variables::Used;
+    let may_have_token = args.login.user.is_none() && (has_variables || args.token_file.is_some());
+    let token = match may_have_token {
+        true => input::token(args.token_file.as_deref())?,
+        false => None,
+    };
+    let client = Client::secured(
+        &args.endpoints,
+        args.timeout,
+        &tls,
+        token.as_deref().map(String::as_str),
+    )?;
+    let variable = |name| {
+        std::env::var(name)
+            .ok()
+            .filter(|text| has_variables && !text.is_empty())
+    };
+    let password = variable("CONCORD_PASSWORD").map(Zeroizing::new);
+    // Scripts may use `CONCORD_USER` alone for something else, such as the account that runs a node.
+    let has_password = password.is_some() || args.login.password_file.is_some();
+    let named = variable("CONCORD_USER").filter(|_| token.is_none() && has_password);
+    let named = named.as_deref().map(|name| clean(name, Origin::Variable));
+    let Some(user) = args.login.user.as_deref().or(named) else {
+        return match args.login.password_file {
+            Some(_) => Err(CliError::Usage("`--password-file` needs `--user`".to_owned())),
+            None => Ok(client),
+        };
+    };
+    let password = match (&args.login.password_file, password) {
+        (Some(path), _) => read_shared(path)
+            .map_err(|error| CliError::io(format!("cannot read {}", path.display()), error))?,
+        (None, Some(password)) => password,
+        (None, None) => ask(args)?,
+    };
+    Ok(client.with_password(user, &password))
+}
+
+/// Asks for the password at the terminal. The question omits the user, because `etcdctl` takes `NAME:PASSWORD` there.
+fn ask(args: &ClientArgs) -> Result<Zeroizing<String>, CliError> {
+    if !std::io::stderr().is_terminal() {
+        let message = "`--user` needs a password: give `--password-file`, or set CONCORD_PASSWORD";
+        return Err(CliError::Usage(message.to_owned()));
+    }
+    let first = args
+        .endpoints
+        .first()
+        .and_then(|endpoint| endpoint.rsplit('@').next());
+    let typed = rpassword::prompt_password(format!("Password for {}: ", first.unwrap_or_default()));
+    typed
+        .map(Zeroizing::new)
+        .map_err(|error| CliError::io("cannot read the password from the terminal", error))
+}
