@@ -1,29 +1,39 @@
 //! `console`: tests the web console in headless Chromium.
 //!
-//! The test starts three nodes with authentication on free ports and in a temporary directory. Its steps are scripts
-//! that run in the page. For what a page cannot do, such as pressing a real key, they give orders to this module. The
-//! test is not part of `ci`, because `ci` needs only Rust and a C compiler, and no browser.
+//! The test starts `concord etcd` behind nginx, and then three nodes, on free ports and in a temporary directory. All
+//! have authentication and ids of 64 bits.
+//!
+//! Its steps are scripts that run in the page. For what a page cannot do, such as pressing a real key, they give orders
+//! to this module. The test is not part of `ci`, because `ci` needs only Rust and a C compiler, and no browser.
 
 mod browser;
+mod servers;
 
-use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 
 use browser::{Browser, at};
-use concord_launch::Process;
 use serde_json::Value;
+use servers::Node;
 
 use crate::args::Args;
 use crate::shell::say;
 use crate::{Failure, cluster};
 
-/// The tools of the steps, then the steps in their order.
-const SCRIPTS: [&str; 4] = [
-    include_str!("console/walk.js"),
+/// The tools of the steps.
+const TOOLS: &str = include_str!("console/walk.js");
+/// The steps for the cluster, in their order.
+const OF_CLUSTER: [&str; 3] = [
     include_str!("console/keys.js"),
     include_str!("console/undo.js"),
     include_str!("console/operations.js"),
+];
+/// The steps for `concord etcd` behind nginx.
+const BEHIND_PROXY: &str = include_str!("console/proxy.js");
+/// Neighbours that are equal as numbers of JavaScript.
+const IDS: [u64; 3] = [
+    10_276_657_743_932_975_437,
+    10_276_657_743_932_975_438,
+    10_276_657_743_932_975_439,
 ];
 /// The root token of the test nodes, which listen only on this machine and run only during the test.
 const ROOT: &str = "sk_concord_b2YtdGhlLXdhbGsgb2YtdGhlLXdhbGsgb2YtdGhlLXc";
@@ -31,61 +41,78 @@ const ROOT: &str = "sk_concord_b2YtdGhlLXdhbGsgb2YtdGhlLXdhbGsgb2YtdGhlLXc";
 /// The `console` command.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     let chromium: Option<PathBuf> = args.value("--chromium")?;
+    let nginx: Option<PathBuf> = args.value("--nginx")?;
     let program: Option<PathBuf> = args.value("--program")?;
     let pictures: Option<PathBuf> = args.value("--pictures")?;
     args.finish()?;
-    let chromium = chromium.map_or_else(find, Ok)?;
-    let program = program.map_or_else(|| cluster::build(false), Ok)?;
+    let browsers = ["chromium", "chromium-browser", "google-chrome"];
+    let setup = Setup {
+        chromium: chromium.map_or_else(|| find(&browsers, "chromium"), Ok)?,
+        nginx: nginx.map_or_else(|| find(&["nginx"], "nginx"), Ok)?,
+        program: program.map_or_else(|| cluster::build(false), Ok)?,
+        pictures,
+    };
     let dir = std::env::temp_dir().join(format!("concord-console-{}", std::process::id()));
-    let outcome = in_directory(&dir, &program, &chromium, pictures);
+    std::fs::create_dir_all(&dir).map_err(|e| e.to_string())?;
+    let outcome = setup.behind_proxy(&dir).and_then(|()| setup.with_cluster(&dir));
     // The killed browser may have left files.
     let _ = std::fs::remove_dir_all(&dir);
     outcome
 }
 
-fn find() -> Result<PathBuf, Failure> {
+/// Returns the first of these programs on the `PATH`, or in the directory of programs for administrators.
+fn find(names: &[&str], flag: &str) -> Result<PathBuf, Failure> {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let names = ["chromium", "chromium-browser", "google-chrome"];
     std::env::split_paths(&path)
-        .flat_map(|dir| names.map(|name| dir.join(name)))
+        .chain([PathBuf::from("/usr/sbin")])
+        .flat_map(|dir| names.iter().map(move |name| dir.join(name)))
         .find(|program| program.is_file())
-        .ok_or_else(|| "there is no Chromium on the PATH; name its program with --chromium PATH".to_owned())
+        .ok_or_else(|| format!("there is no {flag} on the PATH; name its program with --{flag} PATH"))
 }
 
-fn in_directory(
-    dir: &Path,
-    program: &Path,
-    chromium: &Path,
+/// The programs of the test, and the directory for its screenshots.
+struct Setup {
+    program: PathBuf,
+    chromium: PathBuf,
+    nginx: PathBuf,
     pictures: Option<PathBuf>,
-) -> Result<(), Failure> {
-    std::fs::create_dir_all(dir).map_err(|e| e.to_string())?;
-    let first = Node::start(program, dir, 1, None)?;
-    let mut walk = Walk {
-        browser: Browser::start(chromium, &dir.join("browser"))?,
-        others: vec![
-            Node::start(program, dir, 2, Some(&first.peer))?,
-            Node::start(program, dir, 3, Some(&first.peer))?,
-        ],
-        pictures,
-    };
-    let script = format!("(() => {{ const ROOT = {ROOT:?};\n{} }})()", SCRIPTS.concat());
-    walk.browser.open(&script)?;
-    let url = format!("http://{}/console/", first.http);
-    walk.browser.load(&url)?;
-    let steps = walk.browser.evaluate("walk.names")?;
-    for (number, step) in steps.as_array().into_iter().flatten().enumerate() {
-        let step = step.as_str().unwrap_or_default();
-        // Each step begins with a new page, which has only what the console has stored in the browser.
-        walk.browser.load(&url)?;
-        if let Err(failure) = walk.step(number) {
-            walk.picture("failure")?;
-            return Err(format!("failed: the console {step}: {failure}"));
-        }
-        say(&format!("the console {step}"));
+}
+
+impl Setup {
+    fn with_cluster(&self, dir: &Path) -> Result<(), Failure> {
+        let [first, second, third] = IDS;
+        let start = |id, member| Node::start(&self.program, dir, (id, ROOT), member);
+        let first = start(first, None)?;
+        let others = vec![
+            start(second, Some(&first.peer))?,
+            start(third, Some(&first.peer))?,
+        ];
+        let mut walk = self.walk(&dir.join("browser"), &OF_CLUSTER.concat(), others)?;
+        walk.all(&[format!("http://{}/console/", first.http)])
     }
-    match walk.browser.complaints() {
-        [] => Ok(()),
-        complaints => Err(format!("the browser reports errors: {}", complaints.join("; "))),
+
+    fn behind_proxy(&self, dir: &Path) -> Result<(), Failure> {
+        let node = Node::start_as_etcd(&self.program, dir)?;
+        let (_nginx, address) = servers::start_proxy(&self.nginx, dir, &node.http)?;
+        let mut walk = self.walk(&dir.join("other-browser"), BEHIND_PROXY, Vec::new())?;
+        // The browser remembers the password and the cookie from the first address, as if the user had signed in.
+        walk.all(&[
+            format!("http://proxy:secret@{address}/sign-on"),
+            format!("http://{address}/console/"),
+        ])
+    }
+
+    fn walk(&self, profile: &Path, steps: &str, others: Vec<Node>) -> Result<Walk, Failure> {
+        let mut browser = Browser::start(&self.chromium, profile)?;
+        let ids = IDS.map(|id| id.to_string());
+        browser.open(&format!(
+            "(() => {{ const ROOT = {ROOT:?}, IDS = {ids:?};\n{TOOLS}{steps} }})()"
+        ))?;
+        Ok(Walk {
+            browser,
+            others,
+            pictures: self.pictures.clone(),
+        })
     }
 }
 
@@ -97,6 +124,27 @@ struct Walk {
 }
 
 impl Walk {
+    /// Runs all steps. Before each one, the browser loads these addresses.
+    fn all(&mut self, urls: &[String]) -> Result<(), Failure> {
+        let load = |browser: &mut Browser| urls.iter().try_for_each(|url| browser.load(url));
+        load(&mut self.browser)?;
+        let steps = self.browser.evaluate("walk.names")?;
+        for (number, step) in steps.as_array().into_iter().flatten().enumerate() {
+            let step = step.as_str().unwrap_or_default();
+            // Each step begins with a new page, which has only what the console has stored in the browser.
+            load(&mut self.browser)?;
+            if let Err(failure) = self.step(number) {
+                self.picture("failure")?;
+                return Err(format!("failed: the console {step}: {failure}"));
+            }
+            say(&format!("the console {step}"));
+        }
+        match self.browser.complaints() {
+            [] => Ok(()),
+            complaints => Err(format!("the browser reports errors: {}", complaints.join("; "))),
+        }
+    }
+
     /// Runs a step and performs its orders, until it ends.
     fn step(&mut self, number: usize) -> Result<(), Failure> {
         let mut order = self.browser.evaluate(&format!("walk.begin({number})"))?;
@@ -119,52 +167,5 @@ impl Walk {
         std::fs::create_dir_all(dir)
             .and_then(|()| std::fs::write(dir.join(format!("{name}.png")), image))
             .map_err(|e| format!("{}: {e}", dir.display()))
-    }
-}
-
-/// A running node with its addresses. Dropping it kills the process.
-struct Node {
-    _process: Process,
-    http: String,
-    peer: String,
-}
-
-impl Node {
-    /// Starts a node that joins the one at the peer address `member`, or forms a cluster.
-    fn start(program: &Path, dir: &Path, id: u8, member: Option<&str>) -> Result<Self, Failure> {
-        let mut command = concord_launch::isolated(program);
-        command
-            .args(["start", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"])
-            .args(["--node-id", &id.to_string(), "--data-dir"])
-            .arg(dir.join(format!("node-{id}")))
-            .args(member.into_iter().flat_map(|member| ["--join", member]))
-            .env("CONCORD_PEERS_SECRET", "the secret of the console test")
-            .env("CONCORD_AUTH_MODE", "on")
-            .env("CONCORD_ROOT_TOKEN", ROOT)
-            .env("CONCORD_AUDIT_ENABLED", "true")
-            .env("CONCORD_BACKUP_DIR", dir.join("backups"))
-            .env("CONCORD_BACKUP_CONTINUOUS", "true");
-        let process = Process::spawn(&mut command, Stdio::piped(), Stdio::null());
-        let mut process = process.map_err(|e| format!("cannot run {}: {e}", program.display()))?;
-        let output = process.take_output().0.ok_or("the node has no output")?;
-        let mut lines = BufReader::new(output).lines().map_while(Result::ok);
-        let (mut http, mut peer) = (None, None);
-        while http.is_none() || peer.is_none() {
-            let line = lines
-                .next()
-                .ok_or("a node ended before it accepted connections")?;
-            match line.split_once(" listening on ") {
-                Some(("http", address)) => http = Some(address.to_owned()),
-                Some(("peers", address)) => peer = Some(address.to_owned()),
-                Some(_) | None => {}
-            }
-        }
-        // Reads and drops further output, so that the node does not block on a full pipe.
-        std::thread::spawn(move || lines.for_each(drop));
-        Ok(Self {
-            _process: process,
-            http: http.unwrap_or_default(),
-            peer: peer.unwrap_or_default(),
-        })
     }
 }

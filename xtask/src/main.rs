@@ -65,7 +65,7 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
                             counts of instructions, against the committed ones
   cluster [--nodes 3] [--base-port 4001] [--dir DIR] [--release] [--restart]
                             a cluster of real processes on this machine, until Ctrl-C
-  console [--chromium PATH] [--program PATH] [--pictures DIR]
+  console [--chromium PATH] [--nginx PATH] [--program PATH] [--pictures DIR]
                             tests the web console in headless Chromium
 ";
 

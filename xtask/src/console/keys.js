@@ -4,6 +4,19 @@
 const CONFIG = "app/prod/checkout/config";
 const SETTINGS = { database: { host: "db-1.internal", pool: 20, port: 5432 }, features: ["gift-cards", "express"], retries: 3, timeout_ms: 2500 };
 
+step("asks for a token", async () => {
+  await see("requires a token");
+  await look("sign-in");
+  await fill("token", "sk_concord_d3Jvbmctd3Jvbmctd3Jvbmctd3Jvbmctd3Jvbmctd3I");
+  await press("Sign in");
+  await see("The token is unknown");
+  assert(!one("#pages a"), "the console shows pages without a valid token");
+  const voters = () => api("GET", "/status").then(({ members }) => members.filter(({ voter }) => voter).length, () => 0);
+  await until("three voters", async () => (await voters()) === 3);
+  await signIn(ROOT);
+  await see("root", "#who");
+});
+
 step("browses folders and the flat list", async () => {
   for (const stage of ["dev", "prod", "test"]) {
     const key = (n) => `app/${stage}/eu/svc${String(n >> 2).padStart(3, "0")}/${["host", "limits", "owner", "port"][n % 4]}`;

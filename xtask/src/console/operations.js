@@ -185,11 +185,24 @@ step("shows a restore as a change, and reverts it", async () => {
   assert((await valueOf("mode")) === "new", "the state before the restore is back");
 });
 
+step("says what it waits for while the place of the backups hangs", async () => {
+  const ask = globalThis.fetch;
+  const hang = Promise.withResolvers();
+  globalThis.fetch = (url, given) => (url.endsWith("/backups") ? hang.promise.then(() => ask(url, given)) : ask(url, given));
+  await open("backups");
+  await see("has not delivered their list");
+  await see("Waiting for the directory or bucket", "#progress");
+  hang.resolve();
+  await see("Whole backups");
+  assert(!text().includes("has not delivered"), "the warning stays");
+});
+
 step("shows the whole cluster on a follower", async () => {
-  await api("POST", "/cluster/transfer", { to: 2 });
-  await until("the other leader", async () => (await api("GET", "/status")).leader === 2);
+  await api("POST", "/cluster/transfer", { to: JSON.rawJSON(IDS[1]) });
+  await until("the other leader", async () => (await api("GET", "/status")).leader === IDS[1]);
   await open("cluster");
-  await see("2leader", "tbody tr");
+  await see(`${IDS[1]}leader`, "tbody tr");
+  assert(text("tbody").split("this node").length === 2 && row(`${IDS[0]} this node`), "one member is this node");
   await until("all figures", () => all("[data-column=Memory]").every((cell) => !cell.parentNode.textContent.includes("unknown")));
   await until("charts with scales", async () => (await api("PUT", keyPath("tick"), "")) && all(".scale").length === 12);
   await look("follower", ["phone", "dark", "desktop"]);
@@ -200,9 +213,9 @@ step("shows the whole cluster on a follower", async () => {
 step("names a dead member, and says when its own node does not respond", async () => {
   await order("kill a node");
   await open("cluster");
-  await see("3voterdoes not respond", "tbody tr");
+  await see(`${IDS[2]}voterdoes not respond`, "tbody tr");
   await see("degraded", ".tile");
-  assert(all("[data-column=Problem]").filter((cell) => /^Node 3 .*answer/.test(cell.textContent)).length === 1, "the dead member is listed once");
+  assert(all("[data-column=Problem]").filter((cell) => new RegExp(`^Node ${IDS[2]} .*answer`).test(cell.textContent)).length === 1, "the dead member is listed once");
   await look("degraded");
   const ask = globalThis.fetch;
   globalThis.fetch = () => Promise.reject(new TypeError("gone"));
@@ -210,7 +223,7 @@ step("names a dead member, and says when its own node does not respond", async (
   globalThis.fetch = ask;
   await until("new data", () => !text().includes("old data"));
   await open("audit");
-  await see("The lines of node 3 are missing");
+  await see(`The lines of node ${IDS[2]} are missing`);
   await order("kill a node");
 });
 

@@ -69,6 +69,8 @@ async function look(name, kinds = ["phone", "desktop"]) {
     const { scrollWidth, clientWidth } = document.documentElement;
     await order("picture", `${name}-${kind}`);
     assert(scrollWidth <= clientWidth, `the page is ${scrollWidth} pixels wide on a ${kind}`);
+    const crowded = all(".tile").find((tile) => tile.scrollWidth > tile.clientWidth);
+    assert(!crowded, `the tile “${crowded?.textContent}” overflows on a ${kind}`);
   }
   const nameless = all("input, select, textarea, button, a").find((each) => !each.labels?.length && !each.ariaLabel && !each.textContent.trim());
   assert(!nameless, `a control has no label: ${nameless?.outerHTML}`);
@@ -80,7 +82,7 @@ function isInSight(element) {
 }
 
 async function fill(name, value) {
-  const input = await until(`the field ${name}`, () => one(`#page [name=${name}], #page [type=${name}]`));
+  const input = await until(`the field ${name}`, () => one(`#page [name=${name}]`) ?? one(`#page [type=${name}]`));
   input[input.type === "checkbox" ? "checked" : "value"] = value;
   input.dispatchEvent(new Event("input", { bubbles: true }));
   input.dispatchEvent(new Event("change", { bubbles: true }));
@@ -122,12 +124,14 @@ async function open(address) {
 const keyPath = (key) => `/kv/${encodeURIComponent(key)}`;
 const openKey = (key) => open(`keys/${encodeURIComponent(key)}`);
 
-/// Sends a request as another client, and returns its data. A string is sent as a text value.
+/// Sends a request as another client, and returns its data. A string is sent as a text value, and an integer
+/// beyond 2^53 is returned as a string.
 async function api(method, path, body, token = ROOT) {
   const isText = typeof body === "string";
-  const headers = { authorization: `Bearer ${token}`, ...(body !== undefined && { "content-type": isText ? "text/plain" : "application/json" }) };
+  const headers = { "x-api-key": token, ...(body !== undefined && { "content-type": isText ? "text/plain" : "application/json" }) };
   const response = await fetch(`/api/v1${path}`, { method, headers, body: isText ? body : JSON.stringify(body) });
-  const { data, error } = await response.json();
+  const exact = (_, value, { source }) => (Number.isInteger(value) && !Number.isSafeInteger(value) ? source : value);
+  const { data, error } = JSON.parse(await response.text(), exact);
   assert(response.ok, `${method} ${path} fails: ${error?.message}`);
   return data;
 }
@@ -143,16 +147,3 @@ async function signIn(token) {
   await press("Sign in");
   await until("the name of the caller", () => one("#who"));
 }
-
-step("asks for a token", async () => {
-  await see("requires a token");
-  await look("sign-in");
-  await fill("token", "sk_concord_d3Jvbmctd3Jvbmctd3Jvbmctd3Jvbmctd3Jvbmctd3I");
-  await press("Sign in");
-  await see("The token is unknown");
-  assert(!one("#pages a"), "the console shows pages without a valid token");
-  const voters = () => api("GET", "/status").then(({ members }) => members.filter(({ voter }) => voter).length, () => 0);
-  await until("three voters", async () => (await voters()) === 3);
-  await signIn(ROOT);
-  await see("root", "#who");
-});

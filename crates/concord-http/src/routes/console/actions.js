@@ -24,7 +24,7 @@ export function clearError() {
 /// Returns an error in words. If the token is no longer valid, the frame asks for another one.
 export function explain(error) {
   if (!(error instanceof Refused)) reportError(error);
-  if (error.status === 401) dispatchEvent(new Event("unauthorized"));
+  if (error.code === "unauthorized") dispatchEvent(new Event("unauthorized"));
   return [error.message, error.details?.advice].filter(Boolean).map(sentence).join(" ");
 }
 

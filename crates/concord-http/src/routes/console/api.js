@@ -1,4 +1,4 @@
-// A client for the public HTTP API. It uses the token that the user entered in this tab.
+// A client for the public HTTP API. It uses the token that the user entered in this tab, or got for a password.
 
 import { awaited } from "./progress.js";
 
@@ -17,28 +17,43 @@ export const token = {
 /// An error of the node. The status is 0 if the node did not respond.
 export class Refused extends Error {
   constructor(status, error) {
-    super(error?.message ?? `the node answered ${status}`);
+    super(error?.message ?? `the node or a proxy answered ${status}`);
     this.status = status;
     this.code = error?.code ?? "unknown";
     this.details = error?.details ?? {};
   }
 }
 
-/// Parses a document. A number that JavaScript would write with other digits, such as a large lease id, becomes an
-/// object that `JSON.stringify` writes as it was.
+/// Parses a document without changing a digit. An integer beyond 2^53, such as an id, becomes a `BigInt`. Another number
+/// that JavaScript would write differently, such as 1.0 in a value, becomes an object that only `JSON.stringify` reads.
 function parse(text) {
-  return JSON.parse(text, (_, value, { source } = {}) =>
-    typeof value !== "number" || source === undefined || String(value) === source ? value : JSON.rawJSON(source),
-  );
+  return JSON.parse(text, (_, value, { source } = {}) => {
+    if (typeof value !== "number" || source === undefined) return value;
+    if (!Number.isSafeInteger(value) && /^-?\d+$/.test(source)) return BigInt(source);
+    return String(value) === source ? value : JSON.rawJSON(source);
+  });
 }
 
-/// Returns the digits of a number from the node.
-export const digits = (number) => JSON.stringify(number);
+// Without this, `JSON.stringify` rejects a `BigInt`.
+BigInt.prototype.toJSON = function toJSON() {
+  return JSON.rawJSON?.(`${this}`) ?? Number(this);
+};
+
+/// Returns the revision or id before another one.
+export const previous = (integer) => BigInt(integer) - 1n;
 
 /// Returns a query string with its "?", without the parameters that are empty.
 export function query(parameters) {
   const given = Object.entries(parameters).filter(([, value]) => ![undefined, null, false, ""].includes(value));
   return given.length === 0 ? "" : `?${new URLSearchParams(given)}`;
+}
+
+const TURNED_AWAY = { code: "proxy", message: "a proxy in front of the node has rejected the request: reload the page to sign in there" };
+
+/// Returns what a slow request waits for.
+function activity(path) {
+  if (path.startsWith("/backups")) return "Waiting for the directory or bucket of the backups";
+  return path.includes(`timeout=${PAST_TIMEOUT}`) ? "Working on the history" : "Waiting for the node";
 }
 
 /// Sends a request and returns the response. Throws `Refused` if the response is an error.
@@ -49,20 +64,23 @@ export async function send(method, path, { headers = {}, body, signal } = {}) {
     body,
     signal,
     cache: "no-store",
-    credentials: "omit",
-    headers: { ...headers, ...(shown && { authorization: `Bearer ${shown}` }) },
+    // A proxy may need its cookie or its password, and the node a certificate. The password takes `Authorization`.
+    credentials: "same-origin",
+    headers: { ...headers, ...(shown && { "x-api-key": shown }) },
+    // Only a proxy redirects, to its page for signing in.
+    redirect: "manual",
   }).catch((error) => {
     if (error.name === "AbortError") throw error;
     const doubt = method === "GET" ? "" : ", and it may have performed the request";
     throw new Refused(0, { code: "unreachable", message: `the node does not respond${doubt}` });
   });
-  const what = path.includes(`timeout=${PAST_TIMEOUT}`) ? "Working on the history" : "Waiting for the node";
   // No page waits for the health check.
-  const answer = await (path === "/cluster/health" ? sent : awaited(what, sent));
+  const answer = await (path === "/cluster/health" ? sent : awaited(activity(path), sent));
   if (answer.ok) return answer;
   // A response that is not JSON may come from a proxy.
   const refusal = await answer.json().catch(() => undefined);
-  throw new Refused(answer.status, refusal?.error);
+  const isTurnedAway = answer.type === "opaqueredirect" || [401, 403].includes(answer.status);
+  throw new Refused(answer.status, refusal?.error?.code ? refusal.error : isTurnedAway ? TURNED_AWAY : undefined);
 }
 
 /// Sends a GET request and returns the data of the response.

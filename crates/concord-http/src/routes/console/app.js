@@ -1,11 +1,12 @@
 // The frame of the console: the menu, the selected page, signing in, the theme and the keys of the keyboard.
 
-import { ask, button, clearError, explain, form, go } from "./actions.js";
+import { ask, button, clearError, explain, go } from "./actions.js";
 import { token } from "./api.js";
-import { caller, has, introduce } from "./caller.js";
-import { field, h, icon, notice, put, row } from "./dom.js";
+import { caller, dismiss, has, introduce } from "./caller.js";
+import { h, icon, notice, put, row } from "./dom.js";
 import { drafts } from "./drafts.js";
 import { counted } from "./format.js";
+import { forget, isSignInNeeded, keepLogin, signInForms } from "./login.js";
 import * as audit from "./audit.js";
 import * as backups from "./backups.js";
 import * as cluster from "./cluster.js";
@@ -86,20 +87,9 @@ async function show() {
   }
 }
 
-function askForToken() {
-  const problem = h("p", { class: "bad", role: "alert" }, token.get() && "The token is unknown, has expired or was revoked.");
-  token.set("");
-  const work = async (values) => {
-    const text = values.token.trim();
-    if (!/^[\w-]+$/.test(text)) return put(problem, "This is not a token: tokens contain only letters, digits, “_” and “-”.");
-    token.set(text);
-    return start();
-  };
-  const input = field("Token", "token", { type: "password", placeholder: "sk_concord_…", required: true });
-  const about = h("p", { class: "dim" }, "This node requires a token. It stays in this tab until you close the tab.");
-  const signIn = h("button", { class: "primary" }, "Sign in");
-  turn("Sign in").append(h("div", {}, form({ work, class: "card padded stack sign-in" }, h("h1", {}, "Sign in"), about, input, problem, signIn)));
-  input.control.focus();
+function signIn() {
+  turn("Sign in").append(h("div", {}, signInForms(start)));
+  place.querySelector("input").focus();
 }
 
 async function signOut() {
@@ -107,7 +97,7 @@ async function signOut() {
   const consequence = `This discards your ${counted(count, "draft")}, so that the next user of this browser cannot read any.`;
   if (count > 0 && !(await ask("Sign out?", consequence, "Sign out"))) return;
   drafts.keys().forEach(drafts.remove);
-  token.set("");
+  forget();
   await start();
 }
 
@@ -123,20 +113,23 @@ function themeButton() {
   return control;
 }
 
-/// Asks the node who the caller is, and shows the page or the form for a token.
+/// Asks the node who the caller is, and shows the page or the forms to sign in.
 async function start() {
   turn("Console").append(h("p", { class: "empty" }, "Connecting to the node…"));
   put(byId("pages"));
   put(byId("account"), row(themeButton()));
   try {
+    dismiss();
+    if (await isSignInNeeded()) return signIn();
     await introduce();
   } catch (error) {
-    if (error.status === 401) return askForToken();
+    if (error.code === "unauthorized") return signIn();
     // Without a quorum the node cannot name the caller, but it can still report its state.
     const root = turn("Cluster");
     root.append(notice("bad", explain(error), button("Try again", start)));
     return cluster.show(root, leave).catch(() => undefined);
   }
+  keepLogin();
   const name = caller.token ? [h("small", {}, "Signed in as"), caller.token.name ?? caller.token.id] : h("small", {}, "No token is required");
   put(byId("account"), h("div", { id: "who" }, name), row(themeButton(), token.get() && button("Sign out", signOut, { class: "small" })));
   return show();

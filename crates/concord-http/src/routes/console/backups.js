@@ -2,9 +2,12 @@
 
 import { ask, button, go, say } from "./actions.js";
 import { get, post, segment, send } from "./api.js";
-import { badge, card, code, dim, download, facts, h, heading, notice, row, table } from "./dom.js";
+import { findingsCard } from "./cluster.js";
+import { badge, card, code, dim, download, facts, h, heading, notice, put, row, table } from "./dom.js";
 import { bytes, duration, number, past, sentence, time } from "./format.js";
 
+/// The time after which the page says that the place of the backups is slow.
+const SLOW_MS = 2_000;
 const COLUMNS = ["Created", "Name", ["Revision", "number"], ["Keys", "number"], ["Size", "number"], ["", "actions"]];
 
 async function create() {
@@ -57,9 +60,21 @@ function showArchive(archive) {
   return card(title, h("div", { class: "padded stack" }, problems, about), state);
 }
 
+/// Says why the list is missing. The health check knows the state of the archive without that list.
+async function showWaiting(place, signal) {
+  const reason = notice("warn", "The directory or bucket of the backups has not delivered their list.");
+  put(place, reason);
+  const health = await get("/cluster/health", {}, signal).catch(() => undefined);
+  const findings = health?.findings.filter(({ check, level }) => level !== "ok" && ["archive", "backups"].includes(check));
+  put(place, reason, findings && findingsCard(findings));
+}
+
 export async function show(root, { signal }) {
   const about = ["The backups in the directory or bucket of this node. To restore one, use ", code("concord backup restore"), "."];
   root.append(heading("Backups", about, button("Create a backup", create, { class: "primary" })));
-  const { backups, archive } = await get("/backups", {}, signal);
+  const waiting = root.appendChild(h("div", { class: "stack" }));
+  const slow = setTimeout(() => showWaiting(waiting, signal), SLOW_MS);
+  const { backups, archive } = await get("/backups", {}, signal).finally(() => clearTimeout(slow));
+  waiting.remove();
   root.append(showArchive(archive), card("Whole backups", table(COLUMNS, backups.reverse().map(cells), "There are no backups.")));
 }

@@ -5,8 +5,11 @@ import { get } from "./api.js";
 /// The answer of `/whoami`. Undefined until the user has signed in.
 export let caller;
 
-export async function introduce() {
+export function dismiss() {
   caller = undefined;
+}
+
+export async function introduce() {
   caller = await get("/whoami");
 }
 

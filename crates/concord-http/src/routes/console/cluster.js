@@ -31,6 +31,11 @@ function overview(status, health) {
 /// Shows a text of the node, in which commands and settings stand between backticks.
 const prose = (text) => sentence(text).split("`").map((part, at) => (at % 2 === 0 ? part : code(part)));
 
+const findingCells = ({ level, message, advice }) => [badge(level, TONES[level]), prose(message), advice && prose(advice)];
+
+/// Shows findings of the health check, if there are any.
+export const findingsCard = (findings) => findings.length > 0 && card("", table(["Level", ["Problem", "grow"], "What to do"], findings.map(findingCells), ""));
+
 function problems(status, health) {
   const findings = health?.findings.filter(({ level }) => level !== "ok") ?? [];
   const own = [{ level: "unavailable", message: status.reason }, ...status.warnings.map((message) => ({ level: "warning", message }))];
@@ -39,9 +44,7 @@ function problems(status, health) {
   const silent = findings.filter(({ check }) => check === "members").map(({ node_id }) => `${node_id}`);
   const isSilence = (text) => silent.includes(/^node (\d+) at \S+ (has not answered|does not answer)/.exec(text)?.[1]);
   const others = own.filter((one) => one.message && !isSilence(one.message) && !findings.some(({ message }) => words(message).includes(words(one.message))));
-  const cells = ({ level, message, advice }) => [badge(level, TONES[level]), prose(message), advice && prose(advice)];
-  const rows = [...findings, ...others].map(cells);
-  return rows.length > 0 && card("", table(["Level", ["Problem", "grow"], "What to do"], rows, ""));
+  return findingsCard([...findings, ...others]);
 }
 
 function members({ members: all, node_id }, health) {
@@ -53,7 +56,7 @@ function members({ members: all, node_id }, health) {
     return answers || isChecked ? badge("responds", "good") : badge("unknown");
   };
   const rows = all.map((member) => [
-    [h("b", {}, member.node_id), member.node_id === node_id && dim(" this node")],
+    [h("b", {}, member.node_id), member.node_id === node_id && h("small", {}, " this node")],
     member.leader ? badge("leader", "info") : member.voter ? "voter" : member.replica ? "replica" : "learner",
     state(member, figures(member)),
     member.address ? code(member.address) : dim("none"),

@@ -76,7 +76,13 @@ export const notice = (tone, text, ...actions) => h("div", { class: `notice row 
 export const dim = (...inside) => h("span", { class: "dim" }, inside);
 export const row = (...inside) => h("div", { class: "row" }, inside);
 export const linkButton = (label, to, kind = "") => h("a", { class: `button ${kind}`, href: to }, label);
-export const tile = (name, value, ...below) => h("div", { class: "card tile" }, dim(name), h("b", {}, value), below);
+
+/// Creates a tile with one figure. A long one, such as an id, gets smaller letters.
+export function tile(name, value, ...below) {
+  const figure = h("b", {}, value);
+  figure.classList.toggle("long", figure.textContent.length > 11);
+  return h("div", { class: "card tile" }, dim(name), figure, below);
+}
 
 /// Creates the top of a page.
 export function heading(title, about, ...actions) {

@@ -11,8 +11,8 @@ export const shortened = (text, most) => (text.length > most ? `${text.slice(0, 
 
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 
-export function bytes(count) {
-  let unit = 0;
+export function bytes(size) {
+  let [count, unit] = [Number(size), 0];
   while (count >= 1024 && unit < UNITS.length - 1) {
     count /= 1024;
     unit += 1;
@@ -21,7 +21,7 @@ export function bytes(count) {
 }
 
 export function duration(millis) {
-  const seconds = Math.max(0, millis) / 1e3;
+  const seconds = Math.max(0, Number(millis)) / 1e3;
   if (seconds < 90) return `${Math.round(seconds)} s`;
   if (seconds < 90 * 60) return `${Math.round(seconds / 60)} min`;
   return seconds < 48 * 3600 ? `${Math.round(seconds / 3600)} h` : counted(Math.round(seconds / 86_400), "day");
@@ -47,7 +47,7 @@ export function zoned(typed) {
 
 /// Shows a time in the zone of the browser. Its tooltip has the time in UTC.
 export function time(millis) {
-  const date = new Date(millis ?? NaN);
+  const date = new Date(typeof millis === "bigint" ? NaN : (millis ?? NaN));
   if (Number.isNaN(date.getTime())) return "";
   return h("time", { datetime: date.toISOString(), title: date.toISOString() }, stamp(date));
 }

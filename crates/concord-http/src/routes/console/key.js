@@ -1,7 +1,7 @@
 // The page for one key: its facts, and its value or its history.
 
 import { ask, button, go, say } from "./actions.js";
-import { digits, get, segment, send, unless } from "./api.js";
+import { get, previous, segment, send, unless } from "./api.js";
 import { may } from "./caller.js";
 import { code, download, facts, h, heading, href, linkButton, notice, put, tabs } from "./dom.js";
 import { drafts } from "./drafts.js";
@@ -40,7 +40,7 @@ async function describe(record, seen) {
   return facts(
     ["Format", seen.format],
     ["Size", bytes(seen.raw.length)],
-    ["Revision", digits(record.mod_revision)],
+    ["Revision", record.mod_revision],
     ["Version", `${record.version}`],
     ["Lease", record.lease !== undefined && leaseLink(record.lease)],
     ["Expires", record.lease !== undefined ? `with its lease${lease ? `, in ${duration(lease.remaining_ms)}` : ""}` : record.ttl_ms === null ? "never" : `in ${duration(record.ttl_ms)}`],
@@ -52,7 +52,7 @@ function absence(key, last, mayWrite) {
   const create = mayWrite && linkButton("Create it", href("keys", { new: true, prefix: key }));
   if (!last || last.event === "put") return notice("info", "This key does not exist.", create);
   const when = [last.time && [" on ", time(last.time)], last.author && [" by ", h("b", {}, last.author.name)]];
-  const restore = mayWrite && linkButton("Restore", href("undo", { key, to: last.mod_revision - 1 }), "primary");
+  const restore = mayWrite && linkButton("Restore", href("undo", { key, to: previous(last.mod_revision) }), "primary");
   return notice("warn", [`This key ${last.event === "expire" ? "expired" : last.restore ? "was removed by the restore of a backup" : "was deleted"}`, when, `, in revision ${last.mod_revision}.`], restore);
 }
 

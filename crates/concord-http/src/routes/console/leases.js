@@ -1,18 +1,18 @@
 // The page for leases: their remaining time and their keys.
 
 import { ask, button, go, paged, say } from "./actions.js";
-import { digits, get, post, segment, unless } from "./api.js";
+import { get, post, previous, segment, unless } from "./api.js";
 import { has } from "./caller.js";
 import { code, dim, facts, h, heading, href, keyLink, linkButton, notice, put, table } from "./dom.js";
 import { counted, duration, time } from "./format.js";
 
 const PAGE = 100;
 
-export const leaseLink = (id) => h("a", { class: "key id", href: href("leases", {}, digits(id)) }, digits(id));
+export const leaseLink = (id) => h("a", { class: "key id", href: href("leases", {}, `${id}`) }, `${id}`);
 
 /// Returns a lease, or null if it has ended or the caller may not see it.
 export function leaseOf(id, signal) {
-  return unless(get(`/leases/${digits(id)}`, { limit: 1 }, signal), "lease_not_found", "forbidden");
+  return unless(get(`/leases/${id}`, { limit: 1 }, signal), "lease_not_found", "forbidden");
 }
 
 /// Returns whether the holder of a lease has missed renewals. Clients renew after a third of the TTL.
@@ -48,8 +48,8 @@ async function showLease(root, id, signal) {
   const title = [h("a", { href: "#leases" }, "Leases"), " › ", id];
   if (!lease) return put(root, heading(title), notice("info", "This lease has ended, or it belongs to another token."));
   const place = h("section", { class: "card" });
-  const { leases } = await get("/leases", { after: BigInt(id) - 1n, limit: 1, with_holders: true }, signal);
-  const holder = holderOf(leases.find((one) => digits(one.id) === id)?.holder);
+  const { leases } = await get("/leases", { after: previous(id), limit: 1, with_holders: true }, signal);
+  const holder = holderOf(leases.find((one) => `${one.id}` === id)?.holder);
   const mayRevoke = has("delete") || !has("read");
   put(
     root,
@@ -75,7 +75,7 @@ export function show(root, { name, signal }) {
   const cells = (lease) => [leaseLink(lease.id), holderOf(lease.holder), keysOf(lease), remaining(lease)];
   return paged(place, {
     load: async (after) => {
-      const { leases, next } = await get("/leases", { limit: PAGE, after: after && digits(after), with_holders: true }, signal);
+      const { leases, next } = await get("/leases", { limit: PAGE, after, with_holders: true }, signal);
       return { items: leases, next };
     },
     draw: (leases) => table(["Lease", "Holder", "Keys", ["Time left", "number"]], leases.map(cells), "There are no leases."),

@@ -1,7 +1,7 @@
 // The page for locks and elections: who holds each one, and who waits for it.
 
 import { form, go, live } from "./actions.js";
-import { digits, get, segment, unless } from "./api.js";
+import { get, segment, unless } from "./api.js";
 import { badge, card, code, dim, field, h, heading, href, linkButton, notice, row, table, tabs, visible } from "./dom.js";
 import { brief, counted, number } from "./format.js";
 import { leaseLink, leaseOf, remaining } from "./leases.js";
@@ -24,7 +24,7 @@ async function showQueue(kind, { name, etcd }, most, signal) {
   const cells = async (client, at) => [
     at === 0 ? badge(kind === "locks" ? "holder" : "leader", "good") : badge(`waiting ${at}`),
     brief(client) ? code(brief(client)) : dim(etcd ? "a client of etcd" : "not named"),
-    digits(client.token),
+    client.token,
     leaseLink(client.lease),
     remaining(await leaseOf(client.lease, signal)),
   ];
@@ -36,7 +36,7 @@ async function showQueue(kind, { name, etcd }, most, signal) {
 
 /// Returns the queue of a lock of etcd. Its keys are `NAME/LEASE` with the lease in hexadecimal, and the oldest one holds.
 async function etcdQueue({ key, lease }) {
-  const end = `/${BigInt(digits(lease)).toString(16)}`;
+  const end = `/${lease.toString(16)}`;
   if (!key.endsWith(end)) return undefined;
   const name = key.slice(0, -end.length);
   return name ? { name, clients: await unless(queue("locks", { name, etcd: true }), "invalid_key") } : undefined;

@@ -13,12 +13,12 @@ const writes = ({ created, changed, deleted }) => created + changed + deleted;
 
 /// Converts the parameters of the page to the path and body of a request.
 function requestOf({ key, prefix, to, revert }) {
-  const [, first, last] = /^(\d{1,16})(?:\.\.(\d{1,16}))?$/.exec(revert) ?? [];
+  const [, first, last] = /^(\d{1,20})(?:\.\.(\d{1,20}))?$/.exec(revert) ?? [];
   // A number of 13 digits is a time in milliseconds.
-  const isRevision = /^\d{1,16}$/.test(to) && to.length !== 13;
-  if (revert) return [`/revert?timeout=${PAST_TIMEOUT}`, { revision: first ? Number(first) : revert, last_revision: last && Number(last), ...(prefix && { prefix }) }];
+  const isRevision = /^\d{1,20}$/.test(to) && to.length !== 13;
+  if (revert) return [`/revert?timeout=${PAST_TIMEOUT}`, { revision: first ? BigInt(first) : revert, last_revision: last && BigInt(last), ...(prefix && { prefix }) }];
   const keys = key ? { key } : prefix ? { prefix } : { all: true };
-  return [`/rollback?timeout=${PAST_TIMEOUT}`, { ...keys, ...(isRevision ? { to_revision: Number(to) } : { to }) }];
+  return [`/rollback?timeout=${PAST_TIMEOUT}`, { ...keys, ...(isRevision ? { to_revision: BigInt(to) } : { to }) }];
 }
 
 /// Shows what happens to one key. Its values are read when the user opens it.

@@ -8,9 +8,11 @@ import { bytes, number } from "./format.js";
 const COLUMNS = ["Id", "Name", "Keys", "Storage", ["Requests per second", "number"], ["", "actions"]];
 const QUOTAS = { max_keys: "Keys", max_storage_bytes: "Bytes", max_ops_per_sec: "Requests per second" };
 
+const isLimit = (quota) => ["number", "bigint"].includes(typeof quota);
+
 function used(amount, quota, show) {
-  if (typeof quota !== "number") return [show(amount), dim(" of unlimited")];
-  return [show(amount), dim(` of ${show(quota)}`), h("meter", { min: 0, max: Math.max(quota, 1), high: quota * 0.9, value: amount })];
+  if (!isLimit(quota)) return [show(amount), dim(" of unlimited")];
+  return [show(amount), dim(` of ${show(quota)}`), h("meter", { min: 0, max: Math.max(Number(quota), 1), high: Number(quota) * 0.9, value: amount })];
 }
 
 function list(place, signal) {
@@ -25,7 +27,7 @@ function list(place, signal) {
     name,
     used(usage.keys, quota.max_keys, number),
     used(usage.storage_bytes, quota.max_storage_bytes, bytes),
-    typeof quota.max_ops_per_sec === "number" ? number(quota.max_ops_per_sec) : "unlimited",
+    isLimit(quota.max_ops_per_sec) ? number(quota.max_ops_per_sec) : "unlimited",
     row(button("Remove", () => remove(id), { class: "danger", "aria-label": `Remove ${id}` })),
   ];
   const load = async (after) => {
@@ -42,7 +44,7 @@ export function show(root, { signal }) {
     for (const name of Object.keys(QUOTAS)) {
       const text = values[name].trim();
       // The node rejects text that is not a number, and names the field.
-      if (text) wanted[name] = /^\d{1,15}$/.test(text) ? Number(text) : text;
+      if (text) wanted[name] = /^\d{1,20}$/.test(text) ? BigInt(text) : text;
     }
     await post("POST", "/tenants", wanted);
     say(`The tenant ${wanted.id} is created. Tokens with the role tenant_${wanted.id} belong to it.`);

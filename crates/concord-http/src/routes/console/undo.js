@@ -1,7 +1,7 @@
 // The page to undo changes: lists what changed below a prefix, and who changed it. preview.js undoes it.
 
 import { form, go, paged } from "./actions.js";
-import { PAST_TIMEOUT, get } from "./api.js";
+import { PAST_TIMEOUT, get, previous } from "./api.js";
 import { has, mayBelow } from "./caller.js";
 import { badge, dim, field, h, heading, href, keyLink, linkButton, row, table } from "./dom.js";
 import { number, past, stamp, zoned } from "./format.js";
@@ -19,7 +19,7 @@ function cells(change, prefix, mayWrite) {
   const action = (label, parameters, title) => h("a", { class: "button", href: href("undo", { prefix, ...parameters }), title }, label);
   const actions = [
     action("Revert", { revert: revision }, "Preview: undo only this change"),
-    prefix && revision > 1 && !change.restore && action("Roll back", { to: revision - 1 }, "Preview: undo this change and all later ones"),
+    prefix && revision > 1 && !change.restore && action("Roll back", { to: previous(revision) }, "Preview: undo this change and all later ones"),
   ];
   return [
     past(change.time),
