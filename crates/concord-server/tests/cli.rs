@@ -21,6 +21,7 @@ mod leases;
 mod locked_jobs;
 #[cfg(target_os = "linux")]
 mod log;
+mod login;
 mod mistakes;
 mod programs;
 mod readiness;
