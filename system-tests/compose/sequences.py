@@ -283,11 +283,11 @@ def lost_machine(project: Project) -> None:
 def less_memory(project: Project) -> None:
     """A new instance is too small for a vote. It is not ready, so that the deploy halts."""
     old = begin(project)
-    project.fill(18)
+    project.fill(27)
     project.report("large writes")
     [small] = project.create(1)
     project.allow_restarts([small])
-    # That is enough for a store of 20 MiB, and the values count as 22 MiB.
+    # That is enough for a store of 30 MiB, and the values count as 33 MiB.
     docker("update", "--memory=160m", "--memory-swap=160m", small)
     start([small])
     all_wait_for([small], "gets no vote")

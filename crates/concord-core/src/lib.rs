@@ -95,6 +95,8 @@ pub mod key;
 pub mod lease;
 pub mod limits;
 pub mod machine;
+#[doc(hidden)]
+pub mod memory;
 #[cfg(not(concord_mutants))]
 mod mutants;
 #[cfg(concord_mutants)]

@@ -27,7 +27,7 @@ mod namespaces;
 mod policy;
 mod restore;
 mod sessions;
-mod size;
+pub(crate) mod size;
 mod subscriptions;
 mod turn_back;
 mod txn;

@@ -1,7 +1,7 @@
 //! The KV service: reads, writes, transactions and compaction.
 
 mod direct;
-mod large;
+pub(crate) mod large;
 mod query;
 mod range;
 mod select;

@@ -8,7 +8,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodFilter, on};
-use concord_kv::interface::{Caller, blocking};
+use concord_kv::interface::{Caller, computing};
 use concord_listener::Traffic;
 use concord_raft::{NodeStatus, Role};
 use tower::Service as _;
@@ -187,7 +187,7 @@ async fn metrics(State(pages): State<Pages>, request: Request) -> Response {
     let concord = pages.node.of(request.extensions());
     let rendered = async {
         let reading = Reading::take(&pages.node, &concord, pages.traffic)?;
-        blocking(move || reading.render(pages.services.calls())).await
+        computing(move || reading.render(pages.services.calls())).await
     };
     match rendered.await {
         Ok(text) => ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response(),

@@ -10,6 +10,7 @@
 //!
 //! Nothing is queued for a client that does not read: its stream is not polled, and its changes stay in the history.
 
+mod body;
 mod create;
 mod history;
 mod leadership;
@@ -28,10 +29,12 @@ use tonic::codec::CompressionEncoding;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
+use self::body::Messages;
 use self::create::cancel_reason;
 use self::responses::Responses;
 use crate::credentials::has_only_certificate;
 use crate::error::EtcdError;
+use crate::kv::large::{Large, with_body};
 use crate::node::Node;
 use crate::pb::etcdserverpb::watch_server::{Watch, WatchServer};
 use crate::pb::etcdserverpb::{WatchRequest, WatchResponse};
@@ -42,7 +45,7 @@ pub(crate) use self::leadership::{Leadership, until};
 /// Adds the service.
 pub(crate) fn add(routes: Routes, node: &Node) -> Routes {
     let service = WatchServer::new(Service { node: node.clone() });
-    routes.add_service(service.accept_compressed(CompressionEncoding::Gzip))
+    routes.add_service(Large(service.accept_compressed(CompressionEncoding::Gzip)))
 }
 
 struct Service {
@@ -68,7 +71,11 @@ impl Watch for Service {
                 }
                 answer
             });
-        let mut response: Response<Self::WatchStream> = Response::new(Box::pin(responses));
+        let unused: Self::WatchStream = Box::pin(futures::stream::empty());
+        let mut response = with_body(
+            unused,
+            tonic::body::Body::new(Messages(Some(Box::pin(responses)))),
+        );
         // While a program handles events, it may read no further ones. Its other requests need the same connection.
         response.extensions_mut().insert(MayPause);
         Ok(response)

@@ -3,6 +3,7 @@
 
 mod certificates;
 mod from_archive;
+mod memory;
 mod recovery;
 #[cfg(feature = "s3")]
 mod s3;

@@ -22,7 +22,7 @@ pub mod testing;
 pub use backups::{archive, backup};
 pub use configuration::{certificates, config, load};
 pub use lifecycle::interface;
-pub use memory::{budget, room};
+pub use memory::{budget, room, threads};
 pub use observability::{inquiry, metrics, telemetry, trace};
 pub use requests::{authorizer, compression, not_found, rates, service, watch};
 

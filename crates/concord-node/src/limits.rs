@@ -152,6 +152,18 @@ pub const WATCH_PAGE_EVENTS: usize = 1_000;
 /// The size of keys and values after which a watcher's page ends.
 pub const WATCH_PAGE_BYTES: usize = 1 << 20;
 
+/// The size of keys and values after which a page ends while watchers or answers lack memory.
+pub(crate) const WATCH_SMALL_PAGE_BYTES: usize = 8 << 10;
+
+/// The memory of an event beside its key and values.
+pub(crate) const WATCH_EVENT_BYTES: usize = 256;
+
+/// The most threads that scan, query or plan an undo at the same time.
+pub(crate) const SEARCH_THREADS_MAX: usize = 64;
+
+/// The least memory that a setting may state.
+pub(crate) const MEMORY_BYTES_MIN: u64 = 128 << 20;
+
 /// The number of cached pages for watchers with the same filter. Each has at most [`WATCH_PAGE_BYTES`].
 pub const WATCH_PAGES_KEPT: usize = 8;
 

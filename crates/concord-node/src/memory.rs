@@ -1,7 +1,9 @@
-//! The two memory budgets of a node.
+//! Keeps a node within the plan for its memory (`concord_core::memory`).
 //!
-//! `room` is the budget for the requests and answers of clients. `budget` is the one for work that grows with the data, such
-//! as large writes and old views. `docs/operations/memory.md` explains both.
+//! `room` is the budget for the requests, answers and watches of clients. `budget` is the one for work that grows with the
+//! data, such as large writes and old views. `threads` bounds the threads of requests. `docs/operations/memory.md` explains
+//! all three.
 
 pub mod budget;
 pub mod room;
+pub mod threads;

@@ -163,6 +163,8 @@ config! {
     value_bytes_max: usize,
     /// The largest number of open watches on this node.
     watches_max: usize,
+    /// The memory of this node: see [`concord_kv::Config::memory_bytes()`].
+    memory_bytes: Option<u64>,
     /// Compression of the values that this node receives from clients.
     compression: CompressionConfig,
     /// Election and heartbeat times.

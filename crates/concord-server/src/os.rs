@@ -12,7 +12,7 @@ mod unix;
 mod windows;
 
 #[cfg(target_os = "linux")]
-pub(crate) use self::allocator::fit_allocator;
+pub(crate) use self::allocator::{fit_allocator, fit_allocator_to};
 #[cfg(target_os = "linux")]
 pub(crate) use self::huge_pages::wait_for_much_data as delay_huge_pages;
 #[cfg(unix)]
@@ -23,6 +23,10 @@ pub(crate) use self::windows::*;
 /// Only Linux reports a limit for the memory of a process.
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn fit_allocator() {}
+
+/// Only on Linux does the program configure its allocator.
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn fit_allocator_to(_: Option<u64>) {}
 
 /// Only Linux gives a process huge pages by itself.
 #[cfg(not(target_os = "linux"))]

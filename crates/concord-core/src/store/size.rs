@@ -36,7 +36,7 @@ pub(super) type Write<'a> = (&'a [u8], Option<(Header, &'a [u8])>);
 
 /// Returns the counted size of entries that have this length together.
 #[inline]
-pub(super) fn counted(len: usize, entries: usize) -> u64 {
+pub(crate) fn counted(len: usize, entries: usize) -> u64 {
     let beside = bytes(entries).saturating_mul(ENTRY_BYTES);
     bytes(len)
         .saturating_add(bytes(len) / ROUNDING_PART)
@@ -44,7 +44,7 @@ pub(super) fn counted(len: usize, entries: usize) -> u64 {
 }
 
 /// Returns the margin above a limit.
-pub(super) const fn margin(limit: u64) -> u64 {
+pub(crate) const fn margin(limit: u64) -> u64 {
     limit / MARGIN_PART
 }
 
@@ -118,13 +118,18 @@ impl State {
     /// Returns the limit by which history is compacted.
     #[inline]
     fn history_limit(&self) -> Option<u64> {
-        let (limit, before) = (self.limit.bytes?, self.limit.before_fall);
-        let has_older_history = self.compact_revision.get() < before.revision;
-        Some(if has_older_history {
+        Some(self.with_room_before_fall(self.limit.bytes?))
+    }
+
+    /// Raises a limit for the history to what the store held when its limit fell, while that history exists.
+    #[inline]
+    pub(crate) fn with_room_before_fall(&self, limit: u64) -> u64 {
+        let before = self.limit.before_fall;
+        if self.compact_revision.get() < before.revision {
             limit.max(before.bytes)
         } else {
             limit
-        })
+        }
     }
 
     /// Returns the counted size of the data that a restore has received. Its index entries and deadlines are left
@@ -262,8 +267,9 @@ impl Store {
 
     /// Performs a step of a restore, if the voters can hold its data beside the current data.
     ///
-    /// A capacity leaves room for a second store. The restored data may exceed the limit: the store is then full. The
-    /// limit and the membership record belong to the running nodes, so those of the backup do not replace them.
+    /// This bound suits voters that report a third of their memory. The restoring node checks that of the others. The
+    /// restored data may exceed the limit: the store is then full. The limit and the membership record belong to the
+    /// running nodes, so those of the backup do not replace them.
     pub(super) fn restore_within_memory(
         &mut self,
         restore: RestoreId,

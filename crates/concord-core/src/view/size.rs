@@ -3,8 +3,12 @@
 use alloc::sync::Arc;
 
 use super::ReadView;
-use crate::ids::NodeId;
+use crate::ids::{NodeId, Revision};
 use crate::state::State;
+use crate::store::size::{counted, margin};
+
+/// The most changes that one search for a revision to compact visits.
+const COMPACTION_VISITS_MAX: usize = 50_000;
 
 /// The counted size of the store, and its limit.
 ///
@@ -62,6 +66,37 @@ impl ReadView {
             .capacities
             .iter()
             .map(|(node, bytes)| (*node, *bytes))
+    }
+
+    /// Returns the revision to compact, so that history takes no more than it would under a limit of `limit_bytes`.
+    /// `None`: it does not, or an earlier compaction is still freeing memory. The result may free too little.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn compaction_within(&self, limit_bytes: u64) -> Option<Revision> {
+        let state = &self.state;
+        let limit = state.with_room_before_fall(limit_bytes);
+        let room = limit.saturating_sub(state.data_bytes()) + margin(limit);
+        let mut excess = state.counted_history_bytes().saturating_sub(room);
+        if excess == 0 || state.changes.first()?.0.revision < state.compact_revision {
+            return None;
+        }
+        let mut last = None;
+        for change in self
+            .changes(state.compact_revision)
+            .ok()?
+            .take(COMPACTION_VISITS_MAX)
+        {
+            // Watchers may not have read the newest revision yet.
+            if excess == 0 || change.revision() == state.revision {
+                break;
+            }
+            let replaced = change
+                .previous()
+                .map_or(0, |record| record.stored().bytes().len());
+            excess = excess.saturating_sub(counted(change.key().len() + replaced, 1));
+            last = Some(change.revision());
+        }
+        last
     }
 
     /// Returns a view with the position, the settings and the policy of this one, and nothing else.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use concord_core::ids::Revision;
 use concord_core::view::Direction;
-use concord_kv::interface::blocking;
+use concord_kv::interface::computing;
 use concord_kv::watch::ChangeKind;
 use concord_kv::{Concord, Error, ErrorKind, Watcher};
 use futures::{Stream, stream};
@@ -21,7 +21,7 @@ pub(super) async fn leader(concord: &Concord, name: &[u8]) -> Result<(Option<Key
     let keys = keys_of(name);
     let found = async {
         let seen = look(concord, &keys).await?;
-        blocking(move || {
+        computing(move || {
             let all = seen.view().records(&keys, Direction::Ascending);
             let first = all.min_by_key(|record| record.create_revision());
             let first = first.map(|record| key_value(&record)).transpose()?;

@@ -20,6 +20,15 @@ pub(super) fn frame(message: &[u8]) -> Bytes {
     frame.freeze()
 }
 
+/// Returns the length of the first message, if its prefix is complete.
+fn length(frames: &[u8]) -> Option<usize> {
+    usize::try_from(frames.get(1..PREFIX_BYTES)?.get_u32()).ok()
+}
+
+fn is_one_message(frames: &[u8]) -> bool {
+    length(frames).is_some_and(|length| length == frames.len() - PREFIX_BYTES)
+}
+
 /// The messages of an answer.
 #[derive(Debug)]
 pub(super) struct Frames {
@@ -55,9 +64,14 @@ impl Frames {
                 Some(Err(error)) => return Err(Status::internal(error.to_string())),
                 Some(Ok(frame)) => match frame.into_data() {
                     // A large message is not copied, and so keeps the memory that was reserved for it.
-                    Ok(data) if self.buffer.len() == PREFIX_BYTES && self.length() == Some(data.len()) => {
+                    Ok(data)
+                        if self.buffer.len() == PREFIX_BYTES && length(&self.buffer) == Some(data.len()) =>
+                    {
                         self.buffer.clear();
                         return Ok(Some(data));
+                    }
+                    Ok(data) if self.buffer.is_empty() && is_one_message(&data) => {
+                        return Ok(Some(data.slice(PREFIX_BYTES..)));
                     }
                     Ok(data) if self.buffer.is_empty() => self.buffer = BytesMut::from(data),
                     Ok(data) => self.buffer.extend_from_slice(&data),
@@ -71,13 +85,8 @@ impl Frames {
         }
     }
 
-    /// Returns the length of the next message, if its prefix has arrived.
-    fn length(&self) -> Option<usize> {
-        usize::try_from(self.buffer.get(1..PREFIX_BYTES)?.get_u32()).ok()
-    }
-
     fn take(&mut self) -> Option<Bytes> {
-        let end = PREFIX_BYTES.checked_add(self.length()?)?;
+        let end = PREFIX_BYTES.checked_add(length(&self.buffer)?)?;
         if self.buffer.len() < end {
             return None;
         }

@@ -5,7 +5,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
-use concord_kv::interface::blocking;
+use concord_kv::interface::computing;
 use concord_kv::interface::room::{self, Seat};
 use concord_kv::limits::{ANSWER_SMALL_BYTES, PACK_INLINE_BYTES};
 use futures::{Stream, stream};
@@ -83,11 +83,12 @@ fn stream_of(
             };
             let line = match next {
                 Ok(None) => return None,
-                Ok(Some(message)) => written(&method, message, LINE).await,
+                // The line is counted before the message releases its memory.
+                Ok(Some(message)) => written(&method, message.clone(), LINE).await.map(counted),
                 Err(status) => Err(status),
             };
             Some(match line {
-                Ok(line) => (Ok(counted(line)), (None, Some(frames))),
+                Ok(line) => (Ok(line), (None, Some(frames))),
                 Err(status) => (Ok(last_line(&status).into()), (None, None)),
             })
         }
@@ -126,7 +127,7 @@ async fn written(
         Ok(text)
     };
     match is_large {
-        true => blocking(write).await.map_err(|error| status(&error))?,
+        true => computing(write).await.map_err(|error| status(&error))?,
         false => write(),
     }
 }

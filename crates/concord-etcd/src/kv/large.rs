@@ -7,18 +7,20 @@
 
 use std::convert::Infallible;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::HttpBody;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use bytes::{BufMut as _, Bytes, BytesMut};
-use concord_kv::interface::blocking;
+use concord_kv::interface::computing;
 use concord_kv::interface::room::{self, Seat};
 use concord_kv::limits::ANSWER_SMALL_BYTES;
 use futures::FutureExt as _;
 use futures::future::Map;
 use hyper::body::Frame;
+use parking_lot::Mutex;
 use prost::Message;
 use tonic::body::Body;
 use tonic::server::NamedService;
@@ -32,6 +34,18 @@ use crate::limits::{ANSWER_BYTES_MAX, TXN_LEVELS_MAX};
 /// An encoded message, which replaces the empty one of its response.
 #[derive(Clone, Debug)]
 struct Encoded(Bytes);
+
+/// A body, which replaces that of its response. An extension must be able to be cloned.
+#[derive(Clone, Debug)]
+struct Replacement(Arc<Mutex<Option<Body>>>);
+
+/// Returns a response whose messages and status are in `body`, in place of `unused`.
+pub(crate) fn with_body<T>(unused: T, body: Body) -> tonic::Response<T> {
+    let mut response = tonic::Response::new(unused);
+    let replacement = Replacement(Arc::new(Mutex::new(Some(body))));
+    response.extensions_mut().insert(replacement);
+    response
+}
 
 /// Waits for the memory that it takes to make an answer of this size.
 pub(super) async fn reserve(bytes: usize, memory: usize, timeout: Duration) -> Result<Option<Seat>, Status> {
@@ -68,15 +82,15 @@ pub(super) async fn response<T: Message + Default + 'static>(
     if bytes <= ANSWER_SMALL_BYTES {
         return Ok(tonic::Response::new(message));
     }
-    let message = blocking(move || message.encode_to_vec()).await;
+    let message = computing(move || message.encode_to_vec()).await;
     // The runtime is shutting down. Clients treat this error as an unknown outcome.
     let message = message.map_err(|_| EtcdError::Timeout)?;
     Ok(encoded(message, Seat::fit(None, bytes)))
 }
 
-/// A service whose responses can contain [`Encoded`].
+/// A service whose responses can contain [`Encoded`] or [`Replacement`].
 #[derive(Clone, Debug)]
-pub(super) struct Large<S>(pub(super) S);
+pub(crate) struct Large<S>(pub(crate) S);
 
 impl<S: NamedService> NamedService for Large<S> {
     const NAME: &'static str = S::NAME;
@@ -102,6 +116,10 @@ where
 }
 
 fn filled(mut response: Response<Body>) -> Response<Body> {
+    let replacement = response.extensions_mut().remove::<Replacement>();
+    if let Some(body) = replacement.and_then(|Replacement(body)| body.lock().take()) {
+        return response.map(|_| body);
+    }
     match response.extensions_mut().remove::<Encoded>() {
         Some(Encoded(message)) => response.map(|_| Body::new(Whole::of(message))),
         None if is_too_deep(&response) => {
@@ -158,7 +176,7 @@ impl<T: Message> From<tonic::Response<T>> for Whole {
     }
 }
 
-fn put_prefix(buffer: &mut BytesMut, length: usize) {
+pub(crate) fn put_prefix(buffer: &mut BytesMut, length: usize) {
     buffer.put_u8(0); // not compressed
     buffer.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
 }

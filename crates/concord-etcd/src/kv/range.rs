@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use concord_auth::Read;
 use concord_core::{Keys, ReadView, Revision};
-use concord_kv::interface::{AuthorizedView, ReadPlan, blocking};
+use concord_kv::interface::{AuthorizedView, ReadPlan, computing};
 use concord_kv::limits::ANSWER_SMALL_BYTES;
 use concord_kv::read::ReadConsistency;
 use concord_kv::{Concord, Error};
@@ -211,7 +211,7 @@ pub(super) async fn in_steps<S: Send + 'static>(
     step: fn(&mut S) -> Result<bool, Error>,
 ) -> Result<S, Status> {
     loop {
-        let done = blocking(move || {
+        let done = computing(move || {
             let outcome = step(&mut state);
             (state, outcome)
         });

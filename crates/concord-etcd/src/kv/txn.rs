@@ -24,7 +24,7 @@ use concord_audit::with_branch;
 use concord_auth::Read;
 use concord_core::limits::TXN_REPLY_BYTES_MAX;
 use concord_core::{Command, Keys, Operation, ReadView, Reply, Txn};
-use concord_kv::interface::{AuthorizedView, ReadPlan, blocking};
+use concord_kv::interface::{AuthorizedView, ReadPlan, computing};
 use concord_kv::read::ReadConsistency;
 use concord_kv::{Concord, Error, ErrorKind};
 use tokio::time::Instant;
@@ -228,7 +228,7 @@ async fn read_pending(
     around: Around,
 ) -> Option<Decided> {
     let seen = view_of(concord, keys, plan).await.ok()?;
-    blocking(move || decided.read_pending(seen.view(), around))
+    computing(move || decided.read_pending(seen.view(), around))
         .await
         .ok()?
 }
@@ -243,7 +243,7 @@ async fn draft(tree: &Arc<Tree>, seen: AuthorizedView, reader: Reader) -> Result
         Reader::Store => Budget::DRAFT,
         Reader::Node => Budget::READ_TXN,
     };
-    let done = blocking(move || Draft::new(&tree, seen.view(), reader, budget));
+    let done = computing(move || Draft::new(&tree, seen.view(), reader, budget));
     let draft = done.await.map_err(|error| status(&error))??;
     draft.ok_or_else(|| {
         Status::resource_exhausted("etcdserver: transaction with writes reads too many keys or bytes")
@@ -283,7 +283,7 @@ async fn read(node: &Node, concord: &Concord, tree: Tree) -> Result<TxnResponse,
     let mut answer = answer_of(seen.view(), &tree, &mut budget);
     if budget.is_spent() {
         let _seat = large::reserve(TXN_REPLY_BYTES_MAX, TXN_REPLY_BYTES_MAX, timeout).await?;
-        let done = blocking(move || {
+        let done = computing(move || {
             let mut budget = Budget::READ_TXN;
             (answer_of(seen.view(), &tree, &mut budget), budget)
         });

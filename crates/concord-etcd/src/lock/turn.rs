@@ -12,7 +12,7 @@ use concord_core::{
     Command, Key, KeyRange, Keys, Lifetime, Operation, PutItem, ReadView, Record, Txn, Value,
 };
 use concord_kv::interface::recipes::{Standing, detached, wait_for_turn};
-use concord_kv::interface::{AuthorizedView, Caller, ReadPlan, blocking};
+use concord_kv::interface::{AuthorizedView, Caller, ReadPlan, computing};
 use concord_kv::read::ReadConsistency;
 use concord_kv::txn::{Transaction, key as one, prefix};
 use concord_kv::{Concord, Error};
@@ -63,7 +63,7 @@ impl Turn {
         let stand = |_| async move {
             let seen = look(&self.concord, &self.keys).await?;
             let (keys, key, created) = (self.keys.clone(), self.key.clone(), self.created);
-            blocking(move || {
+            computing(move || {
                 (
                     standing(seen.view(), &keys, &key, created),
                     seen.view().revision(),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use concord_auth::Read;
 use concord_core::ids::Revision;
 use concord_core::{Key, KeyRange, Keys};
-use concord_kv::interface::{ReadPlan, blocking};
+use concord_kv::interface::{ReadPlan, computing};
 use concord_kv::read::ReadConsistency;
 use concord_kv::watch::{ChangeKind, Position, Watch};
 use concord_kv::{Concord, Error, ErrorKind, Watcher};
@@ -112,7 +112,7 @@ async fn events_at(concord: &Concord, keys: &Keys, revision: Revision) -> Result
         timeout: concord.request_timeout(),
     };
     let seen = concord.view(&range, |range| Read::WatchAll(range), &plan).await?;
-    blocking(move || {
+    computing(move || {
         let view = seen.view();
         let changes = view.changes_at_compaction();
         let Some(changes) = changes.filter(|_| view.compact_revision() == revision) else {

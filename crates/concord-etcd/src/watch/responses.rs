@@ -11,8 +11,6 @@ use std::task::{Context, Poll, Waker, ready};
 
 use concord_core::ids::Revision;
 use concord_kv::Concord;
-use concord_kv::interface::room::{self, Seat};
-use concord_kv::limits::ANSWER_SMALL_BYTES;
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::{Stream, StreamExt as _};
 use tonic::Status;
@@ -63,10 +61,6 @@ pub(super) struct Responses<R> {
     answers: VecDeque<WatchResponse>,
     /// The watch whose last response was only a part.
     divided: Option<i64>,
-    /// A large response that waits for memory.
-    large: Option<(BoxFuture<'static, Option<Seat>>, WatchResponse)>,
-    /// The memory of the last response, until the client has read it and the next one is requested.
-    seat: Option<Seat>,
     /// The highest revision in a header.
     sent: Revision,
     is_over: bool,
@@ -92,8 +86,6 @@ impl<R: Stream<Item = Result<WatchRequest, Status>> + Unpin> Responses<R> {
             sources,
             answers: VecDeque::new(),
             divided: None,
-            large: None,
-            seat: None,
             sent: Revision::EMPTY,
             is_over: false,
         }
@@ -101,10 +93,6 @@ impl<R: Stream<Item = Result<WatchRequest, Status>> + Unpin> Responses<R> {
 
     fn poll_response(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<WatchResponse, Status>>> {
         for _ in 0..POLLS_AT_ONCE {
-            if let Some((seat, _)) = &mut self.large {
-                self.seat = ready!(seat.as_mut().poll(context));
-                return Poll::Ready(self.large.take().map(|(_, answer)| Ok(answer)));
-            }
             if let Some(answer) = self.answers.pop_front() {
                 return Poll::Ready(Some(Ok(answer)));
             }
@@ -252,11 +240,7 @@ impl<R: Stream<Item = Result<WatchRequest, Status>> + Unpin> Responses<R> {
         let mut answer = self.answer(id, collected.revision);
         answer.fragment = collected.is_partial;
         answer.events = collected.events;
-        if collected.bytes > ANSWER_SMALL_BYTES {
-            self.large = Some((room::seat(collected.bytes).boxed(), answer));
-        } else {
-            self.answers.push_back(answer);
-        }
+        self.answers.push_back(answer);
     }
 
     /// Ends a watch, or the whole stream.
@@ -305,7 +289,6 @@ impl<R: Stream<Item = Result<WatchRequest, Status>> + Unpin> Stream for Response
         if self.is_over {
             return Poll::Ready(None);
         }
-        self.seat = None;
         self.sources.attach(context.waker());
         let response = ready!(self.poll_response(context));
         self.is_over = !matches!(response, Some(Ok(_)));

@@ -3,14 +3,12 @@
 //! A response has whole revisions. Only a revision that is too large for one message is divided, and its parts follow
 //! each other without other responses between them, because clients put them together again.
 
-use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use concord_core::ids::Revision;
 use concord_kv::limits::ANSWER_SMALL_BYTES;
 use concord_kv::watch::WatchBatch;
 use concord_kv::{Error, Watcher};
-use futures::Stream as _;
 
 use super::create::{End, Opened};
 use super::record::event;
@@ -55,7 +53,8 @@ pub(super) struct Collected {
 }
 
 impl Watching {
-    pub(super) fn new(opened: Opened, waker: Waker, wants_progress: bool, takes_fragments: bool) -> Self {
+    pub(super) fn new(mut opened: Opened, waker: Waker, wants_progress: bool, takes_fragments: bool) -> Self {
+        opened.watcher.send_to_client();
         let mut collected = Collected::default();
         opened.first.into_iter().for_each(|event| collected.push(event));
         Self {
@@ -76,7 +75,10 @@ impl Watching {
         while !self.is_full() {
             let next = match self.failure.take() {
                 Some(error) => Poll::Ready(Some(Err(error))),
-                None => Pin::new(&mut self.watcher).poll_next(&mut context),
+                None => {
+                    let holds_part = self.collected.is_partial && !self.collected.events.is_empty();
+                    self.watcher.poll_batch(&mut context, !holds_part)
+                }
             };
             match next {
                 Poll::Ready(Some(Ok(batch))) => self.collected.add(batch),

@@ -133,6 +133,31 @@ impl Watcher {
         }
     }
 
+    pub fn waits_for_memory(&self) -> bool {
+        self.local()
+            .is_some_and(concord_node::watch::Watcher::waits_for_memory)
+    }
+
+    pub fn send_to_client(&mut self) {
+        match &mut self.0 {
+            Open::Local(watcher) => watcher.send_to_client(),
+            #[cfg(feature = "remote")]
+            Open::Remote(_) => {}
+        }
+    }
+
+    pub fn poll_batch(
+        &mut self,
+        context: &mut Context<'_>,
+        may_wait: bool,
+    ) -> Poll<Option<Result<WatchBatch, Error>>> {
+        match &mut self.0 {
+            Open::Local(watcher) => watcher.poll_batch(context, may_wait),
+            #[cfg(feature = "remote")]
+            Open::Remote(watcher) => watcher.poll_next_unpin(context),
+        }
+    }
+
     pub(crate) const fn local(&self) -> Option<&concord_node::watch::Watcher> {
         match &self.0 {
             Open::Local(watcher) => Some(watcher),

@@ -132,7 +132,7 @@ pub(crate) async fn browse(app: App, Query(params, common, _): Query<BrowseParam
         request.from = Some(position.key().clone());
     }
     let run = move || (request.run(seen.view(), seen.filter()), seen);
-    let (listing, seen) = app.concord.running().blocking(run).await?;
+    let (listing, seen) = app.concord.running().searching(run).await?;
     let Listing { items, next, scanned } = listing.map_err(Error::from)?;
     let revision = seen.view().revision();
     let next = next.map(|key| Cursor::new(&range, Direction::Ascending, ScanPosition::new(key, revision)));

@@ -224,6 +224,7 @@ fn length(name: &'static str, written: Option<&str>, least: Duration) -> ApiResu
 
 /// Waits for the first events and returns them together with all others that are ready.
 async fn answer(mut watcher: Watcher, wait: Duration) -> ApiResult {
+    watcher.send_to_client();
     let deadline = Instant::now() + wait;
     let mut batches: Vec<WatchBatch> = Vec::new();
     let (mut count, mut bytes) = (0, 0_usize);
@@ -242,17 +243,22 @@ async fn answer(mut watcher: Watcher, wait: Duration) -> ApiResult {
                 count += batch.events.len();
                 bytes = bytes.saturating_add(batch.size_bytes());
                 batches.push(batch);
+                room::count_answer(bytes);
             }
             // Deliver the events that were read. The next request gets the same error.
             Some(Err(_)) if !batches.is_empty() => break,
             Some(Err(error)) => return Err(error.into()),
             None => break,
         }
-        if count >= limits::WATCH_PAGE_EVENTS || bytes >= limits::WATCH_PAGE_BYTES {
+        let is_enough = bytes > limits::ANSWER_SMALL_BYTES && room::is_scarce();
+        if is_enough || count >= limits::WATCH_PAGE_EVENTS || bytes >= limits::WATCH_PAGE_BYTES {
             break;
         }
     }
-    room::enter(bytes).await?;
+    if batches.is_empty() && watcher.waits_for_memory() {
+        let message = "the events need memory that other large answers are using: try again";
+        return Err(concord_kv::Error::new(concord_kv::ErrorKind::Overloaded, message).into());
+    }
     let position = match batches.last() {
         Some(last) => last.position,
         None => watcher.position(),

@@ -6,6 +6,8 @@ mod schedule;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
 use concord_auth::AdminAction;
@@ -182,13 +184,26 @@ impl<'a> Backups<'a> {
     async fn make(&self) -> Result<BackupInfo, Error> {
         let (header, view) = self.cut("create").await?;
         let backups = self.repository()?;
-        // Only one backup runs at a time, because each first removes the incomplete file of an interrupted one.
-        let turn = self.node()?.service().backup_turn().await;
-        let create = move || {
-            let _turn = turn;
-            backups.create::<Store>(&header, &view)
+        let service = self.node()?.service();
+        let memory = service.old_view("the backup", &view);
+        let is_wanted = Arc::new(AtomicBool::new(true));
+        let create = async {
+            // Only one backup runs at a time, because each first removes the incomplete file of an interrupted one.
+            let (turn, is_wanted) = (service.backup_turn().await, Arc::clone(&is_wanted));
+            blocking(move || {
+                let _turn = turn;
+                backups.create_while::<Store>(&header, &view, &|| is_wanted.load(Relaxed))
+            })
+            .await
         };
-        let (name, file) = blocking(create).await??;
+        let (name, file) = tokio::select! {
+            biased;
+            created = create => created??,
+            refused = memory.outgrown() => {
+                is_wanted.store(false, Relaxed);
+                return Err(refused);
+            }
+        };
         Ok(BackupInfo::new(name.as_str(), &file))
     }
 

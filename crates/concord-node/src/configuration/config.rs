@@ -129,6 +129,8 @@ pub struct Config {
     pub value_bytes_max: usize,
     /// The largest number of open watches on this node.
     pub watches_max: usize,
+    /// The memory of this node, at least 128 MiB: see [`Config::memory_bytes()`]. `None`: all that the process may use.
+    pub memory_bytes: Option<u64>,
     /// Whether the node runs outside the runtime of its program: see [`Config::own_thread()`].
     pub own_thread: bool,
     /// Compression of the values that this node receives from clients.
@@ -305,6 +307,7 @@ impl Config {
             value_bytes_max: limits::VALUE_BYTES_MAX,
             own_thread: false,
             watches_max: limits::WATCHES_MAX,
+            memory_bytes: None,
             backup: BackupConfig::default(),
             compression: CompressionConfig::new(),
             timing: TimingConfig {
@@ -420,6 +423,14 @@ impl Config {
     #[must_use]
     pub fn own_thread(mut self) -> Self {
         self.own_thread = true;
+        self
+    }
+
+    /// States the memory of this node, if it shares that of its process or cannot see its limit. The limit of the store
+    /// and all budgets follow from it. If the system allows the process less, that counts.
+    #[must_use]
+    pub fn memory_bytes(mut self, bytes: u64) -> Self {
+        self.memory_bytes = Some(bytes);
         self
     }
 

@@ -172,7 +172,10 @@ async fn start_service(
     }
     start_rules::prepare(config, &node, running.gossip.as_ref());
     let limits = service_config(config, around);
-    let budget = budget_of(&node, &**around);
+    let budget = budget_of(&node, &limits);
+    if !config.interfaces.is_empty() {
+        crate::memory::room::follow(&budget);
+    }
     let plan = || {
         Plan::new(
             &config.backup,
@@ -435,6 +438,7 @@ fn service_config(config: &Config, around: &Arc<dyn Surroundings>) -> ServiceCon
         bcrypt_cost: config.bcrypt_cost,
         value_bytes_max: config.value_bytes_max,
         watches_max: config.watches_max,
+        memory_bytes: config.memory_bytes,
         compression: config.compression,
         slow_request: config.slow_request,
         surroundings: Arc::clone(around),

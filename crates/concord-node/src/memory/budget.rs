@@ -1,7 +1,7 @@
 //! The budget of a node for work whose memory grows with the data: large writes, undos, and replays of the archive.
 //!
 //! ```text
-//!   0                                      two stores at their limit      + half a capacity
+//!   0                                           `stores_bytes`        + `writes_bytes`
 //!   | the store | work of any kind ....................... | only writes ........ |
 //! ```
 //!
@@ -12,13 +12,15 @@ mod footprint;
 mod old_view;
 #[cfg(test)]
 mod tests;
+mod voters;
 mod writes;
 
 use std::fmt;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Weak};
 
+use concord_core::memory::MemoryPlan;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, timeout_at};
 
@@ -26,15 +28,6 @@ pub use self::old_view::{OldView, Underway, UndoName, Undos};
 use crate::error::{Error, ErrorKind};
 
 const MIB: u64 = 1 << 20;
-
-/// Returns the size of two stores, each at its limit and with its margin for history.
-const fn two_stores(capacity: u64) -> u64 {
-    (capacity / 4).saturating_mul(9)
-}
-
-const fn part_of_writes(capacity: u64) -> u64 {
-    capacity / 2
-}
 
 /// What a reservation is for.
 #[derive(Clone, Copy, Debug)]
@@ -51,8 +44,8 @@ pub struct Budget(Arc<Shared>);
 struct Shared {
     /// Returns the counted size of the store.
     store_bytes: Box<dyn Fn() -> u64 + Send + Sync>,
-    /// The size of a store that the memory of this node is sufficient for. 0: it is not known.
-    capacity: AtomicU64,
+    /// The memory of this node. 0: it is not known.
+    memory: AtomicU64,
     members: AtomicU64,
     /// The reserved bytes of each [`Part`].
     long: AtomicU64,
@@ -74,10 +67,13 @@ impl fmt::Debug for Budget {
 }
 
 impl Budget {
-    pub(crate) fn new(capacity: Option<u64>, store_bytes: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
+    pub(crate) fn new(
+        memory_bytes: Option<u64>,
+        store_bytes: impl Fn() -> u64 + Send + Sync + 'static,
+    ) -> Self {
         Self(Arc::new(Shared {
             store_bytes: Box::new(store_bytes),
-            capacity: AtomicU64::new(capacity.unwrap_or(0)),
+            memory: AtomicU64::new(memory_bytes.unwrap_or(0)),
             members: AtomicU64::new(1),
             long: AtomicU64::new(0),
             writes: AtomicU64::new(0),
@@ -89,23 +85,37 @@ impl Budget {
         }))
     }
 
-    pub(crate) fn set_capacity(&self, bytes: Option<u64>) {
-        self.0.capacity.store(bytes.unwrap_or(0), SeqCst);
+    pub(crate) fn set_memory(&self, bytes: Option<u64>) {
+        self.0.memory.store(bytes.unwrap_or(0), SeqCst);
     }
 
     pub(crate) fn set_members(&self, count: usize) {
         self.0.members.store(count as u64, SeqCst);
     }
 
+    /// Returns the memory of this node: what its settings state, or what the system allows if that is less.
+    pub fn memory_bytes(&self) -> Option<u64> {
+        Some(self.0.memory.load(SeqCst)).filter(|bytes| *bytes > 0)
+    }
+
+    pub(crate) fn plan(&self) -> Option<MemoryPlan> {
+        self.memory_bytes().map(MemoryPlan::of)
+    }
+
     pub(crate) fn capacity(&self) -> Option<u64> {
-        Some(self.0.capacity.load(SeqCst)).filter(|bytes| *bytes > 0)
+        self.plan().map(|plan| plan.capacity_bytes)
+    }
+
+    /// Returns a reference that does not keep the store in memory.
+    pub(super) fn downgrade(&self) -> WeakBudget {
+        WeakBudget(Arc::downgrade(&self.0))
     }
 
     /// Returns the largest reservation that is possible beside the present store. `u64::MAX`: the memory of the node is
-    /// not known. A second store as large as a full one fits.
+    /// not known.
     pub fn bytes_max(&self) -> u64 {
-        self.capacity().map_or(u64::MAX, |capacity| {
-            two_stores(capacity).saturating_sub((self.0.store_bytes)())
+        self.plan().map_or(u64::MAX, |plan| {
+            plan.stores_bytes.saturating_sub((self.0.store_bytes)())
         })
     }
 
@@ -185,7 +195,7 @@ impl Budget {
 
     /// Returns the size of a part if it is alone, and beside what the other one has now.
     fn sizes(&self, part: Part) -> (u64, u64) {
-        let (shared, own) = (self.bytes_max(), self.capacity().map_or(0, part_of_writes));
+        let (shared, own) = (self.bytes_max(), self.plan().map_or(0, |plan| plan.writes_bytes));
         match part {
             Part::Long => (
                 shared,
@@ -210,6 +220,18 @@ impl Budget {
         let message =
             format!("{work} needs {needed} MiB of memory, and this node can spare {free} MiB: {remedy}");
         Error::new(ErrorKind::Overloaded, message)
+    }
+}
+
+/// The budget of a node that may have stopped.
+#[derive(Debug)]
+pub(super) struct WeakBudget(Weak<Shared>);
+
+impl WeakBudget {
+    /// Returns the plan of the node, and the size of its store.
+    pub(super) fn look(&self) -> Option<(MemoryPlan, u64)> {
+        let budget = Budget(self.0.upgrade()?);
+        Some((budget.plan()?, (budget.0.store_bytes)()))
     }
 }
 

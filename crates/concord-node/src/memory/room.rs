@@ -17,6 +17,7 @@ mod part;
 mod tests;
 mod unauthenticated;
 mod upload;
+mod watching;
 
 use std::cell::RefCell;
 
@@ -26,8 +27,11 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use self::part::{ANSWERS, BODIES, SMALL_BODIES, WITHOUT_TOKEN, WORK};
 pub use self::part::{Seat, Usage, set_budget};
+pub(crate) use self::part::{follow, process_plan};
 pub use self::unauthenticated::Stranger;
 pub use self::upload::Upload;
+pub use self::watching::watch_pages_usage;
+pub(crate) use self::watching::{Turn, has_room_for_page, keep_page};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{ANSWER_BYTES_ALWAYS, ANSWER_SMALL_BYTES, EXPORTS_MAX, STREAMS_FREE};
 
@@ -75,10 +79,8 @@ pub async fn enter(bytes: usize) -> Result<(), Error> {
         Ok(true) | Err(_) => return Ok(()),
         Ok(false) => {}
     }
-    if bytes > ANSWER_BYTES_ALWAYS {
-        // The values, their encoding, and its copy in the response.
-        check_copies(bytes, 3)?;
-    }
+    // The values, their encoding, and its copy in the response.
+    check_copies(bytes, 3, ANSWER_BYTES_ALWAYS)?;
     let Some(seat) = ANSWERS.take_in_time(bytes).await else {
         return Err(Error::new(
             ErrorKind::Overloaded,
@@ -163,21 +165,27 @@ pub async fn seat_within(bytes: usize, timeout: std::time::Duration) -> Result<O
     })
 }
 
-/// Checks that the process can make an answer that takes `bytes`, with its conversion, if it runs alone. A full store
-/// leaves two fifths of the memory for it.
+/// Checks that the process can make an answer that takes `bytes`, with its conversion, if it runs alone.
 ///
 /// # Errors
 ///
 /// `batch_too_large`, with the size that would fit.
 pub fn check_answer(bytes: usize) -> Result<(), Error> {
-    check_copies(bytes, with_copies(1).max(1))
+    check_copies(bytes, with_copies(1).max(1), 0)
 }
 
-fn check_copies(bytes: usize, copies: usize) -> Result<(), Error> {
-    let memory = (bytes.saturating_mul(copies) > ANSWERS.size()).then(concord_raft::os::usable_memory_bytes);
-    let limit = memory
-        .flatten()
-        .map_or(u64::MAX, |memory| memory / 5 * 2 / copies as u64);
+/// `bytes_always` is the size that fits beside a store that fits twice, however little memory the process has.
+fn check_copies(bytes: usize, copies: usize, bytes_always: usize) -> Result<(), Error> {
+    if bytes.saturating_mul(copies) <= ANSWERS.size() {
+        return Ok(());
+    }
+    let (plan, store_bytes) = part::plan_and_store();
+    // Data and history can each exceed a limit by an eighth.
+    let excess = store_bytes
+        .min(plan.capacity_bytes / 8 * 9)
+        .saturating_sub(plan.copyable_bytes / 4 * 5);
+    let memory = plan.answer_bytes.max((bytes_always * copies) as u64);
+    let limit = memory.saturating_sub(excess) / copies as u64;
     if bytes as u64 <= limit {
         return Ok(());
     }

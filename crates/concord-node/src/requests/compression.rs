@@ -1,20 +1,17 @@
 //! Decides which values are compressed, and where: once, on the node that receives the request, before replication. The
 //! compression itself is in [`concord_core::value`].
 
-use std::sync::LazyLock;
-use std::thread;
-
 use bytes::Bytes;
 pub(crate) use concord_core::options::CompressionMode;
 use concord_core::reply::Reply;
 use concord_core::request::Request;
 use concord_core::value::StoredValue;
 use futures::future::{BoxFuture, Either, Ready, ready};
-use tokio::sync::Semaphore;
 
 use crate::configuration::settings::CompressionConfig;
 use crate::error::{Error, ErrorKind};
 use crate::limits::PACK_INLINE_BYTES;
+use crate::memory::threads::computing;
 
 /// The bytes of a request. This future has no room for the request, which would enlarge the future of every write.
 pub(crate) type Encoding = Either<Ready<Result<Bytes, Error>>, BoxFuture<'static, Result<Bytes, Error>>>;
@@ -22,14 +19,6 @@ pub(crate) type Encoding = Either<Ready<Result<Bytes, Error>>, BoxFuture<'static
 /// Returns an encoding that has ended.
 pub(crate) fn encoded(outcome: Result<Bytes, Error>) -> Encoding {
     Either::Left(ready(outcome))
-}
-
-/// The requests that this process compresses on separate threads at the same time: one for each processor, and one more.
-/// Further threads would be no faster, and the allocator keeps about 10 MiB for each.
-static TURNS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(turns()));
-
-fn turns() -> usize {
-    thread::available_parallelism().map_or(1, usize::from) + 1
 }
 
 /// Encodes a request and compresses its values as configured. Large values are compressed on a separate thread.
@@ -55,18 +44,7 @@ pub(crate) fn encode(config: CompressionConfig, packing: CompressionMode, mut re
     if work <= PACK_INLINE_BYTES {
         return encoded(Ok(pack()));
     }
-    Either::Right(Box::pin(in_turn(pack)))
-}
-
-/// Runs work that only needs a processor on a separate thread, in the order of arrival.
-async fn in_turn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
-    let turn = TURNS.acquire().await;
-    // The work keeps its turn even if its caller gives up.
-    blocking(move || {
-        let _turn = turn;
-        work()
-    })
-    .await
+    Either::Right(Box::pin(computing(pack)))
 }
 
 /// Returns the smallest size to compress, or `None` if no values are compressed.
@@ -101,7 +79,7 @@ pub(crate) async fn unpacked(mut reply: Reply) -> Result<Reply, Error> {
     let (reply, outcome) = if bytes <= PACK_INLINE_BYTES {
         unpack()
     } else {
-        blocking(unpack).await?
+        computing(unpack).await?
     };
     match (outcome, &reply) {
         (Ok(()), _) => Ok(reply),
@@ -111,7 +89,7 @@ pub(crate) async fn unpacked(mut reply: Reply) -> Result<Reply, Error> {
     }
 }
 
-/// Runs long work, or work that waits for a disk or a bucket, on a thread that may block.
+/// Runs work that waits for a disk or a bucket on a thread that may block. The caller bounds the number of such threads.
 ///
 /// # Errors
 ///
@@ -119,39 +97,4 @@ pub(crate) async fn unpacked(mut reply: Reply) -> Result<Reply, Error> {
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|_| Error::new(ErrorKind::ShuttingDown, "the runtime is shutting down"))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
-    use futures::FutureExt;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn many_large_requests_share_few_threads() {
-        let (gate, started) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)));
-        let work = |number| {
-            let (gate, started) = (Arc::clone(&gate), Arc::clone(&started));
-            in_turn(move || {
-                started.fetch_add(1, Ordering::SeqCst);
-                drop(tokio::runtime::Handle::current().block_on(gate.acquire()));
-                number
-            })
-        };
-        let mut all: Vec<_> = (0..4 * turns()).map(|number| work(number).boxed()).collect();
-        for one in &mut all {
-            assert!(one.now_or_never().is_none());
-        }
-        let (free, begun) = (TURNS.available_permits(), started.load(Ordering::SeqCst));
-        gate.close();
-        assert!(
-            free == 0 && begun <= turns(),
-            "{free} turns are free, {begun} began"
-        );
-        let done = futures::future::try_join_all(all).await.unwrap();
-        assert!(done.into_iter().eq(0..4 * turns()));
-    }
 }

@@ -71,6 +71,7 @@ pub(crate) struct ServiceConfig {
     pub(crate) bcrypt_cost: u32,
     pub(crate) value_bytes_max: usize,
     pub(crate) watches_max: usize,
+    pub(crate) memory_bytes: Option<u64>,
     pub(crate) compression: CompressionConfig,
     pub(crate) slow_request: Option<Duration>,
     pub(crate) surroundings: Arc<dyn Surroundings>,
@@ -125,6 +126,7 @@ impl Service {
             node.clone(),
             budget.clone(),
             Arc::clone(&config.surroundings),
+            config.memory_bytes,
         ));
         let views = node.views();
         let watches = Hub::new(

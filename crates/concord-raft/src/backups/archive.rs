@@ -155,7 +155,13 @@ impl Archive {
         };
         let name = self.file(&Base { series, mark });
         let mut draft = self.target.draft_in_folder(&name, header.node_id)?;
-        backup::write::<M>(&mut *draft, self.target.source(&name).location(), header, view)?;
+        backup::write::<M>(
+            &mut *draft,
+            self.target.source(&name).location(),
+            header,
+            view,
+            &|| true,
+        )?;
         draft.land()
     }
 

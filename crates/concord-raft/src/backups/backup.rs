@@ -87,9 +87,14 @@ pub(crate) fn write<M: Machine>(
     path: &Path,
     header: &BackupHeader,
     view: &M::View,
+    is_wanted: &dyn Fn() -> bool,
 ) -> Result<(), StorageError> {
     let (mut encoder, mut buffer) = BackupEncoder::start_at(header, path.to_path_buf())?;
     for chunk in M::snapshot(view) {
+        if !is_wanted() {
+            let cancelled = std::io::Error::other("the backup was cancelled");
+            return Err(StorageError::io("write", path, 0, cancelled));
+        }
         encoder.chunk(&chunk, &mut buffer)?;
         draft.append(&buffer)?;
         buffer.clear();

@@ -39,6 +39,12 @@ impl<M: Machine> Node<M> {
         self.inner.members.own.lock().capacity_bytes = bytes;
     }
 
+    /// Announces the memory of this node. It decides whether the state stays in use while a snapshot is loaded. `None`,
+    /// the default: all memory that the process may use.
+    pub fn announce_memory(&self, bytes: Option<u64>) {
+        self.inner.engine.snapshots.note_memory_bytes(bytes);
+    }
+
     /// Announces that [`Node::shutdown`] will follow. The node gets no vote from now on, and a standby may take its own.
     pub fn announce_stop(&self) {
         let mut own = self.inner.members.own.lock();

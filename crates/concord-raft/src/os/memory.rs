@@ -46,7 +46,11 @@ fn usable(machine: impl FnOnce() -> Option<u64>, read: impl Fn(&Path) -> String)
     let rlimits = ["Max data size", "Max address space"].map(|name| number_after(&limits, name));
     let files = cgroup_files(&text("/proc/self/cgroup"), &text("/proc/self/mountinfo"));
     // A cgroup without a limit has the word `max`, or a number near 2^63.
-    let cgroups = files.iter().map(|file| read(file).trim().parse().ok());
+    let cgroups = files.iter().map(|file| {
+        let text = read(file);
+        // In version 1, this line also has the limits of ancestors that a container cannot see, as on ECS.
+        number_after(&text, "hierarchical_memory_limit ").or_else(|| text.trim().parse().ok())
+    });
     rlimits
         .into_iter()
         .chain([shown.or_else(machine)])
@@ -66,7 +70,7 @@ fn cgroup_files(cgroups: &str, mounts: &str) -> Vec<PathBuf> {
         let (system, names): (_, &[&str]) = match controllers {
             // Above `memory.high`, the kernel slows a process down until it is useless.
             "" => ("cgroup2", &["memory.max", "memory.high"]),
-            _ if has_memory(controllers) => ("cgroup", &["memory.limit_in_bytes"]),
+            _ if has_memory(controllers) => ("cgroup", &["memory.limit_in_bytes", "memory.stat"]),
             _ => continue,
         };
         for (root, mount_point) in mounts.lines().filter_map(|line| mount(line, system)) {
@@ -146,6 +150,27 @@ mod tests {
             ("/sys/fs/cgroup/system.slice/memory.max", "4096\n"),
         ];
         assert_eq!(usable_with(&files), Some(4_096));
+    }
+
+    #[test]
+    fn a_limit_of_an_invisible_parent_counts_in_version_1() {
+        let files = [
+            MACHINE,
+            ("/proc/self/cgroup", "4:memory:/ecs/task/a\n"),
+            (
+                "/proc/self/mountinfo",
+                "40 36 0:36 /ecs/task/a /sys/fs/cgroup/memory ro - cgroup cgroup rw,memory\n",
+            ),
+            (
+                "/sys/fs/cgroup/memory/memory.limit_in_bytes",
+                "9223372036854771712\n",
+            ),
+            (
+                "/sys/fs/cgroup/memory/memory.stat",
+                "cache 7\nhierarchical_memory_limit 1024\nhierarchical_memsw_limit 512\n",
+            ),
+        ];
+        assert_eq!(usable_with(&files), Some(1_024));
     }
 
     #[test]

@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use concord_core::memory::MemoryPlan;
 use parking_lot::Mutex;
 
 pub use format::SnapshotHeader;
@@ -38,13 +39,10 @@ use crate::storage::small_file::{TEMPORARY, sync_directory, sync_parent};
 use crate::storage::storage_error::StorageError;
 
 const EXTENSION: &str = ".snap";
-/// A state that needs less than this part of the process's memory stays in use while a snapshot is loaded.
-const STATE_KEPT_PART: u64 = 6;
 /// A smaller state always stays. Simulations therefore do not depend on the memory of their machine.
 const STATE_SMALL_BYTES: u64 = 16 << 20;
-/// An entry is large from this size on, if it also has `1 / ENTRY_LARGE_PART` of the process's memory.
-const ENTRY_LARGE_BYTES: u64 = 2 << 20;
-const ENTRY_LARGE_PART: u64 = 128;
+/// A smaller entry is large for no node.
+const ENTRY_SMALL_BYTES: u64 = 2 << 20;
 
 /// The snapshot files of one node.
 #[derive(Clone, Debug)]
@@ -56,6 +54,8 @@ pub struct SnapshotStore {
     damaged: Arc<AtomicBool>,
     /// The memory that the node's current state needs.
     state_bytes: Arc<AtomicU64>,
+    /// The memory of the node, if its owner has announced it.
+    memory_bytes: Arc<Mutex<Option<u64>>>,
 }
 
 /// A complete snapshot on this node's disk. Cheap to clone.
@@ -99,6 +99,7 @@ impl SnapshotStore {
             started: Arc::default(),
             damaged: Arc::default(),
             state_bytes: Arc::default(),
+            memory_bytes: Arc::default(),
         }
     }
 
@@ -107,19 +108,28 @@ impl SnapshotStore {
         self.state_bytes.store(bytes.unwrap_or(0), Ordering::Relaxed);
     }
 
+    /// Records the memory of the node. `None`: it has all that the system gives the process.
+    pub(crate) fn note_memory_bytes(&self, bytes: Option<u64>) {
+        *self.memory_bytes.lock() = bytes;
+    }
+
+    fn plan(&self) -> Option<MemoryPlan> {
+        let announced = *self.memory_bytes.lock();
+        announced.or_else(usable_memory_bytes).map(MemoryPlan::of)
+    }
+
     /// Returns whether a snapshot can be loaded while the current state is still in memory.
     pub(crate) fn has_memory_for_two(&self) -> bool {
         let bytes = self.state_bytes.load(Ordering::Relaxed);
-        bytes < STATE_SMALL_BYTES
-            || usable_memory_bytes().is_none_or(|usable| bytes < usable / STATE_KEPT_PART)
+        bytes < STATE_SMALL_BYTES || self.plan().is_none_or(|plan| bytes < plan.state_kept_bytes)
     }
 
     /// Returns whether a few copies of an entry of this size matter beside the state.
     pub(crate) fn is_large_for_memory(&self, entry_bytes: usize) -> bool {
         let bytes = entry_bytes as u64;
-        bytes >= ENTRY_LARGE_BYTES
+        bytes >= ENTRY_SMALL_BYTES
             && self.state_bytes.load(Ordering::Relaxed) >= STATE_SMALL_BYTES
-            && usable_memory_bytes().is_some_and(|usable| bytes >= usable / ENTRY_LARGE_PART)
+            && self.plan().is_some_and(|plan| bytes >= plan.large_entry_bytes)
     }
 
     /// Returns the snapshots, oldest first. Reads only their headers.

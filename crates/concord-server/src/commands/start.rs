@@ -13,8 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use concord_cli::{CliError, StartArgs};
+use concord_core::memory::MemoryPlan;
 use concord_raft::StopReason;
-use concord_raft::os::raise_open_files_max;
+use concord_raft::os::{raise_open_files_max, usable_memory_bytes};
 use concord_raft::tasks::spawn_alone;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -50,6 +51,8 @@ pub(super) fn run_with(
     load: Load,
     prepare: impl FnOnce(&mut Config) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
+    let stated_memory = loaded.config.memory_bytes;
+    os::fit_allocator_to(stated_memory);
     let set_filter = start_logging(&loaded.config.logging)?;
     for warning in loaded.warnings() {
         tracing::warn!("{warning}");
@@ -65,7 +68,7 @@ pub(super) fn run_with(
     if let Err(error) = raise_open_files_max() {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+    let runtime = runtime_builder(stated_memory)
         .enable_all()
         .thread_name("concord")
         .build()
@@ -78,6 +81,18 @@ pub(super) fn run_with(
     // All acknowledged writes are on disk. A thread may still wait for a server or a disk that does not respond.
     runtime.shutdown_timeout(END_TIMEOUT);
     served.map_err(|error| announce::failure(error, format))
+}
+
+/// Returns a runtime with a thread for each processor, unless the memory is too small for so many.
+fn runtime_builder(stated_memory: Option<u64>) -> tokio::runtime::Builder {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let memory = usable_memory_bytes().into_iter().chain(stated_memory).min();
+    let threads = memory.map_or(usize::MAX, |bytes| MemoryPlan::of(bytes).threads);
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    if threads < processors && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
+        builder.worker_threads(threads);
+    }
+    builder
 }
 
 async fn serve(settings: &Arc<Settings>, again: &mut again::Again) -> Result<(), CliError> {

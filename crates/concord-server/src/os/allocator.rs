@@ -7,38 +7,45 @@ use std::env;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
+use concord_core::memory::MemoryPlan;
 use concord_raft::os::usable_memory_bytes;
 use rustix::process::{Resource, getrlimit};
 
-/// Above this, the largest requests are a small part of the memory.
-const LITTLE_MEMORY: u64 = 2 << 30;
-/// Below this, the pages outside a single arena take too much of the memory.
-const TINY_MEMORY: u64 = 384 << 20;
 const LARGE_BLOCKS_APART: (&str, &str) = ("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4MiB");
 
-/// Returns only if there is nothing to change, or if the program cannot be started again.
+/// Whether this process is the program `concord`. Another program that runs its command line has its own allocator.
+static IS_OURS: AtomicBool = AtomicBool::new(false);
+
+/// Fits the allocator to the memory that the system reports. Returns only if there is nothing to change, or if the
+/// program cannot be started again.
 pub(crate) fn fit_allocator() {
+    IS_OURS.store(true, Ordering::Relaxed);
     // A client command with such an argument only starts a little later.
-    let may_be_node = env::args_os().any(|word| word == "start" || Path::new(&word).ends_with("etcd"));
-    if !may_be_node || usable_memory_bytes().is_none_or(|bytes| bytes > LITTLE_MEMORY) {
+    if env::args_os().any(|word| word == "start" || Path::new(&word).ends_with("etcd")) {
+        fit_allocator_to(usable_memory_bytes());
+    }
+}
+
+/// The same for a memory that the settings state.
+pub(crate) fn fit_allocator_to(memory_bytes: Option<u64>) {
+    let is_small = |bytes: &u64| MemoryPlan::of(*bytes).returns_large_blocks;
+    if !IS_OURS.load(Ordering::Relaxed) || !memory_bytes.as_ref().is_some_and(is_small) {
         return;
     }
     let limits = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
-    let limit = limits.into_iter().flatten().min().unwrap_or(u64::MAX);
-    // A quarter more than the capacity, in the steps of an arena.
-    let arena = format!("{}MiB", (limit >> 20).saturating_sub(128) * 5 / 12 / 32 * 32);
-    let options = if limit < TINY_MEMORY {
-        vec![LARGE_BLOCKS_APART, ("MIMALLOC_ARENA_EAGER_COMMIT", "0")]
-    } else if limit <= LITTLE_MEMORY {
+    let limit = limits.into_iter().flatten().min().filter(is_small);
+    let arena = limit.map(|limit| Some(format!("{}MiB", MemoryPlan::of(limit).arena_bytes? >> 20)));
+    let options = match &arena {
+        None => vec![LARGE_BLOCKS_APART],
+        Some(None) => vec![LARGE_BLOCKS_APART, ("MIMALLOC_ARENA_EAGER_COMMIT", "0")],
         // These limits also count the unused parts of an arena. So there is only one, for the store. Without any, freed
         // blocks of a few hundred KiB are hardly reused.
-        vec![
+        Some(Some(arena)) => vec![
             ("MIMALLOC_ARENA_RESERVE", "0"),
             ("MIMALLOC_RESERVE_OS_MEMORY", arena.as_str()),
-        ]
-    } else {
-        vec![LARGE_BLOCKS_APART]
+        ],
     };
     let mut arguments = env::args_os();
     if options.iter().all(|(option, _)| env::var_os(option).is_none())

@@ -1,5 +1,5 @@
-//! No permitted request kills a node: the largest one of each command, on three nodes with 512 MiB and a store that is
-//! 85 % full. A new command does not compile without a case.
+//! No permitted request kills a node: the largest one of each command, on three nodes with 512 MiB and a store that
+//! just fits twice. A new command does not compile without a case.
 //!
 //! The requests are the largest in bytes. Ranges have 10,000 keys, because a build without optimization needs minutes
 //! for a million.
@@ -21,8 +21,9 @@ use crate::cluster::alone;
 use crate::process::{Cluster, eventually, run, status, succeeded};
 
 const MIB: usize = 1 << 20;
-const LIMIT: u64 = 128 << 20;
-/// 500 values of this size are the largest write beside a full store.
+/// The size of a store that fits twice.
+const COPYABLE: u64 = 128 << 20;
+/// 500 values of this size are the largest write beside this store.
 const ITEM_BYTES: usize = 20 * MIB / 500 - 80;
 const HOUR: Duration = Duration::from_secs(3_600);
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -87,7 +88,7 @@ impl Full {
             lease,
         };
         eventually("the limit", async || {
-            (full.size("limit_bytes").await == LIMIT).then_some(())
+            (full.size("limit_bytes").await >> 20 == 192).then_some(())
         })
         .await;
         put_largest(&full.all[0]).await;
@@ -302,7 +303,7 @@ async fn the_largest_request_of_each_command_kills_no_node() {
     let mut full = Full::start().await;
     for kind in CommandKind::ALL {
         let (began, data) = (Instant::now(), full.size("data_bytes").await);
-        assert!(data >= LIMIT * 84 / 100, "{data} bytes before {kind:?}");
+        assert!(data >= COPYABLE * 84 / 100, "{data} bytes before {kind:?}");
         Box::pin(full.send(*kind)).await;
         full.assert_alive(kind.name(), began).await;
     }

@@ -14,7 +14,7 @@ use crate::process::{Cluster, Node, PATIENCE, eventually, retry, run, status, su
 const MIB: u64 = 1 << 20;
 const MEMORY: u64 = 224 * MIB;
 /// The default limit for this memory.
-const LIMIT: u64 = 32 * MIB;
+const LIMIT: u64 = 48 * MIB + 1_024;
 const VALUE_BYTES: usize = 250_000;
 
 /// Starts a node with little memory.

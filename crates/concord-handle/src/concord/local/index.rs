@@ -69,7 +69,7 @@ impl Local {
             }
             let request = continued(request, cursor, &seen)?;
             self.running()
-                .blocking(move || page(&seen, &request, keys_only))
+                .searching(move || page(&seen, &request, keys_only))
                 .await?
         })
     }

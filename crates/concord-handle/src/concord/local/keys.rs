@@ -6,9 +6,9 @@ use concord_core::key::{Key, check_key};
 use concord_core::options::ReadPlan;
 use concord_core::settings::Settings;
 use concord_core::view::ReadView;
-use concord_node::compression::blocking;
 use concord_node::room;
 use concord_node::service::AuthorizedView;
+use concord_node::threads::computing;
 
 use super::{Local, Reading};
 use crate::answer::{Answer, Entry, Remaining};
@@ -253,6 +253,6 @@ fn unpacked<'a, T: Send + 'static>(
     if bytes <= PACK_INLINE_BYTES {
         Operation::ready(work())
     } else {
-        Operation::waiting(async move { blocking(work).await? })
+        Operation::waiting(async move { computing(work).await? })
     }
 }

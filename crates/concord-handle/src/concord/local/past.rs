@@ -166,7 +166,7 @@ impl Local {
             room::enter(PAGE_ROOM_BYTES).await?;
             let entries = self
                 .running()
-                .blocking(move || entries(&then, &keys, revision))
+                .searching(move || entries(&then, &keys, revision))
                 .await??;
             Ok(Answer::new(answer(entries), revision, seen.view().now()))
         })
@@ -185,7 +185,7 @@ impl Local {
         room::enter(PAGE_ROOM_BYTES).await?;
         let (view, asked) = (seen.view().clone(), request.clone());
         // Any of the versions may be compressed.
-        let page = self.running().blocking(move || view.history(&asked)).await?;
+        let page = self.running().searching(move || view.history(&asked)).await?;
         let view = seen.view();
         let page = page.map_err(|error| Error::from(error).at_revision(view.revision()))?;
         let times: Vec<_> = page
@@ -305,7 +305,7 @@ impl Local {
         }
         let sight = seen.clone();
         let listing = move || view.revisions(&range, sight.filter(), upto, limit);
-        Ok(continued(self.running().blocking(listing).await??, archive))
+        Ok(continued(self.running().searching(listing).await??, archive))
     }
 
     pub(in crate::concord) async fn removed(
@@ -320,7 +320,7 @@ impl Local {
         room::enter(PAGE_ROOM_BYTES).await?;
         let listing = move || seen.view().removed(&range, seen.filter(), after.as_ref(), limit);
         Ok(Answer::new(
-            self.running().blocking(listing).await??,
+            self.running().searching(listing).await??,
             revision,
             now,
         ))

@@ -67,7 +67,7 @@ impl Local {
                 .await?;
             return self
                 .running()
-                .blocking(move || page(&seen, &then, &request))
+                .searching(move || page(&seen, &then, &request))
                 .await?;
         }
         let unpacks = request.output == ScanOutput::Records && seen.view().statistics().packed.values > 0;
@@ -75,7 +75,7 @@ impl Local {
             return page(&seen, seen.view(), &request);
         }
         self.running()
-            .blocking(move || page(&seen, seen.view(), &request))
+            .searching(move || page(&seen, seen.view(), &request))
             .await?
     }
 }

@@ -9,6 +9,7 @@ use concord_core::options::{CompressionMode, ReadConsistency, ReadPlan};
 use concord_core::reply::Rejection;
 use concord_core::request::Request;
 use concord_core::wire::{DecodeError, Input, Wire};
+use concord_node::limits::ANSWER_SMALL_BYTES;
 use concord_node::{LocalNode, room};
 use concord_query::watch::{Filter, WatchBatch};
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
@@ -95,13 +96,14 @@ impl Local {
         }
         let progress = request.progress.unwrap_or(REMOTE_WATCH_HEARTBEAT);
         request.progress = Some(progress.min(REMOTE_WATCH_HEARTBEAT));
-        let watcher = self.watch(plan, request).await?;
+        let mut watcher = self.watch(plan, request).await?;
+        watcher.send_to_client();
         Ok(Answered {
             first: watcher.start().to_wire(),
             more: Some(
                 watcher
                     .map(move |batch| self.confirm(batch?, plan.consistency))
-                    .and_then(encode)
+                    .map_ok(|batch| encode(&batch))
                     .boxed(),
             ),
         })
@@ -119,12 +121,13 @@ impl Local {
     }
 }
 
-/// Encodes a batch within the node's budget for answers.
-async fn encode(batch: WatchBatch) -> Result<Bytes, Error> {
-    Ok(match room::seat(batch.size_bytes()).await {
-        Some(seat) => seat.hold(batch.to_wire()),
-        None => batch.to_wire(),
-    })
+/// Encodes a batch, and counts a large one against the node's budget for answers.
+fn encode(batch: &WatchBatch) -> Bytes {
+    let bytes = batch.to_wire();
+    match (bytes.len() > ANSWER_SMALL_BYTES).then(|| room::Seat::fit(None, bytes.len())) {
+        Some(Some(seat)) => seat.hold(bytes),
+        Some(None) | None => bytes,
+    }
 }
 
 /// Rejects what only a node may propose, and values that a node has not compressed itself.

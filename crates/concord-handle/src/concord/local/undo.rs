@@ -224,7 +224,7 @@ impl Local {
                 None => planner.plan_within(bytes_max),
             }
         };
-        let planned = self.running().blocking(planning).await?;
+        let planned = self.running().searching(planning).await?;
         planned.inspect_err(|error| {
             self.service()
                 .record_refusal(self.caller(), &Read::Scan(range), error)

@@ -2,8 +2,6 @@
 
 use std::sync::atomic::Ordering;
 
-use concord_raft::os::usable_memory_bytes;
-
 use super::samples::{
     each_certificate, each_direction, each_dropped_packet, each_refusal, each_span, known, number, one, only,
     put,
@@ -249,8 +247,8 @@ pub(super) static FAMILIES: &[Family] = &[
         name: "memory_limit_bytes",
         kind: Kind::Gauge,
         labels: &[],
-        about: "Memory that the process may use",
-        read: |_, out| known(out, usable_memory_bytes().map(number)),
+        about: "Memory of the node: `limits.memory_bytes`, or what the process may use if that is less",
+        read: |from, out| known(out, from.concord.service().budget().memory_bytes().map(number)),
     },
     Family {
         name: "cpu_seconds",

@@ -167,7 +167,7 @@ fn etcd(from: &Reading) -> Option<(usize, usize)> {
 }
 
 fn each_part(out: &mut Vec<Sample>, of: impl Fn(&room::Usage) -> u64) {
-    for part in room::usage() {
+    for part in room::usage().into_iter().chain([room::watch_pages_usage()]) {
         one(out, &[part.part], of(&part));
     }
 }

@@ -100,7 +100,7 @@ pub(super) async fn names(
             names: found.into_values().flatten().flatten().collect(),
         }
     };
-    ok(app.concord.running().blocking(list).await?, revision)
+    ok(app.concord.running().searching(list).await?, revision)
 }
 
 /// Returns the holder of a lock of etcd and the first of its waiting clients, without their values.
@@ -129,7 +129,7 @@ pub(crate) async fn show_of_etcd(app: &App, name: String, common: &ReadParams) -
         }
         queue
     };
-    let queue = app.concord.running().blocking(queue).await?;
+    let queue = app.concord.running().searching(queue).await?;
     let mut line = queue.values().map(HolderBody::new);
     ok(
         LineBody {

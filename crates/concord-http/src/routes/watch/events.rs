@@ -17,7 +17,7 @@ use crate::respond::answer::at_revision;
 use crate::respond::error::{self, ApiResult};
 use crate::respond::spool::Spool;
 use crate::respond::sse::{self, event};
-use concord_kv::interface::room;
+use concord_kv::limits::ANSWER_SMALL_BYTES;
 use concord_kv::{Error, ErrorKind, Watcher};
 
 /// Returns the response for a watch that cannot start because the cluster does not respond.
@@ -43,10 +43,11 @@ pub(super) fn streamed(
     watcher: Result<Watcher, Error>,
     consistency: ReadConsistency,
 ) -> ApiResult {
-    let watcher = match watcher {
+    let mut watcher = match watcher {
         Ok(watcher) => watcher,
         Err(error) => return interrupted(headers, error),
     };
+    watcher.send_to_client();
     let beginning = watcher.position();
     let streaming = Streaming {
         app,
@@ -90,13 +91,11 @@ fn events(streaming: Streaming) -> impl Stream<Item = Result<Bytes, Infallible>>
                 Some(error) => streaming.fail(&error),
                 None => progress(batch.position),
             },
-            Ok(batch) => match room::seat(batch.size_bytes()).await {
-                Some(_seat) => {
-                    streaming.rest = large_changes(&batch);
-                    streaming.rest.next()?
-                }
-                None => encoded::shared(batch, changes),
-            },
+            Ok(batch) if batch.size_bytes() > ANSWER_SMALL_BYTES => {
+                streaming.rest = large_changes(&batch);
+                streaming.rest.next()?
+            }
+            Ok(batch) => encoded::shared(batch, changes),
             Err(error) => streaming.fail(&error),
         };
         Some((Ok(event), streaming))

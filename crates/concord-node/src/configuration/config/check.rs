@@ -41,9 +41,7 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
             "must be 1 or more",
         ));
     }
-    if config.watches_max == 0 {
-        return Err(ConfigError::invalid("limits.watches_max", "must be 1 or more"));
-    }
+    check_resources(config)?;
     if config.request_timeout.is_zero() || config.request_timeout > limits::REQUEST_TIMEOUT_MAX {
         return Err(ConfigError::invalid(
             "request_timeout",
@@ -82,6 +80,22 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
         .interfaces
         .iter()
         .try_for_each(|interface| interface.check(config))
+}
+
+fn check_resources(config: &Config) -> Result<(), ConfigError> {
+    if config
+        .memory_bytes
+        .is_some_and(|bytes| bytes < limits::MEMORY_BYTES_MIN)
+    {
+        return Err(ConfigError::invalid(
+            "limits.memory_bytes",
+            "must be at least 128 MiB",
+        ));
+    }
+    if config.watches_max == 0 {
+        return Err(ConfigError::invalid("limits.watches_max", "must be 1 or more"));
+    }
+    Ok(())
 }
 
 fn check_cluster(config: &Config) -> Result<(), ConfigError> {

@@ -32,7 +32,7 @@ pub struct HttpConfig {
     /// The largest request body, in bytes.
     pub body_bytes_max: usize,
     /// The memory for request bodies, large answers and clients without a token, in bytes. All listeners of the process
-    /// share it. `None`: a sixth of the memory that the process may use, from 32 MiB to 2 GiB.
+    /// share it. `None`: a sixth of the node's memory, from 32 MiB to 2 GiB.
     pub in_flight_bytes_max: Option<usize>,
     /// Host names that clients may use for this node (`Host`), in addition to IP addresses and `localhost`. Protects
     /// against DNS rebinding. `None`: no other names on a loopback listener, any name on other listeners.

@@ -139,6 +139,21 @@ impl Running {
         }
     }
 
+    /// Runs a read of the store that may take long enough to delay other tasks, on one of a bounded number of threads.
+    ///
+    /// # Errors
+    ///
+    /// `shutting_down` if the runtime ends first.
+    pub async fn searching<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        match self.host {
+            Host::Task => Ok(work()),
+            Host::Thread => crate::memory::threads::searching(work).await,
+        }
+    }
+
     /// Returns the address at which other nodes reach this one.
     pub fn peer_address(&self) -> Option<&str> {
         self.peer_address.get().as_deref()

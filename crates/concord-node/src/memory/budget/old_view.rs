@@ -1,6 +1,7 @@
 //! Reserves the memory of views that are kept while the store moves on: for a download, or between the batches of an
 //! undo. Such a view costs nothing at first, and a second store when all data has been replaced.
 
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Weak};
 
 use concord_core::ids::Revision;
@@ -10,7 +11,7 @@ use concord_raft::Views;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use super::{Budget, Part, Reserved};
+use super::{Budget, MIB, Part, Reserved};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{OLD_VIEW_LOOK, REQUEST_TIMEOUT, UNDO_PAUSE_MAX, UNDOS_UNDERWAY_MAX};
 
@@ -24,7 +25,11 @@ pub struct OldView {
     reserved: Reserved,
     /// The changes up to this revision are counted.
     counted: Revision,
+    /// The revision of the view.
+    revision: Revision,
     store_bytes: u64,
+    /// Whether the node has the memory to keep all of the view.
+    fits_whole: bool,
 }
 
 impl OldView {
@@ -34,6 +39,8 @@ impl OldView {
             views,
             reserved: budget.nothing(work, Part::Long),
             counted: view.revision(),
+            revision: view.revision(),
+            fits_whole: budget.excess_bytes(view) == 0,
             store_bytes: Store::size_of(view).unwrap_or(0),
         }
     }
@@ -42,11 +49,22 @@ impl OldView {
     ///
     /// # Errors
     ///
-    /// `overloaded` if other work keeps the memory. The caller must then drop the view.
+    /// `overloaded` if other work keeps the memory, or if too much was replaced. The caller must then drop the view.
     pub async fn settle(&mut self) -> Result<(), Error> {
         let (revision, bytes) = self
             .views
             .peek(|latest| (latest.view.revision(), self.kept_bytes(&latest.view)));
+        let Reserved { budget, work, .. } = &self.reserved;
+        if !self.fits_whole && bytes > budget.bytes_max() {
+            budget.0.refused.fetch_add(1, SeqCst);
+            let message = format!(
+                "{work} must keep {} MiB that clients have replaced meanwhile, and the store is so full that this node \
+                 can spare {} MiB: try again while clients write less, delete data, or give the node more memory",
+                bytes.div_ceil(MIB),
+                budget.bytes_max() / MIB
+            );
+            return Err(Error::new(ErrorKind::Overloaded, message));
+        }
         self.reserved
             .wait(bytes, Instant::now() + REQUEST_TIMEOUT)
             .await?;
@@ -54,13 +72,29 @@ impl OldView {
         Ok(())
     }
 
+    /// Completes if the view needs more memory than the node has. That never happens while the store fits twice.
+    pub(crate) async fn outgrown(mut self) -> Error {
+        if self.fits_whole {
+            return std::future::pending().await;
+        }
+        loop {
+            if let Err(error) = self.settle().await {
+                return error;
+            }
+            sleep(OLD_VIEW_LOOK).await;
+        }
+    }
+
     fn kept_bytes(&self, latest: &ReadView) -> u64 {
         let sum = latest.changes(self.counted).ok().and_then(|mut changes| {
             changes.try_fold(self.reserved.bytes(), |sum, change| {
-                let replaced = change
-                    .previous()
-                    .map_or(0, |record| record.stored().bytes().len());
-                Some(sum + (LEAF_BYTES + replaced) as u64).filter(|sum| *sum < self.store_bytes)
+                let kept = match change.previous() {
+                    // New keys mostly come in order, so that many share a leaf.
+                    None => LEAF_BYTES / 16,
+                    Some(record) if record.mod_revision() > self.revision => 0,
+                    Some(record) => LEAF_BYTES + record.stored().bytes().len(),
+                };
+                Some(sum + kept as u64).filter(|sum| *sum < self.store_bytes)
             })
         });
         sum.unwrap_or(self.store_bytes)

@@ -9,7 +9,7 @@ use super::writes::Admission;
 use super::*;
 
 fn full() -> Budget {
-    let budget = Budget::new(Some(128 * MIB), || 144 * MIB);
+    let budget = Budget::new(Some(512 * MIB), || 144 * MIB);
     budget.set_members(3);
     budget
 }
@@ -62,7 +62,7 @@ async fn a_replay_delays_only_the_largest_writes() {
 async fn the_limit_of_a_write_applies_after_compression() {
     let budget = full();
     assert_eq!(budget.write_bytes_max(&Store::empty().view(), 0), 20 * MIB);
-    let empty = Budget::new(Some(128 * MIB), || 0);
+    let empty = Budget::new(Some(512 * MIB), || 0);
     empty.set_members(3);
     assert_eq!(empty.write_bytes_max(&Store::empty().view(), 0), 20 * MIB);
     let write = put(&budget, 30 << 20).unwrap();

@@ -11,7 +11,7 @@ use concord_core::{Command, CommandKind};
 use tokio::time::{Instant, timeout_at};
 
 use super::footprint::Footprint;
-use super::{Budget, Part, Reserved, part_of_writes, two_stores};
+use super::{Budget, Part, Reserved};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{WRITE_BYTES_ALWAYS, WRITE_COPIES, WRITE_FREE_MEMORY_BYTES};
 
@@ -21,29 +21,25 @@ impl Budget {
         WRITE_COPIES + self.0.members.load(SeqCst).saturating_sub(1)
     }
 
-    fn smallest_capacity(&self, view: &ReadView) -> Option<u64> {
-        view.capacities()
-            .map(|(_, bytes)| bytes)
-            .chain(self.capacity())
-            .min()
+    /// Returns the size of the largest write that every voter can hold beside the store, and beside `held_bytes`.
+    pub fn write_bytes_max(&self, view: &ReadView, held_bytes: u64) -> u64 {
+        self.write_bytes_beside(view, held_bytes.saturating_add(self.excess_bytes(view)))
     }
 
-    /// Returns the size of the largest write that every voter can hold beside a full store, and beside `held_bytes`.
-    ///
-    /// It does not follow the present store: the retry of a write that was applied would then be too large.
-    pub fn write_bytes_max(&self, view: &ReadView, held_bytes: u64) -> u64 {
-        self.smallest_capacity(view).map_or(u64::MAX, |capacity| {
-            let memory = (two_stores(capacity) / 2).saturating_sub(held_bytes) + part_of_writes(capacity);
+    /// The same beside a store that fits twice, however much smaller the present one is.
+    fn write_bytes_beside(&self, view: &ReadView, held_bytes: u64) -> u64 {
+        self.smallest_copyable(view).map_or(u64::MAX, |copyable| {
+            // The body and its first copies are in the budget for requests, so this may exceed the part for writes.
+            let memory = (copyable + copyable / 8).saturating_sub(held_bytes) + copyable / 2;
             (((memory / self.copies()) >> 20) << 20).max(WRITE_BYTES_ALWAYS)
         })
     }
 
     /// Returns the size of one batch of an undo. It fits beside any replay, and leaves room for other writes.
     pub fn batch_bytes_max(&self, view: &ReadView) -> u64 {
-        let capacity = self.smallest_capacity(view);
-        capacity.map_or(u64::MAX, |capacity| {
-            part_of_writes(capacity) / 4 * 3 / self.copies()
-        })
+        let own = self.plan().map_or(u64::MAX, |plan| plan.writes_bytes);
+        self.smallest_copyable(view)
+            .map_or(u64::MAX, |copyable| own.min(copyable / 2) / 4 * 3 / self.copies())
     }
 
     /// Returns what a command must pass. `None` for a small one.
@@ -53,14 +49,15 @@ impl Budget {
             let kind = command.facts().kind;
             // Their own limits are small, and no caller can divide them.
             let is_exempt = matches!(kind, CommandKind::Restore | CommandKind::EditPolicy);
+            let [bytes_max, bytes_now] = match is_exempt {
+                true => [u64::MAX; 2],
+                false => [self.write_bytes_beside(view, 0), self.write_bytes_max(view, 0)],
+            };
             Admission {
                 budget: self.clone(),
                 footprint,
-                bytes_max: if is_exempt {
-                    u64::MAX
-                } else {
-                    self.write_bytes_max(view, 0)
-                },
+                bytes_max,
+                bytes_now,
                 refusal: if kind == CommandKind::Put {
                     ErrorKind::ValueTooLarge
                 } else {
@@ -76,6 +73,8 @@ pub(crate) struct Admission {
     budget: Budget,
     footprint: Footprint,
     bytes_max: u64,
+    /// The limit beside the present data.
+    bytes_now: u64,
     refusal: ErrorKind,
 }
 
@@ -102,6 +101,18 @@ impl Admission {
                  less at once, or give the nodes more memory"
             );
             return Err(Error::new(self.refusal, message)
+                .with("size_bytes", size)
+                .with("limit_bytes", limit));
+        }
+        if size > self.bytes_now {
+            self.budget.0.refused.fetch_add(1, SeqCst);
+            let limit = self.bytes_now;
+            let message = format!(
+                "the write has {size} bytes, and the store is so full that the smallest node has memory for \
+                 {limit}: write less at once, delete data, or give the nodes more memory"
+            );
+            // Not a final refusal: an earlier attempt of this write may be what has filled the store.
+            return Err(Error::new(ErrorKind::Overloaded, message)
                 .with("size_bytes", size)
                 .with("limit_bytes", limit));
         }

@@ -2,14 +2,22 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use concord_core::memory::MemoryPlan;
+use concord_raft::os::usable_memory_bytes;
 use tokio::sync::{Mutex, Notify};
 
-use crate::limits::{
-    IN_FLIGHT_BYTES_MIN, IN_FLIGHT_DEFAULT_BYTES_MAX, IN_FLIGHT_PART_OF_MEMORY, REQUEST_TIMEOUT,
-};
+use crate::limits::REQUEST_TIMEOUT;
+use crate::memory::budget::{Budget, WeakBudget};
 
-/// One budget for the whole process, because the process shares its memory. 0: it is not determined yet.
+/// The memory of a process whose system does not report it.
+const ASSUMED_MEMORY_BYTES: u64 = 4 << 30;
+
+/// One budget for the whole process, because the process shares its memory. 0: no setting has given it.
 static BUDGET: AtomicUsize = AtomicUsize::new(0);
+/// The budget without a setting. 0: it is not determined yet.
+static PLANNED: AtomicUsize = AtomicUsize::new(0);
+/// The node with listeners that was opened last.
+static SERVING: parking_lot::Mutex<Option<WeakBudget>> = parking_lot::Mutex::new(None);
 
 /// The number of shares of all parts.
 const SHARES: usize = 16;
@@ -24,6 +32,30 @@ pub(super) static WORK: Part = Part::new("work", 4);
 pub(super) static SMALL_BODIES: Part = Part::new("small_bodies", 1);
 /// The requests of connections without an authenticated request.
 pub(super) static WITHOUT_TOKEN: Part = Part::new("without_token", 1);
+/// The events that watchers have read ahead. This share is in addition to the budget.
+pub(super) static WATCH_PAGES: Part = Part::new("watch_pages", 1);
+
+/// Lets the budget of this process follow the memory of a node that serves clients.
+pub(crate) fn follow(node: &Budget) {
+    *SERVING.lock() = Some(node.downgrade());
+    PLANNED.store(0, Ordering::SeqCst);
+}
+
+/// Returns the plan for the memory of this process.
+pub(crate) fn process_plan() -> MemoryPlan {
+    plan_and_store().0
+}
+
+/// Returns that plan, and the size of the store that it serves.
+pub(super) fn plan_and_store() -> (MemoryPlan, u64) {
+    let serving = SERVING.lock().as_ref().and_then(WeakBudget::look);
+    serving.unwrap_or_else(|| {
+        (
+            MemoryPlan::of(usable_memory_bytes().unwrap_or(ASSUMED_MEMORY_BYTES)),
+            0,
+        )
+    })
+}
 
 /// Sets the budget of this process, in place of the default that follows its memory.
 pub fn set_budget(bytes: usize) {
@@ -34,21 +66,14 @@ pub fn set_budget(bytes: usize) {
 }
 
 fn budget() -> usize {
-    match BUDGET.load(Ordering::SeqCst) {
-        0 => {
-            let default = default_budget(concord_raft::os::usable_memory_bytes());
-            let set = BUDGET.compare_exchange(0, default, Ordering::SeqCst, Ordering::SeqCst);
-            set.err().unwrap_or(default)
+    match (BUDGET.load(Ordering::SeqCst), PLANNED.load(Ordering::SeqCst)) {
+        (0, 0) => {
+            let planned = usize::try_from(process_plan().requests_bytes).unwrap_or(usize::MAX);
+            PLANNED.store(planned, Ordering::SeqCst);
+            planned
         }
-        bytes => bytes,
+        (0, bytes) | (bytes, _) => bytes,
     }
-}
-
-/// Returns the budget of a process that may use this memory. `None`: its memory is not known.
-pub(super) fn default_budget(memory_bytes: Option<u64>) -> usize {
-    let memory_bytes = memory_bytes.unwrap_or(4 << 30);
-    let part = usize::try_from(memory_bytes / IN_FLIGHT_PART_OF_MEMORY).unwrap_or(usize::MAX);
-    part.clamp(IN_FLIGHT_BYTES_MIN, IN_FLIGHT_DEFAULT_BYTES_MAX)
 }
 
 /// The use of a part of the budget.

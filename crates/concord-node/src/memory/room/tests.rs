@@ -6,7 +6,6 @@ use std::pin::pin;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
-use super::part::default_budget;
 use super::*;
 use crate::limits::{BODY_FREE_BYTES, BODY_SMALL_BYTES, BODY_STALL_TIMEOUT, STREAM_BYTES};
 
@@ -31,7 +30,10 @@ async fn the_parts_add_up_to_a_budget_that_follows_the_memory() {
     let _alone = budget().await;
     assert_eq!(usage().iter().map(|part| part.bytes_max).sum::<usize>(), 64 * MIB);
     for (memory, budget) in [(3 << 30, 512 * MIB), (64 << 20, 32 * MIB), (1 << 40, 2_048 * MIB)] {
-        assert_eq!(default_budget(Some(memory)), budget);
+        assert_eq!(
+            concord_core::memory::MemoryPlan::of(memory).requests_bytes,
+            budget as u64
+        );
     }
 }
 

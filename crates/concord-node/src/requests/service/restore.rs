@@ -35,6 +35,10 @@ impl Service {
         step: RestoreStep,
         timeout: Duration,
     ) -> Result<Reply, Error> {
+        if matches!(step, RestoreStep::Piece { .. }) {
+            self.views
+                .peek(|latest| self.budget.check_restore(&latest.view))?;
+        }
         let command = Command::Restore { restore, step };
         let (began, kind) = (Instant::now(), Kind::RestoreStep(Operation(CommandKind::Restore)));
         let outcome = self

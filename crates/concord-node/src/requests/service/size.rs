@@ -13,6 +13,7 @@ use concord_audit::{Audited, Facts};
 use concord_auth::{Action, Permissions, Place, Request};
 use concord_core::ids::NodeId;
 use concord_core::limits::STORE_BYTES_MIN;
+use concord_core::memory::MemoryPlan;
 use concord_core::settings::{LimitChange, Settings};
 use concord_core::view::{ReadView, StoreSize};
 use concord_core::{Command, Machine as _, MachineVersion, Store};
@@ -21,7 +22,7 @@ use concord_raft::node::Node;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::observe::Kind;
-use super::{FRESH, Service};
+use super::{FRESH, Service, ServiceConfig};
 use crate::error::Error;
 use crate::limits::REQUEST_TIMEOUT;
 use crate::memory::budget::{Budget, OldView};
@@ -30,51 +31,91 @@ use crate::requests::authorizer::Caller;
 use crate::surroundings::Surroundings;
 
 const MIB: u64 = 1 << 20;
-/// The memory of a node without data: stacks, buffers, the tail of the log, and remembered replies.
-const BASE_BYTES: u64 = 128 * MIB;
 /// How often a node compares the reported capacities with the voters.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The shortest pause between two looks.
 const PAUSE: Duration = Duration::from_millis(5);
+/// The shortest pause between two looks at the size of the history.
+const HISTORY_LOOK: Duration = Duration::from_millis(100);
 /// How often a node reads the limits of its memory, which can change while it runs.
 const MEASURE_EVERY: Duration = Duration::from_secs(10);
 
 /// Returns the size of a store that fits into this memory.
-///
-/// A store takes a third. The second third is for a second version of the data: a restore builds one, and a slow backup
-/// keeps one while clients replace the data. The rest is for requests in flight, history and the allocator.
 pub fn capacity_of(memory_bytes: u64) -> u64 {
-    let bytes = (memory_bytes.saturating_sub(BASE_BYTES) / 3).max(memory_bytes / 8);
-    (bytes / MIB * MIB).max(STORE_BYTES_MIN)
+    MemoryPlan::of(memory_bytes).capacity_bytes
 }
 
 /// Returns a budget that follows the size of this node's store.
-pub(crate) fn budget_of(node: &Node<Store>, around: &dyn Surroundings) -> Budget {
-    // Before the node can be ready: one that is too small for a vote is not.
-    node.announce_capacity(around.memory_bytes().map(capacity_of));
+pub(crate) fn budget_of(node: &Node<Store>, config: &ServiceConfig) -> Budget {
     let views = node.views();
     let store_bytes = move || views.peek(|latest| Store::size_of(&latest.view)).unwrap_or(0);
-    Budget::new(around.memory_bytes().map(capacity_of), store_bytes)
+    let budget = Budget::new(None, store_bytes);
+    // Before the node can be ready: one that is too small for a vote is not.
+    measure(node, &budget, &*config.surroundings, config.memory_bytes);
+    budget
 }
 
-/// Keeps the capacities in the state up to date and logs warnings, until the node stops.
-pub(super) async fn report(node: Node<Store>, budget: Budget, around: Arc<dyn Surroundings>) {
+/// Gives the node's memory to all that follow it: the stated one, or that of the system if it is less.
+fn measure(node: &Node<Store>, budget: &Budget, around: &dyn Surroundings, stated: Option<u64>) {
+    let bytes = around.memory_bytes().into_iter().chain(stated).min();
+    budget.set_memory(bytes);
+    node.announce_memory(bytes);
+    node.announce_capacity(budget.capacity());
+}
+
+/// Keeps the capacities in the state up to date, bounds the history and logs warnings, until the node stops.
+pub(super) async fn report(
+    node: Node<Store>,
+    budget: Budget,
+    around: Arc<dyn Surroundings>,
+    stated: Option<u64>,
+) {
     let mut stopped = node.stopped();
     tokio::select! {
         biased;
         _ = stopped.wait_for(Option::is_some) => {}
-        () = keep_reporting(&node, &budget, &*around) => {}
+        () = keep_reporting(&node, &budget, &*around, stated) => {}
+        () = keep_history_small(&node) => {}
     }
 }
 
-async fn keep_reporting(node: &Node<Store>, budget: &Budget, around: &dyn Surroundings) {
-    let (mut views, mut measured, mut level) = (node.views(), None::<Instant>, Level::Low);
+/// Compacts the history that makes the store too large to fit twice.
+///
+/// Apply lets history fill the whole limit. A store with little data could then be neither restored nor replayed. The
+/// leader compacts, and so does the voter that sets the limit, because the leader may run an older release.
+async fn keep_history_small(node: &Node<Store>) {
+    let mut views = node.views();
     loop {
-        if measured.is_none_or(|at| at.elapsed() >= MEASURE_EVERY) {
-            let bytes = around.memory_bytes().map(capacity_of);
-            budget.set_capacity(bytes);
-            node.announce_capacity(bytes);
-            measured = Some(Instant::now());
+        let due = views.peek(|latest| {
+            let size = latest.view.size();
+            let (voter, limit) = size.limited_by.zip(size.limit_bytes)?;
+            let copyable = Some(MemoryPlan::copyable_of(limit)).filter(|bytes| *bytes < limit)?;
+            Some((voter, latest.view.compaction_within(copyable)?))
+        });
+        if let Some((voter, revision)) = due {
+            let status = node.status();
+            if status.node_id == voter || status.leader == Some(status.node_id) {
+                let request = concord_core::request::Request::from(Command::Compact { revision });
+                // The next look repeats what has failed.
+                drop(
+                    node.propose(request.to_bytes(), Instant::now() + REQUEST_TIMEOUT)
+                        .await,
+                );
+            }
+        }
+        sleep(HISTORY_LOOK).await;
+        if due.is_none() {
+            views.changed().await;
+        }
+    }
+}
+
+async fn keep_reporting(node: &Node<Store>, budget: &Budget, around: &dyn Surroundings, stated: Option<u64>) {
+    let (mut views, mut measured, mut level) = (node.views(), Instant::now(), Level::Low);
+    loop {
+        if measured.elapsed() >= MEASURE_EVERY {
+            measure(node, budget, around, stated);
+            measured = Instant::now();
         }
         let status = node.status();
         budget.set_members(status.members.len());
@@ -244,18 +285,5 @@ impl Service {
             Ok(after.unwrap_or_else(|_| self.views.load()).view.size())
         };
         observed.finish(change.await, |_| None).await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// `docs/operations/memory.md` has these figures.
-    #[test]
-    fn the_capacity_is_about_a_third_of_the_memory() {
-        for (memory, capacity) in [(1, 1), (128, 16), (512, 128), (2_048, 640), (8_192, 2_688)] {
-            assert_eq!(capacity_of(memory * MIB), capacity * MIB, "{memory} MiB");
-        }
     }
 }

@@ -16,10 +16,16 @@ use parking_lot::Mutex;
 use super::shared_values::SharedValues;
 use crate::limits;
 
-pub(super) const PAGE: PageLimits = PageLimits {
+const PAGE: PageLimits = PageLimits {
     events: limits::WATCH_PAGE_EVENTS,
     bytes: limits::WATCH_PAGE_BYTES,
     visits: limits::WATCH_PAGE_VISITS,
+};
+
+const SMALL_PAGE: PageLimits = PageLimits {
+    events: limits::WATCH_SMALL_PAGE_BYTES / limits::WATCH_EVENT_BYTES,
+    bytes: limits::WATCH_SMALL_PAGE_BYTES,
+    ..PAGE
 };
 
 /// The watchers that share one filter.
@@ -79,6 +85,14 @@ pub(super) struct Span {
     pub(super) after: Position,
     pub(super) upto: Revision,
     pub(super) with_previous: bool,
+    /// Whether the page must end early, because memory is scarce.
+    pub(super) is_small: bool,
+}
+
+impl Span {
+    pub(super) const fn limits(self) -> PageLimits {
+        if self.is_small { SMALL_PAGE } else { PAGE }
+    }
 }
 
 impl Pages {
@@ -91,8 +105,15 @@ impl Pages {
         span: Span,
     ) -> Result<Arc<Page>, ViewError> {
         let read = || {
-            watch::read(view, filter, span.with_previous, span.after, span.upto, PAGE)
-                .map(|page| self.share(page))
+            watch::read(
+                view,
+                filter,
+                span.with_previous,
+                span.after,
+                span.upto,
+                span.limits(),
+            )
+            .map(|page| self.share(page))
         };
         if shared_filter.members.load(Ordering::Relaxed) < 2 {
             return read();

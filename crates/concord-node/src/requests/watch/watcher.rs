@@ -4,7 +4,7 @@ use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use concord_core::ids::Revision;
@@ -15,9 +15,11 @@ use tokio::time::{Instant, Sleep};
 
 use super::access::{WatchAccess, Watched};
 use super::hub::{Hub, Registration};
-use super::shared_filter::{PAGE, Span};
+use super::shared_filter::Span;
 use super::slot::{Due, WatcherStatus};
 use crate::error::{COMPACT_REVISION, Error, ErrorKind};
+use crate::limits::{ANSWER_SMALL_BYTES, WATCH_EVENT_BYTES, WATCH_PAGE_BYTES, WATCH_SMALL_PAGE_BYTES};
+use crate::memory::room::{self, Seat, Turn};
 
 /// The options of a watcher.
 #[derive(Clone, Debug)]
@@ -53,6 +55,10 @@ pub struct Watcher {
     access: WatchAccess,
     /// Whether the stream has ended with an error.
     is_over: bool,
+    /// Whether the events are sent to a client, so that they count against the budget for memory.
+    is_for_client: bool,
+    /// The wait for the memory of the next page.
+    turn: Option<Turn>,
 }
 
 impl Watcher {
@@ -72,6 +78,8 @@ impl Watcher {
             silence,
             access,
             is_over: false,
+            is_for_client: false,
+            turn: None,
         })
     }
 
@@ -107,6 +115,17 @@ impl Watcher {
         async move { shared.wait_until_routed(revision).await }
     }
 
+    /// Lets this watcher wait for memory before it reads large events: for interfaces that send them to a client. The
+    /// interface must count each large answer before it yields to another task.
+    pub fn send_to_client(&mut self) {
+        self.is_for_client = true;
+    }
+
+    /// Whether this watcher has events that wait for memory: for interfaces.
+    pub fn waits_for_memory(&self) -> bool {
+        self.turn.is_some()
+    }
+
     /// Returns the status of this watcher, for operators.
     pub fn status(&self) -> WatcherStatus {
         self.registration.slot.status(self.registration.shared.routed())
@@ -138,14 +157,36 @@ impl Watcher {
         }
     }
 
-    /// Reads the next page of pending changes.
-    fn read(&mut self, upto: Revision, routed: Revision) -> Result<(), Error> {
+    /// Reads the next page of pending changes. While answers lack memory, only small and whole revisions do not wait.
+    fn poll_read(
+        &mut self,
+        context: &mut Context<'_>,
+        (upto, routed): (Revision, Revision),
+        may_wait: bool,
+    ) -> Poll<Result<(), Error>> {
+        let granted = match self.turn.as_mut().filter(|_| may_wait) {
+            Some(turn) => Some(ready!(turn.poll(context))),
+            None => None,
+        };
+        self.turn = None;
+        let is_scarce = self.is_for_client && may_wait && granted.is_none() && room::is_scarce();
+        let is_small = is_scarce || (self.is_for_client && !room::has_room_for_page());
         let latest = self.registration.shared.views().load();
         // Events are authorized by the view that they are read from (compare CVE-2024-23944 of ZooKeeper).
         self.access.renew(&latest.view)?;
         let page = self
-            .page(&latest.view, upto)
+            .page(&latest.view, upto, is_small)
             .map_err(|error| behind(self.position, error))?;
+        let is_whole = page.batches.last().is_none_or(WatchBatch::is_complete);
+        if is_scarce && (page.bytes > ANSWER_SMALL_BYTES || !is_whole) {
+            self.turn = Some(Turn::new(page.bytes.max(WATCH_PAGE_BYTES)));
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let (page, memory) = match self.is_for_client {
+            true => within_memory(page),
+            false => (page, None),
+        };
         let events = page.batches.iter().map(|batch| batch.events.len()).sum();
         self.registration.slot.count(events, page.bytes);
         self.position = self.position.max(page.position);
@@ -153,30 +194,32 @@ impl Watcher {
         self.ready = Ready {
             page: Some(page),
             given: 0,
+            _memory: memory,
         };
         if self.position >= Position::behind(upto) {
             self.reading = None;
             self.position = self.position.max(Position::behind(routed));
         }
-        Ok(())
+        Poll::Ready(Ok(()))
     }
 
-    fn page(&self, view: &ReadView, upto: Revision) -> Result<Arc<Page>, ViewError> {
+    fn page(&self, view: &ReadView, upto: Revision, is_small: bool) -> Result<Arc<Page>, ViewError> {
         let (plan, after) = (&self.plan, self.position);
         // The caller may have joined a tenant after the watch began.
         if after.next_revision() <= self.access.past_begins() {
             watch::check(&view.since(self.access.past_begins()), after)?;
         }
-        if let Some(shown) = self.access.filter() {
-            let span = (after, upto);
-            let page = watch::read_shown(view, &plan.filter, Some(shown), plan.with_previous, span, PAGE)?;
-            return Ok(self.registration.shared.pages().share(page));
-        }
         let span = Span {
             after,
             upto,
             with_previous: plan.with_previous,
+            is_small,
         };
+        if let Some(shown) = self.access.filter() {
+            let (limits, span) = (span.limits(), (after, upto));
+            let page = watch::read_shown(view, &plan.filter, Some(shown), plan.with_previous, span, limits)?;
+            return Ok(self.registration.shared.pages().share(page));
+        }
         let Registration { shared, slot } = &self.registration;
         shared
             .pages()
@@ -236,11 +279,33 @@ impl Watcher {
     }
 }
 
+/// Reserves the memory of the batches that wait behind the first one. Without it, the page ends after that batch.
+fn within_memory(page: Arc<Page>) -> (Arc<Page>, Option<Seat>) {
+    let Some((first, rest)) = page.batches.split_first() else {
+        return (page, None);
+    };
+    let size = |batch: &WatchBatch| batch.size_bytes() + batch.events.len() * WATCH_EVENT_BYTES;
+    let bytes: usize = page.batches.iter().map(size).sum();
+    if rest.is_empty() || bytes <= 2 * WATCH_SMALL_PAGE_BYTES {
+        return (page, None);
+    }
+    if let Some(memory) = room::keep_page(bytes) {
+        return (page, Some(memory));
+    }
+    let shortened = Page {
+        batches: vec![first.clone()],
+        position: first.position,
+        bytes: first.size_bytes(),
+    };
+    (Arc::new(shortened), None)
+}
+
 /// The current page, and the number of its delivered batches.
 #[derive(Default)]
 struct Ready {
     page: Option<Arc<Page>>,
     given: usize,
+    _memory: Option<Seat>,
 }
 
 impl Ready {
@@ -265,7 +330,19 @@ impl Stream for Watcher {
     type Item = Result<WatchBatch, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let this = &mut *self;
+        self.poll_batch(context, true)
+    }
+}
+
+impl Watcher {
+    /// Returns the next batch. `may_wait` is false for an interface that holds the first part of a revision: it must not
+    /// wait for memory before it has the rest.
+    pub fn poll_batch(
+        &mut self,
+        context: &mut Context<'_>,
+        may_wait: bool,
+    ) -> Poll<Option<Result<WatchBatch, Error>>> {
+        let this = self;
         if this.is_over {
             return Poll::Ready(None);
         }
@@ -282,7 +359,7 @@ impl Stream for Watcher {
             None => this.look(context),
         };
         let outcome = match (found, this.reading) {
-            (Ok(true), Some((upto, routed))) => this.read(upto, routed),
+            (Ok(true), Some(reading)) => ready!(this.poll_read(context, reading, may_wait)),
             (Ok(_), _) => return this.poll_progress(context),
             (Err(error), _) => Err(error),
         };

@@ -155,11 +155,22 @@ impl BackupRepository {
         header: &BackupHeader,
         view: &M::View,
     ) -> Result<(BackupName, BackupFile), StorageError> {
+        self.create_while::<M>(header, view, &|| true)
+    }
+
+    /// Like [`Self::create`], but fails as soon as `is_wanted` returns false.
+    #[doc(hidden)]
+    pub fn create_while<M: Machine>(
+        &self,
+        header: &BackupHeader,
+        view: &M::View,
+        is_wanted: &(dyn Fn() -> bool + Sync),
+    ) -> Result<(BackupName, BackupFile), StorageError> {
         let (name, header) = self.vacant(header)?;
         let source = self.target.source(&name);
         let mut draft = self.target.draft_of(header.cluster_id, &name, header.node_id)?;
         // A backup is not urgent, but many callers wait for the log. It therefore runs at low priority.
-        standing_back(|| super::write::<M>(&mut *draft, source.location(), &header, view))?;
+        standing_back(|| super::write::<M>(&mut *draft, source.location(), &header, view, is_wanted))?;
         draft.land()?;
         let file = BackupFile::of(source)?;
         self.checked.note(&name, &file, None);

@@ -122,6 +122,7 @@ pub(crate) async fn start<M: Machine>(
         contact: LeaderContact::new(config.timing),
         history: Arc::clone(&opened.history),
         checksums,
+        snapshots: opened.snapshots.clone(),
         views,
         deadline,
         stats,

@@ -5,6 +5,7 @@ mod peers;
 use std::path::Path;
 
 use concord_cli::{CliError, Out, Output};
+use concord_core::memory::MemoryPlan;
 use concord_etcd::adopt::{self, Source, Survey};
 use concord_kv::interface::store_capacity;
 use concord_raft::limits::VOTERS_MAX;
@@ -27,11 +28,22 @@ struct Findings {
 }
 
 /// What this machine and these flags allow. `None`: unknown, or no limit.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Limits {
     store_bytes: Option<u64>,
     memory_bytes: Option<u64>,
     disk_bytes: Option<u64>,
+}
+
+impl Limits {
+    /// Returns the limits that the settings state.
+    const fn of(config: &Config) -> Self {
+        Self {
+            store_bytes: config.store_bytes_max,
+            memory_bytes: config.memory_bytes,
+            disk_bytes: None,
+        }
+    }
 }
 
 /// Returns the data of etcd that the flags name.
@@ -46,21 +58,25 @@ pub(super) fn source<'a>(given: &'a Given, data_dir: &'a Path) -> Source<'a> {
 /// Prints the findings of `--check`. Fails if there is an obstacle.
 pub(super) fn run(given: &Given, variables: Vec<(String, String)>) -> Result<(), CliError> {
     let (mut found, mut out) = (Findings::of_flags(given), Out::new(Output::Table));
-    let store_bytes = match Plan::new(given, variables) {
+    let settings = match Plan::new(given, variables) {
         Ok(plan) => {
             found.warnings.extend(plan.notes);
-            plan.loaded.config.store_bytes_max
+            Limits::of(&plan.loaded.config)
         }
         Err(error) => {
             // Otherwise it repeats an obstacle of the flags.
             if found.obstacles.is_empty() {
                 found.obstacles.push(error.to_string());
             }
-            given
+            let store_bytes = given
                 .text("quota-backend-bytes")
                 .and_then(|text| text.parse().ok())
                 .filter(|bytes| *bytes > 0)
-                .map(translate::store_limit)
+                .map(translate::store_limit);
+            Limits {
+                store_bytes,
+                ..Limits::default()
+            }
         }
     };
     let by_name = format!("{}.etcd", given.text("name").unwrap_or("default"));
@@ -68,7 +84,7 @@ pub(super) fn run(given: &Given, variables: Vec<(String, String)>) -> Result<(),
     match adopt::survey(data_dir) {
         Ok(Some(survey)) => {
             out.line(summary(&survey, data_dir))?;
-            found.add_data(given, &survey, data_dir, store_bytes);
+            found.add_data(given, &survey, data_dir, settings);
             found.add_rest(given, &survey, data_dir);
         }
         Ok(None) if super::has_identity(data_dir) => out.line(format!("{} has data of Concord already", data_dir.display()))?,
@@ -100,7 +116,7 @@ pub(super) fn before_adoption(given: &Given, config: &Config) -> Result<(), CliE
         return Ok(());
     };
     let mut found = Findings::of_flags(given);
-    found.add_data(given, &survey, &config.data_dir, config.store_bytes_max);
+    found.add_data(given, &survey, &config.data_dir, Limits::of(config));
     if survey.is_running {
         found
             .obstacles
@@ -152,7 +168,7 @@ impl Findings {
         }
     }
 
-    fn add_data(&mut self, given: &Given, survey: &Survey, data_dir: &Path, store_bytes: Option<u64>) {
+    fn add_data(&mut self, given: &Given, survey: &Survey, data_dir: &Path, settings: Limits) {
         self.obstacles.extend_from_slice(&survey.obstacles);
         if survey.members.len() > 1
             && let Some(reason) = obstacles::with_unlisted_peers(given)
@@ -172,15 +188,15 @@ impl Findings {
                 data_dir.display()
             ));
         }
-        let (memory_bytes, disk_bytes) = (usable_memory_bytes(), OsDisk.free_bytes(data_dir));
-        self.add_sizes(
-            survey,
-            Limits {
-                store_bytes,
-                memory_bytes,
-                disk_bytes,
-            },
-        );
+        let limits = Limits {
+            memory_bytes: usable_memory_bytes()
+                .into_iter()
+                .chain(settings.memory_bytes)
+                .min(),
+            disk_bytes: OsDisk.free_bytes(data_dir),
+            ..settings
+        };
+        self.add_sizes(survey, limits);
     }
 
     fn add_sizes(&mut self, survey: &Survey, limits: Limits) {
@@ -211,10 +227,15 @@ impl Findings {
                 enough.unwrap_or_default()
             ));
         }
-        let limit = capacity.into_iter().chain(limits.store_bytes).min();
-        if let Some(limit) = limit.filter(|limit| data < *limit && data + survey.history_bytes > *limit) {
+        // Under the default limit, history takes only what lets the store fit twice.
+        let set = limits
+            .store_bytes
+            .filter(|set| capacity.is_none_or(|capacity| *set <= capacity));
+        let limit = set.or(capacity.map(MemoryPlan::copyable_of));
+        let data_fits = capacity.into_iter().chain(set).all(|limit| data < limit);
+        if let Some(limit) = limit.filter(|limit| data_fits && data + survey.history_bytes > *limit) {
             self.warnings.push(format!(
-                "the store has a limit of {} MiB, so Concord compacts the oldest history",
+                "data and history exceed {} MiB, so Concord compacts the oldest history",
                 limit / MIB
             ));
         }
@@ -283,7 +304,7 @@ mod tests {
         let all = judge(false, [128, 256, 150]).obstacles;
         let remedies = [
             "--quota-backend-bytes=",
-            "member 768 MiB",
+            "member 576 MiB",
             "432 MiB of memory",
             "200 MiB of free disk",
         ];
@@ -298,7 +319,7 @@ mod tests {
         for (is_restored, limits, warnings) in [
             (false, [999, 4_096, 200], 0),
             (false, [999, 768, 200], 1),
-            (true, [128, 512, 200], 2),
+            (true, [128, 512, 200], 1),
         ] {
             let found = judge(is_restored, limits);
             assert!(

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use concord_core::ids::Revision;
+use concord_core::memory::MemoryPlan;
 use concord_core::view::rewind::{Position, Row};
 use concord_raft::archive::index::IndexFile;
 
@@ -11,13 +12,10 @@ use crate::memory::budget::{Budget, Reserved};
 
 /// A run ends after this many changes. The default history has twice as many, so a crash loses none.
 const RUN_CHANGES: usize = 50_000;
-/// The smallest and the largest limit for the bytes of a run.
-const RUN_BYTES: (usize, usize) = (256 << 10, 8 << 20);
-/// Within those limits, so many runs are as large as the capacity of the node.
-const RUNS_PER_CAPACITY: u64 = 32;
-/// While so many runs wait, no change is taken. The history of the store then is the buffer. A node that could have
-/// larger runs gets up to four times as many instead, which bridges some seconds at full speed.
+/// The number of runs that may wait on the smallest node.
 pub(super) const RUNS_MAX: usize = 4;
+/// The memory of a node that does not know it. It gives the largest runs.
+const ASSUMED_MEMORY_BYTES: u64 = 1 << 30;
 
 /// Gives the rows from a position on to a function: see [`concord_core::ReadView::rows`].
 pub(super) type Rows<'a> = &'a dyn Fn(Position, &mut dyn FnMut(&Row<'_>) -> bool) -> bool;
@@ -122,14 +120,11 @@ impl Runs {
 
     /// Takes the next changes from a store whose revision is `newest`.
     pub(super) fn take(&mut self, rows: Rows<'_>, newest: Revision, budget: &Budget) -> Taken {
-        let share = budget
-            .capacity()
-            .and_then(|bytes| usize::try_from(bytes / RUNS_PER_CAPACITY).ok());
-        let (bytes_max, end) = (
-            share.unwrap_or(usize::MAX).clamp(RUN_BYTES.0, RUN_BYTES.1),
-            Position::after(newest),
-        );
-        let runs_max = RUNS_MAX * share.map_or(1, |share| share / bytes_max).clamp(1, 4);
+        let plan = MemoryPlan::of(budget.memory_bytes().unwrap_or(ASSUMED_MEMORY_BYTES));
+        // While so many runs wait, no change is taken. The history of the store then is the buffer.
+        let [bytes_max, runs_max] =
+            [plan.index_run_bytes, plan.index_runs].map(|count| usize::try_from(count).unwrap_or(usize::MAX));
+        let end = Position::after(newest);
         while self.next() < end {
             if self.sealed.len() >= runs_max || self.sealed.iter().any(|run| run.is_oversized()) {
                 return Taken::Some;

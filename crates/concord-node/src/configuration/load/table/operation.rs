@@ -8,6 +8,8 @@ use crate::configuration::load::values::{LogFormat, Values};
 rows! {
     "limits.value_bytes_max": size => (node.value_bytes_max),
         "largest value that this node accepts; the limit of the cluster, 16 MiB, applies too";
+    "limits.memory_bytes": bytes => (node.memory_bytes),
+        "memory of this node, at least 128 MiB; the limit of the store and all budgets follow from it. If the system allows less, that counts";
     "limits.watches_max": count => (node.watches_max),
         "limit of open watches on this node; further ones are rejected with `overloaded`";
 

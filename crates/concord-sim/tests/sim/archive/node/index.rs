@@ -235,7 +235,7 @@ async fn ten_keys_are_undone_in_a_store_that_is_nine_tenths_full() {
     let mistake = db.delete_many(&keys).await.unwrap().revision;
     sleep(SECOND * 2).await;
     let limit = now(&db).size().limit_bytes.unwrap();
-    assert_eq!(limit, 4 << 20);
+    assert_eq!(limit >> 20, 6);
     while now(&db).size().data_bytes < limit / 10 * 9 {
         db.put(now(&db).revision().to_string(), vec![0_u8; 200 << 10])
             .compress(false)
@@ -247,7 +247,7 @@ async fn ten_keys_are_undone_in_a_store_that_is_nine_tenths_full() {
     let budget = db.service().budget();
     sleep(SECOND * 2).await;
     let _other_work = budget
-        .try_reserve("the test", budget.bytes_max() - limit / 2)
+        .try_reserve("the test", budget.bytes_max() - limit / 3)
         .unwrap();
     assert_eq!(
         db.rollback("app/", before)

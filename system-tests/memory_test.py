@@ -1,0 +1,344 @@
+#!/usr/bin/env python3
+"""Checks that three nodes with full stores survive the largest requests, a catch-up and 500 large readers:
+
+    system-tests/memory_test.py PROGRAM [MIB ...]
+
+Each node runs in a cgroup with that much memory: 256, 512 and 2048 MiB by default. The test makes these cgroups below
+its own, or below `--parent`, and removes them. With `--data-limit`, it uses RLIMIT_DATA and needs no rights.
+"""
+
+import argparse
+import asyncio
+import collections
+import contextlib
+import http.client
+import json
+import os
+import pathlib
+import resource
+import secrets
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from checked_load import wait
+
+MIB = 1 << 20
+READERS = 500
+# 500 values of this size are the largest request body.
+VALUE_BYTES = 128 << 10
+TIMEOUT_S = 180
+TEXT = ("A line that compresses well. " * 7_000)[:200_000].encode()
+SETTINGS = {
+    "CONCORD_PEERS_SECRET": secrets.token_hex(),
+    "CONCORD_REQUEST_TIMEOUT": "120s",
+    # A build without optimization is busy for seconds with one large request.
+    "CONCORD_TIMING_ELECTION_MIN": "5s",
+    "CONCORD_TIMING_ELECTION_MAX": "10s",
+    # A follower that was away needs a snapshot.
+    "CONCORD_SNAPSHOT_LOG_ENTRIES_KEPT": "0",
+}
+
+
+def own_cgroup() -> pathlib.Path:
+    """Returns the cgroup that limits the memory of this process."""
+    groups = dict(line.split(":", 2)[1:] for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines())
+    if "memory" in groups:
+        return pathlib.Path("/sys/fs/cgroup/memory" + groups["memory"])
+    return pathlib.Path("/sys/fs/cgroup" + groups[""])
+
+
+@contextlib.contextmanager
+def cgroup(parent: pathlib.Path, limit: int) -> Iterator[pathlib.Path]:
+    """Makes a cgroup without swap, in version 1 or 2."""
+    path = pathlib.Path(tempfile.mkdtemp(prefix="concord-memory-", dir=parent))
+    try:
+        first = {"memory.limit_in_bytes": limit, "memory.swappiness": 0}
+        files = {
+            name: value
+            for name, value in (first | {"memory.max": limit, "memory.swap.max": 0}).items()
+            if (path / name).exists()
+        }
+        assert files, f"{parent} gives its children no memory controller: name another cgroup with --parent"
+        for name, value in files.items():
+            (path / name).write_text(str(value))
+        yield path
+    finally:
+        path.rmdir()
+
+
+class Node:
+    """A process, which `limit` restricts before it runs the program."""
+
+    def __init__(self, program: str, directory: pathlib.Path, ports: list[int], limit: pathlib.Path | int) -> None:
+        self.program, self.directory, self.limit = program, directory, limit
+        self.http, self.etcd, self.peer = ports
+        self.log = directory.with_suffix(".log")
+
+    def start(self, seeds: list[int]) -> None:
+        env = SETTINGS | {
+            "CONCORD_ETCD_LISTEN": f"127.0.0.1:{self.etcd}",
+            "CONCORD_PEERS_LISTEN": f"127.0.0.1:{self.peer}",
+            "CONCORD_PEERS_SEEDS": ",".join(f"127.0.0.1:{port}" for port in seeds),
+        }
+        if isinstance(self.limit, int):
+            limited = ["prlimit", f"--data={self.limit}"]
+        else:
+            limited = ["sh", "-c", 'echo $$ > "$0" && exec "$@"', str(self.limit / "cgroup.procs")]
+        words = [*limited, self.program, "start", "--data-dir", str(self.directory), "--http", f"127.0.0.1:{self.http}"]
+        with self.log.open("ab") as log:
+            self.process = subprocess.Popen(words, env=env | {"PATH": os.environ["PATH"]}, stdout=log, stderr=log)
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def send(self, method: str, path: str, body: bytes | dict[str, Any] | None = None) -> dict[str, Any]:
+        """Returns the data of an answer, or its error. A large answer is only read."""
+        kind = "application/json" if isinstance(body, dict) else "text/plain"
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.http, timeout=TIMEOUT_S)) as connection:
+            connection.request(
+                method, "/api/v1" + path, json.dumps(body) if isinstance(body, dict) else body, {"content-type": kind}
+            )
+            text = connection.getresponse().read()
+        answer = json.loads(text) if len(text) < 4 * MIB else {"data": {}}
+        return answer["data"] if "data" in answer else answer.get("error", answer)
+
+    def status(self) -> dict[str, Any]:
+        try:
+            return self.send("GET", "/status")
+        except OSError:
+            assert self.process.poll() is None, f"{self.directory.name} has ended with {self.process.returncode}"
+            return {}
+
+    def figure(self, name: str) -> int:
+        lines = pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith(name + ":"))
+
+
+class Trial:
+    def __init__(self, nodes: list[Node], memory: int) -> None:
+        self.nodes, self.memory, self.keys = nodes, memory, 0
+        self.seeds = [node.peer for node in nodes]
+
+    def leader(self) -> Node:
+        def leading() -> Node | None:
+            return next(
+                (node for node in self.nodes if node.process.poll() is None and node.status().get("role") == "leader"),
+                None,
+            )
+
+        return wait("a leader", leading)
+
+    def size(self) -> dict[str, Any]:
+        return self.leader().status()["storage"]["size"]
+
+    def put(self, node: Node, key: str, size: int = VALUE_BYTES) -> dict[str, Any]:
+        return node.send("PUT", f"/kv/{key}?compress=false", secrets.token_hex(size // 2).encode())
+
+    def fill(self) -> str:
+        leader = self.leader()
+        with ThreadPoolExecutor(4) as pool:
+            while True:
+                answers = list(
+                    pool.map(lambda number: self.put(leader, f"data:{number}"), range(self.keys, self.keys + 16))
+                )
+                if errors := {answer["code"] for answer in answers if "code" in answer}:
+                    assert errors == {"quota_exceeded"}, answers
+                    return f"{self.size()['data_bytes'] // MIB} MiB of data"
+                self.keys += 16
+
+    def largest_write(self) -> int:
+        """Returns the size that the nodes permit now. Each refusal names a smaller limit."""
+        size = 16 * MIB
+        while "code" in (answer := self.put(self.leader(), "large", size)):
+            size = answer["details"]["limit_bytes"] - 1_000
+        return size
+
+    def begin(self) -> str:
+        for node in self.nodes:
+            node.start(self.seeds)
+        limit = wait("the limit", lambda: self.size().get("limit_bytes"))
+        assert limit // MIB == (self.memory // MIB - 128) // 3 * 3 // 2, limit
+        assert "code" not in self.leader().send("PUT", "/kv/text", TEXT)
+        self.largest_write()
+        return self.fill()
+
+    def largest_requests(self) -> str:
+        size = self.largest_write()
+        self.fill()
+        count, leader = min(500, self.keys), self.leader()
+
+        def bulk(node: Node) -> dict[str, Any]:
+            items = [{"key": f"data:{number}", "value": "x" * (VALUE_BYTES - 2)} for number in range(count)]
+            return node.send("POST", "/kv/bulk?compress=false", {"operations": items})
+
+        while "code" in (answer := bulk(leader)):
+            count = answer["details"]["limit_bytes"] // (VALUE_BYTES + 100)
+        outcomes: collections.Counter[str] = collections.Counter()
+        with ThreadPoolExecutor(3) as pool:
+            for write in [lambda node: self.put(node, "large", size), bulk] * 2:
+                outcomes.update(answer.get("code", "ok") for answer in pool.map(write, self.nodes))
+        assert outcomes["ok"] and set(outcomes) <= {"ok", "overloaded"}, outcomes
+        keys = min(500, self.keys)
+        while "code" in (
+            answer := leader.send("POST", "/kv/bulk/get", {"keys": [f"data:{number}" for number in range(keys)]})
+        ):
+            assert answer["code"] == "batch_too_large", answer
+            keys -= keys // 20
+        return f"MiB in a value {size / MIB:.0f}, in a write {count // 8}, in a read {keys // 8}; {dict(outcomes)}"
+
+    def restore(self) -> str:
+        self.fill()
+        leader = self.leader()
+        name = leader.send("POST", "/backups")["name"]
+        refused = leader.send("POST", f"/backups/{name}/restore", {})
+        assert refused.get("code") == "quota_exceeded" and "--data-dir" in refused["message"], refused
+        return "a backup is made, and its restore is refused"
+
+    def catch_up(self) -> str:
+        leader = self.leader()
+        follower = next(node for node in self.nodes if node is not leader)
+        follower.kill()
+        for number in range(self.keys // 4):
+            assert "code" not in (answer := self.put(leader, f"data:{number}", VALUE_BYTES - 2)), answer
+        for node in self.nodes:
+            if node is not follower:
+                assert "code" not in (answer := node.send("POST", "/cluster/snapshot")), answer
+                wait(
+                    "a purged log",
+                    lambda node=node: (log := node.status()["log"])["purged"] == log["snapshot"],
+                    TIMEOUT_S,
+                )
+        revision = leader.status()["revision"]
+        follower.start(self.seeds)
+        wait("the catch-up", lambda: follower.status().get("revision", 0) >= revision, 10 * TIMEOUT_S)
+        assert "receiving a snapshot" in follower.log.read_text()
+        return "a follower has installed a snapshot"
+
+    def readers(self) -> str:
+        node = self.leader()
+        everything = b'{"key":"AA==","range_end":"AA==","limit":16}'
+        requests = {
+            "value": (node.http, request("GET /api/v1/kv/text")),
+            "largest": (node.http, request("GET /api/v1/kv/large")),
+            "scan": (node.http, request("GET /api/v1/kv?prefix=data:")),
+            "range": (node.etcd, request("POST /v3/kv/range", everything)),
+        }
+        found = {name: asyncio.run(read_at_once(*target)) for name, target in requests.items()}
+        assert all(statuses[200] and set(statuses) <= {200, 429, 503} for statuses in found.values()), found
+        return ", ".join(f"{name} {dict(statuses)}" for name, statuses in found.items())
+
+    def watchers(self) -> str:
+        """Most watchers never read. One that reads must get every change."""
+        node = self.leader()
+        kinds = [
+            (node.etcd, request("POST /v3/watch", b'{"create_request":{"key":"dGV4dA=="}}')),
+            (node.http, request("GET /api/v1/watch?key=text")),
+        ]
+        with contextlib.ExitStack() as stack:
+            for port, text in kinds * (READERS // 2):
+                paused = stack.enter_context(slow_socket())
+                paused.settimeout(TIMEOUT_S)
+                paused.connect(("127.0.0.1", port))
+                paused.sendall(text)
+                assert paused.recv(12).endswith(b"200")
+            after = node.status()["revision"]
+            written = [node.send("PUT", "/kv/text", b"%02d" % number + TEXT[2:])["revision"] for number in range(12)]
+            seen: list[int] = []
+
+            def has_all() -> bool:
+                answer = node.send("GET", f"/watch?key=text&wait=10s&after={seen[-1] if seen else after}")
+                assert answer.get("code", "overloaded") == "overloaded", answer
+                seen.extend(event["mod_revision"] for event in answer.get("events", []))
+                return seen == written
+
+            wait("all changes", has_all, TIMEOUT_S)
+        return f"{READERS} paused watchers"
+
+    def run(self) -> None:
+        for step in (self.begin, self.largest_requests, self.restore, self.catch_up, self.readers, self.watchers):
+            began, outcome = time.monotonic(), step()
+            assert "code" not in (answer := self.put(self.leader(), "data:0", VALUE_BYTES - 2)), answer
+            for node in self.nodes:
+                assert node.status(), f"{node.directory.name} does not answer"
+                assert "code" not in (answer := node.send("GET", "/kv/data:0")), answer
+            peaks, threads = (
+                [node.figure("VmHWM") >> 10 for node in self.nodes],
+                max(node.figure("Threads") for node in self.nodes),
+            )
+            print(f"{self.memory // MIB} MiB, {step.__name__}: {outcome}", flush=True)
+            print(f"    {time.monotonic() - began:.0f} s, peaks of {peaks} MiB, {threads} threads", flush=True)
+
+
+def request(line: str, body: bytes = b"") -> bytes:
+    return f"{line} HTTP/1.1\r\nhost: localhost\r\ncontent-length: {len(body)}\r\n\r\n".encode() + body
+
+
+def slow_socket() -> socket.socket:
+    """Returns a socket whose buffer takes little of an answer, so that the rest stays in the node."""
+    slow = socket.socket()
+    slow.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16 << 10)
+    return slow
+
+
+async def read_at_once(port: int, text: bytes) -> collections.Counter[int]:
+    """Sends a request on many connections. They stay open, and read only their status, until all have one."""
+    loop = asyncio.get_running_loop()
+
+    async def status(connection: socket.socket) -> int:
+        connection.setblocking(False)
+        await loop.sock_connect(connection, ("127.0.0.1", port))
+        await loop.sock_sendall(connection, text)
+        return int((await loop.sock_recv(connection, 12))[9:] or 0)
+
+    with contextlib.ExitStack() as stack:
+        answers = asyncio.gather(*(status(stack.enter_context(slow_socket())) for _ in range(READERS)))
+        return collections.Counter(await asyncio.wait_for(answers, TIMEOUT_S))
+
+
+def free_ports(count: int) -> list[int]:
+    with contextlib.ExitStack() as stack:
+        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
+
+
+def try_size(options: argparse.Namespace, memory: int) -> None:
+    work, ports, nodes = pathlib.Path(tempfile.mkdtemp(prefix="concord-memory-")), free_ports(9), []
+    with contextlib.ExitStack() as stack:
+        for number in range(3):
+            limit = (
+                memory if options.data_limit else stack.enter_context(cgroup(options.parent or own_cgroup(), memory))
+            )
+            nodes.append(Node(options.program, work / f"node-{number}", ports[3 * number : 3 * number + 3], limit))
+        try:
+            Trial(nodes, memory).run()
+        except BaseException:
+            print(f"exit codes: {[node.process.poll() for node in nodes]}; the logs are in {work}")
+            raise
+        finally:
+            for node in nodes:
+                node.kill()
+                shutil.rmtree(node.directory, ignore_errors=True)
+    shutil.rmtree(work)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("program")
+    parser.add_argument("sizes", metavar="MIB", type=int, nargs="*", default=[256, 512, 2048])
+    parser.add_argument("--parent", type=pathlib.Path, help="a cgroup whose children get the memory controller")
+    parser.add_argument("--data-limit", action="store_true", help="limit the nodes with RLIMIT_DATA")
+    options = parser.parse_intermixed_args()
+    _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
+    for size in options.sizes:
+        try_size(options, size * MIB)
+
+
+if __name__ == "__main__":
+    main()
