@@ -116,6 +116,10 @@ class Node:
             assert self.process.poll() is None, f"{self.directory.name} has ended with {self.process.returncode}"
             return {}
 
+    def peak_mib(self) -> int:
+        """Returns the most memory so far, without the pages of the program, which the system can reclaim."""
+        return (self.figure("VmHWM") - self.figure("RssFile")) >> 10
+
     def figure(self, name: str) -> int:
         lines = pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines()
         return next(int(line.split()[1]) for line in lines if line.startswith(name + ":"))
@@ -237,6 +241,8 @@ class Trial:
     def watchers(self) -> str:
         """Most watchers never read. One that reads must get every change."""
         node = self.leader()
+        # The new values may compress less, and a full store would refuse them.
+        assert "code" not in (answer := node.send("DELETE", "/kv/large")), answer
         kinds = [
             (node.etcd, request("POST /v3/watch", b'{"create_request":{"key":"dGV4dA=="}}')),
             (node.http, request("GET /api/v1/watch?key=text")),
@@ -269,7 +275,7 @@ class Trial:
                 assert node.status(), f"{node.directory.name} does not answer"
                 assert "code" not in (answer := node.send("GET", "/kv/data:0")), answer
             peaks, threads = (
-                [node.figure("VmHWM") >> 10 for node in self.nodes],
+                [node.peak_mib() for node in self.nodes],
                 max(node.figure("Threads") for node in self.nodes),
             )
             print(f"{self.memory // MIB} MiB, {step.__name__}: {outcome}", flush=True)
