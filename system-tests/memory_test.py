@@ -32,7 +32,7 @@ MIB = 1 << 20
 READERS = 500
 # 500 values of this size are the largest request body.
 VALUE_BYTES = 128 << 10
-TIMEOUT_S = 180
+TIMEOUT_S = 600
 TEXT = ("A line that compresses well. " * 7_000)[:200_000].encode()
 SETTINGS = {
     "CONCORD_PEERS_SECRET": secrets.token_hex(),

@@ -1,5 +1,7 @@
 //! The memory for large answers. This test has a process of its own, because all answers of a process share the memory.
 
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
+
 use std::time::Duration;
 
 use concord_etcd::Etcd;

@@ -1,5 +1,7 @@
 //! A node whose settings state its memory. With 128 MiB, its store holds 24 MiB, and 16 MiB fit twice.
 
+#![expect(clippy::unwrap_used, reason = "tests fail by panicking")]
+
 use std::time::Duration;
 
 use concord_kv::backup::RestoreOptions;
