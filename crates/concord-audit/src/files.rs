@@ -21,7 +21,7 @@ use crate::limits::{AUDIT_LINE_BYTES_MAX, AUDIT_NUMBER_MAX};
 
 const HEAD: &str = "head.json";
 const HEAD_NEW: &str = "head.json.new";
-const LOCK: &str = "LOCK";
+pub(super) const LOCK: &str = "LOCK";
 
 /// The recorded end of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,8 +80,8 @@ pub(super) fn take(dir: &Path) -> io::Result<fs::File> {
     }
 }
 
-/// Replaces the head file without a sync. It never names a line that is not on disk. After a power failure,
-/// an older or missing head file is therefore still correct.
+/// Replaces the head file. It never names a line that is not on disk, so an older head file is still correct after a
+/// power failure.
 pub(super) fn write_head(dir: &Path, log: &str, head: &Head) -> io::Result<()> {
     let stored = StoredHead {
         format: super::line::FORMAT,
@@ -93,8 +93,15 @@ pub(super) fn write_head(dir: &Path, log: &str, head: &Head) -> io::Result<()> {
     let new = dir.join(HEAD_NEW);
     let mut file = crate::os::private_file().create(true).truncate(true).open(&new)?;
     io::Write::write_all(&mut file, &serde_json::to_vec(&stored)?)?;
+    // Otherwise a power failure can keep the new name and lose the content.
+    file.sync_data()?;
     drop(file);
-    fs::rename(new, dir.join(HEAD))
+    let is_first = !dir.join(HEAD).exists();
+    fs::rename(new, dir.join(HEAD))?;
+    if is_first {
+        crate::os::open_dir(dir)?.sync_all()?;
+    }
+    Ok(())
 }
 
 /// Returns the name of the log and its recorded end. `None` if there is no readable head file.

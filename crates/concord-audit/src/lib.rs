@@ -26,6 +26,7 @@ mod operation;
 mod origin;
 mod os;
 mod outcome;
+mod presence;
 mod queue;
 mod read;
 mod reader;

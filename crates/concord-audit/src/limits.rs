@@ -35,6 +35,12 @@ pub const AUDIT_HEAD_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a failed write.
 pub const AUDIT_RETRY: Duration = Duration::from_secs(1);
 
+/// The longest time between two checks that the current file is still in the directory.
+pub(crate) const AUDIT_CURRENT_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The time between two checks that the finished files are still in the directory.
+pub(crate) const AUDIT_FINISHED_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
 /// The time between two searches for files to remove.
 pub const AUDIT_RETENTION_INTERVAL: Duration = Duration::from_secs(3_600);
 

@@ -145,6 +145,10 @@ impl Queue {
     pub(super) fn barrier(&self, waiter: Waiter) {
         let mut state = self.state.lock();
         state.is_urgent = true;
+        // While the disk hangs, barriers whose callers have given up must not fill the queue.
+        while matches!(state.items.back(), Some(Item::Barrier(earlier)) if earlier.is_closed()) {
+            state.items.pop_back();
+        }
         state.items.push_back(Item::Barrier(waiter));
         self.rouse(&mut state);
     }

@@ -29,11 +29,12 @@ use super::disk::{Disk, OsDisk};
 use super::event::Audited;
 use super::origin::{self, Origin};
 use super::outcome::{RequestError, Unrecorded};
+use super::presence::DirLock;
 use super::reader::LogFiles;
+use super::recover;
 use super::refusals::{Refusal, Room};
 use super::status::{AuditStatus, Shared};
 use super::writer::{Begin, Writer, now_micros};
-use super::{files, recover};
 use crate::config::{AuditConfig, AuditFailure, AuditKeyMode, AuditSync};
 use crate::limits::AUDIT_BARRIER_TIMEOUT;
 
@@ -129,7 +130,7 @@ impl Recorder {
             .secret
             .as_ref()
             .map(|secret| Keys::derive(secret.expose().as_bytes()));
-        let lock = files::take(&dir)?;
+        let lock = DirLock::take(&dir)?;
         let found = recover::recover(&dir, node.get(), keys.as_ref(), random_name()?)?;
         if let Some(damage) = &found.opening.damage {
             tracing::error!(
@@ -316,12 +317,32 @@ impl Recorder {
             .unwrap_or_default()
     }
 
+    /// Tries the log, and returns its status. The writer checks that all its files are in the directory, begins a new
+    /// file if necessary, and writes and syncs `head.json`. This adds no line about a request. If it takes longer than
+    /// `timeout`, the status has a failure.
+    pub async fn probe(&self, timeout: Duration) -> AuditStatus {
+        // A failing writer already tries every second.
+        let Some(active) = self.active.as_ref().filter(|active| !active.shared.is_failing()) else {
+            return self.status();
+        };
+        let (waiter, done) = oneshot::channel();
+        active.shared.ask_for_probe();
+        active.shared.queue.barrier(waiter);
+        let is_done = matches!(tokio::time::timeout(timeout, done).await, Ok(Ok(true)));
+        let mut status = self.status();
+        if !is_done && status.failure.is_none() {
+            let dir = active.dir.display();
+            status.failure = Some(format!("{dir}: a write did not succeed within {timeout:?}"));
+        }
+        status
+    }
+
     /// Returns a warning for operators, if lines cannot be written or were lost.
     pub fn warning(&self) -> Option<String> {
         let status = self.active.as_ref()?.shared.status();
         match (status.failure, status.lost) {
             (Some(failure), _) => Some(format!("the audit log cannot be written: {failure}")),
-            (None, 0) => None,
+            (None, 0) => status.missing.map(|missing| format!("the audit file {missing}")),
             (None, lost) => Some(format!(
                 "{lost} lines of the audit log were lost since this node started"
             )),

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::chain::Hash;
+use super::files;
 use super::queue::Queue;
 
 /// The status of a node's audit log.
@@ -30,6 +31,11 @@ pub struct AuditStatus {
     /// The hash of the last line. Record it elsewhere together with the number, to detect a truncated log
     /// later.
     pub last_hash: String,
+    /// The number of files that another program has deleted, moved or truncated since the node started, and that are
+    /// not back. Searches lack their lines.
+    pub missing_files: u64,
+    /// A sentence that names the first of these files. `None`: no file is missing.
+    pub missing: Option<String>,
 }
 
 /// The state that the writer thread shares with other threads.
@@ -41,6 +47,10 @@ pub(super) struct Shared {
     lost: AtomicU64,
     is_failing: AtomicBool,
     failure: Mutex<Option<String>>,
+    /// The number of missing files, and the sentence about them.
+    missing: Mutex<Option<(u64, String)>>,
+    /// Whether the writer must check its files and write to the disk, even without new lines.
+    wants_probe: AtomicBool,
     last: Mutex<Option<(u64, u64, Hash)>>,
     /// Held while files must not be removed.
     reading: Mutex<()>,
@@ -55,6 +65,8 @@ impl Shared {
             lost: AtomicU64::new(0),
             is_failing: AtomicBool::new(false),
             failure: Mutex::default(),
+            missing: Mutex::default(),
+            wants_probe: AtomicBool::new(false),
             last: Mutex::default(),
             reading: Mutex::default(),
         }
@@ -92,6 +104,35 @@ impl Shared {
         }
     }
 
+    /// Records which finished files the directory lacks now.
+    pub(super) fn set_missing(&self, dir: &Path, mut numbers: impl Iterator<Item = u64>) {
+        let now = numbers.next().map(|first| {
+            let (path, others) = (files::path_of(dir, first), numbers.count() as u64);
+            let sentence = match others {
+                0 => format!("{} is missing or truncated", path.display()),
+                _ => format!("{} and {others} more are missing or truncated", path.display()),
+            };
+            (others + 1, sentence)
+        });
+        let before = std::mem::replace(&mut *self.missing.lock(), now.clone());
+        match now {
+            _ if now == before => {}
+            Some((_, files)) => {
+                tracing::error!(files, "the audit log lacks files; searches miss their lines")
+            }
+            None => tracing::info!("the audit log has all its files again"),
+        }
+    }
+
+    // The lock of the queue orders this flag before the barrier that follows it.
+    pub(super) fn ask_for_probe(&self) {
+        self.wants_probe.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn take_probe(&self) -> bool {
+        self.wants_probe.swap(false, Ordering::Relaxed)
+    }
+
     pub(super) fn is_failing(&self) -> bool {
         self.is_failing.load(Ordering::Relaxed)
     }
@@ -110,7 +151,10 @@ impl Shared {
             Some((file, seq, hash)) => (file, seq, hash.to_string()),
             None => (0, 0, String::new()),
         };
+        let (missing_files, missing) = self.missing.lock().clone().unzip();
         AuditStatus {
+            missing_files: missing_files.unwrap_or_default(),
+            missing,
             enabled: true,
             lines: self.lines.load(Ordering::Relaxed),
             bytes: self.bytes.load(Ordering::Relaxed),

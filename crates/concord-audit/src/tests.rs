@@ -4,6 +4,7 @@ mod damage;
 mod lines;
 mod pressure;
 mod reads;
+mod taken;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -74,6 +75,16 @@ async fn record_many(recorder: &Recorder, count: usize) {
         record(recorder, format!("key:{number:03}")).await.unwrap();
         // One write per line, so that files end where the tests expect it.
         recorder.flush().await;
+    }
+}
+
+/// Waits until the writer has recovered from a failure by itself.
+async fn wait_for_recovery(recorder: &Recorder) {
+    let began = std::time::Instant::now();
+    while recorder.status().failure.is_some() {
+        assert!(began.elapsed().as_secs() < 30, "the writer does not try again");
+        // tidy-allow(sleep): every other way to wait would wake the writer
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
 

@@ -144,6 +144,9 @@ impl Verifier {
 
     /// Starts the file with this number.
     pub(crate) fn begin_file(&mut self, number: u64) {
+        if self.report.files > 0 && self.line == 0 {
+            self.find("has no lines");
+        }
         if self.report.files > 0 && number != self.file + 1 {
             let (first, last) = (self.file + 1, number.saturating_sub(1));
             self.find_at(number, 0, format!("files {first} to {last} are missing"));
@@ -193,10 +196,7 @@ impl Verifier {
     }
 
     /// Ends the file. `torn_bytes` is the number of bytes after its last line feed.
-    pub(crate) fn end_file(&mut self, torn_bytes: u64) {
-        if self.line == 0 {
-            self.find("has no lines");
-        }
+    pub(crate) const fn end_file(&mut self, torn_bytes: u64) {
         self.torn = torn_bytes;
     }
 
@@ -279,6 +279,10 @@ impl Verifier {
 
     /// Ends the check and returns the report. `head` is the recorded end of the log from `head.json`.
     pub(crate) fn finish(mut self, head: HeadFile) -> AuditReport {
+        // A power failure can leave the newest file without its header, but never all files.
+        if self.report.files > 0 && self.report.lines == 0 {
+            self.find("has no lines");
+        }
         self.line = 0;
         if let Some((first, hash)) = self.begins_behind {
             let removed = self.removed.filter(|(upto, _)| upto.saturating_add(1) >= first);

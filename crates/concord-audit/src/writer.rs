@@ -9,6 +9,9 @@
 //! After a failed write, the file is cut back to its last complete line. After a failed fsync, the file is
 //! left as it is and the chain continues in the next file, because the result of a repeated fsync cannot be
 //! trusted.
+//!
+//! Lines leave the backlog only if their file is still in the directory after the write. If another program has taken
+//! the file away, they are written again in a new one.
 
 use std::fs;
 use std::io;
@@ -19,19 +22,22 @@ use std::time::{Duration, Instant, SystemTime};
 use super::disk::{Appender, Disk};
 use super::files::{self, Head};
 use super::line::{Chain, FORMAT, Kind};
+use super::presence::{DirLock, Finished, Identity};
 use super::queue::{Backlog, Item, Waiter};
 use super::recover::Opening;
 use super::status::Shared;
 use super::{retention, time};
 use crate::config::{AuditConfig, AuditSync};
 use crate::limits::{
-    AUDIT_HEAD_INTERVAL, AUDIT_LINGER, AUDIT_RETENTION_INTERVAL, AUDIT_RETRY, AUDIT_WRITE_BYTES,
+    AUDIT_CURRENT_CHECK_INTERVAL, AUDIT_FINISHED_CHECK_INTERVAL, AUDIT_HEAD_INTERVAL, AUDIT_LINGER,
+    AUDIT_RETENTION_INTERVAL, AUDIT_RETRY, AUDIT_WRITE_BYTES,
 };
 
 /// The current file.
 struct Current {
     number: u64,
     file: Box<dyn Appender>,
+    identity: Identity,
     len: u64,
     day: u64,
 }
@@ -58,8 +64,9 @@ pub(super) struct Writer {
     head_seq: Option<u64>,
     head_written_at: Instant,
     retained_at: Instant,
-    /// Keeps the directory locked as long as the thread writes there.
-    _lock: fs::File,
+    finished: Finished,
+    finished_checked_at: Instant,
+    lock: DirLock,
 }
 
 /// The initial state of a writer.
@@ -71,7 +78,7 @@ pub(super) struct Begin {
     pub(super) chain: Chain,
     pub(super) opening: Opening,
     pub(super) next_file: u64,
-    pub(super) lock: fs::File,
+    pub(super) lock: DirLock,
 }
 
 impl Writer {
@@ -79,6 +86,8 @@ impl Writer {
     pub(super) fn begin(begin: Begin) -> io::Result<Self> {
         let now = Instant::now();
         let mut writer = Self {
+            finished: Finished::found_in(&begin.dir)?,
+            finished_checked_at: now,
             shared: begin.shared,
             config: begin.config,
             dir: begin.dir,
@@ -96,13 +105,13 @@ impl Writer {
             head_seq: None,
             head_written_at: now,
             retained_at: now,
-            _lock: begin.lock,
+            lock: begin.lock,
         };
         match writer.open_first_file() {
             Ok(()) => writer.retain(),
             // A node must start on a full disk, so that data can be deleted. The writer tries again, as it does while
             // it runs.
-            Err(error) if error.kind() == io::ErrorKind::StorageFull => writer.fail(&error),
+            Err(error) if is_full(&error) => writer.fail(&error),
             Err(error) => return Err(error),
         }
         Ok(writer)
@@ -147,17 +156,22 @@ impl Writer {
     }
 
     fn patience(&self) -> Duration {
-        if self.is_dirty {
-            self.config.sync_interval.saturating_sub(self.synced_at.elapsed())
+        if self.shared.is_failing() {
+            AUDIT_RETRY
+        } else if self.is_dirty {
+            let until_sync = self.config.sync_interval.saturating_sub(self.synced_at.elapsed());
+            until_sync.min(AUDIT_CURRENT_CHECK_INTERVAL)
         } else if self.durable.as_ref().map(|head| head.seq) != self.head_seq {
             AUDIT_HEAD_INTERVAL.saturating_sub(self.head_written_at.elapsed())
         } else {
-            AUDIT_RETENTION_INTERVAL
+            AUDIT_CURRENT_CHECK_INTERVAL
         }
     }
 
     /// Does everything that is due now.
     fn round(&mut self, is_last: bool) -> io::Result<()> {
+        // A failure ends only with a write that succeeds, even if no line waits.
+        let is_probe = self.shared.take_probe() || self.shared.is_failing();
         self.write_backlog()?;
         if is_last {
             self.close()?;
@@ -166,8 +180,16 @@ impl Writer {
             AuditSync::Async => self.synced_at.elapsed() >= self.config.sync_interval,
             AuditSync::Batch | AuditSync::Strict => true,
         };
-        if self.is_dirty && (is_due || is_last) {
+        if self.is_dirty && (is_due || is_last || is_probe) {
             self.sync()?;
+        }
+        if is_probe || self.finished_checked_at.elapsed() >= AUDIT_FINISHED_CHECK_INTERVAL {
+            self.check_finished();
+        }
+        if is_probe {
+            self.lock.renew(&self.dir)?;
+            self.head_seq = None;
+            self.write_head()?;
         }
         for waiter in self.waiting.drain(..) {
             // The receiver may have stopped waiting.
@@ -184,6 +206,7 @@ impl Writer {
 
     /// Writes the backlog in as few calls as possible, and removes the written items.
     fn write_backlog(&mut self) -> io::Result<()> {
+        let mut is_repeated = false;
         loop {
             let now = self
                 .backlog
@@ -235,6 +258,14 @@ impl Writer {
             self.is_dirty |= !self.buffer.is_empty();
             self.shared
                 .wrote(self.chain.seq, self.chain.head, current.number, self.buffer.len());
+            if !self.buffer.is_empty() && self.abandon_lost_file()? {
+                if std::mem::replace(&mut is_repeated, true) {
+                    return Err(io::Error::other(
+                        "another program keeps removing or changing the files",
+                    ));
+                }
+                continue;
+            }
             self.waiting.extend(self.backlog.drain(staged));
             if self.backlog.items.is_empty() {
                 return Ok(());
@@ -252,15 +283,45 @@ impl Writer {
     }
 
     fn abandon(&mut self, cause: &'static str) {
-        self.current = None;
+        if let Some(current) = self.current.take() {
+            self.finished.add(current.number, current.len);
+        }
         self.opening = Opening {
             cause,
             ..Opening::default()
         };
     }
 
-    /// Opens the next file if the current one is full or from an earlier day.
+    /// Stops using the current file if the directory no longer has it as it was written. Returns whether it did.
+    fn abandon_lost_file(&mut self) -> io::Result<bool> {
+        let Some(current) = &self.current else {
+            return Ok(false);
+        };
+        let path = files::path_of(&self.dir, current.number);
+        if current.identity.len_at(&path)? == Some(current.len) {
+            return Ok(false);
+        }
+        tracing::error!(
+            file = %path.display(), "another program has removed or changed the audit file; beginning a new one"
+        );
+        let damage = format!("another program removed or changed file {}", current.number);
+        // The file may only have been moved.
+        self.sync()?;
+        self.abandon("file_lost");
+        self.opening.damage = Some(damage);
+        self.check_finished();
+        Ok(true)
+    }
+
+    fn check_finished(&mut self) {
+        self.finished_checked_at = Instant::now();
+        self.shared
+            .set_missing(&self.dir, self.finished.missing_in(&self.dir));
+    }
+
+    /// Opens the next file if the current one is lost, full or from an earlier day.
     fn turn_over(&mut self, now: u64) -> io::Result<()> {
+        self.abandon_lost_file()?;
         if let Some(current) = &self.current {
             let is_old = time::day(now) > current.day;
             if !is_old && current.len < self.config.rotate_bytes {
@@ -275,6 +336,7 @@ impl Writer {
     }
 
     fn open_file(&mut self, now: u64) -> io::Result<()> {
+        self.lock.renew(&self.dir)?;
         let number = self.next_file;
         let mut file = self
             .disk
@@ -286,6 +348,7 @@ impl Writer {
                 }
             })?;
         self.next_file = number + 1;
+        let identity = Identity::of(&files::path_of(&self.dir, number))?;
         let mut chain = self.chain.clone();
         self.buffer.clear();
         let opening = &self.opening;
@@ -319,6 +382,7 @@ impl Writer {
         self.current = Some(Current {
             number,
             file,
+            identity,
             len: self.buffer.len() as u64,
             day: time::day(now),
         });
@@ -437,6 +501,7 @@ impl Writer {
             .wrote(self.chain.seq, self.chain.head, current.number, self.buffer.len());
         self.is_dirty = true;
         self.sync()?;
+        self.finished.forget_upto(surplus.last);
         for path in &surplus.paths {
             fs::remove_file(path)?;
         }
@@ -448,6 +513,13 @@ impl Writer {
         );
         Ok(())
     }
+}
+
+fn is_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
 }
 
 fn time_of(item: &Item) -> Option<u64> {

@@ -126,6 +126,24 @@ async fn a_log_opens_on_a_full_disk_and_is_written_later() {
     assert_eq!((report.events, report.lost), (1, 0));
 }
 
+/// With `block`, no line arrives that could wake the writer.
+#[tokio::test]
+async fn a_log_that_opens_on_a_full_disk_and_blocks_recovers_by_itself() {
+    let dir = tempdir().unwrap();
+    let mut config = AuditConfig::new();
+    config.on_failure = AuditFailure::Block;
+    let disk = Arc::new(Switch::default());
+    disk.set_full(true);
+    let moody = Box::new(Moody(Arc::clone(&disk)));
+    let recorder = Recorder::start(&config, dir.path().to_owned(), NodeId::new(7), moody).unwrap();
+    let error = record(&recorder, "blocked").await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Overloaded);
+    disk.set_full(false);
+    wait_for_recovery(&recorder).await;
+    record(&recorder, "allowed").await.unwrap();
+    assert!(verify(dir.path(), &config).intact);
+}
+
 /// If the disk works again when the log is closed, the lines that waited in the queue are written too.
 #[tokio::test]
 async fn a_log_that_is_closed_after_a_failure_keeps_the_lines_in_its_queue() {

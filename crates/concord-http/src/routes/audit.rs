@@ -255,6 +255,8 @@ pub(crate) struct AuditStatusBody {
     last_seq: u64,
     /// The hash of the last line. Store it elsewhere together with its number, to detect later changes to the log.
     last_hash: String,
+    /// The number of files that another program has deleted, moved or truncated since the node started.
+    missing_files: u64,
 }
 
 impl From<AuditStatus> for AuditStatusBody {
@@ -268,6 +270,7 @@ impl From<AuditStatus> for AuditStatusBody {
             file: status.file,
             last_seq: status.last_seq,
             last_hash: status.last_hash,
+            missing_files: status.missing_files,
         }
     }
 }

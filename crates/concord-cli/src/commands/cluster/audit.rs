@@ -51,6 +51,7 @@ pub(crate) async fn run(session: &mut Session, command: &AuditCommand) -> Result
                 "lines",
                 "bytes",
                 "lost",
+                "missing_files",
                 "failure",
                 "file",
                 "last_seq",

@@ -232,6 +232,13 @@ pub(super) static FAMILIES: &[Family] = &[
         read: |from, out| only(out, u64::from(from.audit().failure.is_some())),
     },
     Family {
+        name: "audit_missing_files",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "Files of the audit log that another program has deleted, moved or truncated",
+        read: |from, out| only(out, from.audit().missing_files),
+    },
+    Family {
         name: "certificate_expiry_timestamp_seconds",
         kind: Kind::Gauge,
         labels: &["listener", "role"],
