@@ -8,8 +8,11 @@ use concord_core::{Command, Idempotency, KeyRange, PolicyChange};
 
 use super::chain::{Keys, NameHash};
 use super::line::Fields;
-use crate::limits::AUDIT_KEYS_SHOWN;
+use crate::limits::{AUDIT_BOUND_BYTES_MAX, AUDIT_KEYS_SHOWN};
 use concord_core::error::Detail;
+
+/// Follows the id of a tenant that is deleted with its keys.
+pub(super) const WITH_KEYS: &str = " and its keys";
 
 /// Facts about a request other than keys and values.
 pub type Facts = Vec<(&'static str, Detail)>;
@@ -52,6 +55,26 @@ impl Where {
     }
 }
 
+/// The lowest and the highest key of a request. They tell a search which keys the request cannot have.
+#[derive(Default)]
+struct Span(Option<(Bytes, Bytes)>);
+
+impl Span {
+    /// Returns `None` for a range, and for a key that a line would truncate.
+    fn with(self, place: &Where) -> Option<Self> {
+        let key = match place {
+            Where::Key(key) if key.len() <= AUDIT_BOUND_BYTES_MAX => key,
+            Where::Key(_) | Where::Range(_) => return None,
+        };
+        Some(Self(Some(match self.0 {
+            Some((lowest, highest)) if *key > highest => (lowest, key.clone()),
+            Some((lowest, highest)) if *key < lowest => (key.clone(), highest),
+            Some(both) => both,
+            None => (key.clone(), key.clone()),
+        })))
+    }
+}
+
 /// Appends the keys that a request refers to. Returns `true` if it appended exactly one key as raw bytes, and
 /// `false` if it appended JSON text. With `hide`, keys appear as hashes.
 pub(super) fn put_target(bytes: &mut Vec<u8>, request: &impl Audited, hide: Option<&Keys>) -> bool {
@@ -76,9 +99,11 @@ pub(super) fn put_target(bytes: &mut Vec<u8>, request: &impl Audited, hide: Opti
     }
     bytes.truncate(begin);
     let (mut first, mut hash) = (Vec::new(), NameHash::new(hide));
+    let mut span = (hide.is_none() && count > AUDIT_KEYS_SHOWN as u64).then(Span::default);
     request.places(&mut |place| {
         if let Some(place) = Where::of(place) {
             place.add_to(&mut hash);
+            span = span.take().and_then(|span| span.with(&place));
             if first.len() < AUDIT_KEYS_SHOWN {
                 first.push(place);
             }
@@ -87,6 +112,10 @@ pub(super) fn put_target(bytes: &mut Vec<u8>, request: &impl Audited, hide: Opti
     Fields::more(bytes).object("keys", |line| {
         line.number("count", count);
         line.array("first", &first, |line, one| line.place(one.place(), hide));
+        if let Some(Span(Some((lowest, highest)))) = &span {
+            line.object("lowest", |line| line.shown_key(lowest));
+            line.object("highest", |line| line.shown_key(highest));
+        }
         line.text("hash", hash.finish().as_str());
     });
     false
@@ -262,7 +291,7 @@ fn changes_of(change: &PolicyChange) -> String {
 fn namespaces_of(change: &PolicyChange) -> String {
     let named = change.namespaces.iter().map(|edit| {
         let namespace = String::from_utf8_lossy(&edit.namespace);
-        let keys = if edit.delete_keys { " and its keys" } else { "" };
+        let keys = if edit.delete_keys { WITH_KEYS } else { "" };
         format!("{namespace}{keys}")
     });
     named.take(AUDIT_KEYS_SHOWN).collect::<Vec<_>>().join(", ")

@@ -10,12 +10,12 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Read as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::chain::Hash;
+use super::chain::{HASH_CHARS, Hash};
 use super::read::Backward;
 use crate::limits::{AUDIT_LINE_BYTES_MAX, AUDIT_NUMBER_MAX};
 
@@ -143,13 +143,33 @@ pub(super) struct HeaderLine {
 
 /// Returns the header of a file. `None` if its first line is not a header.
 pub(super) fn read_header(path: &Path) -> io::Result<Option<HeaderLine>> {
-    let mut start = Vec::new();
-    fs::File::open(path)?
-        .take(AUDIT_LINE_BYTES_MAX)
-        .read_to_end(&mut start)?;
-    let line = start.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let header = serde_json::from_slice::<HeaderLine>(line).ok();
+    header_of(&fs::File::open(path)?)
+}
+
+/// Reads the header of a file that was just opened.
+pub(super) fn header_of(file: &fs::File) -> io::Result<Option<HeaderLine>> {
+    let mut line = Vec::new();
+    BufReader::new(file.take(AUDIT_LINE_BYTES_MAX)).read_until(b'\n', &mut line)?;
+    let header = serde_json::from_slice::<HeaderLine>(&line).ok();
     Ok(header.filter(|header| header.kind == super::line::Kind::Header.name()))
+}
+
+/// Returns the header of a file, and the hash with which it ends. `None` if the file is gone or has no header.
+pub(super) fn read_both_ends(path: &Path) -> io::Result<Option<(HeaderLine, Option<Hash>)>> {
+    let Some(mut file) = super::read::open(path)? else {
+        return Ok(None);
+    };
+    let Some(header) = header_of(&file)? else {
+        return Ok(None);
+    };
+    let mut end = [0; HASH_CHARS + b"\"}\n".len()];
+    let offset = file.metadata()?.len().saturating_sub(end.len() as u64);
+    file.seek(SeekFrom::Start(offset))?;
+    let hash = file
+        .read_exact(&mut end)
+        .ok()
+        .and_then(|()| end.get(..HASH_CHARS));
+    Ok(Some((header, hash.and_then(Hash::parse))))
 }
 
 /// The end of a file.

@@ -1,11 +1,13 @@
 //! Filters for queries of the audit log.
 
-use concord_auth::Action;
+use concord_auth::{Action, AdminAction};
+use concord_core::KeyRange;
 use concord_core::error::ErrorKind;
 use serde::Deserialize;
 
 use super::body::OK;
-use super::chain::Keys;
+use super::chain::{Hash, Keys};
+use super::event::WITH_KEYS;
 use super::line::{Kind, hidden};
 use super::operation::is_named;
 use super::recorder::TURNED_AWAY;
@@ -39,11 +41,40 @@ pub struct Filter {
     pub revisions: Vec<u64>,
 }
 
+/// Whether a filter selects a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Verdict {
+    No,
+    Maybe(Doubt),
+    Yes,
+}
+
+/// Why a line does not show whether a filter selects its requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Doubt {
+    /// The line names only some keys of its request, or none.
+    Unlisted,
+    /// The line has hashes, and the filter is a prefix, the hashes are those of a range, or their secret is unknown.
+    Hashed,
+    /// The line stands for lines that were lost.
+    Lost,
+    /// The line counts rejected requests.
+    Counted,
+}
+
+impl From<bool> for Verdict {
+    fn from(is_selected: bool) -> Self {
+        if is_selected { Self::Yes } else { Self::No }
+    }
+}
+
 /// The fields of a line that filters read.
 #[derive(Deserialize)]
 struct Seen {
     kind: String,
     time: String,
+    /// When the first of the requests was answered that a line only counts.
+    since: Option<String>,
     #[serde(default)]
     operation: String,
     #[serde(default)]
@@ -62,6 +93,8 @@ struct Seen {
 struct SeenFacts {
     /// The number of keys that a transaction has deleted.
     deleted: Option<u64>,
+    /// The tenants that a change of the policy concerns.
+    namespaces: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -73,7 +106,11 @@ struct SeenPrincipal {
 
 #[derive(Deserialize)]
 struct SeenKeys {
+    #[serde(default)]
+    count: usize,
     first: Vec<SeenPlace>,
+    lowest: Option<SeenPlace>,
+    highest: Option<SeenPlace>,
 }
 
 #[derive(Deserialize)]
@@ -81,6 +118,8 @@ struct SeenPlace {
     key: Option<String>,
     key_base64: Option<String>,
     key_hash: Option<String>,
+    /// The length of a key that is truncated.
+    key_bytes: Option<u64>,
     range: Option<SeenRange>,
 }
 
@@ -88,6 +127,7 @@ struct SeenPlace {
 struct SeenRange {
     start: Option<String>,
     start_base64: Option<String>,
+    start_hash: Option<String>,
     end: Option<String>,
     end_base64: Option<String>,
 }
@@ -126,6 +166,19 @@ impl Filter {
         self.from.is_none() && self.upto.is_none() && !self.is_about_requests()
     }
 
+    /// Returns whether the filter asks for reads that may have been allowed.
+    pub(super) fn is_about_reads(&self) -> bool {
+        let is_wanted = |action: &Action| {
+            self.operation
+                .as_deref()
+                .is_some_and(|it| is_named(action.name(), it))
+        };
+        let mut reads = Action::ALL
+            .iter()
+            .filter(|action| matches!(action, Action::Read(_)));
+        reads.any(is_wanted) && self.result.as_deref().is_none_or(|result| result == OK)
+    }
+
     /// Returns whether the filter can select only lines about requests.
     fn is_about_requests(&self) -> bool {
         self.principal.is_some()
@@ -137,61 +190,63 @@ impl Filter {
     }
 
     /// Returns whether the filter selects a line. A line that cannot be parsed is always selected, so that
-    /// the result shows the damage.
-    pub(super) fn wants(&self, line: &[u8], keys: Option<&Keys>) -> bool {
+    /// the result shows the damage. `keys` belong to the secret of the line's file.
+    pub(super) fn judge(&self, line: &[u8], keys: Option<&Keys>) -> Verdict {
         if self.is_all() {
-            return true;
+            return Verdict::Yes;
         }
         let Ok(seen) = serde_json::from_slice::<Seen>(line) else {
-            return true;
+            return Verdict::Yes;
         };
         let Some(time) = Moment::parse(&seen.time) else {
-            return true;
+            return Verdict::Yes;
         };
-        if self.from.is_some_and(|from| time.last < from) || self.upto.is_some_and(|upto| time.first > upto) {
-            return false;
+        let is_later = |time: Moment| self.upto.is_some_and(|upto| time.first > upto);
+        let since = seen.since.as_deref().and_then(Moment::parse).unwrap_or(time);
+        if self.from.is_some_and(|from| time.last < from) || is_later(since) {
+            return Verdict::No;
         }
-        if !self.is_about_requests() {
-            return true;
+        if !self.is_about_requests() && !is_later(time) {
+            return Verdict::Yes;
         }
-        seen.kind == Kind::Event.name()
-            && self
-                .operation
-                .as_deref()
-                .is_none_or(|wanted| seen.is_operation(wanted))
-            && self
-                .result
-                .as_deref()
-                .is_none_or(|wanted| is_result(wanted, &seen.result))
-            && self
-                .tenant
-                .as_deref()
-                .is_none_or(|tenant| seen.tenant.as_deref() == Some(tenant))
-            && self
-                .principal
-                .as_deref()
-                .is_none_or(|wanted| is_principal(wanted, seen.principal.as_ref()))
-            && self.is_about(&seen, keys)
+        let has_result = self
+            .result
+            .as_deref()
+            .is_none_or(|wanted| is_result(wanted, &seen.result));
+        match seen.kind.as_str() {
+            kind if kind == Kind::Lost.name() => Verdict::Maybe(Doubt::Lost),
+            kind if kind == Kind::Refused.name() && has_result => Verdict::Maybe(Doubt::Counted),
+            kind if kind == Kind::Event.name() && has_result && self.is_request(&seen) => {
+                self.is_about(&seen, keys)
+            }
+            _ => Verdict::No,
+        }
     }
 
-    fn is_about(&self, seen: &Seen, keys: Option<&Keys>) -> bool {
+    fn is_request(&self, seen: &Seen) -> bool {
+        let (operation, tenant, principal) = (&self.operation, &self.tenant, &self.principal);
+        operation
+            .as_deref()
+            .is_none_or(|wanted| seen.is_operation(wanted))
+            && (tenant.is_none() || seen.tenant == *tenant)
+            && principal
+                .as_deref()
+                .is_none_or(|wanted| is_principal(wanted, seen.principal.as_ref()))
+    }
+
+    fn is_about(&self, seen: &Seen, keys: Option<&Keys>) -> Verdict {
+        let (wanted, hash) = match (&self.key, &self.prefix) {
+            (None, None) => return Verdict::Yes,
+            (Some(key), None) => (only(key.clone()), keys.map(|keys| hidden(key, keys))),
+            (_, Some(prefix)) => (KeyRange::prefix(prefix.clone()), None),
+        };
         let listed = seen.keys.iter().flat_map(|keys| &keys.first);
-        let mut places = std::iter::once(&seen.place).chain(&seen.refused).chain(listed);
-        match (&self.key, &self.prefix) {
-            (None, None) => true,
-            (Some(key), None) => {
-                let hash = keys.map(|keys| hidden(key, keys));
-                places.any(|place| {
-                    let is_hash = place.key_hash.is_some()
-                        && place.key_hash.as_deref() == hash.as_ref().map(|hash| hash.as_str());
-                    is_hash || place.key().is_some_and(|found| found == *key) || place.range_has(key)
-                })
-            }
-            (_, Some(prefix)) => places.any(|place| {
-                place.key().is_some_and(|found| found.starts_with(prefix))
-                    || place.range().is_some_and(|(start, _)| start.starts_with(prefix))
-            }),
-        }
+        let places = std::iter::once(&seen.place).chain(&seen.refused).chain(listed);
+        let named = places.map(|place| place.is_in(&wanted, hash.as_ref().map(Hash::as_str)));
+        let unlisted = seen
+            .may_have_unlisted(&wanted)
+            .then_some(Verdict::Maybe(Doubt::Unlisted));
+        named.chain(unlisted).max().unwrap_or(Verdict::No)
     }
 }
 
@@ -200,6 +255,27 @@ impl Seen {
         let has_deleted = self.metadata.as_ref().and_then(|facts| facts.deleted) > Some(0);
         is_named(&self.operation, wanted) || has_deleted && wanted == Action::Delete.name()
     }
+
+    /// Returns whether the request may concern a wanted key that the line does not name.
+    fn may_have_unlisted(&self, wanted: &KeyRange) -> bool {
+        if let Some(keys) = self.keys.as_ref().filter(|keys| keys.count > keys.first.len()) {
+            let bound = |bound: &Option<SeenPlace>| bound.as_ref()?.key();
+            return bound(&keys.lowest)
+                .zip(bound(&keys.highest))
+                .is_none_or(|(lowest, highest)| {
+                    overlap(wanted, &KeyRange::between(lowest, [highest, vec![0]].concat()))
+                });
+        }
+        let tenants = self
+            .metadata
+            .iter()
+            .filter_map(|facts| facts.namespaces.as_deref());
+        let mut emptied = tenants
+            .flat_map(|all| all.split(", "))
+            .filter_map(|one| one.strip_suffix(WITH_KEYS));
+        self.operation == Action::Admin(AdminAction::Restore).name()
+            || emptied.any(|id| overlap(wanted, &KeyRange::prefix(format!("{id}:"))))
+    }
 }
 
 impl SeenPlace {
@@ -207,16 +283,39 @@ impl SeenPlace {
         bytes(self.key.as_deref(), self.key_base64.as_deref())
     }
 
-    fn range(&self) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
-        let range = self.range.as_ref()?;
-        let start = bytes(range.start.as_deref(), range.start_base64.as_deref())?;
-        Some((start, bytes(range.end.as_deref(), range.end_base64.as_deref())))
+    /// Returns whether this place has a wanted key. `hash` is that of the only wanted key.
+    fn is_in(&self, wanted: &KeyRange, hash: Option<&str>) -> Verdict {
+        if let Some(found) = &self.key_hash {
+            return hash.map_or(Verdict::Maybe(Doubt::Hashed), |hash| (hash == found).into());
+        }
+        match (self.key(), &self.range) {
+            (Some(key), _) if self.key_bytes.is_some() => overlap(wanted, &KeyRange::prefix(key)).into(),
+            (Some(key), _) => wanted.contains(&key).into(),
+            (None, Some(range)) if range.start_hash.is_some() => Verdict::Maybe(Doubt::Hashed),
+            (None, Some(range)) => overlap(wanted, &range.keys()).into(),
+            (None, None) => Verdict::No,
+        }
     }
+}
 
-    fn range_has(&self, key: &[u8]) -> bool {
-        self.range()
-            .is_some_and(|(start, end)| start.as_slice() <= key && end.is_none_or(|end| key < end.as_slice()))
+impl SeenRange {
+    fn keys(&self) -> KeyRange {
+        let start = bytes(self.start.as_deref(), self.start_base64.as_deref()).unwrap_or_default();
+        match bytes(self.end.as_deref(), self.end_base64.as_deref()) {
+            Some(end) => KeyRange::between(start, end),
+            None => KeyRange::from(start),
+        }
     }
+}
+
+/// Returns the range that has only this key.
+fn only(key: Vec<u8>) -> KeyRange {
+    let end = [key.as_slice(), &[0]].concat();
+    KeyRange::between(key, end)
+}
+
+fn overlap(one: &KeyRange, other: &KeyRange) -> bool {
+    !one.intersection(other).is_empty()
 }
 
 fn bytes(text: Option<&str>, base64: Option<&str>) -> Option<Vec<u8>> {

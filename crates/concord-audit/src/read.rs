@@ -5,8 +5,9 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
 use super::chain::Keys;
+use super::doubts::Doubts;
 use super::files;
-use super::filter::Filter;
+use super::filter::{Filter, Verdict};
 use super::verify::{AuditHead, AuditReport, HeadFile, Verifier};
 use crate::limits::{AUDIT_EXPORT_CHUNK_BYTES, AUDIT_LINE_BYTES_MAX, AUDIT_SCAN_LINES_MAX};
 
@@ -46,14 +47,16 @@ impl Lines {
 pub(super) fn page(
     dir: &Path,
     filter: &Filter,
-    keys: Option<&Keys>,
+    secrets: &[Keys],
     newest_first: bool,
     limit: usize,
     after: Option<Place>,
-) -> io::Result<Lines> {
+) -> io::Result<(Lines, Doubts)> {
     let mut page = Paging {
         filter,
-        keys,
+        secrets,
+        keys: None,
+        doubts: Doubts::default(),
         limit,
         visits: 0,
         found: Lines::default(),
@@ -64,12 +67,15 @@ pub(super) fn page(
     } else {
         page.forward(&all, after)?
     };
-    Ok(Lines { next, ..page.found })
+    Ok((Lines { next, ..page.found }, page.doubts))
 }
 
 struct Paging<'a> {
     filter: &'a Filter,
+    secrets: &'a [Keys],
+    /// The secret of the file that is being read.
     keys: Option<&'a Keys>,
+    doubts: Doubts,
     limit: usize,
     visits: usize,
     found: Lines,
@@ -79,9 +85,13 @@ impl Paging<'_> {
     /// Returns `true` when the page is complete. `place` is where the reading of this line began.
     fn visit(&mut self, line: &[u8], place: Place) -> bool {
         self.visits += 1;
-        if self.filter.wants(line, self.keys) {
-            self.found.lines.push(String::from_utf8_lossy(line).into_owned());
-            self.found.places.push(place);
+        match self.filter.judge(line, self.keys) {
+            Verdict::Yes => {
+                self.found.lines.push(String::from_utf8_lossy(line).into_owned());
+                self.found.places.push(place);
+            }
+            Verdict::Maybe(doubt) => self.doubts.add(doubt, line),
+            Verdict::No => {}
         }
         let is_complete = self.found.lines.len() >= self.limit || self.visits >= AUDIT_SCAN_LINES_MAX;
         if is_complete {
@@ -101,6 +111,7 @@ impl Paging<'_> {
                 Some(file) => file,
                 None => continue,
             };
+            self.keys = secret_of(&file, self.secrets)?;
             let mut offset = match number == begin.file {
                 true => begin.offset.min(file.metadata()?.len()),
                 false => 0,
@@ -127,6 +138,7 @@ impl Paging<'_> {
         let last = before.map_or(u64::MAX, |place| place.file);
         for (&number, path) in all.range(..=last).rev() {
             let Some(file) = open(path)? else { continue };
+            self.keys = secret_of(&file, self.secrets)?;
             let len = file.metadata()?.len();
             let end = match before.filter(|place| place.file == number) {
                 Some(place) => place.offset.min(len),
@@ -222,12 +234,21 @@ impl Backward {
 }
 
 /// Returns `None` if the file was removed by the retention limits.
-fn open(path: &Path) -> io::Result<Option<File>> {
+pub(super) fn open(path: &Path) -> io::Result<Option<File>> {
     match File::open(path) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// Returns the secret with which a file that was just opened is written, if it is among these.
+fn secret_of<'a>(mut file: &File, secrets: &'a [Keys]) -> io::Result<Option<&'a Keys>> {
+    let Some(header) = files::header_of(file)? else {
+        return file.rewind().map(|()| secrets.first());
+    };
+    file.rewind()?;
+    Ok(secrets.iter().find(|keys| keys.id() == header.key_id))
 }
 
 /// Returns the next complete line without its line feed. At the end, returns `None` and leaves the bytes
@@ -247,20 +268,21 @@ fn next_line<'a>(reader: &mut BufReader<File>, line: &'a mut Vec<u8>) -> io::Res
 }
 
 /// Passes all matching lines to `take`, the oldest first, in chunks of whole lines. `take` returns whether to
-/// continue.
+/// continue. An export has no place for warnings, so it also has the lines that may match.
 pub(super) fn export(
     dir: &Path,
     filter: &Filter,
-    keys: Option<&Keys>,
+    secrets: &[Keys],
     mut take: impl FnMut(Vec<u8>) -> bool,
 ) -> io::Result<()> {
     let mut chunk = Vec::with_capacity(AUDIT_EXPORT_CHUNK_BYTES);
     for path in files::list(dir)?.values() {
         let Some(file) = open(path)? else { continue };
+        let keys = secret_of(&file, secrets)?;
         let mut reader = BufReader::with_capacity(1 << 18, file);
         let mut line = Vec::new();
         while let Some(whole) = next_line(&mut reader, &mut line)? {
-            if filter.wants(whole, keys) {
+            if filter.judge(whole, keys) != Verdict::No {
                 chunk.extend_from_slice(whole);
                 chunk.push(b'\n');
             }

@@ -11,9 +11,11 @@ use concord_auth::HiddenText as Secret;
 
 use super::chain::Keys;
 use super::filter::Filter;
+use super::gaps;
 use super::read::{self, Lines, Place};
 use super::status::Shared;
 use super::verify::{AuditHead, AuditReport};
+use super::writer::now_micros;
 
 /// The files of one audit log.
 #[derive(Clone)]
@@ -22,6 +24,8 @@ pub struct LogFiles {
     keys: Vec<Keys>,
     /// The writer of the log, if it runs in this process.
     writer: Option<Arc<Shared>>,
+    /// Whether the writer is known not to record the reads that it allows.
+    omits_reads: bool,
 }
 
 impl LogFiles {
@@ -34,14 +38,21 @@ impl LogFiles {
             dir: dir.as_ref().to_owned(),
             keys: keys.collect(),
             writer: None,
+            omits_reads: false,
         }
     }
 
-    pub(super) fn written_by(writer: Arc<Shared>, dir: PathBuf, keys: Option<Keys>) -> Self {
+    pub(super) fn written_by(
+        writer: Arc<Shared>,
+        dir: PathBuf,
+        keys: Option<Keys>,
+        omits_reads: bool,
+    ) -> Self {
         Self {
             dir,
             keys: keys.into_iter().collect(),
             writer: Some(writer),
+            omits_reads,
         }
     }
 
@@ -69,27 +80,61 @@ impl LogFiles {
         limit: usize,
         after: Option<Place>,
     ) -> io::Result<Lines> {
+        Ok(self.search(filter, oldest_first, limit, after)?.0)
+    }
+
+    /// Returns the same as [`Self::page`], and a warning for each reason why matching requests may be missing from it.
+    /// Only the first page has the warnings that concern the whole log.
+    ///
+    /// # Errors
+    ///
+    /// If a file cannot be read.
+    pub fn search(
+        &self,
+        filter: &Filter,
+        oldest_first: bool,
+        limit: usize,
+        after: Option<Place>,
+    ) -> io::Result<(Lines, Vec<String>)> {
         if !filter.revisions.is_empty() {
             let mut lines = authors::lines(&self.dir, &filter.revisions)?;
             lines.truncate(limit);
             // Such a query has one page, so its places lead nowhere.
             let places = vec![Place { file: 0, offset: 0 }; lines.len()];
-            return Ok(Lines {
+            let page = Lines {
                 lines,
                 places,
                 ..Lines::default()
-            });
+            };
+            return Ok((page, Vec::new()));
         }
-        read::page(&self.dir, filter, self.keys.first(), !oldest_first, limit, after)
+        let mut warnings = Vec::new();
+        if after.is_none() {
+            warnings = gaps::warnings(&self.dir, filter, now_micros())?;
+            if self.writer.as_ref().is_some_and(|writer| writer.is_failing()) {
+                warnings.push(
+                    "the log cannot be written at the moment, so its newest lines are missing".to_owned(),
+                );
+            }
+            if self.omits_reads && filter.is_about_reads() {
+                warnings.push(
+                    "reads have a line only if they are rejected, because audit.log_reads is off".to_owned(),
+                );
+            }
+        }
+        let (page, doubts) = read::page(&self.dir, filter, &self.keys, !oldest_first, limit, after)?;
+        warnings.extend(doubts.warnings());
+        Ok((page, warnings))
     }
 
-    /// Passes all matching lines to `take`, in chunks of whole lines, until `take` returns `false`.
+    /// Passes all matching lines to `take`, in chunks of whole lines, until `take` returns `false`. This includes
+    /// the lines that may match.
     ///
     /// # Errors
     ///
     /// If a file cannot be read.
     pub fn export(&self, filter: &Filter, take: impl FnMut(Vec<u8>) -> bool) -> io::Result<()> {
-        read::export(&self.dir, filter, self.keys.first(), take)
+        read::export(&self.dir, filter, &self.keys, take)
     }
 }
 

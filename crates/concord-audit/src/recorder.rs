@@ -362,6 +362,7 @@ impl Recorder {
             writer,
             active.dir.clone(),
             active.keys.clone(),
+            !active.log_reads,
         ))
     }
 

@@ -4,6 +4,7 @@ mod damage;
 mod lines;
 mod pressure;
 mod reads;
+mod searches;
 mod taken;
 
 use std::path::Path;

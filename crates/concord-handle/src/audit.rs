@@ -141,13 +141,13 @@ impl AuditQuery<'_> {
         self
     }
 
-    /// Selects requests for this key. For requests with many keys, the log contains only the first sixteen.
+    /// Selects requests for this key. A line names at most sixteen keys, so also read [`AuditPage::warnings`].
     pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
         self.filter.key = Some(key.as_ref().to_vec());
         self
     }
 
-    /// Selects requests for keys with this prefix. Matches no lines if the log contains keys as hashes.
+    /// Selects requests for keys with this prefix. Lines that have keys as hashes cause a warning instead.
     pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Self {
         self.filter.prefix = Some(prefix.as_ref().to_vec());
         self
@@ -206,7 +206,7 @@ impl AuditQuery<'_> {
         .await
     }
 
-    /// Exports all matching lines, oldest first, without a limit (D-AUD-4).
+    /// Exports all matching lines, oldest first, without a limit (D-AUD-4). This includes the lines that may match.
     ///
     /// # Errors
     ///
@@ -283,7 +283,7 @@ impl<'a> IntoFuture for AuditQuery<'a> {
             let (oldest_first, filter) = (self.oldest_first, self.resolved_filter()?);
             let read = move || {
                 let after = self.cursor.map(|cursor| cursor.place);
-                files.page(&filter, oldest_first, self.limit, after)
+                files.search(&filter, oldest_first, self.limit, after)
             };
             let page = blocking(read).await?.map_err(unreadable)?;
             Ok(AuditPage::new(page, oldest_first))
@@ -300,11 +300,15 @@ pub struct AuditPage {
     /// The position to continue from. `None`: there are no more lines. A page may have a cursor although it is not
     /// full, because a query inspects at most a million lines for each answer.
     pub cursor: Option<AuditCursor>,
+    /// The reasons why requests that match may be missing from this page, such as a removed file. Only without them does
+    /// a search without lines mean that the log has no such request.
+    pub warnings: Vec<String>,
 }
 
 impl AuditPage {
-    fn new(lines: Lines, oldest_first: bool) -> Self {
+    fn new((lines, warnings): (Lines, Vec<String>), oldest_first: bool) -> Self {
         Self {
+            warnings,
             lines: lines.lines,
             cursor: lines.next.map(|place| AuditCursor { place, oldest_first }),
         }
@@ -400,7 +404,9 @@ impl AuditDirectory {
         cursor: Option<AuditCursor>,
     ) -> std::io::Result<AuditPage> {
         let after = cursor.map(|cursor| cursor.place);
-        let page = self.0.page(&without_secret(filter), oldest_first, limit, after)?;
+        let page = self
+            .0
+            .search(&without_secret(filter), oldest_first, limit, after)?;
         Ok(AuditPage::new(page, oldest_first))
     }
 

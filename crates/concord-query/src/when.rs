@@ -17,6 +17,8 @@ use crate::duration;
 
 /// The length of a time in milliseconds, from 2001 to 2286. Revisions are shorter, or longer after a restore.
 const MILLIS_DIGITS: usize = 13;
+/// The length of a time in seconds, in the same years.
+const SECONDS_DIGITS: usize = 10;
 /// A timestamp may be this far ahead of the cluster's clock, because the caller has another clock.
 const AHEAD_MAX: Millis = Millis::new(5_000);
 
@@ -64,7 +66,7 @@ impl FromStr for When {
 }
 
 /// Parses a bound of a search, if it is `now` at present. It can be all that a [`When`] can be, and also a day in UTC
-/// or any number of milliseconds since 1970.
+/// or a number of milliseconds since 1970, unless that number looks like seconds.
 ///
 /// # Errors
 ///
@@ -77,6 +79,11 @@ pub fn period(text: &str, now: SystemTime) -> Result<Moment, Error> {
             first,
             last: first.saturating_add(999),
         });
+    }
+    if text.len() == SECONDS_DIGITS && text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err(Error::invalid_request(format!(
+            "`{text}` looks like seconds since 1970, but a number means milliseconds: write @{text} or {text}000"
+        )));
     }
     Moment::parse(text).map_or_else(|| moment(text), Ok)
 }
@@ -229,6 +236,19 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn a_bound_that_looks_like_seconds_is_refused() {
+        let bound = |text| period(text, SystemTime::UNIX_EPOCH).map(|moment| moment.first);
+        assert!(
+            bound("1795326000")
+                .unwrap_err()
+                .to_string()
+                .contains("@1795326000")
+        );
+        assert_eq!(bound("0").unwrap(), 0);
+        assert_eq!(bound("1795326000000").unwrap(), bound("@1795326000").unwrap());
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::body::{Answered, Body};
 use crate::chain::{Hash, Keys, Seal};
 use crate::config::AuditKeyMode;
 use crate::event::{Audited, Facts, put_target};
-use crate::filter::Filter;
+use crate::filter::{Filter, Verdict};
 use crate::line::{Chain, Sealed};
 use crate::time::Stamp;
 use concord_core::error::{Detail, ErrorKind};
@@ -98,7 +98,7 @@ proptest! {
         let parsed: serde_json::Value = serde_json::from_str(&line).unwrap();
         prop_assert_eq!(parsed["metadata"]["note"].as_str(), Some(text.as_str()));
         let filter = Filter { key: Some(key), ..Filter::default() };
-        prop_assert!(filter.wants(line.trim_end().as_bytes(), None));
+        prop_assert!(filter.judge(line.trim_end().as_bytes(), None) == Verdict::Yes);
     }
 }
 
@@ -146,7 +146,7 @@ fn lines_contain_no_values_and_hide_keys_if_configured() {
             key: Some(key.into()),
             ..Filter::default()
         };
-        filter.wants(hidden.trim_end().as_bytes(), Some(keys))
+        filter.judge(hidden.trim_end().as_bytes(), Some(keys)) == Verdict::Yes
     };
     assert!(wants("user:7", &keys), "the secret finds the key");
     assert!(!wants("user:8", &keys));
@@ -209,7 +209,9 @@ async fn pages_lead_to_every_line_and_an_export_has_all() {
         let mut found = Vec::new();
         let mut after = None;
         loop {
-            let page = read::page(dir.path(), &Filter::default(), None, newest_first, 7, after).unwrap();
+            let page = read::page(dir.path(), &Filter::default(), &[], newest_first, 7, after)
+                .unwrap()
+                .0;
             assert!(page.lines.len() <= 7);
             found.extend(page.lines);
             after = page.next;
@@ -226,11 +228,13 @@ async fn pages_lead_to_every_line_and_an_export_has_all() {
             file: 2,
             offset: u64::MAX,
         });
-        let page = read::page(dir.path(), &Filter::default(), None, newest_first, 1, beyond).unwrap();
+        let page = read::page(dir.path(), &Filter::default(), &[], newest_first, 1, beyond)
+            .unwrap()
+            .0;
         assert_eq!(page.lines.len(), 1);
     }
     let mut exported = Vec::new();
-    read::export(dir.path(), &Filter::default(), None, |chunk| {
+    read::export(dir.path(), &Filter::default(), &[], |chunk| {
         exported.extend(chunk);
         true
     })
@@ -254,8 +258,9 @@ async fn filters_find_what_they_name_and_nothing_else() {
     let count = |change: fn(&mut Filter)| {
         let mut filter = Filter::default();
         change(&mut filter);
-        read::page(dir.path(), &filter, None, true, 100, None)
+        read::page(dir.path(), &filter, &[], true, 100, None)
             .unwrap()
+            .0
             .lines
             .len()
     };
@@ -284,7 +289,7 @@ fn filters_accept_both_names_of_an_operation() {
             operation: Some(operation.to_owned()),
             ..Filter::default()
         };
-        filter.wants(line.trim_end().as_bytes(), None)
+        filter.judge(line.trim_end().as_bytes(), None) == Verdict::Yes
     };
     assert!(finds("reindex") && finds("index_reindex"));
     assert!(!finds("index_create") && !finds("authenticate"));
@@ -322,7 +327,9 @@ async fn a_page_shows_only_the_end_of_an_endless_line() {
     let (header, others) = text.split_once('\n').unwrap();
     let endless = "x".repeat(3 << 20);
     std::fs::write(&path, format!("{header}\n{endless}\n{others}{endless}")).unwrap();
-    let page = read::page(dir.path(), &Filter::default(), None, true, 100, None).unwrap();
+    let page = read::page(dir.path(), &Filter::default(), &[], true, 100, None)
+        .unwrap()
+        .0;
     let (damaged, intact): (Vec<_>, Vec<_>) = page.lines.iter().partition(|line| line.starts_with('x'));
     assert_eq!(intact.len(), text.lines().count());
     assert_eq!(damaged.len(), 1);

@@ -126,6 +126,10 @@ pub(crate) struct AuditPageBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     missing: Option<Vec<MissingLog>>,
+    /// The reasons why requests that match may be missing from this page, such as a removed file. Absent if there is none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    warnings: Vec<String>,
 }
 
 /// A member whose audit log was not searched.
@@ -154,25 +158,40 @@ pub(crate) async fn query(app: App, Query(filter, page, _): Query<FilterParams, 
     if page.first == Some(First::Oldest) {
         query = query.oldest_first();
     }
-    let (lines, next_cursor, missing) = if page.nodes == Some(Nodes::All) {
+    let (lines, next_cursor, missing, warnings) = if page.nodes == Some(Nodes::All) {
         let found = query.of_all_nodes(page.cursor.as_deref()).await?;
         let missing = found.missing.into_iter().map(|(node, reason)| MissingLog {
             node_id: node.get(),
             reason,
         });
-        (found.lines, found.cursor, Some(missing.collect()))
+        let warnings = found
+            .warnings
+            .iter()
+            .map(|(node, warning)| format!("node {node}: {warning}"));
+        (
+            found.lines,
+            found.cursor,
+            Some(missing.collect()),
+            warnings.collect(),
+        )
     } else {
         if let Some(cursor) = page.cursor {
             query = query.cursor(cursor.parse::<AuditCursor>()?);
         }
         let found = query.await?;
-        (found.lines, found.cursor.map(|cursor| cursor.to_string()), None)
+        (
+            found.lines,
+            found.cursor.map(|cursor| cursor.to_string()),
+            None,
+            found.warnings,
+        )
     };
     let lines: Result<Vec<_>, serde_json::Error> = lines.into_iter().map(shown).collect();
     let answer = AuditPageBody {
         lines: lines.unwrap_or_default(),
         next_cursor,
         missing,
+        warnings,
     };
     ok(answer, app.concord.revision())
 }

@@ -1,5 +1,6 @@
 //! Commands for the audit logs of running nodes, or for the files in a directory.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -73,6 +74,7 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
             let page = directory(dir, args.place.secret_file.as_slice())?
                 .page(&filter(&args.filter)?, args.oldest, limit, cursor)
                 .map_err(|error| CliError::io(dir.display().to_string(), error))?;
+            warn(session, &page.warnings)?;
             let lines = page
                 .lines
                 .iter()
@@ -81,6 +83,8 @@ async fn query(session: &mut Session, args: &AuditQueryArgs) -> Result<(), CliEr
         }
         None => {
             let mut answer = ask(session, args).await?;
+            let warnings = answer.get("warnings").and_then(Value::as_array);
+            warn(session, warnings.into_iter().flatten().filter_map(Value::as_str))?;
             if session.out.is_json() {
                 return session.out.json(&answer);
             }
@@ -153,6 +157,12 @@ async fn ask(session: &mut Session, args: &AuditQueryArgs) -> Result<Value, CliE
     Ok(session.client.first_only().send(&request).await?.data()?)
 }
 
+/// Prints why a page may lack requests that match.
+fn warn(session: &mut Session, warnings: impl IntoIterator<Item = impl Display>) -> Result<(), CliError> {
+    let mut warnings = warnings.into_iter();
+    warnings.try_for_each(|warning| session.out.hint(&format!("warning: {warning}")))
+}
+
 /// Formats a line for people.
 fn row(line: &Value) -> Vec<String> {
     let who = line.get("principal").map(|who| {
@@ -204,6 +214,8 @@ fn about(line: &Value) -> String {
 struct Page {
     lines: Vec<Box<RawValue>>,
     next_cursor: Option<String>,
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 /// Exports page by page, so that an interrupted answer costs only one page.
@@ -219,6 +231,7 @@ async fn export(session: &mut Session, request: &Request) -> Result<(), CliError
         for line in &page.lines {
             session.out.json_lines(format!("{line}\n").as_bytes())?;
         }
+        warn(session, &page.warnings)?;
         cursor = page.next_cursor;
         if cursor.is_none() {
             return Ok(());
@@ -233,8 +246,21 @@ fn export_files(
     wanted: &AuditFilterArgs,
 ) -> Result<(), CliError> {
     let directory = directory(dir, place.secret_file.as_slice())?;
-    let mut printed = Ok(());
-    let exported = directory.export(&filter(wanted)?, |chunk| {
+    let (mut printed, filter) = (Ok(()), filter(wanted)?);
+    // The export has the lines that may match, but cannot show which files are missing.
+    let period = Filter {
+        from: filter.from,
+        upto: filter.upto,
+        ..Filter::default()
+    };
+    let first = directory.page(&period, true, 1, None);
+    warn(
+        session,
+        first
+            .map_err(|error| CliError::io(dir.display().to_string(), error))?
+            .warnings,
+    )?;
+    let exported = directory.export(&filter, |chunk| {
         printed = session.out.json_lines(&chunk);
         printed.is_ok()
     });
@@ -394,9 +420,10 @@ fn filter(args: &AuditFilterArgs) -> Result<Filter, CliError> {
 /// Parses a time, or a length of time ago.
 fn moment(flag: &str, text: Option<&str>) -> Result<Option<Moment>, CliError> {
     let Some(text) = text else { return Ok(None) };
-    // Here, a number that is too short for milliseconds since 1970 means seconds ago.
-    let seconds = text.strip_suffix(" ago").unwrap_or(text).parse::<u32>();
-    let text = seconds.map_or_else(|_| text.to_owned(), |seconds| format!("{seconds}s"));
+    // Here, a number that is too short for seconds since 1970 means seconds ago.
+    let seconds = text.strip_suffix(" ago").unwrap_or(text).parse::<u32>().ok();
+    let seconds = seconds.filter(|seconds| *seconds < 1_000_000_000 || text.ends_with(" ago"));
+    let text = seconds.map_or_else(|| text.to_owned(), |seconds| format!("{seconds}s"));
     let moment = when::period(&text, SystemTime::now());
     moment
         .map(Some)

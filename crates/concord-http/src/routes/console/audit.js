@@ -70,8 +70,9 @@ export async function show(root, { parameters, signal }) {
   put(root, top, failure && notice("bad", sentence(failure)), lost > 0 && notice("warn", `This node has lost ${number(lost)} lines.`), filter, gaps, place);
   const request = { nodes: "all", principal, operation, prefix, result, from: hours && Date.now() - hours * HOUR_MS, limit: PAGE };
   const load = async (cursor) => {
-    const { lines, next_cursor, missing = [] } = await get("/audit", { ...request, cursor }, signal);
-    put(gaps, missing.map(({ node_id, reason }) => notice("warn", `The lines of node ${node_id} are missing: ${reason}.`)));
+    const { lines, next_cursor, missing = [], warnings = [] } = await get("/audit", { ...request, cursor }, signal);
+    const absent = missing.map(({ node_id, reason }) => `The lines of node ${node_id} are missing: ${reason}.`);
+    put(gaps, [...absent, ...warnings.map((warning) => `The search may be incomplete: ${warning}.`)].map((text) => notice("warn", text)));
     return { items: lines, next: next_cursor };
   };
   return paged(place, { load, size: PAGE, draw: (lines) => table(COLUMNS, lines.map(cells), "No line matches.") });

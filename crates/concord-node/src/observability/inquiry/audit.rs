@@ -10,6 +10,7 @@ use bytes::Bytes;
 use concord_audit::{Filter, Lines, Place};
 use concord_auth::Read;
 use concord_core::ids::NodeId;
+use concord_core::wire::{DecodeError, Input, Wire};
 use concord_core::wire_structs;
 
 use super::{Question, ask_each, with_own};
@@ -34,6 +35,8 @@ pub struct ClusterAuditPage {
     pub cursor: Option<String>,
     /// The members whose lines are missing, each with the reason.
     pub missing: Vec<(NodeId, String)>,
+    /// The reasons why requests that match may be missing from the lines of a member.
+    pub warnings: Vec<(NodeId, String)>,
 }
 
 /// A [`Place`] as it travels: the file and the offset.
@@ -71,6 +74,26 @@ wire_structs! {
     Found { lines, next, reached }
 }
 
+/// The answer of a member: a page and its warnings.
+#[derive(Debug)]
+pub(super) struct Searched(Found, Vec<String>);
+
+impl Wire for Searched {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.write(out);
+        self.1.write(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        let found = Found::read(input)?;
+        let warnings = match input.end() {
+            Ok(()) => vec!["its release does not report what its search may have missed".to_owned()],
+            Err(_) => Wire::read(input)?,
+        };
+        Ok(Self(found, warnings))
+    }
+}
+
 /// Where each log continues. `None`: it has ended. A log that is not listed starts at its first line.
 type Cursor = BTreeMap<NodeId, Option<At>>;
 
@@ -105,10 +128,13 @@ pub async fn page(
             place => Some((member, question(place.copied().flatten()))),
         })
         .collect();
-    let (mut pages, mut missing) = (Vec::new(), Vec::new());
+    let (mut pages, mut missing, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     for ((member, _), answer) in questions.iter().zip(ask_each(node, &questions, PATIENCE).await) {
         match answer {
-            Ok(found) => pages.push((member.node_id, found)),
+            Ok(Searched(found, own)) => {
+                pages.push((member.node_id, found));
+                warnings.extend(own.into_iter().map(|warning| (member.node_id, warning)));
+            }
             Err(error) => missing.push((member.node_id, error.to_string())),
         }
     }
@@ -123,6 +149,7 @@ pub async fn page(
         lines,
         cursor: has_more.then(|| text(&cursor, oldest_first)),
         missing,
+        warnings,
     })
 }
 
@@ -159,7 +186,7 @@ impl Wanted {
 }
 
 /// Reads a page of this node's log.
-pub(super) async fn own_lines(node: &LocalNode, wanted: Wanted) -> Result<Found, String> {
+pub(super) async fn own_lines(node: &LocalNode, wanted: Wanted) -> Result<Searched, String> {
     let files = node.service().audit().files().ok_or(NO_LOG)?;
     node.service().audit().flush().await;
     let filter = Filter {
@@ -175,13 +202,13 @@ pub(super) async fn own_lines(node: &LocalNode, wanted: Wanted) -> Result<Found,
     };
     let limit = usize::try_from(wanted.limit).map_or(AUDIT_PAGE_MAX, |limit| limit.min(AUDIT_PAGE_MAX));
     let after = wanted.after.map(|(file, offset)| Place { file, offset });
-    let read = move || files.page(&filter, wanted.oldest_first, limit, after);
+    let read = move || files.search(&filter, wanted.oldest_first, limit, after);
     let page = node
         .running()
         .blocking(read)
         .await
         .map_err(|error| error.to_string())?;
-    page.map(Found::new)
+    page.map(|(lines, warnings)| Searched(Found::new(lines), warnings))
         .map_err(|error| format!("its audit log cannot be read: {error}"))
 }
 
@@ -288,6 +315,16 @@ mod tests {
             }
         }
         found
+    }
+
+    #[test]
+    fn a_page_travels_between_releases_with_and_without_warnings() {
+        let page = || page_of(&[(line(1, 1, 1), true)], None, 5, 5);
+        let older: Searched = super::super::read(&page().to_wire()).unwrap();
+        assert_eq!((older.0.lines, older.1.len()), (page().lines, 1));
+        let newer = Searched(page(), Vec::new()).to_wire();
+        assert_eq!(super::super::read::<Found>(&newer).unwrap().lines, page().lines);
+        assert!(super::super::read::<Searched>(&newer).unwrap().1.is_empty());
     }
 
     proptest! {

@@ -1,0 +1,42 @@
+//! Collects the lines of a page that may hide what a search looks for, and words the warnings about them.
+
+use std::collections::BTreeMap;
+
+use super::filter::Doubt;
+use super::read::Lines;
+
+/// For each kind of doubt: the number of its lines, and their earliest and latest time.
+#[derive(Debug, Default)]
+pub(super) struct Doubts(BTreeMap<Doubt, (u64, String, String)>);
+
+impl Doubts {
+    pub(super) fn add(&mut self, doubt: Doubt, line: &[u8]) {
+        let line = String::from_utf8_lossy(line);
+        let time = Lines::time_of(&line).unwrap_or_default();
+        let first = || (0, time.to_owned(), time.to_owned());
+        let (count, earliest, latest) = self.0.entry(doubt).or_insert_with(first);
+        *count += 1;
+        if time < earliest.as_str() {
+            time.clone_into(earliest);
+        } else if time > latest.as_str() {
+            time.clone_into(latest);
+        }
+    }
+
+    pub(super) fn warnings(self) -> impl Iterator<Item = String> {
+        self.0.into_iter().map(|(doubt, (count, earliest, latest))| {
+            let what = match doubt {
+                Doubt::Unlisted => "a request that may match has more keys than its line names",
+                Doubt::Hashed => {
+                    "a request that may match has its keys as hashes that this search cannot compare"
+                }
+                Doubt::Lost => "the node has lost lines",
+                Doubt::Counted => "rejected requests were only counted",
+            };
+            match count {
+                1 => format!("{what}: see the line at {earliest}"),
+                _ => format!("{what}: see {count} lines from {earliest} to {latest}"),
+            }
+        })
+    }
+}
