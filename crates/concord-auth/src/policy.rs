@@ -18,6 +18,7 @@ mod family;
 mod grant;
 mod narrowed;
 mod receipt;
+mod revival;
 mod stored;
 mod subject;
 mod succession;
@@ -28,7 +29,7 @@ mod used;
 mod user;
 
 use bytes::Bytes;
-use concord_core::ids::Timestamp;
+use concord_core::ids::{Revision, Timestamp};
 use concord_core::{PolicyEdit, PrincipalId, ReadView};
 use zeroize::Zeroizing;
 
@@ -37,9 +38,12 @@ pub use change::{Lifetime, NewToken};
 pub use error::{PolicyError, Subject};
 pub use family::OldSecret;
 pub use receipt::{KeyedRequest, Receipt};
+pub use revival::TokenChanges;
 pub use stored::Unreadable;
 pub(crate) use stored::principal_id;
 pub use subject::subject_of;
+#[doc(hidden)]
+pub use succession::KeptPasts;
 pub use tenant::{
     InvalidTenantId, NewTenant, RESERVED_TENANT_IDS, TENANT_ID_BYTES_MAX, TenantId, TenantInfo,
 };
@@ -76,6 +80,12 @@ pub trait Records {
     /// Returns up to `limit` keys with their records, in order. Only keys that start with `prefix` and sort
     /// after `after` are included.
     fn list(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Vec<(Bytes, Bytes)>;
+
+    /// Returns the revision of the latest restore into the store that has these records.
+    #[doc(hidden)]
+    fn last_restore(&self) -> Option<Revision> {
+        None
+    }
 }
 
 /// A policy record to write or to remove.
@@ -103,6 +113,10 @@ impl Records for &ReadView {
 
     fn list(&self, prefix: &[u8], after: Option<&[u8]>, limit: usize) -> Vec<(Bytes, Bytes)> {
         self.policy_list(prefix, after, limit)
+    }
+
+    fn last_restore(&self) -> Option<Revision> {
+        self.restores().last().map(|restore| restore.revision)
     }
 }
 

@@ -145,7 +145,7 @@ impl Principal {
         self
     }
 
-    /// Returns the oldest revision that the principal may read. It is 0, unless its tenant has the id of a deleted one.
+    /// Returns the oldest revision that the principal may read. It is 0, unless its tenant's id may have had another owner.
     #[doc(hidden)]
     #[must_use]
     pub const fn past_begins(&self) -> Revision {

@@ -1,6 +1,6 @@
 //! Backups and restores.
 
 pub use concord_node::backup::{
-    ArchiveStatus, BackupInfo, BackupStream, Backups, CleanedBackups, KeepBackups, ListedBackup,
-    RestoreOptions, RestoreProgress, RestoredBackup, VerifiedBackup,
+    AccessChanges, ArchiveStatus, BackupInfo, BackupStream, Backups, CleanedBackups, KeepBackups,
+    ListedBackup, RestoreOptions, RestorePlan, RestoreProgress, RestoredBackup, TokenChanges, VerifiedBackup,
 };

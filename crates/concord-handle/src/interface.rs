@@ -15,7 +15,7 @@ pub use concord_core::options::ReadPlan;
 pub use concord_node::{
     LocalNode, WeakNode as WeakConcord,
     authorizer::{Caller, unauthorized},
-    backup::{counts as backup_counts, in_words as storage_in_words},
+    backup::{counts as backup_counts, in_words as storage_in_words, policy_of as backup_policy},
     compression::blocking,
     interface::{
         Bound, Interface, Running, Server, certificate_warnings, check_root_token, running_majority,

@@ -43,8 +43,8 @@ pub use concord_kv::audit::{
     AuditQuery, AuditReport, AuditStatus,
 };
 pub use concord_kv::backup::{
-    BackupInfo, BackupStream, Backups, CleanedBackups, KeepBackups, ListedBackup, RestoreOptions,
-    RestoreProgress, RestoredBackup, VerifiedBackup,
+    AccessChanges, BackupInfo, BackupStream, Backups, CleanedBackups, KeepBackups, ListedBackup,
+    RestoreOptions, RestorePlan, RestoreProgress, RestoredBackup, TokenChanges, VerifiedBackup,
 };
 pub use concord_kv::cluster::{
     CertificateStatus, Compaction, LogIndex, MemberStatus, NodeId, NodeStatus, PackedUsage, Readiness, Role,

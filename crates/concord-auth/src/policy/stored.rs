@@ -13,6 +13,7 @@
 //! q <id of a tenant>           its quotas of leases and watches: see `concord_core::namespace::SharedQuota`
 //! d <2 bytes>                  version, revision of the last deletion of a tenant whose id has this start of its SHA-256
 //! h <id of a tenant>           version, the oldest revision that its tokens may read
+//! v                            version, revision of the restore that the records `h` account for, policy revision after it
 //! c                            version, the numbers of tokens, roles, ACLs and tenants
 //! u <id of a secret>           version, the last day on which it was used
 //! s                            the key that seals cursors
@@ -185,6 +186,7 @@ pub(super) const SEAL: &[u8] = b"s";
 pub(super) const PASSWORDS: &[u8] = b"p";
 pub(super) const LOGINS: &[u8] = b"l";
 pub(super) const RECEIPTS: &[u8] = b"i";
+pub(super) const REOPENED: &[u8] = b"v";
 pub(super) const REQUIRED: &[u8] = b"a";
 
 pub(super) fn keyed(kind: u8, name: &[u8]) -> Bytes {
@@ -478,6 +480,16 @@ pub(super) fn decode_revision(key: &[u8], record: &[u8]) -> Result<Revision, Unr
     let (version, revision) = decode(key, record)?;
     check_version(key, version)?;
     Ok(Revision::new(revision))
+}
+
+pub(super) fn encode_reopened(restore: Revision, policy_revision: u64) -> Bytes {
+    encode(&(VERSION, restore.get(), policy_revision))
+}
+
+pub(super) fn decode_reopened(record: &[u8]) -> Result<(Revision, u64), Unreadable> {
+    let (version, restore, policy_revision) = decode(REOPENED, record)?;
+    check_version(REOPENED, version)?;
+    Ok((Revision::new(restore), policy_revision))
 }
 
 fn encode<T: Serialize>(record: &T) -> Bytes {

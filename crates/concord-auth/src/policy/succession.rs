@@ -1,16 +1,34 @@
-//! Keeps a tenant from the past of a deleted tenant that had its id.
+//! Keeps a tenant from the revisions in which another tenant had its id.
 //!
 //! A deletion leaves a mark. A tenant that is created at a mark gets a first revision, and its tokens read nothing older.
-//! Marks are never removed, so ids share 65,536 of them. Not here: the reads, which the node limits.
+//! Marks are never removed, so ids share 65,536 of them.
+//!
+//! A restore replaces marks and first revisions, but the archive keeps the revisions before it. So the past of every
+//! tenant begins at the latest restore, until a record says that the first revisions account for that restore. The node
+//! that restores writes it. Not here: the reads, which the node limits.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use concord_core::ReadView;
-use concord_core::ids::Revision;
+use concord_core::ids::{Revision, Timestamp};
+use concord_core::limits::POLICY_EDITS_MAX;
+use concord_core::{PolicyChange, ReadView};
 use sha2::{Digest as _, Sha256};
 
 use super::change::{remove, write};
-use super::{Edit, Policy, PolicyError, Records, TenantId, stored};
+use super::{Edit, PAGE_MAX, Policy, PolicyError, Records, TenantId, stored};
 use crate::name::Name;
+
+/// The first revisions of the tenants that exist both before and after a restore.
+#[derive(Debug)]
+pub struct KeptPasts {
+    /// The revision of the policy that they come from.
+    policy_revision: u64,
+    first_revisions: BTreeMap<TenantId, Revision>,
+}
+
+/// What distinguishes the tenants that have had one id, in any cluster: the policy revision and the time of the creation.
+type Birth = (u64, Timestamp);
 
 impl Policy<&ReadView> {
     /// Returns the edits that end the past of a tenant. Add them to the change that deletes it.
@@ -46,14 +64,115 @@ impl<R: Records> Policy<R> {
     pub(super) fn past_begins(&self, roles: &[(Name, u64)]) -> Result<Revision, PolicyError> {
         let mut latest = Revision::new(0);
         for (role, born) in roles {
-            if let Some(key) = TenantId::of_role(role).as_ref().map(first_revision_key)
-                && let Some(record) = self.records.get(&key)
+            if let Some(id) = TenantId::of_role(role)
                 && self.is_held(role, *born)?
             {
-                latest = latest.max(stored::decode_revision(&key, &record)?);
+                latest = latest.max(self.first_revision(&id, *born)?);
             }
         }
         Ok(latest)
+    }
+
+    /// Returns the oldest revision that a tenant may read. `born` is the policy revision of its creation.
+    fn first_revision(&self, id: &TenantId, born: u64) -> Result<Revision, PolicyError> {
+        let own = self.stored_first_revision(id)?;
+        let Some(restore) = self.records.last_restore() else {
+            return Ok(own);
+        };
+        let reopened = self.records.get(stored::REOPENED);
+        let reopened = reopened
+            .map(|record| stored::decode_reopened(&record))
+            .transpose()?;
+        // A tenant that was created after the restore cannot have found the marks from before it.
+        let is_reopened = reopened.is_some_and(|(revision, after)| revision == restore && born < after);
+        Ok(if is_reopened { own } else { own.max(restore) })
+    }
+
+    fn stored_first_revision(&self, id: &TenantId) -> Result<Revision, PolicyError> {
+        let key = first_revision_key(id);
+        let record = self.records.get(&key);
+        Ok(record.map_or(Ok(Revision::new(0)), |record| {
+            stored::decode_revision(&key, &record)
+        })?)
+    }
+
+    fn births(&self) -> Result<BTreeMap<TenantId, Birth>, PolicyError> {
+        let mut births = BTreeMap::new();
+        loop {
+            let page = self.tenants(births.keys().next_back(), PAGE_MAX)?;
+            if page.is_empty() {
+                return Ok(births);
+            }
+            for tenant in page {
+                let born = self.stored_role(tenant.id.role())?.map_or(0, |role| role.born);
+                births.insert(tenant.id, (born, tenant.created_at));
+            }
+        }
+    }
+
+    /// Returns the ids that belong to one tenant in this policy, and to another in the restored one.
+    ///
+    /// # Errors
+    ///
+    /// If a record cannot be read.
+    #[doc(hidden)]
+    pub fn other_tenants(&self, restored: &Self) -> Result<Vec<TenantId>, PolicyError> {
+        let (mut before, after) = (self.births()?, restored.births()?);
+        before.retain(|id, birth| after.get(id).is_some_and(|other| other != birth));
+        Ok(before.into_keys().collect())
+    }
+
+    /// Returns the first revisions of the tenants that the restored policy has too. Call it just before the restore.
+    ///
+    /// # Errors
+    ///
+    /// If a record cannot be read.
+    #[doc(hidden)]
+    pub fn kept_pasts(&self, restored: &Self) -> Result<KeptPasts, PolicyError> {
+        let (mut first_revisions, after) = (BTreeMap::new(), restored.births()?);
+        for (id, birth) in self.births()? {
+            if after.get(&id) == Some(&birth) {
+                let first = self.first_revision(&id, birth.0)?;
+                first_revisions.insert(id, first);
+            }
+        }
+        Ok(KeptPasts {
+            policy_revision: self.revision,
+            first_revisions,
+        })
+    }
+
+    /// Returns the changes that give the kept tenants their past again, after the restore at a revision. Apply them in
+    /// their order. There are none if anything but that restore has changed the policy since `kept` was made.
+    ///
+    /// # Errors
+    ///
+    /// If a record cannot be read.
+    #[doc(hidden)]
+    pub fn reopen_pasts(
+        &self,
+        restore: Revision,
+        kept: &KeptPasts,
+    ) -> Result<Vec<PolicyChange>, PolicyError> {
+        let is_unchanged = kept.policy_revision.checked_add(1) == Some(self.revision);
+        let births = self.births()?;
+        if !is_unchanged || births.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut edits = Vec::new();
+        for id in births.keys() {
+            let first = kept.first_revisions.get(id).copied().unwrap_or(restore);
+            if first != self.stored_first_revision(id)? {
+                edits.push(write(first_revision_key(id), stored::encode_revision(first)));
+            }
+        }
+        // It comes last, so that an interruption opens nothing.
+        let reopened = stored::encode_reopened(restore, self.revision);
+        edits.push(write(Bytes::from_static(stored::REOPENED), reopened));
+        let parts = (self.revision..).zip(edits.chunks(POLICY_EDITS_MAX));
+        Ok(parts
+            .map(|(expected, edits)| PolicyChange::new(expected, edits.to_vec()))
+            .collect())
     }
 }
 
@@ -81,5 +200,8 @@ mod tests {
             Ok(Revision::new(7))
         );
         assert!(stored::decode_revision(b"h", b"\x92\x02\x07").is_err());
+        let reopened = b"\x93\x01\x07\x09";
+        assert_eq!(stored::encode_reopened(Revision::new(7), 9), &reopened[..]);
+        assert_eq!(stored::decode_reopened(reopened), Ok((Revision::new(7), 9)));
     }
 }

@@ -241,7 +241,7 @@ impl<R: Records> Policy<R> {
         }
     }
 
-    fn stored_password(&self, principal: TokenId) -> Result<Option<StoredPassword>, PolicyError> {
+    pub(super) fn stored_password(&self, principal: TokenId) -> Result<Option<StoredPassword>, PolicyError> {
         let key = stored::password_key(principal);
         let record = self.records.get(&key);
         Ok(record

@@ -100,13 +100,13 @@ pub(crate) struct RestoreArgs {
     /// The history to restore. Required if the archive has several. `backup verify` lists them.
     #[arg(long, value_name = "N", conflicts_with = "on_node")]
     pub(crate) history: Option<u64>,
-    /// The settings of a node (TOML), for access to a bucket and for the key file.
+    /// The settings of a node (TOML), for access to a bucket, for the key file and for the id of the new node.
     #[arg(long, value_name = "FILE", env = "CONCORD_CONFIG")]
     pub(crate) config: Option<PathBuf>,
     /// Create this data directory instead of using a cluster. It must not exist, or must be empty.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["on_node", "keep_policy", "other_cluster"])]
     pub(crate) data_dir: Option<PathBuf>,
-    /// The id of the new node. Without it, the id is random.
+    /// The id of the new node. Without it, the setting node_id applies, or else the id is random.
     #[arg(long, requires = "data_dir", value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) node_id: Option<u64>,
     /// Skip only this number of revisions. By default the new cluster skips all that clients may know, so that fencing

@@ -17,7 +17,7 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::backup::{BackupBody, PathBackup};
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use concord_kv::ErrorKind;
-use concord_kv::backup::{RestoreOptions, RestoredBackup};
+use concord_kv::backup::{AccessChanges, RestoreOptions, RestorePlan, RestoredBackup};
 
 /// The maximum pause of a client that sends a backup. After it, the upload fails.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -33,6 +33,8 @@ pub(crate) struct RestoreParams {
     keep_policy: bool,
     /// Accept a backup of another cluster.
     other_cluster: bool,
+    /// Only report what the restore would do to tokens and tenants, and change nothing.
+    dry_run: bool,
 }
 
 impl From<RestoreParams> for RestoreOptions {
@@ -48,9 +50,43 @@ impl From<RestoreParams> for RestoreOptions {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct RestoredAnswer {
     /// The revision of the restore. It is greater than all earlier ones, and everything before it is compacted.
+    /// With `dry_run`, it is the current revision.
     revision: u64,
     /// The restored backup.
     backup: BackupBody,
+    /// What the restore does to the access of clients.
+    access: AccessBody,
+}
+
+/// What a restore does to the access of clients. A token without a name appears under its id.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(as = RestoredAccess)]
+pub(crate) struct AccessBody {
+    /// The tokens that are valid after the restore, and not before it.
+    revived_tokens: Vec<String>,
+    /// The tokens that get back a secret or a password that was replaced.
+    old_secrets: Vec<String>,
+    /// The tokens that are valid before the restore, and not after it.
+    ended_tokens: Vec<String>,
+    /// Whether the credentials of this request no longer have the permission `admin` afterwards.
+    caller_loses_access: bool,
+    /// Whether clients need a token before the restore, and not after it.
+    ends_authentication: bool,
+    /// The ids that belong to one tenant in the cluster, and to another one in the backup.
+    other_tenants: Vec<String>,
+}
+
+impl From<AccessChanges> for AccessBody {
+    fn from(changes: AccessChanges) -> Self {
+        Self {
+            revived_tokens: changes.tokens.revived,
+            old_secrets: changes.tokens.old_secrets,
+            ended_tokens: changes.tokens.ended,
+            caller_loses_access: changes.caller_loses_access,
+            ends_authentication: changes.ends_authentication,
+            other_tenants: changes.other_tenants,
+        }
+    }
 }
 
 /// A restore in progress.
@@ -109,6 +145,12 @@ pub(crate) async fn receive(
             break;
         }
     }
+    if params.dry_run {
+        return planned(
+            &app,
+            arriving.plan_restore(params.into()).await.map_err(of_upload)?,
+        );
+    }
     answer(arriving.restore(params.into()).await.map_err(of_upload)?)
 }
 
@@ -155,6 +197,12 @@ pub(crate) async fn restore(
     _: AtMostOnce,
     MaybeJson(params): MaybeJson<RestoreParams>,
 ) -> ApiResult {
+    if params.dry_run {
+        return planned(
+            &app,
+            app.concord.backups().plan_restore(&name, params.into()).await?,
+        );
+    }
     answer(app.concord.backups().restore(&name, params.into()).await?)
 }
 
@@ -179,6 +227,17 @@ fn answer(restored: RestoredBackup) -> ApiResult {
     let answer = RestoredAnswer {
         revision: revision.get(),
         backup: restored.backup.into(),
+        access: restored.access.into(),
+    };
+    ok(answer, revision)
+}
+
+fn planned(app: &App, plan: RestorePlan) -> ApiResult {
+    let revision = app.concord.revision();
+    let answer = RestoredAnswer {
+        revision: revision.get(),
+        backup: plan.backup.into(),
+        access: plan.access.into(),
     };
     ok(answer, revision)
 }

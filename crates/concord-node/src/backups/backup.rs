@@ -22,7 +22,10 @@ use concord_raft::{ReadConsistency, StorageError};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-pub use self::restore::{RestoreOptions, RestoreProgress, RestoredBackup};
+pub use self::restore::access::AccessChanges;
+#[doc(hidden)]
+pub use self::restore::access::policy_of;
+pub use self::restore::{RestoreOptions, RestorePlan, RestoreProgress, RestoredBackup};
 pub(crate) use self::schedule::schedule;
 pub use crate::backups::archive::ArchiveStatus;
 use crate::backups::archive::Past;
@@ -36,6 +39,7 @@ use crate::observability::telemetry::Event;
 use crate::requests::authorizer::Caller;
 use crate::requests::compression::blocking;
 use concord_audit::Facts;
+pub use concord_auth::policy::TokenChanges;
 
 /// How many parts of a streamed backup may wait for the receiver.
 const PIECES_AHEAD: usize = 4;

@@ -390,6 +390,23 @@ impl Authorizer {
         Ok(principal)
     }
 
+    /// Returns whether the caller could make a request if the policy of this view were in force, such as that of a
+    /// backup. It bypasses the caches, which know a policy only by its revision.
+    pub(crate) fn would_allow(&self, caller: &Caller, request: impl Request, view: &ReadView) -> bool {
+        let (policy, now) = (Policy::of(view), self.present(&self.views.load().view));
+        let is_open = self.mode != AuthMode::On && !policy.requires_tokens();
+        let known = match caller {
+            Caller::Embedder | Caller::Public => return true,
+            Caller::Anonymous | Caller::Certificate(_) if is_open => return true,
+            Caller::Anonymous | Caller::Nobody => return false,
+            Caller::Token(hash) => policy.recognize(hash, now),
+            Caller::Certificate(name) => policy.recognize_named(name, now),
+            Caller::Login(login) => policy.recognize_login(login, now),
+            Caller::User(login) => policy.recognize_user(login, now),
+        };
+        known.is_ok_and(|principal| authorize(&principal, request).is_ok())
+    }
+
     /// Returns the cached principal, and whether this is its first use today.
     fn kept(&self, shown: Shown<'_>, view: &ReadView) -> Option<(Arc<Principal>, bool)> {
         let kept = self.kept.read();

@@ -8,6 +8,7 @@ mod holds;
 pub(crate) mod paths;
 mod races;
 mod reads;
+mod restored;
 mod users;
 
 use std::time::Duration;

@@ -6,6 +6,7 @@ mod download;
 pub(crate) mod keys;
 mod place;
 mod restore;
+mod settings;
 mod tokens;
 mod verify;
 
@@ -299,11 +300,17 @@ fn verify(
 }
 
 fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
-    let (file, warning) = archive::backup_for(args)?;
+    let node_id = match args.node_id {
+        Some(id) => Some(NodeId::new(id)),
+        None => settings::node_id(args.config.as_deref())?,
+    };
+    let (file, warnings) = archive::backup_for(args)?;
+    let mut out = Out::new(args.client.output);
+    warnings.iter().try_for_each(|warning| out.hint(warning))?;
     let mut progress = Progress::new("checking", Some(file.file_bytes()));
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let mut target = offline::RestoreTarget::new(data_dir);
-    target.node_id = args.node_id.map(NodeId::new);
+    target.node_id = node_id;
     target.skipped_revisions = args.skip_revisions.unwrap_or(0);
     target.keeps_revision = args.skip_revisions == Some(0);
     let restored = offline::restore_to::<Store>(&file, target, OsClock.now(), &disk, &OsEntropy, |done| {
@@ -313,8 +320,6 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
     let restored = restored.map_err(refused)?;
     let cluster_id = format!("{:032x}", restored.identity.cluster_id.unwrap_or_default());
     let node_id = restored.identity.node_id;
-    let mut out = Out::new(args.client.output);
-    warning.iter().try_for_each(|warning| out.hint(warning))?;
     if args.client.output == Output::Json {
         out.json(&json!({
             "data_dir": data_dir.to_string_lossy(),
@@ -334,8 +339,29 @@ fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
         ("revision", restored.revision.to_string()),
         ("restored state", state_of(&described(&file))),
     ])?;
-    out.line(format!("start it with: concord start --data-dir {directory}"))?;
+    let config = args
+        .config
+        .as_deref()
+        .map(|config| format!(" --config {}", word(config)));
+    let (config, directory) = (config.unwrap_or_default(), word(data_dir));
+    out.line(format!(
+        "start it with: concord start{config} --data-dir {directory}"
+    ))?;
+    if args.config.is_none() {
+        out.hint(
+            "add your usual settings: a backup has none, and by default a node asks no client for a token",
+        )?;
+    }
     out.flush()
+}
+
+/// Returns a path as one word of a shell.
+fn word(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    match text.contains(|char: char| char.is_whitespace() || "'\"$&;()<>|*?#`".contains(char)) {
+        true => format!("'{}'", text.replace('\'', r"'\''")),
+        false => text.into_owned(),
+    }
 }
 
 /// Says which state a described backup has.

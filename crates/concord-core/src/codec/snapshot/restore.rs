@@ -1,6 +1,8 @@
 //! Rebuilds a store from snapshot chunks. Every item is checked as it arrives, because a snapshot comes from
 //! another source and the rest of the crate relies on the content of the trees.
 
+mod policy;
+
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -7,16 +7,19 @@
 //!
 //! Not here: how each step changes the state (`concord_core::restore`).
 
+pub(super) mod access;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use concord_auth::policy::KeptPasts;
 use concord_auth::{AdminAction, Policy};
 use concord_core::ids::Revision;
 use concord_core::limits::RESTORE_PIECE_BYTES_MAX;
 use concord_core::machine::{Machine as _, Restorer as _};
-use concord_core::reply::Reply;
+use concord_core::reply::{Rejection, Reply};
 use concord_core::restore::{IMPORT_CLUSTER_ID, RestoreId, RestoreStep};
 use concord_core::version::{ClusterVersion, MachineVersion};
 use concord_core::{ReadView, Store};
@@ -28,6 +31,7 @@ use concord_raft::{ReadConsistency, StorageError};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use self::access::AccessChanges;
 use super::{BackupInfo, Backups, what};
 use crate::error::{Error, ErrorKind};
 use crate::lifecycle::local::LocalNode;
@@ -65,6 +69,18 @@ pub struct RestoredBackup {
     pub revision: Revision,
     /// The header of the backup.
     pub backup: BackupInfo,
+    /// What the restore has done to tokens and tenants.
+    pub access: AccessChanges,
+}
+
+/// What a restore would do now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestorePlan {
+    /// The header of the backup.
+    pub backup: BackupInfo,
+    /// What the restore would do to tokens and tenants.
+    pub access: AccessChanges,
 }
 
 /// The progress of a running restore.
@@ -108,14 +124,55 @@ impl Backups<'_> {
     pub async fn restore_file(&self, path: &Path, options: RestoreOptions) -> Result<RestoredBackup, Error> {
         let _turn = self.restore_turn()?;
         self.permit_restore().await?;
-        let name = path
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy()
-            .into_owned();
-        let path = path.to_path_buf();
-        let file = self.open_file(path).await?;
-        self.restore_from(&name, file, options).await
+        let file = self.open_file(path.to_path_buf()).await?;
+        self.restore_from(&name_of(path), file, options).await
+    }
+
+    /// Returns what [`Self::restore`] would do to tokens and tenants, and changes nothing. It needs no memory for the
+    /// keys of the backup, and does not check them.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::restore`].
+    pub async fn plan_restore(&self, name: &str, options: RestoreOptions) -> Result<RestorePlan, Error> {
+        let _turn = self.restore_turn()?;
+        let file = self.open(name).await?;
+        self.plan_from(name, file, options).await
+    }
+
+    /// Does the same as [`Self::plan_restore`] for a file of this machine.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::restore`].
+    pub async fn plan_restore_file(
+        &self,
+        path: &Path,
+        options: RestoreOptions,
+    ) -> Result<RestorePlan, Error> {
+        let _turn = self.restore_turn()?;
+        self.permit_restore().await?;
+        let file = self.open_file(path.to_path_buf()).await?;
+        self.plan_from(&name_of(path), file, options).await
+    }
+
+    async fn plan_from(
+        &self,
+        name: &str,
+        file: BackupFile,
+        options: RestoreOptions,
+    ) -> Result<RestorePlan, Error> {
+        let backup = BackupInfo::new(name, &file);
+        let plan = async |node: Node<Store>| {
+            self.check_origin(&node, &file, options).await?;
+            let restored = blocking(move || access::policy_of(&file)).await??;
+            let deadline = Instant::now() + self.node()?.request_timeout();
+            let current = node.read(ReadConsistency::Leader, deadline).await?.view.clone();
+            access::judge(self.node()?, (current, restored), options.keep_policy).await
+        };
+        let facts = what("plan_restore", Some(name));
+        let (access, _) = self.node()?.administer(AdminAction::Backup, facts, plan).await?;
+        Ok(RestorePlan { backup, access })
     }
 
     /// Opens a file to restore. If it is not a backup, the error does not mean that this node is damaged.
@@ -203,21 +260,33 @@ impl Backups<'_> {
             let concord = self.node()?;
             Restoring { concord, restore }.run(&node, file, options).await
         };
-        let revision = self
+        let (revision, access) = self
             .node()?
             .administer(AdminAction::Restore, facts, restore)
             .await?;
         tracing::warn!(name, %revision, "restored a backup: the cluster now has the data of the backup");
+        let (revived, old_secrets) = (access.tokens.revived.len(), access.tokens.old_secrets.len());
+        if revived + old_secrets > 0 {
+            tracing::warn!(
+                revived,
+                old_secrets,
+                "the restore has made tokens or their old secrets valid again"
+            );
+        }
         let service = self.node()?.service();
         service.telemetry().emit(|| Event::BackupRestored {
             revision,
             keys: service.node().published().view.statistics().usage.keys,
         });
-        Ok(RestoredBackup { revision, backup })
+        Ok(RestoredBackup {
+            revision,
+            backup,
+            access,
+        })
     }
 
-    /// Makes all checks of a backup that are possible before the cluster receives it.
-    async fn check(
+    /// Checks that this cluster may take a backup of the cluster that has made it.
+    async fn check_origin(
         &self,
         node: &Node<Store>,
         file: &BackupFile,
@@ -235,6 +304,17 @@ impl Backups<'_> {
             );
             return Err(Error::invalid_request(message).with("reason", "other_cluster".to_owned()));
         }
+        Ok(())
+    }
+
+    /// Makes all checks of a backup that are possible before the cluster receives it.
+    async fn check(
+        &self,
+        node: &Node<Store>,
+        file: &BackupFile,
+        options: RestoreOptions,
+    ) -> Result<(), Error> {
+        self.check_origin(node, file, options).await?;
         let (whole, first) = (file.clone(), file.clone());
         blocking(move || whole.verify(|_| {})).await??;
         let needed = blocking(move || machine_of(&first)).await??;
@@ -244,6 +324,13 @@ impl Backups<'_> {
         wait_for_kept_locks(ours).await;
         Ok(())
     }
+}
+
+fn name_of(path: &Path) -> String {
+    path.file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .into_owned()
 }
 
 /// Checks that the cluster can take the data of an import, and its users and roles unless the policy is kept.
@@ -329,7 +416,7 @@ impl Restoring<'_> {
         node: &Node<Store>,
         file: BackupFile,
         options: RestoreOptions,
-    ) -> Result<Revision, Error> {
+    ) -> Result<(Revision, AccessChanges), Error> {
         let keep_policy = options.keep_policy;
         self.step(RestoreStep::Begin { keep_policy }).await?;
         let outcome = self.bring(node, file, keep_policy).await;
@@ -345,7 +432,7 @@ impl Restoring<'_> {
         node: &Node<Store>,
         file: BackupFile,
         keep_policy: bool,
-    ) -> Result<Revision, Error> {
+    ) -> Result<(Revision, AccessChanges), Error> {
         let (sender, mut chunks) = mpsc::channel(CHUNKS_AHEAD);
         tokio::task::spawn_blocking(move || read(&file, &sender));
         let mut number = 0_u64;
@@ -364,10 +451,16 @@ impl Restoring<'_> {
                 number = number.saturating_add(1);
             }
         }
-        self.check_policy(node, keep_policy).await?;
+        let (changes, kept) = self.judge(node, keep_policy).await?;
         loop {
             match self.step(RestoreStep::Commit).await {
-                Ok(Reply::Restored { revision }) => return Ok(revision),
+                Ok(Reply::Restored { revision }) => {
+                    // An import only adds to the policy, and its history belongs to its keys.
+                    if !self.restore.is_of_import() {
+                        access::reopen_pasts(self.concord, revision, kept).await;
+                    }
+                    return Ok((revision, changes));
+                }
                 Ok(_) => {}
                 // All pieces were valid, so a client has written since the check.
                 Err(error) if error.kind() == ErrorKind::Corrupt && self.restore.is_of_import() => {
@@ -378,26 +471,20 @@ impl Restoring<'_> {
         }
     }
 
-    /// Checks that at least one token exists after the restore.
-    async fn check_policy(&self, node: &Node<Store>, keep_policy: bool) -> Result<(), Error> {
-        if keep_policy {
-            return Ok(());
-        }
+    /// Compares the policy of the cluster with the one that it has received.
+    async fn judge(
+        &self,
+        node: &Node<Store>,
+        keep_policy: bool,
+    ) -> Result<(AccessChanges, KeptPasts), Error> {
         let deadline = Instant::now() + self.concord.request_timeout();
-        let latest = node.read(ReadConsistency::Leader, deadline).await?;
+        let latest = node.read(ReadConsistency::Leader, deadline).await?.view.clone();
         let is_ours = latest
-            .view
             .restore()
             .is_some_and(|status| status.restore == self.restore);
-        let restored = latest.view.restored().filter(|_| is_ours);
-        // Damaged records are reported when a client uses them.
-        let has_none = |view: &ReadView| Policy::of(view).has_no_tokens() == Ok(true);
-        if !has_none(&latest.view) && restored.as_ref().is_some_and(has_none) {
-            let message =
-                "the backup has no tokens, so no client could authenticate afterwards: keep the policy";
-            return Err(Error::invalid_request(message).with("reason", "no_tokens".to_owned()));
-        }
-        Ok(())
+        let restored = latest.restored().filter(|_| is_ours);
+        let restored = restored.ok_or_else(|| Error::from(Rejection::RestoreNotFound))?;
+        access::judge(self.concord, (latest, restored), keep_policy).await
     }
 
     async fn step(&self, step: RestoreStep) -> Result<Reply, Error> {
@@ -474,6 +561,9 @@ pub struct Arriving<'a> {
     _turn: tokio::sync::MutexGuard<'a, ()>,
 }
 
+/// The name of an uploaded backup in answers and audit lines.
+const UPLOADED: &str = "sent with the request";
+
 /// The beginning and end of the names of uploaded files.
 const ARRIVING: (&str, &str) = ("restore-", ".tmp");
 
@@ -529,19 +619,28 @@ impl Arriving<'_> {
 
     /// Restores the received backup.
     pub async fn restore(self, options: RestoreOptions) -> Result<RestoredBackup, Error> {
-        let path = self.path.clone();
-        // The client does not know the temporary file, and must not take it for a part of this node.
-        let of_upload = |error: Error| {
-            let message = error
-                .message()
-                .replace(&self.path.display().to_string(), "the uploaded file");
-            error.with_message(message)
+        let restore = async {
+            let file = self.backups.open_file(self.path.clone()).await?;
+            self.backups.restore_from(UPLOADED, file, options).await
         };
-        let file = self.backups.open_file(path).await.map_err(of_upload)?;
-        self.backups
-            .restore_from("sent with the request", file, options)
-            .await
-            .map_err(of_upload)
+        restore.await.map_err(|error| self.of_upload(error))
+    }
+
+    /// Returns what a restore of the received backup would do.
+    pub async fn plan_restore(self, options: RestoreOptions) -> Result<RestorePlan, Error> {
+        let plan = async {
+            let file = self.backups.open_file(self.path.clone()).await?;
+            self.backups.plan_from(UPLOADED, file, options).await
+        };
+        plan.await.map_err(|error| self.of_upload(error))
+    }
+
+    /// The client does not know the temporary file, and must not take it for a part of this node.
+    fn of_upload(&self, error: Error) -> Error {
+        let message = error
+            .message()
+            .replace(&self.path.display().to_string(), "the uploaded file");
+        error.with_message(message)
     }
 }
 

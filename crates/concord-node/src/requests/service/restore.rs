@@ -1,11 +1,13 @@
 //! Steps of restores. They are requests like others, except that a whole restore has only one line in the audit log.
 
-use concord_core::CommandKind;
 use std::time::Duration;
 
+use concord_auth::{AdminAction, Principal, authorize};
 use concord_core::command::Command;
 use concord_core::reply::Reply;
+use concord_core::request::Request;
 use concord_core::restore::{RestoreId, RestoreStatus, RestoreStep};
+use concord_core::{CommandKind, PolicyChange, ReadView};
 use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 
@@ -25,6 +27,18 @@ impl Service {
     /// Returns the restore that this node knows to be in progress.
     pub(crate) fn restore_status(&self) -> Option<RestoreStatus> {
         self.views.load().view.restore()
+    }
+
+    /// Returns whether the caller could perform an action under the policy of a view, which need not be in force.
+    pub(crate) fn would_permit(&self, caller: &Caller, action: AdminAction, view: &ReadView) -> bool {
+        self.authorizer.would_allow(caller, action, view)
+    }
+
+    /// Applies a change of the policy that belongs to a restore. The restore may have ended its caller's token.
+    pub(crate) async fn edit_own_policy(&self, change: PolicyChange, timeout: Duration) -> Result<(), Error> {
+        let command = authorize(&Principal::embedder(), Request::from(Command::EditPolicy(change)))?;
+        let applied = self.propose(command, CompressionMode::Skipped, Instant::now() + timeout);
+        applied.await?.map(drop).map_err(Error::from)
     }
 
     /// Authorizes and applies a step of a restore.

@@ -8,7 +8,7 @@ use super::confined;
 use crate::api_suite::patience::PATIENCE;
 use crate::api_suite::wire::send;
 
-async fn open() -> (TempDir, Concord) {
+pub(super) async fn open() -> (TempDir, Concord) {
     let dir = tempfile::tempdir().unwrap();
     let mut config = Config::at(dir.path())
         .http("127.0.0.1:0")
@@ -19,12 +19,12 @@ async fn open() -> (TempDir, Concord) {
     (dir, db)
 }
 
-async fn put(db: &Concord, key: &str, value: &str) -> Revision {
+pub(super) async fn put(db: &Concord, key: &str, value: &str) -> Revision {
     db.put(key, value).await.unwrap();
     db.revision()
 }
 
-async fn tenant(db: &Concord, id: &str) -> Concord {
+pub(super) async fn tenant(db: &Concord, id: &str) -> Concord {
     db.tenants().create(id).await.unwrap();
     let token = db.create_token().role(format!("tenant_{id}")).await.unwrap();
     db.as_principal(token.secret.expose())

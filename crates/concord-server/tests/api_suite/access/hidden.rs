@@ -1,7 +1,8 @@
 //! Two stores that differ only in the names and values of hidden keys give a token the same answers.
 //!
 //! `testdata/hidden.txt` has a case for each operation of each interface. All of them run on seeded histories, first in
-//! memory, and then compacted, so that the archive answers.
+//! memory, and then compacted, so that the archive answers. Each history begins with a restore, before which another
+//! tenant had the id of the tested one.
 
 mod cases;
 mod client;

@@ -88,7 +88,9 @@ impl Shipped {
             return;
         }
         let token = succeed(concord().args(["token", "generate"]));
-        write_private(self.etc.join("token/secret"), &token);
+        for name in ["token/secret", "root-token"] {
+            write_private(self.etc.join(name), &token);
+        }
         let tls = self.etc.join("tls");
         succeed(concord().args(["cert", "ca", "--out"]).arg(&tls));
         for id in 1..=3 {
@@ -97,9 +99,6 @@ impl Shipped {
             for end in [".pem", "-key.pem"] {
                 let name = |prefix| tls.join(format!("{prefix}-{id}{end}"));
                 fs::copy(name("node"), name("concord")).unwrap();
-            }
-            if self.source == Source::Systemd {
-                write_private(self.cluster.node(id).data_dir().join("root-token"), &token);
             }
         }
     }

@@ -4,9 +4,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use concord_core::Store;
 use concord_core::ids::{NodeId, Revision};
 use concord_core::machine::Machine as _;
+use concord_core::{ReadView, Store};
 use concord_kv::config::S3Config;
 use concord_kv::interface::backup_counts;
 use concord_query::when::When;
@@ -70,8 +70,8 @@ pub(super) fn find(
 }
 
 /// Returns the backup to restore: the given one, or one that is made from an archive. For a new data directory, it also
-/// returns a warning about tokens.
-pub(super) fn backup_for(args: &RestoreArgs) -> Result<(BackupFile, Option<String>), CliError> {
+/// returns the warnings about tokens.
+pub(super) fn backup_for(args: &RestoreArgs) -> Result<(BackupFile, Vec<String>), CliError> {
     let keys = keys::of(&args.keys, args.config.as_deref())?;
     let Some(archive) = find(&args.file, args.config.as_deref(), &keys)? else {
         if args.to_revision.is_some() || args.to.is_some() || args.history.is_some() {
@@ -82,8 +82,8 @@ pub(super) fn backup_for(args: &RestoreArgs) -> Result<(BackupFile, Option<Strin
             )));
         }
         let file = place::open(&args.file, args.config.as_deref(), &keys)?;
-        let warning = args.data_dir.as_ref().and_then(|_| tokens::in_backup(&file));
-        return Ok((file, warning));
+        let warnings = args.data_dir.as_ref().map(|_| tokens::in_backup(&file));
+        return Ok((file, warnings.unwrap_or_default()));
     };
     let catalog = history(&archive, args.history)?;
     let point = point(&catalog, args)?;
@@ -95,12 +95,10 @@ pub(super) fn backup_for(args: &RestoreArgs) -> Result<(BackupFile, Option<Strin
         })?;
     }
     let file = encode(&archive, &replay)?;
-    let earlier = (args.data_dir.is_some() && point != Point::End).then(|| tokens::of(&replay.view()));
     drop(replay);
-    Ok((
-        file,
-        earlier.and_then(|earlier| tokens::revoked(&archive, &catalog, earlier)),
-    ))
+    let is_earlier = args.data_dir.is_some() && point != Point::End;
+    let warnings = is_earlier.then(|| tokens::since(&archive, &catalog, &file));
+    Ok((file, warnings.unwrap_or_default()))
 }
 
 /// Returns the wanted history, or the only one. Nothing in an archive says which of several is the original.
@@ -165,12 +163,21 @@ fn encode(archive: &Archive, replay: &Replay<'_, Store>) -> Result<BackupFile, C
         product: env!("CARGO_PKG_VERSION").to_owned(),
         counts: backup_counts(&view),
     };
-    let (mut encoder, mut bytes) = BackupEncoder::start(&header).map_err(storage)?;
-    for chunk in Store::snapshot(&view) {
+    in_memory(&header, &view, archive.location())
+}
+
+/// Makes a backup of a view. Messages use `name` for it.
+pub(super) fn in_memory(
+    header: &BackupHeader,
+    view: &ReadView,
+    name: PathBuf,
+) -> Result<BackupFile, CliError> {
+    let (mut encoder, mut bytes) = BackupEncoder::start(header).map_err(storage)?;
+    for chunk in Store::snapshot(view) {
         encoder.chunk(&chunk, &mut bytes).map_err(storage)?;
     }
     encoder.finish(&mut bytes);
-    let (bytes, name) = (bytes.into(), archive.location());
+    let bytes = bytes.into();
     BackupFile::of(Arc::new(InMemory { bytes, name })).map_err(storage)
 }
 

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use concord_input::text::TextFile;
 use concord_input::value::Origin;
 use concord_kv::config::{BackupConfig, ConfigError};
 use concord_raft::backup::EncryptionKeys;
@@ -45,12 +44,8 @@ fn path_in(written: &str, origin: Origin) -> Result<Option<PathBuf>, ConfigError
     Ok((!path.is_empty()).then(|| path.into()))
 }
 
-/// Reads only this setting, because the others may name files that exist only on the node.
 fn in_settings(config: &Path) -> Result<Option<PathBuf>, CliError> {
-    // The whole error would quote the line, which can have a secret.
-    let parse =
-        |file: TextFile| toml::from_str(&file.text).map_err(|error| io::Error::other(error.message()));
-    let settings: toml::Table = match TextFile::read(config).and_then(parse) {
+    let settings = match super::settings::read(config) {
         Ok(settings) => settings,
         // A plain backup in a file needs no settings.
         Err(error) => {

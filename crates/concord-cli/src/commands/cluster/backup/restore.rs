@@ -1,6 +1,5 @@
 //! `concord backup restore`: restores a backup into a running cluster.
 
-use std::collections::BTreeSet;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 use std::sync::Arc;
@@ -8,11 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use concord_kv::interface::backup_policy;
 use concord_raft::StorageError;
 use concord_raft::backup::{BackupBytes, BackupFile};
 use futures::stream;
 use serde_json::{Value, json};
 
+use super::tokens::{self, Access};
 use super::{BACKUPS, archive, described, patient, state_of, storage};
 use crate::args::RestoreArgs;
 use crate::error::CliError;
@@ -26,8 +27,13 @@ use concord_remote::http::{Answer, Client, ClientError, Request, encode};
 const PIECE_BYTES: usize = 256 << 10;
 /// The interval between two requests for the progress.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The maximum number of tokens to list that the restore made valid again.
-const TOKENS_NAMED_MAX: usize = 5;
+
+/// Whether a request restores, or only asks what a restore would do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Plan,
+    Restore,
+}
 
 pub(super) async fn restore(session: &mut Session, args: &RestoreArgs) -> Result<(), CliError> {
     if !args.on_node && is_standard(&args.file) && std::io::stdin().is_terminal() {
@@ -43,21 +49,22 @@ pub(super) async fn restore(session: &mut Session, args: &RestoreArgs) -> Result
         Some(file) => described(file),
         None => listed(session, args).await,
     };
+    let client = patient(&session.client).await?;
+    let planned = plan(&client, args, file.clone(), &backup)
+        .await
+        .map_err(with_option)?;
+    let warnings = match &planned {
+        Some(access) => access.warnings(args.keep_policy),
+        None => Vec::from_iter((!args.keep_policy).then(tokens::unknown)),
+    };
+    warnings
+        .iter()
+        .try_for_each(|warning| session.out.hint(warning))?;
     if !args.yes && std::io::stdin().is_terminal() {
         confirm(session, args, &backup).await?;
     }
-    let tokens_before = tokens(session, args).await;
-    let client = patient(&session.client).await?;
-    let answer = match file {
-        Some(file) => send(&client, args, file, &backup).await,
-        None => {
-            let body = json!({ "keep_policy": args.keep_policy, "other_cluster": args.other_cluster });
-            let request = Request::post(format!("{BACKUPS}/{}/restore", name_on_node(args))).json(&body);
-            let restored = watched(&client, client.send(&request), None, &backup).await;
-            restored.map_err(CliError::from)
-        }
-    };
-    let answer: Value = answer.map_err(with_option)?.data()?;
+    let answer = send(&client, args, (file, &backup), Mode::Restore).await;
+    let answer = answer.map_err(with_option)?;
     if session.out.is_json() {
         session.out.json(&answer)?;
     } else {
@@ -69,11 +76,46 @@ pub(super) async fn restore(session: &mut Session, args: &RestoreArgs) -> Result
         let state = state_of(answer.get("backup").unwrap_or(&backup));
         session.out.hint(&format!("the restored state is {state}"))?;
     }
-    let tokens_after = tokens(session, args).await;
-    match brought_back(tokens_before.as_deref(), tokens_after.as_deref()) {
-        Some(warning) => session.out.hint(&warning),
-        None => Ok(()),
+    // Tokens may have changed since the plan.
+    let mut later = access_in(&answer).unwrap_or_default().warnings(args.keep_policy);
+    later.retain(|warning| !warnings.contains(warning));
+    later.iter().try_for_each(|warning| session.out.hint(warning))
+}
+
+/// Asks the node what the restore would do to access. Returns `None` if the node is too old for that, or the policy of
+/// the backup too large.
+async fn plan(
+    client: &Client,
+    args: &RestoreArgs,
+    file: Option<BackupFile>,
+    backup: &Value,
+) -> Result<Option<Access>, CliError> {
+    // The node needs only the policy, so a large backup is not sent twice.
+    let shorten = |file: BackupFile| {
+        let policy = backup_policy(&file)?;
+        archive::in_memory(file.header(), &policy, file.path().to_owned())
+    };
+    let short = tokio::task::spawn_blocking(move || file.map(shorten).transpose());
+    let Ok(short) = short.await.map_err(unread)? else {
+        return Ok(None);
+    };
+    match send(client, args, (short, backup), Mode::Plan).await {
+        Ok(answer) => Ok(access_in(&answer)),
+        Err(error) if error.code() == "invalid_request" && reason_of(&error).is_none() => Ok(None),
+        Err(error) => Err(error),
     }
+}
+
+fn access_in(answer: &Value) -> Option<Access> {
+    serde_json::from_value(answer.get("access")?.clone()).ok()
+}
+
+/// Returns why the node refuses this backup.
+fn reason_of(error: &CliError) -> Option<&str> {
+    let CliError::Client(ClientError::Refused { details, .. }) = error else {
+        return None;
+    };
+    details.get("reason")?.as_str()
 }
 
 /// Adds the option for a backup of the node to the error, if there is no such file here. `backup create` and
@@ -89,12 +131,15 @@ fn with_place(error: CliError, args: &RestoreArgs) -> CliError {
     }
 }
 
-/// Adds the option that accepts a backup of another cluster to the error.
+/// Adds the option that avoids a refusal to its error.
 fn with_option(mut error: CliError) -> CliError {
-    if let CliError::Client(ClientError::Refused { message, details, .. }) = &mut error
-        && details.get("reason").and_then(Value::as_str) == Some("other_cluster")
-    {
-        message.push_str(" (--other-cluster)");
+    let option = match reason_of(&error) {
+        Some("other_cluster") => " (--other-cluster)",
+        Some("no_tokens" | "leased_keys") => " (--keep-policy)",
+        _ => "",
+    };
+    if let CliError::Client(ClientError::Refused { message, .. }) = &mut error {
+        message.push_str(option);
     }
     error
 }
@@ -175,54 +220,35 @@ fn question(endpoint: &str, status: &Value, name: &str, backup: &Value) -> Strin
     )
 }
 
-/// Returns the tokens that are valid now. `None` if the restore does not change tokens, or if the caller may
-/// not list them.
-async fn tokens(session: &Session, args: &RestoreArgs) -> Option<Vec<Value>> {
-    match args.keep_policy {
-        true => None,
-        false => session.list("/api/v1/tokens", "tokens").await.ok(),
-    }
-}
-
-/// Reports the tokens that are valid again after the restore.
-fn brought_back(before: Option<&[Value]>, after: Option<&[Value]>) -> Option<String> {
-    let known: BTreeSet<String> = before?.iter().map(|token| plain(token.get("id"))).collect();
-    let back = after?
-        .iter()
-        .filter(|token| !known.contains(&plain(token.get("id"))));
-    let names: Vec<String> = back
-        .map(|token| match plain(token.get("name")) {
-            name if name.is_empty() => plain(token.get("id")),
-            name => name,
-        })
-        .collect();
-    let named = names.get(..TOKENS_NAMED_MAX.min(names.len()))?.join(", ");
-    let more = if names.len() > TOKENS_NAMED_MAX {
-        " and others"
-    } else {
-        ""
-    };
-    (!names.is_empty()).then(|| {
-        format!(
-            "warning: tokens of the backup are valid again ({}): {named}{more}. Revoke them if necessary",
-            names.len()
-        )
-    })
-}
-
+/// Sends a request for a restore. Without a file, the backup is on the node.
 async fn send(
     client: &Client,
     args: &RestoreArgs,
-    file: BackupFile,
-    backup: &Value,
-) -> Result<Answer, CliError> {
+    (file, backup): (Option<BackupFile>, &Value),
+    mode: Mode,
+) -> Result<Value, CliError> {
+    let mut options = vec![
+        ("keep_policy", args.keep_policy),
+        ("other_cluster", args.other_cluster),
+    ];
+    options.push(("dry_run", mode == Mode::Plan));
+    // An older node rejects the options that it does not know, even if they are false.
+    options.retain(|(_, is_set)| *is_set);
+    let Some(file) = file else {
+        let body = options.iter().map(|(name, _)| ((*name).to_owned(), json!(true)));
+        let request = Request::post(format!("{BACKUPS}/{}/restore", name_on_node(args)));
+        let request = request.json(&Value::Object(body.collect()));
+        return Ok(watched(client, client.send(&request), None, backup)
+            .await?
+            .data()?);
+    };
     let file_bytes = file.file_bytes();
     let reading = tokio::task::spawn_blocking(move || file.bytes().map_err(storage));
     let bytes = reading.await.map_err(unread)??;
-    let flag = |is_set: bool| is_set.then_some("true");
-    let request = Request::post(format!("{BACKUPS}/restore"))
-        .query("keep_policy", flag(args.keep_policy))
-        .query("other_cluster", flag(args.other_cluster));
+    let request = Request::post(format!("{BACKUPS}/restore"));
+    let request = options
+        .iter()
+        .fold(request, |request, (name, _)| request.query(name, Some("true")));
     let sent = Arc::new(AtomicU64::new(0));
     let body = || {
         sent.store(0, Ordering::Relaxed);
@@ -235,7 +261,9 @@ async fn send(
         }))
     };
     let upload = client.upload(&request, body, client.timeout());
-    Ok(watched(client, upload, Some((&sent, file_bytes)), backup).await?)
+    Ok(watched(client, upload, Some((&sent, file_bytes)), backup)
+        .await?
+        .data()?)
 }
 
 /// Verifies the backup before it is sent.
@@ -316,31 +344,6 @@ fn done(status: Result<Answer, ClientError>, backup: &Value) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn tokens_that_were_revoked_since_the_backup_are_named() {
-        let token = |id: &str, name: Option<&str>| json!({ "id": id, "name": name });
-        let before = [token("1", Some("root"))];
-        let after = [
-            token("1", Some("root")),
-            token("2", Some("thief")),
-            token("3", None),
-        ];
-        let warning = brought_back(Some(&before), Some(&after)).unwrap();
-        assert!(warning.contains("valid again (2): thief, 3."), "{warning}");
-        assert_eq!(brought_back(Some(&after), Some(&before)), None);
-        assert_eq!(
-            brought_back(None, Some(&after)),
-            None,
-            "the tokens of before are not known"
-        );
-        let many: Vec<Value> = (10..20).map(|id| token(&id.to_string(), None)).collect();
-        let warning = brought_back(Some(&before), Some(&many)).unwrap();
-        assert!(
-            warning.contains("(10): 10, 11, 12, 13, 14 and others."),
-            "{warning}"
-        );
-    }
 
     #[test]
     fn a_question_says_what_goes_and_what_comes() {

@@ -1,71 +1,142 @@
-//! Names the tokens that a restore into a new data directory makes valid again.
+//! Words the warnings about tokens and tenants that come before a restore.
 
-use concord_auth::policy::{Policy, TokenInfo};
+use concord_auth::policy::{Policy, TokenChanges};
 use concord_core::Store;
 use concord_core::machine::Machine as _;
 use concord_core::view::ReadView;
+use concord_kv::interface::backup_policy;
 use concord_raft::archive::{Archive, Catalog, Point, Replay};
 use concord_raft::backup::BackupFile;
 use concord_raft::os::OsClock;
 use concord_raft::ports::Clock as _;
+use serde::Deserialize;
 
 const NAMED_MAX: usize = 20;
-const PAGE: usize = 100;
-/// A larger backup is not loaded a second time for its tokens, because that would prolong an outage.
-const RELOADED_BYTES_MAX: u64 = 64 << 20;
 const UNKNOWN: &str = "tokens of the backup are valid, even if they were revoked or rotated since";
 
-/// Returns the tokens of a state that have not expired.
-pub(super) fn of(view: &ReadView) -> Vec<TokenInfo> {
-    let (policy, mut all) = (Policy::new(view, view.policy_revision()), Vec::<TokenInfo>::new());
-    while let Ok(page) = policy.tokens(all.last().map(|token| token.id), PAGE)
-        && !page.is_empty()
-    {
-        all.extend(page);
-    }
-    all.retain(|token| token.expires_at.is_none_or(|at| at > OsClock.now()));
-    all
+/// What a restore does to access, as a node reports it.
+#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub(super) struct Access {
+    revived_tokens: Vec<String>,
+    old_secrets: Vec<String>,
+    ended_tokens: Vec<String>,
+    caller_loses_access: bool,
+    ends_authentication: bool,
+    other_tenants: Vec<String>,
 }
 
-/// Warns of the tokens of an earlier state that the newest state of the archive no longer has.
-pub(super) fn revoked(archive: &Archive, catalog: &Catalog, mut tokens: Vec<TokenInfo>) -> Option<String> {
-    tokens.first()?;
-    let Ok(newest) = Replay::<Store>::to(archive, catalog, Point::End, u64::MAX) else {
-        return warning(UNKNOWN, &tokens);
+impl Access {
+    fn of(changes: TokenChanges) -> Self {
+        Self {
+            revived_tokens: changes.revived,
+            old_secrets: changes.old_secrets,
+            ended_tokens: changes.ended,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn warnings(&self, keeps_policy: bool) -> Vec<String> {
+        let tenants = match keeps_policy {
+            true => "tenants get the keys of another tenant that has their id in the backup",
+            false => "tenants are replaced by another tenant that has their id in the backup",
+        };
+        let lists = [
+            (
+                "the restore makes tokens valid again",
+                &self.revived_tokens,
+                ". Revoke them if necessary",
+            ),
+            (
+                "the restore makes old secrets valid again",
+                &self.old_secrets,
+                ". Rotate them again",
+            ),
+            (
+                "the restore ends tokens that the backup lacks",
+                &self.ended_tokens,
+                "",
+            ),
+            (tenants, &self.other_tenants, ""),
+        ];
+        let named = lists
+            .into_iter()
+            .filter_map(|(what, names, advice)| listed(what, names, advice));
+        let open = "warning: the restore turns authentication off, because the backup does not require it. To prevent \
+                    that, use --keep-policy";
+        let locked_out = "warning: you lose access: your credentials do not have the permission admin in the backup. \
+                          Afterwards you need those of an administrator of the backup, or auth.recover_root. To prevent \
+                          that, use --keep-policy";
+        let flags = [
+            (self.ends_authentication, open),
+            (self.caller_loses_access, locked_out),
+        ];
+        let flagged = flags.into_iter().filter(|(is_set, _)| *is_set);
+        named.chain(flagged.map(|(_, text)| text.to_owned())).collect()
+    }
+}
+
+/// Returns the warning for a restore whose effect on tokens cannot be found out.
+pub(super) fn unknown() -> String {
+    format!("warning: {UNKNOWN}, and other tokens are not. Check `concord token list` afterwards")
+}
+
+/// Compares the tokens of an earlier state with those of the newest state of its archive.
+pub(super) fn since(archive: &Archive, catalog: &Catalog, earlier: &BackupFile) -> Vec<String> {
+    let Ok(earlier) = backup_policy(earlier) else {
+        return vec![unknown()];
     };
-    let valid: std::collections::BTreeSet<_> = of(&newest.view()).iter().map(|token| token.id).collect();
-    tokens.retain(|token| !valid.contains(&token.id));
-    warning("tokens that were revoked later are valid again", &tokens)
+    if Policy::of(&earlier).has_no_tokens() == Ok(true) {
+        return Vec::new();
+    }
+    let newest = Replay::<Store>::to(archive, catalog, Point::End, u64::MAX).ok();
+    match newest.and_then(|newest| changes(&newest.view(), &earlier)) {
+        Some(changes) => Access::of(changes).warnings(false),
+        None => all_of(&earlier),
+    }
 }
 
 /// Warns of all tokens of a backup, which cannot know what was revoked after it.
-pub(super) fn in_backup(file: &BackupFile) -> Option<String> {
-    match file.file_bytes() > RELOADED_BYTES_MAX {
-        true => Some(format!("warning: {UNKNOWN}. Check `concord token list`")),
-        false => warning(UNKNOWN, &of(&file.machine::<Store>(|_| {}).ok()?.view())),
-    }
+pub(super) fn in_backup(file: &BackupFile) -> Vec<String> {
+    backup_policy(file).map_or_else(|_| vec![unknown()], |view| all_of(&view))
 }
 
-fn warning(what: &str, tokens: &[TokenInfo]) -> Option<String> {
-    let name = |token: &TokenInfo| {
-        token
-            .name
-            .as_ref()
-            .map_or_else(|| token.id.to_string(), ToString::to_string)
+fn all_of(view: &ReadView) -> Vec<String> {
+    let Some(all) = changes(&Store::empty().view(), view) else {
+        return vec![unknown()];
     };
-    let names = tokens
-        .iter()
-        .take(NAMED_MAX)
-        .map(name)
-        .collect::<Vec<_>>()
-        .join(", ");
-    let (count, more) = (
-        tokens.len(),
-        if tokens.len() > NAMED_MAX {
-            " and others"
-        } else {
-            ""
-        },
-    );
-    (count > 0).then(|| format!("warning: {what} ({count}): {names}{more}. Revoke them if necessary"))
+    let advice = ". Revoke them if necessary. No other token works";
+    listed(UNKNOWN, &all.revived, advice).into_iter().collect()
+}
+
+fn changes(before: &ReadView, after: &ReadView) -> Option<TokenChanges> {
+    Policy::of(before)
+        .token_changes(&Policy::of(after), OsClock.now())
+        .ok()
+}
+
+fn listed(what: &str, names: &[String], advice: &str) -> Option<String> {
+    let (count, named) = (names.len(), names.chunks(NAMED_MAX).next()?.join(", "));
+    let more = if count > NAMED_MAX { " and others" } else { "" };
+    Some(format!("warning: {what} ({count}): {named}{more}{advice}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_list_is_counted_and_an_empty_one_is_left_out() {
+        let access = Access {
+            revived_tokens: (10..40).map(|id| id.to_string()).collect(),
+            ..Access::default()
+        };
+        let [warning] = &access.warnings(false)[..] else {
+            panic!("{access:?}")
+        };
+        assert!(
+            warning.contains("(30): 10, 11,") && warning.contains("29 and others."),
+            "{warning}"
+        );
+    }
 }

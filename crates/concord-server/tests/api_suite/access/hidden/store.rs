@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use concord_core::Revision;
-use concord_server::{AuditConfig, Concord, Config, EtcdConfig, LeaseId, RootToken, Secret};
+use concord_server::{AuditConfig, Concord, Config, EtcdConfig, LeaseId, RestoreOptions, RootToken, Secret};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
@@ -186,8 +186,28 @@ impl Store {
         root(&url, "PUT", &format!("/services/{name}/instances/i"), &valued).await;
     }
 
+    /// Lets another tenant with the id `a` write, and then restores the first one. Returns the revision of that write.
+    async fn lend_tenant(&self, seed: u64) -> Revision {
+        let (db, past) = (&self.db, self.db.node().unwrap().past().unwrap());
+        past.wait_for(self.write(seed, &VISIBLE, 0..0).await).await;
+        let backup = db.backups().create().await.unwrap();
+        db.tenants().delete("a").await.unwrap();
+        db.tenants().create("a").await.unwrap();
+        let own = format!("a:h{}", self.side);
+        db.put_many([("a:1", own.as_str()), (own.as_str(), "v")])
+            .await
+            .unwrap();
+        let lent = db.revision();
+        db.backups()
+            .restore(&backup.name, RestoreOptions::default())
+            .await
+            .unwrap();
+        lent
+    }
+
     pub(super) async fn write_history(&self, seed: u64, is_archived: bool) -> Vec<Probe> {
         let past = self.db.node().unwrap().past().unwrap();
+        let lent = self.lend_tenant(seed).await;
         past.wait_for(self.write(seed, &VISIBLE, 0..12).await).await;
         self.hold(seed).await;
         let mixed = self.write(seed, &VISIBLE, 2..6).await;
@@ -212,6 +232,7 @@ impl Store {
         let guess = hidden(seed, 0, 0);
         vec![
             probe("a:1", "a:", mixed, "a:own", 0),
+            probe("a:1", "a:", lent, "a:own", 0),
             probe("u:1:p", "u:", visible, "own", 1),
             probe(&guess, &guess, unseen, "other0", 2),
             probe(&hidden(seed, 1, 2), "", mixed, "other1", 3),

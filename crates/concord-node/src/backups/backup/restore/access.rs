@@ -1,0 +1,134 @@
+//! What a restore does to access: which tokens it revives, which tenants it replaces, and how much of their history the
+//! other tenants keep.
+//!
+//! Not here: the rules themselves (`concord_auth::policy`).
+
+use concord_auth::policy::{KeptPasts, TenantId, TokenChanges};
+use concord_auth::{AdminAction, Policy};
+use concord_core::codec::StoreRestorer;
+use concord_core::ids::Revision;
+use concord_core::view::Direction;
+use concord_core::{KeyRange, ReadView};
+use concord_raft::ReadConsistency;
+use concord_raft::backup::BackupFile;
+use tokio::time::Instant;
+
+use crate::error::Error;
+use crate::lifecycle::local::LocalNode;
+use crate::requests::authorizer::Caller;
+use crate::requests::compression::blocking;
+
+/// The largest policy that is read apart from its backup. It is about that of 100,000 tenants with a token each.
+const POLICY_READ_BYTES_MAX: u64 = 48 << 20;
+
+/// What a restore does to the access of clients.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AccessChanges {
+    /// The tokens that work again, or no longer.
+    pub tokens: TokenChanges,
+    /// Whether the credentials of the caller no longer have the permission `admin` afterwards.
+    pub caller_loses_access: bool,
+    /// Whether clients need a token before the restore, and not after it.
+    pub ends_authentication: bool,
+    /// The ids that belong to one tenant in the cluster, and to another one in the backup. If the policy is kept, the
+    /// tenant of the cluster gets the keys of the other.
+    pub other_tenants: Vec<String>,
+}
+
+/// Returns a view with the policy of a backup, and without its keys.
+///
+/// # Errors
+///
+/// Those of reading the file; `invalid_request` if its policy cannot be read alone.
+pub fn policy_of(file: &BackupFile) -> Result<ReadView, Error> {
+    let mut failure = None;
+    let chunks = file.chunks()?;
+    let chunks = chunks.map_while(|chunk| chunk.map_err(|error| failure = Some(error)).ok());
+    let view = StoreRestorer::policy_only(chunks, POLICY_READ_BYTES_MAX);
+    view.map_err(|error| match failure {
+        Some(failure) => failure.into(),
+        None => Error::invalid_request(format!("cannot read the tokens of the backup: {error}")),
+    })
+}
+
+/// Compares the current state with that of a backup. Also returns the tenants that keep their history.
+///
+/// # Errors
+///
+/// `invalid_request` if the restore would lock out all clients, or give a tenant the keys of another.
+pub(super) async fn judge(
+    node: &LocalNode,
+    (current, backup): (ReadView, ReadView),
+    keeps_policy: bool,
+) -> Result<(AccessChanges, KeptPasts), Error> {
+    let service = node.service();
+    let after = if keeps_policy { &current } else { &backup };
+    let may_restore = |caller: &Caller, view| service.would_permit(caller, AdminAction::Restore, view);
+    let mut changes = AccessChanges {
+        caller_loses_access: !may_restore(node.caller(), after),
+        ends_authentication: may_restore(&Caller::Anonymous, after)
+            && !may_restore(&Caller::Anonymous, &current),
+        ..AccessChanges::default()
+    };
+    let now = service.present(&current);
+    let compare = move || {
+        let (before, restored) = (Policy::of(&current), Policy::of(&backup));
+        let others = before.other_tenants(&restored)?;
+        changes.other_tenants = others.iter().map(TenantId::to_string).collect();
+        if keeps_policy {
+            return Ok((changes, before.kept_pasts(&before)?));
+        }
+        check_tokens(&current, &backup)?;
+        others.iter().try_for_each(|id| check_leased_keys(&current, id))?;
+        changes.tokens = before.token_changes(&restored, now)?;
+        Ok((changes, before.kept_pasts(&restored)?))
+    };
+    blocking(compare).await?
+}
+
+/// Checks that at least one token exists after the restore.
+fn check_tokens(current: &ReadView, backup: &ReadView) -> Result<(), Error> {
+    // Damaged records are reported when a client uses them.
+    let has_none = |view: &ReadView| Policy::of(view).has_no_tokens() == Ok(true);
+    if !has_none(current) && has_none(backup) {
+        let message = "the backup has no tokens, so no client could authenticate afterwards: keep the policy";
+        return Err(Error::invalid_request(message).with("reason", "no_tokens".to_owned()));
+    }
+    Ok(())
+}
+
+/// Keys on leases outlive a restore, so the tenant that gets this id would read them.
+fn check_leased_keys(current: &ReadView, id: &TenantId) -> Result<(), Error> {
+    let range = KeyRange::prefix(format!("{id}:"));
+    if current
+        .records(&range, Direction::Ascending)
+        .all(|record| record.lease().is_none())
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "the backup has another tenant with the id {id}, which would get the keys that the current one has on leases: \
+         first delete the current tenant with its keys, or keep the policy"
+    );
+    Err(Error::invalid_request(message).with("reason", "leased_keys".to_owned()))
+}
+
+/// Gives the tenants that have kept their id the history before a restore. Until then, and if this fails, the history of
+/// every tenant begins at the restore.
+pub(super) async fn reopen_pasts(node: &LocalNode, revision: Revision, kept: KeptPasts) {
+    let (service, timeout) = (node.service(), node.request_timeout());
+    let reopen = async {
+        let latest = service
+            .node()
+            .read(ReadConsistency::Leader, Instant::now() + timeout);
+        let view = latest.await?.view.clone();
+        for change in blocking(move || Policy::of(&view).reopen_pasts(revision, &kept)).await?? {
+            service.edit_own_policy(change, timeout).await?;
+        }
+        Ok::<_, Error>(())
+    };
+    if let Err(error) = reopen.await {
+        tracing::warn!(%error, %revision, "the history of all tenants now begins at the restore");
+    }
+}
