@@ -10,18 +10,18 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, Read as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::chain::Hash;
+use super::chain::{HASH_CHARS, Hash};
 use super::read::Backward;
 use crate::limits::{AUDIT_LINE_BYTES_MAX, AUDIT_NUMBER_MAX};
 
 const HEAD: &str = "head.json";
 const HEAD_NEW: &str = "head.json.new";
-const LOCK: &str = "LOCK";
+pub(super) const LOCK: &str = "LOCK";
 
 /// The recorded end of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,8 +80,8 @@ pub(super) fn take(dir: &Path) -> io::Result<fs::File> {
     }
 }
 
-/// Replaces the head file without a sync. It never names a line that is not on disk. After a power failure,
-/// an older or missing head file is therefore still correct.
+/// Replaces the head file. It never names a line that is not on disk, so an older head file is still correct after a
+/// power failure.
 pub(super) fn write_head(dir: &Path, log: &str, head: &Head) -> io::Result<()> {
     let stored = StoredHead {
         format: super::line::FORMAT,
@@ -93,8 +93,15 @@ pub(super) fn write_head(dir: &Path, log: &str, head: &Head) -> io::Result<()> {
     let new = dir.join(HEAD_NEW);
     let mut file = crate::os::private_file().create(true).truncate(true).open(&new)?;
     io::Write::write_all(&mut file, &serde_json::to_vec(&stored)?)?;
+    // Otherwise a power failure can keep the new name and lose the content.
+    file.sync_data()?;
     drop(file);
-    fs::rename(new, dir.join(HEAD))
+    let is_first = !dir.join(HEAD).exists();
+    fs::rename(new, dir.join(HEAD))?;
+    if is_first {
+        crate::os::open_dir(dir)?.sync_all()?;
+    }
+    Ok(())
 }
 
 /// Returns the name of the log and its recorded end. `None` if there is no readable head file.
@@ -136,13 +143,33 @@ pub(super) struct HeaderLine {
 
 /// Returns the header of a file. `None` if its first line is not a header.
 pub(super) fn read_header(path: &Path) -> io::Result<Option<HeaderLine>> {
-    let mut start = Vec::new();
-    fs::File::open(path)?
-        .take(AUDIT_LINE_BYTES_MAX)
-        .read_to_end(&mut start)?;
-    let line = start.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let header = serde_json::from_slice::<HeaderLine>(line).ok();
+    header_of(&fs::File::open(path)?)
+}
+
+/// Reads the header of a file that was just opened.
+pub(super) fn header_of(file: &fs::File) -> io::Result<Option<HeaderLine>> {
+    let mut line = Vec::new();
+    BufReader::new(file.take(AUDIT_LINE_BYTES_MAX)).read_until(b'\n', &mut line)?;
+    let header = serde_json::from_slice::<HeaderLine>(&line).ok();
     Ok(header.filter(|header| header.kind == super::line::Kind::Header.name()))
+}
+
+/// Returns the header of a file, and the hash with which it ends. `None` if the file is gone or has no header.
+pub(super) fn read_both_ends(path: &Path) -> io::Result<Option<(HeaderLine, Option<Hash>)>> {
+    let Some(mut file) = super::read::open(path)? else {
+        return Ok(None);
+    };
+    let Some(header) = header_of(&file)? else {
+        return Ok(None);
+    };
+    let mut end = [0; HASH_CHARS + b"\"}\n".len()];
+    let offset = file.metadata()?.len().saturating_sub(end.len() as u64);
+    file.seek(SeekFrom::Start(offset))?;
+    let hash = file
+        .read_exact(&mut end)
+        .ok()
+        .and_then(|()| end.get(..HASH_CHARS));
+    Ok(Some((header, hash.and_then(Hash::parse))))
 }
 
 /// The end of a file.

@@ -9,6 +9,7 @@ mod login;
 pub(crate) mod paths;
 mod races;
 mod reads;
+mod restored;
 mod users;
 
 use std::time::Duration;
