@@ -301,3 +301,25 @@ tests:
               runbook: "docs/operations/runbook.md#concordtakeover"
       - eval_time: 75m
         alertname: ConcordTakeover
+
+  - name: a failing check has one alert for its job, and a warning has none
+    interval: 15s
+    input_series:
+      - series: 'concord_health_level{job="concord", instance="a", check="connections"}'
+        values: "2x12 stale"
+      - series: 'concord_health_level{job="concord", instance="b", check="connections"}'
+        values: "_x12 2x28"
+      - series: 'concord_health_level{job="concord", instance="b", check="backups"}'
+        values: "1x40"
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: ConcordDegraded
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              check: connections
+              severity: warning
+            exp_annotations:
+              summary: "the check connections of concord fails"
+              description: "`concord health` shows the cause, and what to do."
+              runbook: "docs/operations/runbook.md#concorddegraded"

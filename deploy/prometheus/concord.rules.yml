@@ -73,6 +73,26 @@ groups:
           summary: "members of {{ $labels.job }} had different states"
           description: "Clients may have read wrong data. `concord health` shows whether the members still differ."
           runbook: "docs/operations/runbook.md#concordstatesdiffer"
+      - alert: ConcordDegraded
+        expr: |-
+          max by (job, check) (concord_health_level) >= 2
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the check {{ $labels.check }} of {{ $labels.job }} fails"
+          description: "`concord health` shows the cause, and what to do."
+          runbook: "docs/operations/runbook.md#concorddegraded"
+      - alert: ConcordLogLost
+        expr: |-
+          concord_log_lost == 1
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "the log of {{ $labels.instance }} was deleted, moved or replaced"
+          description: "The node acknowledges no writes. Its memory may have the only copy of the data: run `concord health` before you stop it."
+          runbook: "docs/operations/runbook.md#concordloglost"
       - alert: ConcordLeaderChanges
         expr: |-
           increase(concord_raft_leader_changes_total[15m]) > 5
@@ -339,7 +359,7 @@ groups:
           runbook: "docs/operations/runbook.md#concordwrongpasswords"
       - alert: ConcordAuditLinesLost
         expr: |-
-          increase(concord_audit_lost_total[15m]) > 0 or concord_audit_failing == 1
+          increase(concord_audit_lost_total[15m]) > 0 or concord_audit_failing == 1 or concord_audit_missing_files > 0
         for: 0m
         labels:
           severity: critical

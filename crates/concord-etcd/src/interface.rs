@@ -157,6 +157,7 @@ impl Bound for Reserved {
             }
             servers.push(Box::new(Running {
                 name,
+                node: member.clone(),
                 listener,
                 services,
                 drain: own.http.drain,
@@ -181,6 +182,7 @@ async fn log_readiness(concord: Concord) {
 /// A running listener.
 struct Running {
     name: &'static str,
+    node: Node,
     listener: Listener,
     services: Services,
     drain: Option<Duration>,
@@ -201,6 +203,10 @@ impl Server for Running {
 
     fn connections(&self) -> Option<(usize, usize)> {
         Some(self.listener.connections())
+    }
+
+    fn alarms(&self) -> Option<Vec<String>> {
+        Some(crate::node::alarms::described(&self.node))
     }
 
     fn shutdown(self: Box<Self>) -> BoxFuture<'static, ()> {

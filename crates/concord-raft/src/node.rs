@@ -19,6 +19,7 @@ mod first_election;
 mod freshness;
 mod full_disk;
 mod inquire;
+mod lost_files;
 mod member_lifecycle;
 mod readiness;
 pub(crate) mod report;
@@ -26,6 +27,7 @@ mod rollout;
 mod snapshots;
 mod stalled_disk;
 mod transition_log;
+mod trials;
 mod voters;
 mod watchdog;
 
@@ -42,6 +44,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub use self::snapshots::SnapshotError;
+pub use self::trials::CommitTrial;
 use crate::blocking::Blocking;
 use crate::config::{NodeConfig, StartMode};
 pub use crate::consensus::committed_entry::CommittedEntry;
@@ -87,6 +90,7 @@ struct Inner<M: Machine> {
     /// Becomes true when proposals and reads must end.
     quit: watch::Sender<bool>,
     log: LogHandle,
+    lost_files: tokio::sync::Mutex<lost_files::LostFiles>,
     unread: Option<committed::Unread>,
     /// The tasks that serve proposals and reads.
     clients: Mutex<Vec<Task<()>>>,
@@ -148,7 +152,7 @@ impl<M: Machine> Node<M> {
         let is_restart = directory.identity().current().cluster_id.is_some() || promises.held().is_some();
         let started = recovery::start::<M>(&config, &directory, &ports, &stop).await?;
         started.log.hold(directory.lock());
-        let engine = started.engine;
+        let (engine, lost_files) = (started.engine, lost_files::LostFiles::new(directory.root()));
         let replaced = marks.replaced_by.as_deref().map(reasons::replaced);
         let formation = Formation::new(Arc::clone(&engine), directory, (promises, marks), &ports, &config);
         if let Some(reason) = replaced {
@@ -193,6 +197,7 @@ impl<M: Machine> Node<M> {
                 server,
                 quit,
                 log: started.log,
+                lost_files,
                 unread: kept_bytes.map(committed::Unread::all),
                 clients: Mutex::new(clients),
                 shut_down: tokio::sync::Mutex::new(false),
@@ -247,7 +252,13 @@ impl<M: Machine> Node<M> {
     ///
     /// Returns a [`ProposeError`]. Each variant says whether the request may have been applied.
     pub async fn propose(&self, request: Bytes, deadline: Instant) -> Result<M::Reply, ProposeError> {
-        if let Some(reason) = self.inner.engine.lifecycle.held() {
+        if let Some(reason) = self
+            .inner
+            .engine
+            .lifecycle
+            .held()
+            .or_else(|| self.inner.lost_log())
+        {
             return Err(ProposeError::NotServing { reason });
         }
         let needs = M::needs(&request);
@@ -595,6 +606,7 @@ impl<M: Machine> Inner<M> {
     }
 
     async fn end_raft(&self) {
+        self.log.abandon_lost();
         let raft = self.engine.raft.clone();
         let ended = self.engine.tasks.scope(async move { raft.shutdown().await });
         if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {

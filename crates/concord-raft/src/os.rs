@@ -168,6 +168,21 @@ impl DiskFile for OsFile {
         self.0.set_len(len)
     }
 
+    fn is_at(&self, path: &Path) -> io::Result<bool> {
+        match fs::metadata(path) {
+            Ok(named) => Ok(system::file_id(&named) == system::file_id(&self.0.metadata()?)),
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+                ) =>
+            {
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     fn written_at(&self) -> Option<Timestamp> {
         Some(timestamp(self.0.metadata().ok()?.modified().ok()?))
     }
@@ -230,6 +245,9 @@ mod tests {
         file.write_all_at(b"ab", 0).unwrap();
         file.sync_data().unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"ab\0cd");
+        assert!(file.is_at(&path).unwrap() && !file.is_at(&draft).unwrap());
+        fs::copy(&path, &draft).unwrap();
+        assert_eq!(file.is_at(&draft).unwrap(), cfg!(windows));
         OsDisk.remove(&path).unwrap();
         assert_eq!(file.read_at(&mut [0; 8], 1).unwrap(), 4);
         assert_eq!(file.read_at(&mut [0; 8], 9).unwrap(), 0);

@@ -127,6 +127,10 @@ pub trait DiskFile: Debug + Send + Sync {
     fn sync_data(&self) -> io::Result<()>;
     /// Truncates the file, or extends it with zeros.
     fn set_len(&self, len: u64) -> io::Result<()>;
+    /// Returns whether `path` still names this file. It does not after the file was deleted, moved or replaced.
+    fn is_at(&self, _path: &Path) -> io::Result<bool> {
+        Ok(true)
+    }
     /// Returns the time of the last write, if it is known.
     fn written_at(&self) -> Option<Timestamp> {
         None

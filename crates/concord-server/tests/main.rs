@@ -3,6 +3,8 @@
 mod api_suite;
 mod cli;
 mod cluster;
+#[cfg(target_os = "linux")]
+mod health;
 mod process;
 mod released_names;
 #[cfg(feature = "s3")]

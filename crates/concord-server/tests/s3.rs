@@ -7,6 +7,7 @@ mod encryption;
 mod faults;
 mod from_archive;
 mod past;
+mod renewal;
 mod server;
 mod signature;
 mod whole;

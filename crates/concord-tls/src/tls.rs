@@ -106,6 +106,8 @@ pub struct Tls {
 struct Loaded {
     /// The hashes of the files, to detect changes.
     digests: Vec<[u8; 32]>,
+    /// The same for the authorities and the revocations only.
+    trust: Vec<[u8; 32]>,
     server: Arc<ServerConfig>,
     /// The configuration for connections to peers. `None` for clients.
     client: Option<Arc<ClientConfig>>,
@@ -199,23 +201,10 @@ impl Tls {
     ///
     /// # Errors
     ///
-    /// Those of [`Tls::open`]. A certificate that names another node than before is also rejected.
+    /// Those of [`Tls::open`]. A new certificate for peers is also rejected if it names another node than before, or if
+    /// the unchanged authorities accept only the old one.
     pub fn reload(&self) -> Result<Reloaded, TlsError> {
-        let before = self.loaded();
-        let read =
-            load(self.purpose, &self.settings, &self.rules, Some(&before.digests)).and_then(|loaded| {
-                let is_same_holder = loaded
-                    .as_ref()
-                    .is_none_or(|loaded| loaded.facts.node_id == before.facts.node_id);
-                match self.purpose {
-                    TlsPurpose::Peers if !is_same_holder => Err(TlsError::unfit(
-                        &self.settings.certificate,
-                        "certificate names another node than before",
-                    )),
-                    TlsPurpose::Peers | TlsPurpose::Clients(_) => Ok(loaded),
-                }
-            });
-        match read {
+        match self.read_changes() {
             Ok(loaded) => {
                 *self.problem.lock() = None;
                 let Some(loaded) = loaded else {
@@ -230,6 +219,38 @@ impl Tls {
                 Err(error)
             }
         }
+    }
+
+    /// Reads the files, and returns why a reload would not use them. Changes nothing. Blocks.
+    pub fn check_files(&self) -> Option<String> {
+        self.read_changes().err().as_ref().map(with_cause)
+    }
+
+    /// Returns the content of the files, unless it is in use already.
+    fn read_changes(&self) -> Result<Option<Loaded>, TlsError> {
+        let before = self.loaded();
+        // A rejection can end without a change of the files, when a certificate becomes valid.
+        let known = before.rejection.is_none().then_some(before.digests.as_slice());
+        let loaded = load(self.purpose, &self.settings, &self.rules, known)?;
+        let Some(loaded) = loaded.filter(|now| now.digests != before.digests || now.rejection.is_none())
+        else {
+            return Ok(None);
+        };
+        if self.purpose != TlsPurpose::Peers {
+            return Ok(Some(loaded));
+        }
+        let unfit = |reason| Err(TlsError::unfit(&self.settings.certificate, reason));
+        if loaded.facts.node_id != before.facts.node_id {
+            return unfit("certificate names another node than before");
+        }
+        // Other authorities or revocations always apply, because they may end the trust in a stolen key.
+        if loaded.rejection.is_some() && before.rejection.is_none() && loaded.trust == before.trust {
+            return unfit(
+                "this node's own authorities or rules reject the certificate, and so would its peers: \
+                 first add its authority on all nodes",
+            );
+        }
+        Ok(Some(loaded))
     }
 
     /// Returns the state of the certificates.
@@ -367,6 +388,7 @@ fn load(
     };
     Ok(Some(Loaded {
         digests,
+        trust: ca.iter().chain(&revocations).map(PemFile::digest).collect(),
         server: Arc::new(server),
         client,
         clients,

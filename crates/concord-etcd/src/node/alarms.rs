@@ -46,6 +46,16 @@ pub(crate) fn raised(node: &Node) -> Vec<AlarmMember> {
     records.iter().filter_map(alarm).collect()
 }
 
+/// Describes the raised alarms that reject writes.
+pub(crate) fn described(node: &Node) -> Vec<String> {
+    let alarms = raised(node)
+        .into_iter()
+        .filter(|alarm| alarm.alarm() != AlarmType::None);
+    let describe =
+        |alarm: AlarmMember| format!("{} of member {:x}", alarm.alarm().as_str_name(), alarm.member_id);
+    alarms.map(describe).collect()
+}
+
 /// Returns whether a client has raised an alarm of this type.
 pub(crate) fn is_raised(node: &Node, kind: AlarmType) -> bool {
     raised(node).iter().any(|alarm| alarm.alarm() == kind)

@@ -146,7 +146,7 @@ struct HealthFinding {
     advice: Option<String>,
 }
 
-/// Checks quorum, members, lag, memory, disks, certificates and backups of the whole cluster.
+/// Tries a commit, new connections, the files, the certificates and the backups of the whole cluster.
 ///
 /// The node asks all members, and waits up to 4 seconds for them. Do not use this route as a probe.
 #[utoipa::path(

@@ -17,6 +17,7 @@ mod plan;
 mod proof;
 mod space;
 mod status;
+mod trial;
 mod writer;
 
 use std::collections::BTreeSet;

@@ -31,6 +31,9 @@ pub struct BackupPlace {
     private: PathBuf,
     interval: Option<std::time::Duration>,
     pub(crate) counts: BackupCounts,
+    pub(crate) is_bucket: bool,
+    /// Whether the backups are inside the data directory.
+    pub(crate) is_inside: bool,
     archive: Option<Past>,
     /// The wall clock, by which people name the time of a restore.
     pub(crate) clock: Arc<dyn Clock>,
@@ -62,6 +65,8 @@ impl BackupPlace {
             private: beside,
             interval: config.interval,
             counts: BackupCounts::default(),
+            is_bucket: config.s3.is_some(),
+            is_inside: Plan::placement(config, data_dir, around).1,
             archive: None,
             clock: around.clock(),
         })
@@ -150,22 +155,22 @@ pub struct BackupCounts {
     pub made: AtomicU64,
     /// The number of failed backups.
     pub failed: AtomicU64,
-    /// When the newest backup of this cluster was created that this node has created or, with a schedule, found. 0 if
-    /// there is none.
+    /// When the newest backup of this cluster was created that this node has made, or has last found intact. 0 if there
+    /// is none.
     pub made_at_ms: AtomicU64,
 }
 
 impl BackupCounts {
-    /// Records that a backup of this time exists.
-    pub(crate) fn found(&self, made_at: Timestamp) {
-        self.made_at_ms.fetch_max(made_at.get(), Ordering::Relaxed);
+    pub(crate) fn newest(&self) -> Option<Timestamp> {
+        let made_at = self.made_at_ms.load(Ordering::Relaxed);
+        (made_at > 0).then(|| Timestamp::new(made_at))
     }
 
     pub(crate) fn count<T>(&self, made: &Result<T, Error>) {
         match made {
             Ok(_) => {
                 self.made.fetch_add(1, Ordering::Relaxed);
-                self.found(OsClock.now());
+                self.made_at_ms.fetch_max(OsClock.now().get(), Ordering::Relaxed);
             }
             Err(_) => {
                 self.failed.fetch_add(1, Ordering::Relaxed);

@@ -15,6 +15,7 @@
 mod draft;
 mod error;
 mod http;
+mod keys;
 mod leftovers;
 mod object;
 
@@ -39,6 +40,7 @@ use tokio::sync::watch;
 
 use self::error::{GaveUp, failed};
 use self::http::Connector;
+use self::keys::Keys;
 use crate::configuration::settings::ConfigError;
 use crate::configuration::settings::s3::{S3Config, S3Credentials};
 use crate::limits;
@@ -175,9 +177,13 @@ impl Bucket {
         let wrong = |error: String| ConfigError::invalid("backup.s3.url", format!("cannot be used: {error}"));
         let resolver = Resolver::default();
         let http = client(config, &resolver).map_err(wrong)?;
-        let store = |retries_max| {
-            store(config, (&http, &resolver), retries_max).map_err(|error| wrong(error.to_string()))
+        let connector = Connector {
+            client: http.clone(),
+            resolver,
+            keys: Keys::of(config),
         };
+        let store =
+            |retries_max| store(config, &connector, retries_max).map_err(|error| wrong(error.to_string()));
         let (store, patient) = (
             store(limits::S3_RETRIES_MAX)?,
             store(limits::S3_RETRIES_BEGUN_MAX)?,
@@ -224,11 +230,7 @@ fn client(config: &S3Config, resolver: &Resolver) -> Result<reqwest::Client, Str
         .map_err(|error| error.to_string())
 }
 
-fn store(
-    config: &S3Config,
-    (http, resolver): (&reqwest::Client, &Resolver),
-    retries_max: usize,
-) -> object_store::Result<AmazonS3> {
+fn store(config: &S3Config, connector: &Connector, retries_max: usize) -> object_store::Result<AmazonS3> {
     let retries = RetryConfig {
         backoff: BackoffConfig {
             init_backoff: Duration::from_millis(100),
@@ -243,7 +245,7 @@ fn store(
         .with_bucket_name(&config.bucket)
         .with_region(&config.region)
         .with_virtual_hosted_style_request(!config.path_style)
-        .with_http_connector(Connector(http.clone(), resolver.clone()))
+        .with_http_connector(connector.clone())
         .with_retry(retries)
         // Buckets with Object Lock require it, and the signature needs the hash anyway.
         .with_checksum_algorithm(Checksum::SHA256)
@@ -255,20 +257,9 @@ fn store(
             false => endpoint.replacen("://", &format!("://{}.", config.bucket), 1),
         });
     }
-    match &config.credentials {
-        S3Credentials::Keys {
-            id,
-            secret,
-            session_token,
-        } => {
-            builder = builder
-                .with_access_key_id(id)
-                .with_secret_access_key(secret.expose());
-            if let Some(token) = session_token {
-                builder = builder.with_token(token.expose());
-            }
-        }
-        S3Credentials::Platform => {
+    match &connector.keys {
+        Some(keys) => builder = builder.with_credentials(Arc::<Keys>::clone(keys)),
+        None => {
             for name in PLATFORM {
                 if let (Ok(value), Ok(key)) = (std::env::var(name), name.to_ascii_lowercase().parse()) {
                     builder = builder.with_config(key, value);

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 
 use crate::configuration::settings::ConfigError;
 
+const PEERS: &str = "peers";
 /// How often a certificate that expires soon is logged.
 const REMIND: Duration = Duration::from_hours(24);
 
@@ -59,7 +60,7 @@ impl Certificates {
 
     fn all(&self) -> impl Iterator<Item = (&'static str, &Arc<Tls>)> {
         let interfaces = self.interfaces.iter().flatten().map(|(name, tls)| (*name, tls));
-        interfaces.chain(self.peers.iter().map(|tls| ("peers", tls)))
+        interfaces.chain(self.peers.iter().map(|tls| (PEERS, tls)))
     }
 
     /// Returns the certificates of the interface at this position of the configuration.
@@ -103,6 +104,13 @@ impl Certificates {
         changed
     }
 
+    /// Returns why the files of a listener are unusable, as the next start would find them. Blocks.
+    pub(crate) fn check_files(&self) -> Result<(), String> {
+        let problem =
+            |(listener, tls): (&str, &Arc<Tls>)| Some(format!("{listener}: {}", tls.check_files()?));
+        self.all().find_map(problem).map_or(Ok(()), Err)
+    }
+
     /// Logs certificates that expire soon: when this becomes true, and then every day.
     pub(crate) fn remind(&self) {
         let warnings = self.warnings();
@@ -123,7 +131,13 @@ impl Certificates {
     pub fn warnings(&self) -> Vec<String> {
         let now = SystemTime::now();
         let of = |(listener, tls): (&str, &Arc<Tls>)| {
-            let warnings = tls.status().warnings(now);
+            let status = tls.status();
+            let mut warnings = status.warnings(now);
+            if listener == PEERS && status.certificate.days_left(now) >= 0 {
+                let rejected =
+                    |reason| format!("peers with the authorities and rules of this node reject {reason}");
+                warnings.extend(status.rejection.map(rejected));
+            }
             warnings
                 .into_iter()
                 .map(move |warning| format!("{listener}: {warning}"))

@@ -10,6 +10,7 @@ pub(crate) mod latest;
 mod recovery;
 pub(crate) mod running;
 mod secret;
+pub(crate) mod trials;
 
 use std::any::Any;
 use std::fmt;

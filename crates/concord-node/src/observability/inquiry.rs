@@ -38,21 +38,22 @@ enum Question {
     Checksum(u64),
     Recovery,
     OtherClusters,
-    Encryption,
+    Trials(health::Occasion),
 }
 
 wire_enums! {
     Question { 0 Vitals, 1 AuditLines(wanted), 8 StartComparison, 9 Checksum(index), 16 Recovery, 17 OtherClusters,
-        24 Encryption }
+        25 Trials(occasion) }
 }
 
-/// Lets a node answer the other members from now on, and compare its state with theirs.
+/// Lets a node answer the other members from now on, compare its state with theirs, and check their health.
 pub(crate) fn serve(node: &LocalNode) {
     let weak = node.downgrade();
     node.service().node().answer_inquiries(Box::new(move |question| {
         let node = weak.upgrade();
         async move { answer(&node.ok_or("it is stopping")?, &question).await }.boxed()
     }));
+    health::spawn(node);
     if node.running().peer_address().is_some() {
         comparison::spawn(node);
     }
@@ -64,7 +65,7 @@ async fn answer(node: &LocalNode, question: &Bytes) -> Result<Bytes, String> {
         Question::AuditLines(wanted) => Ok(audit::own_lines(node, wanted).await?.to_wire()),
         Question::Recovery => Ok(health::recovery(node).to_wire()),
         Question::OtherClusters => Ok(health::sightings(node).to_wire()),
-        Question::Encryption => Ok(health::encryption(node).await.to_wire()),
+        Question::Trials(occasion) => Ok(health::trials(node, occasion).boxed().await.to_wire()),
         Question::StartComparison => Ok(comparison::start(node).await.to_wire()),
         Question::Checksum(index) => Ok(comparison::own(node, index).to_wire()),
     }

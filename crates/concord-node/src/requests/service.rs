@@ -227,6 +227,13 @@ impl Service {
         (latest.view.get_pinned(key), latest.view.revision())
     }
 
+    /// Returns whether a caller may make a read. Nothing is recorded, because the caller has not asked for it.
+    pub(crate) fn permits(&self, caller: &Caller, request: &Read<'_>) -> bool {
+        self.authorizer
+            .authorize(caller, request, &self.views.load().view)
+            .is_ok()
+    }
+
     /// Authorizes a request and returns the latest view of this node, without waiting.
     pub fn view_now(&self, caller: &Caller, request: &Read<'_>) -> Result<AuthorizedView, Error> {
         let authorized = self.authorized(caller, request, self.views.load());

@@ -33,7 +33,7 @@ use concord_core::version::ClusterVersion;
 pub use encryption::{EncryptionKeys, KeyId, KeyUsage};
 pub use header::BackupHeader;
 pub use name::{BackupName, InvalidBackupName};
-pub use repository::{BackupRepository, Cleaned, Listed};
+pub use repository::{BackupRepository, Cleaned, Listed, NewestBackup};
 pub use retention::Retention;
 pub use target::{BackupDraft, BackupSource, BackupTarget};
 

@@ -14,12 +14,13 @@ use concord_core::machine::Machine;
 use tokio::time::Instant;
 
 use super::{
-    Inner, Node, election_timer, file_check, freshness, full_disk, member_lifecycle, rollout, snapshots,
-    stalled_disk, transition_log,
+    Inner, Node, election_timer, file_check, freshness, full_disk, lost_files, member_lifecycle, rollout,
+    snapshots, stalled_disk, transition_log,
 };
 use crate::consensus::tasks::spawn_alone;
 use crate::error::StopReason;
 use crate::lifecycle::phase::{Progress, State};
+use crate::storage::log::Host;
 
 /// Starts openraft and the background tasks.
 pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {
@@ -59,6 +60,10 @@ pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {
     spawn_alone(election_timer::suspend_while_led(Arc::clone(inner)));
     spawn_alone(file_check::run(Arc::clone(inner)));
     spawn_alone(stalled_disk::run(Arc::clone(inner)));
+    // Nothing but its node changes a simulated disk.
+    if inner.config.host == Host::Thread {
+        spawn_alone(lost_files::run(Arc::clone(inner)));
+    }
     spawn_alone(supervise(Arc::clone(inner)));
 }
 

@@ -50,6 +50,9 @@ impl<M: Machine> Node<M> {
 
 impl<M: Machine> Inner<M> {
     async fn check_files(&self) -> bool {
+        if self.log.loss().is_some() {
+            return false;
+        }
         let are_small_files_intact = self.check_small_files().await;
         let is_snapshot_intact = self.check_snapshot().await;
         self.check_log().await && is_snapshot_intact && are_small_files_intact

@@ -91,7 +91,7 @@ impl<M: Machine> Inner<M> {
         };
         status
             .warnings
-            .extend(disk_stalled_ms.map(stalled_disk::describe));
+            .extend(self.lost_log().or(disk_stalled_ms.map(stalled_disk::describe)));
         status.warnings.extend(self.members.warnings(record.as_ref()));
         let others = status.other_clusters.iter().map(|other| {
             format!(
@@ -116,6 +116,8 @@ impl<M: Machine> Inner<M> {
         let waiting_entries = self.waiting_entries(status);
         let reason = if let Some(stopped) = &status.stopped {
             stopped.to_string()
+        } else if let Some(reason) = self.lost_log() {
+            reason
         } else if self.formation.epochs.is_loading() {
             "this node loads the archive".to_owned()
         } else if let Some(reason) = self.engine.lifecycle.held() {

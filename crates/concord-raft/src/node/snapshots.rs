@@ -38,8 +38,8 @@ const KEPT_SNAPSHOTS: u64 = 2;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    /// The snapshot cannot be written because the disk is full or too many files are open. The node retries by
-    /// itself.
+    /// The snapshot cannot be written because the disk is full, too many files are open, or its directory is missing.
+    /// The node retries by itself.
     #[error("cannot write a snapshot now: {reason}")]
     NoRoom {
         /// The error of the disk.

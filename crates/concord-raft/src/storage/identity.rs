@@ -296,10 +296,11 @@ impl DataDirectory {
         small_file::sync_parent(&*self.disk, &kept).map(|()| Some(kept))
     }
 
-    /// Writes the identity file again if it is damaged. Returns the damage.
+    /// Writes the identity file again if it is damaged or missing. Returns the damage.
     pub(crate) fn rewrite_identity(&self) -> Result<Option<StorageError>, StorageError> {
         let stored = self.stored.lock();
-        match Stored::read(&*self.disk, &self.root) {
+        let missing = || StorageError::corrupt(&self.root.join(IDENTITY), 0, "the file is missing");
+        match Stored::read(&*self.disk, &self.root).and_then(|found| found.ok_or_else(missing)) {
             Err(damage @ StorageError::Corrupt { .. }) => {
                 stored.write(&*self.disk, &self.root).map(|()| Some(damage))
             }

@@ -13,6 +13,7 @@
 //! - An entry can be read when `append` returns. It is acknowledged when it is durable (I12).
 //! - After a failed write or sync, the log acknowledges nothing more. To continue, the log must be opened again,
 //!   which reads what the disk really holds.
+//! - While a segment is missing from the directory, requests wait as for a stalled disk.
 //! - The vote is durable before `save_vote` returns (I13).
 //! - Each segment begins with the vote, the purge position and the last log id. Older segments can therefore be
 //!   deleted when their entries are purged.
@@ -36,7 +37,7 @@ mod tests;
 mod verify;
 mod writer;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +62,8 @@ use writer::{Request, Writer};
 /// How long the writer waits for a request before it writes what can wait. The next request usually comes sooner, and
 /// then one write stores both.
 const REST_AFTER: Duration = Duration::from_millis(5);
+/// How often a writer with requests checks whether its lost segments are back.
+const LOST_PAUSE: Duration = Duration::from_millis(50);
 
 /// Where the log's blocking work runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,6 +137,24 @@ impl LogHandle {
     /// Returns whether there is no space for the next segment: see [`LogHealth::DiskFull`]. Takes no lock.
     pub fn is_full(&self) -> bool {
         self.shared.is_full()
+    }
+
+    /// Checks that all segments are still in the directory: see [`LogHandle::loss`]. Blocks.
+    pub(crate) fn find_segments(&self) -> Result<(), StorageError> {
+        self.shared.find_segments()
+    }
+
+    /// Returns a segment that was missing at the last check. The log acknowledges nothing until it is back.
+    #[inline]
+    pub(crate) fn loss(&self) -> Option<PathBuf> {
+        self.shared.loss()
+    }
+
+    /// Fails the requests that wait for a lost segment, so that consensus can stop.
+    pub(crate) fn abandon_lost(&self) {
+        if self.loss().is_some() {
+            self.shared.close();
+        }
     }
 
     /// Returns whether a read of entries has found damage.
@@ -349,6 +370,22 @@ async fn write_requests(
             while disk.is_stalled() {
                 tokio::time::sleep(REST_AFTER).await;
             }
+        }
+        // I12: the next start would not find what is written now.
+        while let Some(file) = shared.loss() {
+            if shared.is_closing() {
+                shared.fail(StorageError::io(
+                    "find",
+                    &file,
+                    0,
+                    std::io::ErrorKind::NotFound.into(),
+                ));
+                break;
+            }
+            if shared.busy_for().is_zero() {
+                shared.note_busy(true);
+            }
+            tokio::time::sleep(LOST_PAUSE).await;
         }
         writer.drain(&mut requests);
         if host == Host::Thread {

@@ -105,7 +105,9 @@ async fn a_full_cluster_restarts_makes_a_backup_and_accepts_data_after_deletes()
 
     delete(&client, &keys[..2]).await;
     let index = ["index", "create", "i", "$[*]", "--prefix", "numbers:", "--wait"];
-    assert!(printed(node, &index).contains("failed: the store is full"));
+    let failed = run(node, &index);
+    assert!(String::from_utf8_lossy(&failed.stdout).contains("failed: the store is full"));
+    assert!(String::from_utf8_lossy(&failed.stderr).contains("quota_exceeded") && !failed.status.success());
 
     delete(&client, &keys[2..52]).await;
     assert!(fill(&client, "b").await.len().abs_diff(52) <= 1);

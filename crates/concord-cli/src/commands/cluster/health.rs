@@ -69,6 +69,7 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
         .next()
         .ok_or_else(|| CliError::Usage("there is no endpoint".to_owned()))?;
     let mut health = health?;
+    let (endpoints, findings) = (answers.len() + 1, health.findings.len());
     for (endpoint, answer) in answers {
         let (level, message, advice) = match answer {
             // The check of the members shows whether its node is down, and whether that node votes.
@@ -82,6 +83,11 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
                 format!("{endpoint} belongs to another cluster than {first}"),
                 "correct the endpoints; if they are right, two clusters have formed and do not share their data",
             ),
+            Ok(other) if other.state == "unavailable" && health.state != "unavailable" => (
+                "warning",
+                format!("{endpoint} accepts no writes"),
+                "run `concord health` with only this endpoint",
+            ),
             Ok(_) => continue,
         };
         if health.state == "healthy" || health.state == "warning" {
@@ -93,6 +99,15 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
             node_id: None,
             message,
             advice: Some(advice.to_owned()),
+        });
+    }
+    if endpoints > 1 && health.findings.len() == findings {
+        health.findings.push(Finding {
+            check: "endpoints".to_owned(),
+            level: "ok".to_owned(),
+            node_id: None,
+            message: format!("all {endpoints} endpoints answer, and none belongs to another cluster"),
+            advice: None,
         });
     }
     Ok(health)
@@ -152,7 +167,7 @@ mod tests {
         let (healthy, cut_off) = (Some(("healthy", "c")), Some(("unavailable", "c")));
         assert_eq!(
             of(&[cut_off, Some(("degraded", "c"))]).unwrap(),
-            "degraded by 2, 0"
+            "degraded by 2, 1"
         );
         assert_eq!(of(&[None, healthy]).unwrap(), "warning by 2, 1");
         assert_eq!(of(&[None, cut_off]).unwrap(), "unavailable by 2, 1");

@@ -66,7 +66,31 @@ pub(crate) async fn run(
             format!("{what}, revision {revision}"),
         );
     };
-    show(out, filled(db, name).await?)
+    let index = filled(db, name).await?;
+    let outcome = check_filled(name, &index);
+    show(out, index)?;
+    outcome
+}
+
+/// Fails unless the wait has ended with an index that lookups can use.
+fn check_filled(name: &str, index: &IndexStatus) -> Result<(), CliError> {
+    let again = format!("and run `concord index reindex {name}`");
+    let (code, trouble) = match &index.progress {
+        IndexProgress::Ready | IndexProgress::WritesSince(_) => return Ok(()),
+        IndexProgress::Filling { .. } => (
+            "incomplete",
+            format!("makes no progress: see `concord index show {name}`"),
+        ),
+        IndexProgress::Failed { .. } if index.lacks_room => (
+            "quota_exceeded",
+            format!("has failed at the limit of the store: make room, {again}"),
+        ),
+        IndexProgress::Failed { duplicate } => (
+            "unique_violation",
+            format!("has failed, because {duplicate} repeats a value: correct the record, {again}"),
+        ),
+    };
+    Err(CliError::request(code, format!("index {name} {trouble}")))
 }
 
 fn show(out: &mut Out, index: IndexStatus) -> Result<(), CliError> {

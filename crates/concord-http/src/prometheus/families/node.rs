@@ -12,6 +12,25 @@ use super::{Family, Kind};
 
 pub(super) static FAMILIES: &[Family] = &[
     Family {
+        name: "health_level",
+        kind: Kind::Gauge,
+        labels: &["check"],
+        about: "The result of each check of `concord health`: 0 ok, 1 warning, 2 degraded, 3 unavailable; renewed \
+                every minute by the leader, or by a node that knows none",
+        read: |from, out| {
+            for (check, level) in from.concord.running().health_levels() {
+                one(out, &[check], level.into());
+            }
+        },
+    },
+    Family {
+        name: "log_lost",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "1 while a file of the log is missing from the data directory, so that the node acknowledges no writes",
+        read: |from, out| only(out, from.raft().has_lost_log().into()),
+    },
+    Family {
         name: "peer_connections",
         kind: Kind::Gauge,
         labels: &["direction"],
@@ -119,7 +138,7 @@ pub(super) static FAMILIES: &[Family] = &[
         name: "backup_made_timestamp_seconds",
         kind: Kind::Gauge,
         labels: &[],
-        about: "Unix time of the newest backup that this node has made or, as the leader, found; 0 if there \
+        about: "Unix time of the newest backup that this node has made, or has last found intact; 0 if there \
                 is none",
         read: |from, out| {
             let made_at = &from.concord.service().backups().counts().made_at_ms;

@@ -231,7 +231,12 @@ impl Run {
     }
 
     fn list(&self, archive: &Archive) -> Result<(Catalog, Series), Error> {
-        let catalog = archive.catalog()?.of_history(self.series.history);
+        let unread = |error: Error| {
+            self.past.end_proof(&error);
+            error
+        };
+        let catalog = archive.catalog().map_err(|error| unread(error.into()))?;
+        let catalog = catalog.of_history(self.series.history);
         self.past
             .update(|progress| progress.histories = catalog.tips().count());
         let series = catalog
@@ -239,7 +244,7 @@ impl Run {
             .iter()
             .find(|series| series.id == self.series)
             .cloned();
-        Ok((catalog, series.ok_or_else(|| unlisted(archive))?))
+        Ok((catalog, series.ok_or_else(|| unread(unlisted(archive)))?))
     }
 
     /// Reports the damage that the names of the files show.

@@ -33,6 +33,24 @@ impl Plan {
         has_record: bool,
         around: &dyn Surroundings,
     ) -> Self {
+        let (shares_disk, is_inside) = Self::placement(config, data_dir, around);
+        Self {
+            tick: config.archive_interval.unwrap_or_else(|| around.archive_tick()),
+            keep: config.archive_keep.unwrap_or(BackupConfig::ARCHIVE_KEEP_DEFAULT),
+            check_interval: config.archive_check_interval,
+            bytes_max: config.archive_bytes_max,
+            has_record,
+            segment_bytes: shares_disk.then_some(segment_bytes),
+            is_inside,
+        }
+    }
+
+    /// Returns whether the backups are on the file system of the data directory, and whether they are inside it.
+    pub(crate) fn placement(
+        config: &BackupConfig,
+        data_dir: &Path,
+        around: &dyn Surroundings,
+    ) -> (bool, bool) {
         let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
         let (data, own) = (
             absolute(data_dir),
@@ -43,14 +61,6 @@ impl Plan {
                 Host::Thread => device_of(&own) == device_of(&data),
                 Host::Task => own.starts_with(&data),
             };
-        Self {
-            tick: config.archive_interval.unwrap_or_else(|| around.archive_tick()),
-            keep: config.archive_keep.unwrap_or(BackupConfig::ARCHIVE_KEEP_DEFAULT),
-            check_interval: config.archive_check_interval,
-            bytes_max: config.archive_bytes_max,
-            has_record,
-            segment_bytes: shares_disk.then_some(segment_bytes),
-            is_inside: shares_disk && own.starts_with(&data),
-        }
+        (shares_disk, shares_disk && own.starts_with(&data))
     }
 }

@@ -62,7 +62,10 @@ impl Past {
         };
         match checked {
             Err(error) if error.kind() == ErrorKind::Corrupt => self.found_damage(error.message()),
-            Err(error) => return Err(error),
+            Err(error) => {
+                self.end_proof(&error);
+                return Err(error);
+            }
             Ok(()) => {
                 witness.is_proven = unreplayed.is_none();
                 let lasts = self

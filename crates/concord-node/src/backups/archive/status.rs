@@ -83,8 +83,13 @@ impl Past {
             ));
         }
         if let Some(error) = self.error() {
+            let failure =
+                match self.read(|progress| (progress.write_error.is_some(), progress.proof.is_some())) {
+                    (true, _) | (false, true) => "cannot be written",
+                    (false, false) => "cannot be read back or completed",
+                };
             return Some(format!(
-                "the archive cannot be written, and lags by {} s: {error}. Repair the directory or bucket",
+                "the archive {failure}, and lags by {} s: {error}. Repair the directory or bucket",
                 lag.as_secs()
             ));
         }

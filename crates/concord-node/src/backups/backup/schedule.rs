@@ -1,12 +1,15 @@
 //! Scheduled backups: the leader creates one when the newest backup is as old as the interval.
 //!
 //! The age of the cluster's newest backup in the directory or bucket decides, not the uptime of this process. Therefore
-//! restarts and changes of the leader neither skip a backup nor create an extra one.
+//! restarts and changes of the leader neither skip a backup nor create an extra one. A health check that finds the newest
+//! backup deleted or damaged makes the schedule look again at once.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use concord_core::ids::Timestamp;
 use concord_raft::StopReason;
+use concord_raft::backup::NewestBackup;
 use concord_raft::os::OsClock;
 use concord_raft::ports::Clock as _;
 use tokio::sync::watch;
@@ -38,11 +41,35 @@ pub(crate) fn schedule(concord: &LocalNode, config: &BackupConfig) {
         keep,
         due: Instant::now(),
         failures: 0,
+        newest: None,
     };
     // A weak reference: the schedule does not keep the node running.
     let node = concord.downgrade();
     let stopped = concord.service().node().stopped();
     tokio::spawn(schedule.run(node, stopped));
+}
+
+impl LocalNode {
+    /// Reads the newest backup of this cluster, and records its time. The future does not keep the node running.
+    pub(crate) fn find_newest_backup(&self) -> impl Future<Output = Result<NewestBackup, Error>> + use<> {
+        let (weak, place, order) = (self.downgrade(), self.service().backups(), Ordering::Relaxed);
+        let cluster_id = self.service().node().cluster_id();
+        let repository = cluster_id.map(|cluster_id| place.repository.of_cluster(cluster_id));
+        let before = place.counts.made_at_ms.load(order);
+        async move {
+            let Some(repository) = repository else {
+                return Ok(NewestBackup::default());
+            };
+            let found = blocking(move || repository.newest_intact(OsClock.now())).await?;
+            let made_at = found.as_ref().ok().and_then(|found| found.created_at);
+            if let Some(node) = weak.upgrade() {
+                let known = &node.service().backups().counts.made_at_ms;
+                // A backup that was made meanwhile is newer.
+                let _ = known.compare_exchange(before, made_at.map_or(0, Timestamp::get), order, order);
+            }
+            Ok(found?)
+        }
+    }
 }
 
 struct Schedule {
@@ -52,6 +79,8 @@ struct Schedule {
     due: Instant,
     /// The number of consecutive failures.
     failures: u32,
+    /// The time of the backup from which `due` was calculated.
+    newest: Option<Timestamp>,
 }
 
 impl Schedule {
@@ -76,7 +105,8 @@ impl Schedule {
                 self.due = Instant::now();
                 continue;
             }
-            if Instant::now() < self.due {
+            let is_lost = concord.service().backups().counts().newest() < self.newest;
+            if Instant::now() < self.due && !is_lost {
                 continue;
             }
             match self.perform(&concord).await {
@@ -94,28 +124,28 @@ impl Schedule {
     }
 
     /// Creates a backup if one is due. Returns the time until the next check.
-    async fn perform(&self, concord: &LocalNode) -> Result<Duration, Error> {
-        let place = concord.service().backups();
-        let repository = Backups::of(Some(concord)).own()?;
-        let now = OsClock.now();
-        let began = Instant::now();
-        let looked = blocking(move || repository.newest_at(now)).await;
-        let newest = match looked.and_then(|newest| Ok(newest?)) {
-            Ok(newest) => newest,
+    async fn perform(&mut self, concord: &LocalNode) -> Result<Duration, Error> {
+        let (began, known) = (Instant::now(), self.newest.take());
+        let newest = match concord.find_newest_backup().await {
+            Ok(newest) => newest.created_at,
             Err(error) => {
                 Backups::report(concord, &Err(error.clone()), began);
                 return Err(error);
             }
         };
+        if newest < known {
+            tracing::warn!("the newest backup was deleted or is damaged");
+        }
         if let Some(newest) = newest {
-            place.counts.found(newest);
-            let left = self.left(newest, now);
+            let left = self.left(newest, OsClock.now());
             if !left.is_zero() {
+                self.newest = Some(newest);
                 return Ok(left);
             }
         }
         let made = Backups::of(Some(concord)).create().await?;
         tracing::info!(name = made.name, revision = %made.revision, "created a scheduled backup");
+        self.newest = Some(made.created_at);
         self.clean_up(concord).await;
         Ok(self.left(made.created_at, OsClock.now()))
     }
@@ -163,6 +193,7 @@ mod tests {
             keep: KeepBackups::default(),
             due: Instant::now(),
             failures: 0,
+            newest: None,
         };
         let left = |now| {
             schedule
@@ -180,6 +211,7 @@ mod tests {
                 keep: KeepBackups::default(),
                 due: Instant::now(),
                 failures: 0,
+                newest: None,
             };
             [(); 9].map(|()| schedule.pause().as_secs())
         };

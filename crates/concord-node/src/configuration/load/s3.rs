@@ -24,6 +24,8 @@ pub(super) fn create(layers: &Layers) -> Result<Option<S3Config>, ConfigError> {
     // Checks the URL first, because credentials are useless without a valid one.
     let mut config = S3Config::new(&url, S3Credentials::Platform)?;
     config.credentials = credentials(layers)?;
+    config.key_files.secret = layers.get(KEY_FILE, Raw::path);
+    config.key_files.token = layers.get(TOKEN_FILE, Raw::path);
     if let Some(region) = AWS_REGIONS.iter().find_map(|name| layers.credential(name)) {
         config.region = region.expose().to_owned();
     }

@@ -1,6 +1,8 @@
 //! The S3 bucket for backups.
 
 use std::fmt;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::error::ConfigError;
 use crate::limits;
@@ -31,7 +33,55 @@ pub struct S3Config {
     pub allow_http: bool,
     /// The credentials for the bucket.
     pub credentials: S3Credentials,
+    pub(crate) key_files: KeyFiles,
+    pub(crate) renewal: Renewal,
 }
+
+/// The files from which an access key was read. Like the renewal, they do not count in a comparison.
+#[derive(Clone, Debug, Default)]
+#[cfg_attr(not(feature = "s3"), expect(dead_code, reason = "only a bucket reads them"))]
+pub(crate) struct KeyFiles {
+    pub(crate) secret: Option<PathBuf>,
+    pub(crate) token: Option<PathBuf>,
+}
+
+impl PartialEq for KeyFiles {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for KeyFiles {}
+
+/// The access key of the last reload. All clones of a configuration share it, and so do their buckets.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Renewal(Arc<Mutex<Option<Reloaded>>>);
+
+#[derive(Clone, Debug)]
+#[cfg_attr(not(feature = "s3"), expect(dead_code, reason = "only a bucket reads it"))]
+pub(crate) struct Reloaded {
+    pub(crate) credentials: S3Credentials,
+    pub(crate) files: KeyFiles,
+    /// Counts the reloads, from 1.
+    pub(crate) number: u64,
+}
+
+impl Renewal {
+    /// Returns the last reload, if it is later than this one.
+    #[cfg(feature = "s3")]
+    pub(crate) fn after(&self, number: u64) -> Option<Reloaded> {
+        let last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        last.as_ref().filter(|last| last.number > number).cloned()
+    }
+}
+
+impl PartialEq for Renewal {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Renewal {}
 
 /// The credentials for a bucket.
 #[derive(Clone, PartialEq, Eq)]
@@ -90,7 +140,30 @@ impl S3Config {
             region: REGION.to_owned(),
             allow_http: false,
             credentials,
+            key_files: KeyFiles::default(),
+            renewal: Renewal::default(),
         })
+    }
+
+    /// Makes the nodes with this configuration use the access key of `reloaded`. Returns `false`, and changes nothing,
+    /// unless both have access keys for the same server.
+    #[doc(hidden)]
+    pub fn renew_keys(&self, reloaded: &Self) -> bool {
+        let has_keys = |config: &Self| config.credentials != S3Credentials::Platform;
+        if !has_keys(self)
+            || !has_keys(reloaded)
+            || self.endpoint != reloaded.endpoint
+            || check(reloaded).is_err()
+        {
+            return false;
+        }
+        let mut last = self.renewal.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *last = Some(Reloaded {
+            credentials: reloaded.credentials.clone(),
+            files: reloaded.key_files.clone(),
+            number: last.as_ref().map_or(1, |last| last.number + 1),
+        });
+        true
     }
 
     /// Whether a text is the URL of a bucket rather than a path.
@@ -121,6 +194,11 @@ pub(crate) fn no_s3() -> ConfigError {
     ConfigError::invalid(URL, reason)
 }
 
+/// Returns whether a part of an access key can be a part of a header.
+pub(crate) fn is_plain(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())
+}
+
 pub(crate) fn check(config: &S3Config) -> Result<(), ConfigError> {
     if cfg!(not(feature = "s3")) {
         return Err(no_s3());
@@ -138,8 +216,6 @@ pub(crate) fn check(config: &S3Config) -> Result<(), ConfigError> {
         session_token,
     } = &config.credentials
     {
-        // These texts become parts of headers.
-        let is_plain = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
         let token = session_token
             .as_ref()
             .is_none_or(|token| is_plain(token.expose()));

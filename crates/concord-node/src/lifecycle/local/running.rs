@@ -56,6 +56,7 @@ pub struct Running {
     pub(crate) trouble: Arc<Mutex<Option<String>>>,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) comparisons: Arc<super::comparisons::Comparisons>,
+    pub(crate) trials: super::trials::TrialRuns,
     /// The task that checks certificate files for changes.
     pub(crate) renewing: Mutex<Option<JoinHandle<()>>>,
     /// Receives the first token if this node creates it, or `None` if not.
@@ -108,6 +109,7 @@ impl Running {
             trouble: Arc::default(),
             certificates,
             comparisons: Arc::default(),
+            trials: super::trials::TrialRuns::default(),
             renewing: Mutex::new(None),
             root: Mutex::new(None),
             is_serving: AtomicBool::new(false),
@@ -261,6 +263,11 @@ impl Running {
             .connections()
     }
 
+    /// Returns the raised alarms of the first interface that has alarms.
+    pub(crate) fn alarms(&self) -> Option<Vec<String>> {
+        self.servers.lock().iter().find_map(|server| server.alarms())
+    }
+
     /// Whether a shutdown has completed.
     pub fn is_stopped(&self) -> bool {
         self.stopped.initialized()
@@ -326,6 +333,11 @@ pub trait Server: Send + Sync {
 
     /// The number of open connections, and their limit. `None`: it does not report them here.
     fn connections(&self) -> Option<(usize, usize)> {
+        None
+    }
+
+    /// The alarms because of which it rejects writes. `None`: its protocol has no alarms.
+    fn alarms(&self) -> Option<Vec<String>> {
         None
     }
 

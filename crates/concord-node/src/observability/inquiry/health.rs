@@ -1,36 +1,52 @@
-//! The health of the cluster: collects the figures of all members. The module `checks` evaluates them.
+//! The health of the cluster: each member runs its trials and gives its figures. The module `checks` evaluates them.
 
+mod backups;
 mod checks;
 mod encryption;
 mod epoch;
 mod recovery;
+mod replication;
+mod resources;
+mod routine;
+mod security;
 #[cfg(test)]
 mod tests;
 mod topology;
+mod trials;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use concord_core::ids::{NodeId, Timestamp};
+use concord_auth::Read;
+use concord_core::Store;
+use concord_core::ids::NodeId;
+use concord_core::machine::Machine as _;
 use concord_core::wire_structs;
+use concord_raft::MemberStatus;
+use concord_raft::inquiry::InquiryError;
 use concord_raft::os::{OsClock, usable_memory_bytes};
 use concord_raft::ports::Clock as _;
+use futures::FutureExt as _;
+use futures::future::join_all;
+use tokio::time::Instant;
 
-pub(super) use self::encryption::encryption;
 use self::recovery::Recovery;
 pub(super) use self::recovery::recovery;
+pub(super) use self::routine::spawn;
 use self::topology::Sighting;
 pub(super) use self::topology::sightings;
-use super::{Question, ask_each, comparison, with_own};
+pub(super) use self::trials::{Occasion, trials};
+use self::trials::{TRIALS_TIMEOUT, Trials};
+use super::{Question, ask, comparison, with_own};
 use crate::backups::archive::Past;
 use crate::error::Error;
 use crate::lifecycle::local::LocalNode;
 use crate::observability::metrics::Process;
 
-/// How long a member may take to answer.
-const PATIENCE: Duration = Duration::from_secs(4);
-/// How long a member waits for the list of its backups.
-const LIST_PATIENCE: Duration = Duration::from_secs(2);
+/// How long a member may take for all its answers.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long the question for trials and its answer may travel.
+const TRAVEL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How serious a finding is, in rising order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -137,68 +153,110 @@ wire_structs! {
 }
 
 impl LocalNode {
-    /// Asks all members for their figures, and checks them. It works without a quorum.
+    /// Makes all members try what they would need after a failure, and checks the results. It works without a quorum,
+    /// and changes no revision.
     ///
     /// # Errors
     ///
     /// `forbidden` if the caller may not read the status.
     pub async fn health(&self) -> Result<Health, Error> {
-        let (status, size) = {
-            let (status, seen) = self.service().status(self.caller())?;
-            (status, seen.view().size())
-        };
-        let members = with_own(status.members, status.node_id).into_iter();
-        let questions: Vec<_> = members.map(|member| (member, Question::Vitals)).collect();
-        let to_each = |question: fn() -> Question| -> Vec<_> {
-            questions
-                .iter()
-                .map(|(member, _)| (member.clone(), question()))
-                .collect()
-        };
-        let (further, others) = (
-            to_each(|| Question::Recovery),
-            to_each(|| Question::OtherClusters),
-        );
-        let (sightings, recoveries, answers, comparison, of_encryption) = futures::join!(
-            ask_each::<Vec<Sighting>>(self, &others, PATIENCE),
-            ask_each::<Recovery>(self, &further, PATIENCE),
-            ask_each(self, &questions, PATIENCE),
-            comparison::fresh(self, PATIENCE),
-            encryption::findings(self, to_each(|| Question::Encryption))
-        );
-        let members = questions.into_iter().map(|(member, _)| member);
-        let recoveries = further.into_iter().zip(recoveries);
-        let cluster = checks::Cluster {
-            recoveries: recoveries
-                .filter_map(|((member, _), answer)| Some((member, answer.ok()?)))
-                .collect(),
-            comparison,
-            sightings: sightings.into_iter().flatten().flatten().collect(),
-            cluster_id: status.cluster_id,
-            is_held: status.yields_to_other_cluster,
-            quorum_lost: status.quorum_lost,
-            epoch: status
-                .epoch
-                .map(|epoch| (epoch, self.service().backups().clock.now())),
-            own: status.node_id,
-            leader: status.leader,
-            voters_wanted: status.voters_wanted,
-            store: size.limit_bytes.map(|limit| (size.data_bytes, limit)),
-            members: members.zip(answers).collect(),
-        };
-        let findings = [cluster.findings(), of_encryption].concat();
-        Ok(Health {
-            level: findings
-                .iter()
-                .map(|found| found.level)
-                .max()
-                .unwrap_or(HealthLevel::Ok),
-            node_id: status.node_id,
-            cluster_id: status.cluster_id,
-            findings,
-            members: figures(&cluster),
-        })
+        self.service().view_now(self.caller(), &Read::Status)?;
+        let names_indexes = self.service().permits(self.caller(), &Read::ListIndexes);
+        Ok(examine(self, Occasion::Request, names_indexes).boxed().await)
     }
+}
+
+/// The answers of one member.
+struct Answers {
+    trials: Result<Trials, InquiryError>,
+    vitals: Result<Vitals, InquiryError>,
+    recovery: Option<Recovery>,
+    sightings: Vec<Sighting>,
+}
+
+/// Asks for the trials first, so that the figures include what they have found.
+async fn interview(node: &LocalNode, member: &MemberStatus, occasion: Occasion) -> Answers {
+    let began = Instant::now();
+    let trials = ask(
+        node,
+        member,
+        &Question::Trials(occasion),
+        TRIALS_TIMEOUT + TRAVEL_TIMEOUT,
+    )
+    .await;
+    let left = ANSWER_TIMEOUT.saturating_sub(began.elapsed()).max(TRAVEL_TIMEOUT);
+    let (vitals, recovery, sightings) = futures::join!(
+        ask(node, member, &Question::Vitals, left),
+        ask(node, member, &Question::Recovery, left),
+        ask(node, member, &Question::OtherClusters, left),
+    );
+    Answers {
+        vitals: match (vitals, &trials) {
+            // The first question has waited longer.
+            (Err(InquiryError::Silent(_)), Err(first @ InquiryError::Silent(_))) => Err(first.clone()),
+            (vitals, _) => vitals,
+        },
+        trials,
+        recovery: recovery.ok(),
+        sightings: sightings.unwrap_or_default(),
+    }
+}
+
+async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> Health {
+    let (service, status) = (node.service(), node.service().node().status());
+    let members = with_own(status.members, status.node_id);
+    let mut interviews = Vec::new();
+    for member in &members {
+        interviews.push(interview(node, member, occasion).boxed());
+    }
+    let comparison = async {
+        match occasion {
+            Occasion::Request => comparison::fresh(node, ANSWER_TIMEOUT).await,
+            Occasion::Routine => node.running().comparisons.latest.borrow().clone(),
+        }
+    };
+    let (answers, comparison) = futures::join!(join_all(interviews), comparison);
+    let state = service.node().published();
+    let size = state.view.size();
+    let mut cluster = checks::Cluster {
+        comparison,
+        cluster_id: status.cluster_id,
+        is_held: status.yields_to_other_cluster,
+        quorum_lost: status.quorum_lost,
+        epoch: status.epoch.map(|epoch| (epoch, service.backups().clock.now())),
+        own: status.node_id,
+        leader: status.leader,
+        voters_wanted: status.voters_wanted,
+        store: size.limit_bytes.map(|limit| (size.data_bytes, limit)),
+        indexes: Store::has_data(&state.view).then(|| state.view.indexes().collect()),
+        names_indexes,
+        members: Vec::new(),
+        trials: Vec::new(),
+        recoveries: Vec::new(),
+        sightings: Vec::new(),
+    };
+    for (member, answers) in members.into_iter().zip(answers) {
+        cluster.sightings.extend(answers.sightings);
+        cluster
+            .recoveries
+            .extend(answers.recovery.map(|recovery| (member.clone(), recovery)));
+        cluster.trials.push((member.clone(), answers.trials));
+        cluster.members.push((member, answers.vitals));
+    }
+    let findings = cluster.findings();
+    let health = Health {
+        level: findings
+            .iter()
+            .map(|found| found.level)
+            .max()
+            .unwrap_or(HealthLevel::Ok),
+        node_id: status.node_id,
+        cluster_id: status.cluster_id,
+        findings,
+        members: figures(&cluster),
+    };
+    routine::record(node, &health);
+    health
 }
 
 fn figures(cluster: &checks::Cluster) -> Vec<MemberFigures> {
@@ -227,7 +285,7 @@ pub(super) async fn vitals(node: &LocalNode) -> Vitals {
     let days = certificates.status().iter().map(|one| one.days_left).min();
     let lags = status.members.iter();
     let lags = lags.filter_map(|member| Some((member.node_id, member.lag_entries?)));
-    let (backups, newest) = (service.backups(), newest_backup(node, status.cluster_id).await);
+    let (backups, newest) = (service.backups(), service.backups().counts().newest());
     let millis = |length: Duration| u64::try_from(length.as_millis()).unwrap_or(u64::MAX);
     let secret = running.transport.as_ref().map(|transport| transport.secret());
     Vitals {
@@ -247,24 +305,5 @@ pub(super) async fn vitals(node: &LocalNode) -> Vitals {
         archive_warning: backups.archive().and_then(Past::warning),
         audit_failure: service.audit().status().failure,
         secret_marks: secret.map(concord_net::ClusterSecret::marks).unwrap_or_default(),
-    }
-}
-
-/// Returns the time of the newest backup of this cluster that this node knows.
-async fn newest_backup(node: &LocalNode, cluster_id: Option<u128>) -> Option<Timestamp> {
-    let backups = node.service().backups();
-    let counted = backups.counts().made_at_ms.load(Ordering::Relaxed);
-    let counted = (counted > 0).then(|| Timestamp::new(counted));
-    // The schedule of the leader has listed the backups already.
-    if backups.interval().is_some() {
-        return counted;
-    }
-    let repository = backups.repository.clone().of_cluster(cluster_id?);
-    let listed = node
-        .running()
-        .blocking(move || repository.newest_at(OsClock.now()));
-    match tokio::time::timeout(LIST_PATIENCE, listed).await {
-        Ok(Ok(Ok(listed))) => listed,
-        Ok(_) | Err(_) => counted,
     }
 }

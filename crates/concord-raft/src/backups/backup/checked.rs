@@ -22,7 +22,7 @@ struct Outcome {
 
 impl Checked {
     /// Returns the known damage of a backup. The outer `None` means that the backup was not read yet.
-    fn known(&self, name: &BackupName, file: &BackupFile) -> Option<Option<StorageError>> {
+    pub(super) fn known(&self, name: &BackupName, file: &BackupFile) -> Option<Option<StorageError>> {
         let known = self.0.lock();
         let outcome = known.get(name)?;
         let is_same = (outcome.file_bytes, outcome.written_at) == (file.file_bytes, file.written_at);

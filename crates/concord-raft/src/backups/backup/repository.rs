@@ -40,6 +40,16 @@ pub struct Listed {
     pub file: Result<BackupFile, StorageError>,
 }
 
+/// The result of [`BackupRepository::newest_intact`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct NewestBackup {
+    /// When the newest usable backup was made.
+    pub created_at: Option<Timestamp>,
+    /// Why a newer file cannot be restored.
+    pub damage: Option<StorageError>,
+}
+
 /// The result of a clean-up.
 #[derive(Clone, Debug, Default)]
 pub struct Cleaned {
@@ -245,26 +255,59 @@ impl BackupRepository {
     ///
     /// Returns the errors of [`BackupRepository::list`].
     pub fn newest_at(&self, now: Timestamp) -> Result<Option<Timestamp>, StorageError> {
+        Ok(self.newest(now, false)?.created_at)
+    }
+
+    /// Does the same, but checks every byte of that backup, unless this process has made or checked the same file.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`BackupRepository::list`].
+    pub fn newest_intact(&self, now: Timestamp) -> Result<NewestBackup, StorageError> {
+        self.newest(now, true)
+    }
+
+    fn newest(&self, now: Timestamp, reads_all: bool) -> Result<NewestBackup, StorageError> {
         let mut names = self.names()?;
+        self.checked.retain(&names);
         names.retain(BackupName::is_dated);
         names.reverse();
+        let mut found = NewestBackup::default();
         // The first one usually decides. After a restore, many backups of the former cluster may follow.
         let (first, others) = names.split_at(names.len().min(1));
         for names in std::iter::once(first).chain(others.chunks(self.target.opened_at_once().max(1))) {
             for (name, file) in names.iter().zip(self.open_all(names)) {
-                match file {
-                    Ok(file) if !self.is_own(file.header()) => {}
-                    Ok(file) if self.checked.damage(name, &file).is_some() => {}
-                    Ok(file) if file.header().created_at > now => {}
-                    Ok(file) => return Ok(Some(file.header().created_at)),
+                let checked = match file {
+                    Ok(file) if !self.is_own(file.header()) || file.header().created_at > now => continue,
+                    Ok(file) => self.intact(name, file, reads_all),
+                    Err(error) => Err(error),
+                };
+                match checked {
+                    Ok(file) => {
+                        found.created_at = Some(file.header().created_at);
+                        return Ok(found);
+                    }
                     // The file was removed after the names were listed, or is not a backup.
                     Err(StorageError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
-                    Err(error @ StorageError::Io { .. }) => return Err(error),
-                    Err(_) => {}
+                    Err(error @ (StorageError::Io { .. } | StorageError::Closed)) => return Err(error),
+                    Err(damage) => found.damage = found.damage.or(Some(damage)),
                 }
             }
         }
-        Ok(None)
+        Ok(found)
+    }
+
+    /// Returns a backup unless it is known to be damaged.
+    fn intact(
+        &self,
+        name: &BackupName,
+        file: BackupFile,
+        reads_all: bool,
+    ) -> Result<BackupFile, StorageError> {
+        if reads_all && self.checked.known(name, &file).is_none() {
+            standing_back(|| self.checked.verify(name, &file, |_| {}))?;
+        }
+        self.checked.damage(name, &file).map_or(Ok(file), Err)
     }
 
     /// Reads the whole backup and checks every byte: see [`BackupFile::verify`]. The result is remembered.

@@ -13,6 +13,7 @@ mod operator;
 mod place;
 pub(crate) mod record;
 mod steps;
+mod trial;
 
 use std::sync::OnceLock;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! The state shared by readers and the writer: the newest entries, and the positions of the older ones.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -28,6 +29,10 @@ pub(super) struct Shared {
     /// Whether the disk is full, as in `health`. Checked for every write.
     is_full: AtomicBool,
     closing: AtomicBool,
+    /// A segment that is no longer in the directory. Nothing is acknowledged meanwhile (I12).
+    lost: Mutex<Option<PathBuf>>,
+    /// Whether there is one. Checked for every write.
+    is_lost: AtomicBool,
     /// Whether a read has found damage.
     pub(super) has_damage: AtomicBool,
     opened: Instant,
@@ -49,6 +54,8 @@ impl Shared {
             health,
             is_full: AtomicBool::new(false),
             closing: AtomicBool::new(false),
+            lost: Mutex::default(),
+            is_lost: AtomicBool::new(false),
             has_damage: AtomicBool::new(false),
             opened: Instant::now(),
             busy_since: AtomicU64::new(0),
@@ -88,6 +95,31 @@ impl Shared {
             }
             (LogHealth::Healthy | LogHealth::DiskFull(_) | LogHealth::Failed(_), _) => false,
         });
+    }
+
+    /// Records whether all segments are still in the directory. Blocks.
+    pub(super) fn find_segments(&self) -> Result<(), StorageError> {
+        let segments: Vec<Kept> = self.state.lock().segments.values().cloned().collect();
+        let mut lost = None;
+        for Kept { segment, .. } in segments {
+            let is_there = segment.file.is_at(&segment.path);
+            // A purge may have removed it meanwhile.
+            if !is_there.map_err(segment.io("look for", 0))?
+                && self.state.lock().segments.contains_key(&segment.number)
+            {
+                lost = Some(segment.path);
+                break;
+            }
+        }
+        self.is_lost.store(lost.is_some(), Ordering::Release);
+        *self.lost.lock() = lost;
+        Ok(())
+    }
+
+    #[inline]
+    pub(super) fn loss(&self) -> Option<PathBuf> {
+        let is_lost = self.is_lost.load(Ordering::Acquire);
+        is_lost.then(|| self.lost.lock().clone())?
     }
 
     /// Records that a write begins or has ended.

@@ -1,4 +1,5 @@
-//! Applies the settings that change without a restart, on SIGHUP: the filter of the log and the cluster secrets.
+//! Applies the settings that change without a restart, on SIGHUP: the filter of the log, the cluster secrets and the
+//! access key of the bucket.
 //!
 //! The configuration is loaded as at the start. If that fails, or a change is rejected, the old values stay in use.
 
@@ -17,6 +18,13 @@ pub(super) type SetFilter = Box<dyn Fn(&str) -> Result<(), CliError> + Send + Sy
 
 /// The settings that a reload applies.
 const APPLIED: [&str; 2] = ["logging.filter", "peers.secret"];
+/// The settings that it applies to a bucket that keeps its server.
+const BUCKET_KEYS: [&str; 4] = [
+    "backup.s3.access_key_id",
+    "backup.s3.secret_access_key",
+    "backup.s3.secret_access_key_file",
+    "backup.s3.session_token_file",
+];
 
 /// The settings of a running process.
 pub(super) struct Settings {
@@ -63,12 +71,15 @@ impl Settings {
         if let Err(error) = apply_secrets(&mut in_use, &loaded.config, concord).await {
             tracing::error!(%error, "cannot change the cluster secrets; the old ones stay in use");
         }
+        let buckets = in_use.backup.s3.as_ref().zip(loaded.config.backup.s3.as_ref());
+        let bucket_keys = buckets.is_some_and(|(in_use, loaded)| in_use.renew_keys(loaded));
+        let is_applied = |key: &str| APPLIED.contains(&key) || (bucket_keys && BUCKET_KEYS.contains(&key));
         let now: BTreeMap<_, _> = loaded.values().collect();
         let keys = now
             .keys()
             .chain(self.started_with.keys().filter(|key| !now.contains_key(*key)));
         let changed = keys.filter(|key| now.get(*key) != self.started_with.get(*key));
-        let changed: Vec<&str> = changed.copied().filter(|key| !APPLIED.contains(key)).collect();
+        let changed: Vec<&str> = changed.copied().filter(|key| !is_applied(key)).collect();
         if !changed.is_empty() {
             tracing::warn!(settings = changed.join(", "), "these changes need a restart");
         }
@@ -78,7 +89,7 @@ impl Settings {
             .peers
             .as_ref()
             .is_some_and(|peers| peers.second_secret.is_some());
-        tracing::info!(filter = in_use.logging.filter, %filter_from, second_secret, "reloaded the settings");
+        tracing::info!(filter = in_use.logging.filter, %filter_from, second_secret, bucket_keys, "reloaded the settings");
     }
 
     fn apply_filter(&self, in_use: &mut Config, loaded: &Loaded) {

@@ -1,5 +1,4 @@
-//! The check `encryption`: whether all members have the keys of the backups, and whether plain files remain. Release
-//! 0.4 does not know this question.
+//! The check `encryption`: whether all members have the keys of the backups, and whether plain files remain.
 
 use std::collections::BTreeSet;
 
@@ -8,16 +7,16 @@ use concord_raft::inquiry::InquiryError;
 use concord_raft::{MemberStatus, StorageError};
 
 use super::HealthLevel::{Degraded, Warning};
-use super::checks::Check;
-use super::{HealthFinding, LIST_PATIENCE, PATIENCE};
+use super::checks::{Check, Cluster};
+use super::trials::{Trials, Tried, blocking};
 use crate::lifecycle::local::LocalNode;
-use crate::observability::inquiry::{Question, UNKNOWN_QUESTION, ask_each};
+use crate::observability::inquiry::UNKNOWN_QUESTION;
 
 const SAME_FILE: &str = "give every node the same backup.encryption_key_file, and restart it";
 
 /// The answer of one member. Keys appear only as their ids.
 #[derive(Clone, Debug, Default)]
-pub(in crate::observability::inquiry) struct Encryption {
+pub(super) struct Encryption {
     /// Its keys. The first one encrypts.
     keys: Vec<String>,
     /// Why it may not write to its place.
@@ -34,59 +33,63 @@ wire_structs! {
     Encryption { keys, refusal, plain, used, doubt }
 }
 
-/// Returns the answer of this node. The examination of a large place continues after it.
-pub(in crate::observability::inquiry) async fn encryption(node: &LocalNode) -> Encryption {
-    let repository = &node.service().backups().repository;
-    let examined = repository.clone();
-    let examine = node.running().blocking(move || {
-        examined.check_keys()?;
-        match examined.keys().is_empty() {
+/// Reads the marks and the headers in the place of this node. Returns why the node may not write there.
+pub(super) fn examine(node: &LocalNode) -> impl Future<Output = Result<Option<String>, String>> + use<> {
+    let repository = node.service().backups().repository.clone();
+    blocking(move || {
+        let survey = |()| match repository.keys().is_empty() {
             true => Ok(()),
-            false => examined.survey_keys(),
+            false => repository.survey_keys(),
+        };
+        match repository.check_keys().and_then(survey) {
+            Ok(()) => Ok(None),
+            Err(error @ StorageError::MissingKey { .. }) => Ok(Some(error.to_string())),
+            Err(error) => Err(error.with_cause()),
         }
-    });
-    let error = match tokio::time::timeout(LIST_PATIENCE, examine).await {
-        Ok(Ok(examined)) => examined.err(),
-        Ok(Err(_)) | Err(_) => None,
-    };
-    let (keys, usage) = (repository.keys().ids(), repository.key_usage());
-    let is_refusal = |error: &&StorageError| matches!(error, StorageError::MissingKey { .. });
-    let unfinished = || (!usage.is_complete).then(|| "it still reads their headers".to_owned());
-    let location = |name: &String| repository.location().join(name).display().to_string();
-    let used = usage.encrypted_files.iter();
-    Encryption {
-        keys: keys.iter().map(ToString::to_string).collect(),
-        refusal: error.as_ref().filter(is_refusal).map(ToString::to_string),
-        plain: usage
-            .plain_example
-            .as_ref()
-            .map(|name| (usage.plain_files, location(name))),
-        used: used.map(|(id, files)| (id.to_string(), *files)).collect(),
-        doubt: error.as_ref().map(StorageError::with_cause).or_else(unfinished),
+    })
+}
+
+impl Encryption {
+    /// Returns the answer of this node. The examination of a large place continues after it.
+    pub(super) fn of(node: &LocalNode, examined: Tried<Option<String>>) -> Self {
+        let repository = &node.service().backups().repository;
+        let (keys, usage) = (repository.keys().ids(), repository.key_usage());
+        let examined = examined.unwrap_or_else(|| Err("it still reads their headers".to_owned()));
+        let location = |name: &String| repository.location().join(name).display().to_string();
+        let used = usage.encrypted_files.iter();
+        Self {
+            keys: keys.iter().map(ToString::to_string).collect(),
+            refusal: examined.clone().ok().flatten(),
+            plain: usage
+                .plain_example
+                .as_ref()
+                .map(|name| (usage.plain_files, location(name))),
+            used: used.map(|(id, files)| (id.to_string(), *files)).collect(),
+            doubt: examined.err(),
+        }
     }
 }
 
-/// Asks the members, and judges their answers.
-pub(super) async fn findings(
-    node: &LocalNode,
-    questions: Vec<(MemberStatus, Question)>,
-) -> Vec<HealthFinding> {
-    let answers = ask_each(node, &questions, PATIENCE).await;
-    let members = questions.into_iter().map(|(member, _)| member);
-    judge(&members.zip(answers).collect::<Vec<_>>())
+impl Cluster {
+    pub(super) fn encryption(&self, check: &mut Check) {
+        judge(&self.trials, check);
+    }
 }
 
-/// Returns no finding for a cluster that does not use encryption.
-fn judge(members: &[(MemberStatus, Result<Encryption, InquiryError>)]) -> Vec<HealthFinding> {
-    let answers = || members.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+/// Adds no finding for a cluster that does not use encryption.
+fn judge(members: &[(MemberStatus, Result<Trials, InquiryError>)], check: &mut Check) {
+    let answers = || {
+        members
+            .iter()
+            .filter_map(|(_, answer)| Some(&answer.as_ref().ok()?.encryption))
+    };
     let writing: BTreeSet<&String> = answers().filter_map(|answer| answer.keys.first()).collect();
     if writing.is_empty() && answers().all(|answer| answer.refusal.is_none()) {
-        return Vec::new();
+        return;
     }
-    let mut check = Check::new("encryption");
     for (member, answer) in members {
         match answer {
-            Ok(answer) => judge_member(&mut check, member, answer, &writing),
+            Ok(answer) => judge_member(check, member, &answer.encryption, &writing),
             Err(error) if is_older(error) => check.add_of(
                 member,
                 Degraded,
@@ -106,7 +109,6 @@ fn judge(members: &[(MemberStatus, Result<Encryption, InquiryError>)]) -> Vec<He
         true => "backups will be encrypted; there is no file yet".to_owned(),
         false => format!("all files are encrypted: {}", used.join(", ")),
     });
-    check.found
 }
 
 fn judge_member(check: &mut Check, member: &MemberStatus, answer: &Encryption, writing: &BTreeSet<&String>) {
@@ -164,17 +166,24 @@ mod tests {
 
     use super::*;
 
-    fn with(keys: &[&str]) -> Result<Encryption, InquiryError> {
-        Ok(Encryption {
+    fn with(keys: &[&str]) -> Result<Trials, InquiryError> {
+        let encryption = Encryption {
             keys: keys.iter().map(ToString::to_string).collect(),
             ..Encryption::default()
+        };
+        Ok(Trials {
+            encryption,
+            ..Trials::default()
         })
     }
 
-    fn said(answers: Vec<Result<Encryption, InquiryError>>) -> Vec<String> {
+    fn said(answers: Vec<Result<Trials, InquiryError>>) -> Vec<String> {
         let members = (1..).map(|id| MemberStatus::seat(NodeId::new(id), true, None));
-        let found = judge(&members.zip(answers).collect::<Vec<_>>()).into_iter();
-        found
+        let mut check = Check::new("encryption");
+        judge(&members.zip(answers).collect::<Vec<_>>(), &mut check);
+        check
+            .found
+            .into_iter()
             .map(|found| format!("{}: {}", found.level.name(), found.message))
             .collect()
     }

@@ -4,24 +4,20 @@ use concord_core::calendar::text_ms;
 
 use super::HealthLevel;
 use super::checks::{Check, Cluster};
-use crate::lifecycle::local::LocalNode;
 
 /// For how long a takeover is a warning.
 const TAKEOVER_WARNS_MS: u64 = 24 * 3_600_000;
 
-/// Returns what keeps a node from using the record, with its advice.
-pub(super) fn risks(node: &LocalNode) -> Option<(String, String)> {
-    let error = node.service().node().status().epoch?.error?;
-    let advice = "repair the directory or bucket before the last instance stops";
-    Some((
-        format!("cannot use the cluster record: {error}"),
-        advice.to_owned(),
-    ))
-}
-
 impl Cluster {
     pub(super) fn epoch(&self, check: &mut Check) {
         let Some((status, now)) = &self.epoch else { return };
+        for (member, trials) in self.tried() {
+            if let Some(Err(error)) = check.finished(member, trials.record.as_ref()) {
+                let advice = "repair the directory or bucket before the last instance stops";
+                let message = format!("cannot use the cluster record: {error}");
+                check.add_of(member, HealthLevel::Degraded, &message, advice);
+            }
+        }
         let mut message = format!("the cluster is in epoch {}", status.epoch);
         if status.epoch == 0 {
             let advice = "wait for a leader, or repair the directory or bucket";

@@ -32,11 +32,7 @@ pub(in crate::observability::inquiry) fn recovery(node: &LocalNode) -> Recovery 
         proven: proven
             .map(|(revision, age)| (revision.get(), u64::try_from(age.as_millis()).unwrap_or(u64::MAX))),
         is_failing: archive.is_some_and(Past::is_failing),
-        risks: archive
-            .iter()
-            .flat_map(|archive| archive.risks())
-            .chain(super::epoch::risks(node))
-            .collect(),
+        risks: archive.map(Past::risks).unwrap_or_default(),
         clock_ahead_ms: Store::clock_of(&state.view)
             .get()
             .saturating_sub(backups.clock.now().get()),

@@ -26,7 +26,20 @@ fn healthy() -> Cluster {
             Ok(vitals.clone()),
         )
     };
+    let trials = Trials {
+        commit: Some(Ok(Some(Vec::new()))),
+        connections: Some(Ok(Vec::new())),
+        files: Some(Ok(())),
+        certificates: Some(Ok(())),
+        backups: Some(Ok(None)),
+        archive: Some(Ok(())),
+        record: Some(Ok(())),
+        ..Trials::default()
+    };
     Cluster {
+        trials: (1..=4).map(|id| (member(id).0, Ok(trials.clone()))).collect(),
+        indexes: Some(Vec::new()),
+        names_indexes: true,
         comparison: Some(compared([7; 4])),
         recoveries: Vec::new(),
         sightings: Vec::new(),
@@ -61,7 +74,7 @@ fn compared(checksums: [u64; 4]) -> Comparison {
 #[test]
 fn only_most_of_all_voters_decide_which_state_is_right() {
     for (checksums, majority, differing) in [
-        ([7, 7, 0, 0], Some(7), &[][..]),
+        ([7, 7, 7, 7], Some(7), &[][..]),
         ([8, 7, 7, 8], Some(7), &[1, 4]),
         ([8, 7, 0, 7], None, &[1, 2, 4]),
         ([6, 7, 8, 0], None, &[1, 2, 3]),
@@ -89,20 +102,26 @@ fn an_unknown_figure_is_a_warning() {
         problems(|cluster| cluster.comparison = None),
         [("state", Warning, 0)]
     );
+    let partial = problems(|cluster| cluster.comparison = Some(compared([7, 7, 0, 0])));
+    assert_eq!(partial, [("state", Warning, 0)]);
+    assert_eq!(
+        of_node(2, |vitals| vitals.disk_free_bytes = None),
+        [("disk", Warning, 2)]
+    );
     assert_eq!(
         of_node(2, |vitals| vitals.memory = None),
         [("memory", Warning, 2)]
     );
 }
 
-/// Returns the check, the level and the node, or 0, of each problem after a change.
+/// Returns the check, the level and the node, or 0, of each problem after a change, except those that follow from a silent member.
 fn problems(change: impl FnOnce(&mut Cluster)) -> Vec<(&'static str, HealthLevel, u64)> {
     let mut cluster = healthy();
     change(&mut cluster);
     let found = cluster.findings().into_iter();
     let found =
         found.inspect(|one| assert_eq!(one.advice.is_none(), one.level == HealthLevel::Ok, "{one:?}"));
-    let found = found.filter(|one| one.level != HealthLevel::Ok);
+    let found = found.filter(|one| one.level != HealthLevel::Ok && !one.message.contains("not checked on"));
     found
         .map(|one| (one.check, one.level, one.node_id.map_or(0, NodeId::get)))
         .collect()
@@ -138,13 +157,13 @@ fn only_voters_count_for_the_quorum() {
     assert_eq!(without(&[1, 3])[0], ("quorum", Unavailable, 0));
     assert_eq!(
         problems(|cluster| cluster.leader = None),
-        [("quorum", Unavailable, 0)]
+        [("quorum", Unavailable, 0), ("lag", Warning, 0)]
     );
     let older = problems(|cluster| {
-        cluster.members[0].1 = Err(InquiryError::Older);
+        cluster.members[1].1 = Err(InquiryError::Older);
         cluster.members[2].1 = Err(InquiryError::Older);
     });
-    assert_eq!(older, [("members", Warning, 1), ("members", Warning, 3)]);
+    assert_eq!(older, [("members", Warning, 2), ("members", Warning, 3)]);
 }
 
 #[test]
@@ -294,4 +313,65 @@ fn most_votes_in_one_zone_or_network_are_a_warning() {
         assert_eq!(placed(["1", "2", "3", "1"], is_zone), []);
         assert_eq!(placed(["1", "2", "1", "3"], is_zone), [("zones", Warning, 0)]);
     }
+}
+
+fn trials_of(cluster: &mut Cluster, id: usize) -> &mut Trials {
+    cluster.trials[id - 1].1.as_mut().unwrap()
+}
+
+/// Returns the checks that are `ok` after a change. Every check of a healthy cluster must still have a finding.
+fn approved(change: impl FnOnce(&mut Cluster)) -> Vec<&'static str> {
+    let mut cluster = healthy();
+    let before = cluster.findings();
+    change(&mut cluster);
+    let after = cluster.findings();
+    for found in before {
+        assert!(after.iter().any(|other| other.check == found.check), "{found:?}");
+    }
+    let approved = after.iter().filter(|found| found.level == HealthLevel::Ok);
+    approved.map(|found| found.check).collect()
+}
+
+#[test]
+fn a_check_that_could_not_run_is_neither_ok_nor_absent() {
+    let silent = || InquiryError::Silent("timeout".to_owned());
+    let without_leader = approved(|cluster| {
+        (cluster.members[0].1, cluster.trials[0].1) = (Err(silent()), Err(silent()));
+        cluster.comparison = Some(compared([0, 7, 7, 7]));
+    });
+    assert_eq!(without_leader, ["store", "indexes"]);
+    let of_figures = [
+        "members", "lag", "state", "memory", "store", "indexes", "disk", "clock", "secret",
+    ];
+    assert_eq!(
+        approved(|cluster| cluster.trials[0].1 = Err(InquiryError::Older)),
+        of_figures
+    );
+    let mut unfinished = approved(|cluster| *trials_of(cluster, 1) = Trials::default());
+    unfinished.retain(|check| *check != "clusters");
+    assert_eq!(unfinished, of_figures);
+}
+
+#[test]
+fn only_a_voter_that_passes_its_trials_may_replace_another_one() {
+    let changes: [fn(&mut Cluster); 3] = [
+        |cluster| trials_of(cluster, 1).commit = Some(Ok(Some(vec![NodeId::new(3)]))),
+        |cluster| trials_of(cluster, 3).has_lost_log = true,
+        |cluster| {
+            let failed = [1, 2].map(|id| (NodeId::new(id), String::new()));
+            trials_of(cluster, 3).connections = Some(Ok(failed.into()));
+        },
+    ];
+    assert!(healthy().findings()[0].message.ends_with("1 more may fail"));
+    for change in changes {
+        let mut cluster = healthy();
+        change(&mut cluster);
+        assert!(cluster.findings()[0].message.ends_with("0 more may fail"));
+    }
+    let lost = problems(|cluster| {
+        [2, 3]
+            .into_iter()
+            .for_each(|id| trials_of(cluster, id).has_lost_log = true)
+    });
+    assert_eq!(lost, [("quorum", Unavailable, 0)]);
 }

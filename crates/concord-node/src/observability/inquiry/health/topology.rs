@@ -58,6 +58,9 @@ impl Cluster {
                           see \"Two clusters\" in docs/operations/outage.md";
             check.add(level, message, advice);
         }
+        if self.members.len() > 1 {
+            check.or_ok("no member has found another cluster".to_owned());
+        }
     }
 
     pub(super) fn zones(&self, check: &mut Check) {
@@ -73,6 +76,7 @@ impl Cluster {
         if voters.clone().count() < 3 || (places.len() < 2 && !has_zones && self.voters_wanted.is_none()) {
             return;
         }
+        let is_placed = !places.is_empty();
         for crowded in places {
             let all = voters.clone().count();
             let there = voters
@@ -92,6 +96,9 @@ impl Cluster {
                 };
                 check.add(Warning, message, advice);
             }
+        }
+        if is_placed {
+            check.or_ok("no zone or network has most of the votes".to_owned());
         }
     }
 }

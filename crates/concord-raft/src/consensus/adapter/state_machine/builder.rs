@@ -106,8 +106,10 @@ impl<M: Machine> RaftSnapshotBuilder<TypeConfig<M>> for SnapshotBuilder<M> {
                     return Ok(with_meta(file));
                 }
                 // openraft treats any failure here as fatal. A full disk is not fatal: reads continue, and space may
-                // become available.
-                Err(error) if error.passes() && self.files.stop.reason().is_none() => {
+                // become available. Nor is a lost directory: the memory may have the only copy of the state.
+                Err(error)
+                    if (error.passes() || is_missing(&error)) && self.files.stop.reason().is_none() =>
+                {
                     self.wait(&error, began.elapsed()).await;
                 }
                 Err(error) => return Err(self.files.failed(error)),
@@ -172,6 +174,10 @@ impl<M: Machine> SnapshotBuilder<M> {
             () = tokio::time::sleep(RETRY.max(took * RETRY_PART)) => {}
         }
     }
+}
+
+fn is_missing(error: &StorageError) -> bool {
+    matches!(error, StorageError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
 }
 
 fn build<M: Machine>(

@@ -1,0 +1,206 @@
+//! The checks of what the data needs: `memory`, `store`, `disk`, `files`, `indexes`, `alarms` and `clock`.
+
+use std::collections::BTreeSet;
+
+use concord_core::index::{IndexProgress, IndexStatus};
+
+use super::HealthLevel::{Degraded, Warning};
+use super::checks::{Check, Cluster, length};
+
+/// The share of the memory, or of the limit of the store, above which a warning is due.
+const WARNING_PERCENT: u64 = 80;
+const MEMORY_DEGRADED_PERCENT: u64 = 90;
+/// The free space that a disk should have in addition to two snapshots.
+const DISK_RESERVE_BYTES: u64 = 500_000_000;
+const CLOCK_AHEAD_MS_MAX: u64 = 60_000;
+/// How many failed indexes get a finding of their own.
+const INDEXES_NAMED_MAX: usize = 16;
+
+impl Cluster {
+    pub(super) fn memory(&self, check: &mut Check) {
+        for (member, _) in self.answered().filter(|(_, vitals)| vitals.memory.is_none()) {
+            let advice = "the store may have no limit: check or set it with `concord cluster limit`";
+            check.add_of(member, Warning, "cannot measure its memory", advice);
+        }
+        let uses = self
+            .answered()
+            .filter_map(|(member, vitals)| Some((member, vitals.memory?)));
+        for (member, used) in uses.clone().filter(|(_, used)| percent(*used) > WARNING_PERCENT) {
+            let level = if percent(used) > MEMORY_DEGRADED_PERCENT {
+                Degraded
+            } else {
+                Warning
+            };
+            let advice = "give it more memory, or delete data and compact the history";
+            check.add_of(member, level, &format!("uses {}", share(used)), advice);
+        }
+        if let Some((member, used)) = uses.max_by_key(|(_, used)| percent(*used)) {
+            check.or_ok(format!("node {} uses most: {}", member.node_id, share(used)));
+        }
+    }
+
+    pub(super) fn store(&self, check: &mut Check) {
+        let Some(used @ (bytes, limit)) = self.store else {
+            return check.or_ok("the store has no limit".to_owned());
+        };
+        let advice = "delete data, or give the voters more memory: see `concord cluster settings --help`";
+        if bytes >= limit {
+            check.add(
+                Degraded,
+                format!("the store rejects new data: it has {}", share(used)),
+                advice,
+            );
+        } else if percent(used) > WARNING_PERCENT {
+            check.add(
+                Warning,
+                format!("the store is nearly full: it has {}", share(used)),
+                advice,
+            );
+        }
+        check.or_ok(format!("the store has {}", share(used)));
+    }
+
+    pub(super) fn disk(&self, check: &mut Check) {
+        let advice =
+            "free space on the disk of its data directory, or enlarge it; never delete files of the node";
+        for (member, vitals) in self.answered() {
+            let needed = vitals
+                .snapshot_bytes
+                .saturating_mul(2)
+                .saturating_add(DISK_RESERVE_BYTES);
+            if vitals.is_disk_full {
+                check.add_of(member, Degraded, "has a full disk", advice);
+            } else if let Some(free) = vitals.disk_free_bytes.filter(|free| *free < needed) {
+                let message = format!("has {} free, and should have {}", size(free), size(needed));
+                check.add_of(member, Warning, &message, advice);
+            } else if vitals.disk_free_bytes.is_none() {
+                let advice = "check that its data directory exists";
+                check.add_of(
+                    member,
+                    Warning,
+                    "cannot measure the free space of its disk",
+                    advice,
+                );
+            }
+        }
+        let frees = self
+            .answered()
+            .filter_map(|(member, vitals)| Some((vitals.disk_free_bytes?, member.node_id)));
+        if let Some((free, id)) = frees.min() {
+            check.or_ok(format!("node {id} has least: {} free", size(free)));
+        }
+    }
+
+    pub(super) fn files(&self, check: &mut Check) {
+        for (member, trials) in self.tried() {
+            let Some(Err(reason)) = check.finished(member, trials.files.as_ref()) else {
+                continue;
+            };
+            let (message, advice) = match (trials.has_lost_log, self.lacks_logs()) {
+                (true, true) => (
+                    "has lost its log, and acknowledges no writes",
+                    "do not stop it: its memory may have the only copy. Move the files back. If they are gone, run \
+                     `concord backup create --consistency eventual --to FILE`, and restore that backup",
+                ),
+                (true, false) => (
+                    "has lost its log, and acknowledges no writes",
+                    "move the files back, or start it with an empty data directory: the other voters have the data",
+                ),
+                (false, _) => ("may fail at its next start", "if this lasts, read its log"),
+            };
+            check.add_of(member, Degraded, &format!("{message}: {reason}"), advice);
+        }
+        check.or_ok(
+            "the log, the snapshot and the identity of each member that answers are in place".to_owned(),
+        );
+    }
+
+    /// Never names the record at which an index has failed: the caller may have no right to its key.
+    pub(super) fn indexes(&self, check: &mut Check) {
+        let Some(indexes) = &self.indexes else {
+            let message = format!("not checked: node {} loads a snapshot", self.own);
+            return check.add(Warning, message, "ask another node");
+        };
+        let has_failed = |index: &&IndexStatus| matches!(index.progress, IndexProgress::Failed { .. });
+        let mut failed = indexes.iter().filter(has_failed);
+        for index in failed
+            .by_ref()
+            .take(if self.names_indexes { INDEXES_NAMED_MAX } else { 0 })
+        {
+            let name = index.definition.name();
+            let (cause, repair) = match index.lacks_room {
+                true => ("the store is full", "make room".to_owned()),
+                false => (
+                    "two records have one value",
+                    format!("correct the record that `concord index show {name}` names"),
+                ),
+            };
+            let message = format!(
+                "the index {name} has failed, because {cause}: it finds nothing, and rejects no duplicate"
+            );
+            check.add(
+                Degraded,
+                message,
+                &format!("{repair}, and run `concord index reindex {name}`; or drop the index"),
+            );
+        }
+        if let unnamed @ 1.. = failed.count() {
+            let advice = "run `concord index list` as an administrator";
+            check.add(
+                Degraded,
+                format!("failed indexes that are not named here: {unnamed}"),
+                advice,
+            );
+        }
+        check.or_ok("no index has failed".to_owned());
+    }
+
+    pub(super) fn alarms(&self, check: &mut Check) {
+        let ports: Vec<&Vec<String>> = self
+            .tried()
+            .filter_map(|(_, trials)| trials.alarms.as_ref())
+            .collect();
+        for alarm in ports.iter().copied().flatten().collect::<BTreeSet<_>>() {
+            let message = format!("the etcd port rejects writes, because of the alarm {alarm}");
+            check.add(
+                Degraded,
+                message,
+                "remove the cause, and run `etcdctl alarm disarm`",
+            );
+        }
+        if !ports.is_empty() {
+            check.or_ok("no alarm of etcd is raised".to_owned());
+        }
+    }
+
+    pub(super) fn clock(&self, check: &mut Check) {
+        for (member, recovery) in &self.recoveries {
+            if recovery.clock_ahead_ms > CLOCK_AHEAD_MS_MAX {
+                let message = format!(
+                    "has a clock that is {} behind that of the cluster",
+                    length(recovery.clock_ahead_ms)
+                );
+                let advice = "correct the clocks of all nodes. The cluster's clock never goes back: until they agree, \
+                              restore and undo by revision, not by time";
+                check.add_of(member, Warning, &message, advice);
+            }
+        }
+        check.or_ok("no clock is more than a minute behind that of the cluster".to_owned());
+    }
+}
+
+fn percent((used, limit): (u64, u64)) -> u64 {
+    used.saturating_mul(100) / limit.max(1)
+}
+
+fn share(used: (u64, u64)) -> String {
+    format!("{} of {} ({} %)", size(used.0), size(used.1), percent(used))
+}
+
+fn size(bytes: u64) -> String {
+    match bytes >> 20 {
+        0 => format!("{} KiB", bytes >> 10),
+        mebibytes @ ..10_240 => format!("{mebibytes} MiB"),
+        _ => format!("{} GiB", bytes >> 30),
+    }
+}

@@ -1,0 +1,92 @@
+//! Checks the cluster regularly, for the metrics and the log. The leader does so, and a node that knows no leader.
+
+use std::time::Duration;
+
+use concord_raft::log::Host;
+use concord_raft::tasks::spawn_alone;
+
+use super::trials::Occasion;
+use super::{Health, HealthFinding, HealthLevel};
+use crate::lifecycle::local::running::Running;
+use crate::lifecycle::local::{LocalNode, WeakNode};
+
+/// The time between two checks.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+impl Running {
+    /// Returns the highest level of each check at the last time: 0 for `ok`, up to 3 for `unavailable`. Empty while
+    /// another node leads.
+    pub fn health_levels(&self) -> Vec<(&'static str, u8)> {
+        self.trials.levels.lock().clone()
+    }
+}
+
+/// Checks the cluster until the node stops. A simulation calls `health` when it wants the result.
+pub(in crate::observability::inquiry) fn spawn(node: &LocalNode) {
+    if node.running().host == Host::Task {
+        return;
+    }
+    let (weak, mut stopped) = (node.downgrade(), node.service().node().stopped());
+    spawn_alone(async move {
+        tokio::select! {
+            biased;
+            _ = stopped.wait_for(Option::is_some) => {}
+            _ = repeat(&weak) => {}
+        }
+    });
+}
+
+async fn repeat(weak: &WeakNode) -> Option<()> {
+    let mut logged = Vec::new();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let node = weak.upgrade()?;
+        if is_responsible(&node) {
+            let health = super::examine(&node, Occasion::Routine, true).await;
+            log_changes(&health, &mut logged);
+        } else {
+            logged.clear();
+            node.running().trials.levels.lock().clear();
+        }
+    }
+}
+
+fn is_responsible(node: &LocalNode) -> bool {
+    let status = node.service().node().status();
+    status.cluster_id.is_some() && status.leader.is_none_or(|leader| leader == status.node_id)
+}
+
+/// Keeps the levels of a check for the metrics.
+pub(super) fn record(node: &LocalNode, health: &Health) {
+    let checks = health.findings.chunk_by(|one, next| one.check == next.check);
+    let highest = checks.filter_map(|findings| findings.iter().max_by_key(|found| found.level));
+    let levels = highest.map(|found| (found.check, found.level as u8));
+    *node.running().trials.levels.lock() = match is_responsible(node) {
+        true => levels.collect(),
+        false => Vec::new(),
+    };
+}
+
+/// Logs each check once when it becomes degraded, and once when that ends.
+fn log_changes(health: &Health, logged: &mut Vec<&'static str>) {
+    let is_failing = |found: &&HealthFinding| found.level >= HealthLevel::Degraded;
+    let before = std::mem::take(logged);
+    for found in health.findings.iter().filter(is_failing) {
+        if !before.contains(&found.check) {
+            let (check, advice) = (found.check, found.advice.as_deref());
+            tracing::warn!(
+                check,
+                advice,
+                "the cluster is {}: {}",
+                found.level.name(),
+                found.message
+            );
+        }
+        if !logged.contains(&found.check) {
+            logged.push(found.check);
+        }
+    }
+    for check in before.iter().filter(|check| !logged.contains(check)) {
+        tracing::info!(check, "this check of the cluster no longer fails");
+    }
+}

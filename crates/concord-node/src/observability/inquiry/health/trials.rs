@@ -1,0 +1,210 @@
+//! What a member tries for a health check (ADR 93). Release 0.4 does not know this question.
+//!
+//! No trial changes a revision. Each result is `None` if its trial has not ended in time.
+
+use std::time::Duration;
+
+use concord_core::ids::NodeId;
+use concord_core::{wire_enums, wire_structs};
+use concord_raft::MemberStatus;
+use futures::FutureExt as _;
+use futures::future::join_all;
+
+use super::encryption::Encryption;
+use crate::lifecycle::local::LocalNode;
+
+/// How long the leader may commit nothing, and a member store nothing.
+const COMMIT_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// How long a new connection, or the writer of the audit log, may take.
+const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a member waits for its trials.
+pub(super) const TRIALS_TIMEOUT: Duration = Duration::from_millis(2_750);
+/// The time between two regular trials of a bucket, because its requests cost money.
+const BUCKET_INTERVAL: Duration = Duration::from_secs(15 * 60);
+const ALWAYS: (Duration, Duration) = (Duration::ZERO, TRIALS_TIMEOUT);
+
+/// Why the cluster is checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::observability::inquiry) enum Occasion {
+    /// A caller has asked.
+    Request,
+    /// The regular check for metrics and the log. It appends no entry, and leaves the archive and the cluster record to
+    /// the tasks that read them anyway.
+    Routine,
+}
+
+pub(super) type Tried<T> = Option<Result<T, String>>;
+
+/// The answer of one member.
+#[derive(Clone, Debug, Default)]
+pub(in crate::observability::inquiry) struct Trials {
+    /// On the leader: the members that store no entries.
+    pub(super) commit: Tried<Option<Vec<NodeId>>>,
+    /// The members to which a new connection fails, each with the reason.
+    pub(super) connections: Tried<Vec<(NodeId, String)>>,
+    pub(super) files: Tried<()>,
+    pub(super) has_lost_log: bool,
+    /// Whether the files of its certificates are usable.
+    pub(super) certificates: Tried<()>,
+    /// The damage of a file that is newer than its newest intact backup.
+    pub(super) backups: Tried<Option<String>>,
+    /// Whether its backups are inside its data directory.
+    pub(super) has_backups_inside: bool,
+    pub(super) encryption: Encryption,
+    pub(super) archive: Tried<()>,
+    pub(super) has_archive_error: bool,
+    pub(super) record: Tried<()>,
+    /// `None`: it has no audit log.
+    pub(super) audit: Option<Audit>,
+    /// The raised alarms of its etcd port. `None`: it has no such port.
+    pub(super) alarms: Option<Vec<String>>,
+}
+
+/// The state of an audit log after its trial.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Audit {
+    pub(super) missing: Option<String>,
+    pub(super) lost_lines: u64,
+}
+
+wire_enums! {
+    Occasion { 0 Request, 1 Routine }
+}
+
+wire_structs! {
+    Trials {
+        commit, connections, files, has_lost_log, certificates, backups, has_backups_inside, encryption, archive,
+        has_archive_error, record, audit, alarms,
+    }
+    Audit { missing, lost_lines }
+}
+
+/// Runs the trials of this node, all at the same time.
+pub(in crate::observability::inquiry) async fn trials(node: &LocalNode, occasion: Occasion) -> Trials {
+    let (service, runs) = (node.service(), &node.running().trials);
+    let place = service.backups();
+    let of_place = match occasion == Occasion::Routine && place.is_bucket {
+        true => (BUCKET_INTERVAL, TRIALS_TIMEOUT),
+        false => ALWAYS,
+    };
+    let (commit, connections, files, certificates, backups, keys, archive, record, audit) = futures::join!(
+        runs.commit.run(ALWAYS, commit(node, occasion)).boxed(),
+        runs.connections.run(ALWAYS, connections(node)).boxed(),
+        runs.files.run(ALWAYS, files(node)).boxed(),
+        runs.certificates.run(ALWAYS, certificates(node)).boxed(),
+        runs.backups.run(of_place, backups(node)).boxed(),
+        runs.keys.run(of_place, super::encryption::examine(node)).boxed(),
+        runs.archive.run(ALWAYS, archive(node, occasion)).boxed(),
+        runs.record.run(ALWAYS, record(node, occasion)).boxed(),
+        audit(node).boxed(),
+    );
+    Trials {
+        commit,
+        connections,
+        files,
+        has_lost_log: service.node().has_lost_log(),
+        certificates,
+        backups,
+        has_backups_inside: place.is_inside,
+        encryption: Encryption::of(node, keys),
+        archive,
+        has_archive_error: place.archive().is_some_and(|archive| archive.has_error()),
+        record,
+        audit,
+        alarms: node.running().alarms(),
+    }
+}
+
+// A trial may outlast its caller. So each keeps only the parts that it needs, and not the node.
+
+fn commit(
+    node: &LocalNode,
+    occasion: Occasion,
+) -> impl Future<Output = Result<Option<Vec<NodeId>>, String>> + use<> {
+    let raft = node.service().node().clone();
+    async move {
+        let tried = raft
+            .try_commit(occasion == Occasion::Request, COMMIT_TIMEOUT)
+            .boxed()
+            .await;
+        tried
+            .map(|tried| tried.failure.map_or(Ok(tried.stuck), Err))
+            .transpose()
+    }
+}
+
+/// Two members without a vote need no connection.
+fn connections(node: &LocalNode) -> impl Future<Output = Result<Vec<(NodeId, String)>, String>> + use<> {
+    let raft = node.service().node().clone();
+    async move {
+        let status = raft.status();
+        let votes = status.voters().any(|voter| voter.node_id == status.node_id);
+        let is_needed = |member: &&MemberStatus| member.node_id != status.node_id && (votes || member.voter);
+        let others: Vec<&MemberStatus> = status.members.iter().filter(is_needed).collect();
+        let mut attempts = Vec::new();
+        for member in &others {
+            attempts.push(raft.try_connection(member, STEP_TIMEOUT).boxed());
+        }
+        let results = join_all(attempts).await.into_iter().zip(others);
+        Ok(results
+            .filter_map(|(result, member)| Some((member.node_id, result.err()?)))
+            .collect())
+    }
+}
+
+fn files(node: &LocalNode) -> impl Future<Output = Result<(), String>> + use<> {
+    let raft = node.service().node().clone();
+    async move { raft.find_files().boxed().await }
+}
+
+fn certificates(node: &LocalNode) -> impl Future<Output = Result<(), String>> + use<> {
+    let certificates = std::sync::Arc::clone(node.running().certificates());
+    blocking(move || certificates.check_files())
+}
+
+fn backups(node: &LocalNode) -> impl Future<Output = Result<Option<String>, String>> + use<> {
+    let found = node.find_newest_backup();
+    async move {
+        let newest = found.await.map_err(|error| error.to_string())?;
+        Ok(newest.damage.map(|damage| damage.with_cause()))
+    }
+}
+
+fn archive(node: &LocalNode, occasion: Occasion) -> impl Future<Output = Result<(), String>> + use<> {
+    let archive = node.past().filter(|_| occasion == Occasion::Request);
+    async move {
+        if let Some(archive) = archive {
+            archive.confirm_proof().await;
+        }
+        Ok(())
+    }
+}
+
+fn record(node: &LocalNode, occasion: Occasion) -> impl Future<Output = Result<(), String>> + use<> {
+    let raft = node.service().node().clone();
+    async move {
+        if occasion == Occasion::Request {
+            raft.try_record().boxed().await?;
+        }
+        raft.status()
+            .epoch
+            .and_then(|epoch| epoch.error)
+            .map_or(Ok(()), Err)
+    }
+}
+
+async fn audit(node: &LocalNode) -> Option<Audit> {
+    let status = node.service().audit().probe(STEP_TIMEOUT).await;
+    status.enabled.then_some(Audit {
+        missing: status.missing,
+        lost_lines: status.lost,
+    })
+}
+
+/// Runs a trial that blocks.
+pub(super) async fn blocking<T: Send + 'static>(
+    trial: impl FnOnce() -> Result<T, String> + Send + 'static,
+) -> Result<T, String> {
+    let done = crate::requests::compression::blocking(trial).await;
+    done.map_err(|error| error.to_string())?
+}
