@@ -59,7 +59,7 @@ metrics:
   # For the Prometheus operator.
   podMonitor: { enabled: false, labels: {} }
 
-# The store holds about a third of the memory limit.
+# The store holds about half of the memory limit.
 resources:
   requests: { cpu: 250m, memory: 512Mi }
   limits: { memory: 2Gi }

@@ -105,7 +105,7 @@ rows! {
     "etcd.txn_operations_max": count => (etcd?.txn_operations_max),
         "limit of the comparisons or operations in one list of a transaction of etcd";
     "etcd.token_ttl": duration => (etcd?.token_ttl),
-        "how long a client of etcd stays logged in after it has sent its password";
+        "how long a user stays logged in after its password or its last renewal, on every interface";
 
     "metrics.listen": text => (metrics_listen),
         "host:port of a listener that serves only `/metrics`, `/health`, `/ready`, `/livez` and `/readyz`, such as 127.0.0.1:9568";
