@@ -159,6 +159,7 @@ fn spawn(command: &mut Command, log: &Path, address: SocketAddr) -> Result<Proce
                 concord_launch::end_of_log(log, 10)
             ));
         }
+        // tidy-allow(sleep): the server gives no other sign that it listens.
         std::thread::sleep(Duration::from_millis(50));
     }
     Ok(process)

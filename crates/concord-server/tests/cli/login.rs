@@ -5,6 +5,7 @@ use std::process::Output;
 
 use concord_server::config::RootToken;
 use concord_server::{Concord, Config, Secret};
+use tempfile::TempDir;
 
 use crate::process::concord;
 
@@ -21,8 +22,8 @@ fn run(dir: &Path, variables: &[(&str, &str)], line: &str) -> Output {
     command.output().unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn flags_then_variables_then_the_context_choose_the_user() {
+/// Starts a node with two users, and writes contexts for it with their password and the root token.
+async fn start() -> (Concord, TempDir) {
     let mut config = Config::temporary().http("127.0.0.1:0").with_auth();
     config.bcrypt_cost = 4;
     let db = Concord::open(config.root_token(RootToken::Given(Secret::new(ROOT))))
@@ -47,6 +48,13 @@ async fn flags_then_variables_then_the_context_choose_the_user() {
     ] {
         std::fs::write(dir.join(name), text).unwrap();
     }
+    (db, files)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn flags_then_variables_then_the_context_choose_the_user() {
+    let (db, files) = start().await;
+    let (dir, address) = (files.path(), db.http_address().unwrap());
     let (user, password, token) = (
         ("CONCORD_USER", "joe"),
         ("CONCORD_PASSWORD", PASSWORD),
