@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::filter::Doubt;
-use super::read::Lines;
 
 /// For each kind of doubt: the number of its lines, and their earliest and latest time.
 #[derive(Debug, Default)]
 pub(super) struct Doubts(BTreeMap<Doubt, (u64, String, String)>);
 
 impl Doubts {
-    pub(super) fn add(&mut self, doubt: Doubt, line: &[u8]) {
-        let line = String::from_utf8_lossy(line);
-        let time = Lines::time_of(&line).unwrap_or_default();
+    pub(super) fn add(&mut self, doubt: Doubt, time: &str) {
         let first = || (0, time.to_owned(), time.to_owned());
         let (count, earliest, latest) = self.0.entry(doubt).or_insert_with(first);
         *count += 1;

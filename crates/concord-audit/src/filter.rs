@@ -9,8 +9,7 @@ use super::body::OK;
 use super::chain::{Hash, Keys};
 use super::event::WITH_KEYS;
 use super::line::{Kind, hidden};
-use super::operation::is_named;
-use super::recorder::TURNED_AWAY;
+use super::operation::{TURNED_AWAY, is_named};
 use super::time::Moment;
 
 /// Selects all errors.

@@ -3,6 +3,9 @@
 
 use concord_auth::Action;
 
+/// The operation in the lines of callers without a valid token.
+pub(super) const TURNED_AWAY: &str = "authenticate";
+
 /// Returns the name of an operation in metrics, traces, events and the log of slow requests.
 #[must_use]
 pub const fn metric_name(operation: Action) -> &'static str {

@@ -90,7 +90,10 @@ impl Paging<'_> {
                 self.found.lines.push(String::from_utf8_lossy(line).into_owned());
                 self.found.places.push(place);
             }
-            Verdict::Maybe(doubt) => self.doubts.add(doubt, line),
+            Verdict::Maybe(doubt) => {
+                let line = String::from_utf8_lossy(line);
+                self.doubts.add(doubt, Lines::time_of(&line).unwrap_or_default());
+            }
             Verdict::No => {}
         }
         let is_complete = self.found.lines.len() >= self.limit || self.visits >= AUDIT_SCAN_LINES_MAX;

@@ -27,6 +27,7 @@ use super::body::{Answered, Body, OK};
 use super::chain::Keys;
 use super::disk::{Disk, OsDisk};
 use super::event::Audited;
+use super::operation::TURNED_AWAY;
 use super::origin::{self, Origin};
 use super::outcome::{RequestError, Unrecorded};
 use super::presence::DirLock;
@@ -37,9 +38,6 @@ use super::status::{AuditStatus, Shared};
 use super::writer::{Begin, Writer, now_micros};
 use crate::config::{AuditConfig, AuditFailure, AuditKeyMode, AuditSync};
 use crate::limits::AUDIT_BARRIER_TIMEOUT;
-
-/// The operation in the lines of callers without a valid token.
-pub(super) const TURNED_AWAY: &str = "authenticate";
 
 /// The error if the audit log of a node cannot be opened.
 #[derive(Debug, thiserror::Error)]

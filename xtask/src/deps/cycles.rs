@@ -12,8 +12,7 @@ const KNOWN: [(&str, &str); 6] = [
     ("concord-api", "record value"),
     (
         "concord-audit",
-        "body event files filter line queue read reader recorder recover refusals retention verify \
-         writer",
+        "body event files line queue read refusals verify",
     ),
     ("concord-auth", "login policy principal token"),
     (
