@@ -23,6 +23,7 @@ mod programs;
 mod readiness;
 mod recipes;
 mod reference;
+mod restores;
 mod saved_files;
 mod tenants;
 mod tls;
