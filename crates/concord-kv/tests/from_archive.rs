@@ -279,11 +279,14 @@ async fn an_empty_mount_point_gets_no_archive() {
     std::fs::create_dir(&place).unwrap();
     let check = async |db: Concord, key: &str| {
         let revision = db.put(key, "v").await.unwrap().revision;
-        let archived = tokio::time::timeout(Duration::from_millis(500), async { db.archived(revision).await });
+        let archived =
+            tokio::time::timeout(Duration::from_millis(500), async { db.archived(revision).await });
         assert!(!matches!(archived.await, Ok(Ok(_))));
         let error = db.shutdown().await.unwrap_err().to_string();
         assert!(error.contains("is mounted"), "{error}");
-        let names = std::fs::read_dir(&place).unwrap().map(|entry| entry.unwrap().file_name());
+        let names = std::fs::read_dir(&place)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name());
         assert_eq!(names.filter(|name| name != "cluster-record").count(), 0);
     };
     check(db, "running").await;

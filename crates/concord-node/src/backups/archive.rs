@@ -223,7 +223,8 @@ impl Past {
 
     /// Records the result of an attempt. Logs only the first failure, and the first success after it.
     fn note(&self, error: Option<&Error>, field: fn(&mut Progress) -> &mut Option<String>) {
-        let has_ended = self.0.is_finished.load(Ordering::Acquire) || self.0.node.stopped().borrow().is_some();
+        let has_ended =
+            self.0.is_finished.load(Ordering::Acquire) || self.0.node.stopped().borrow().is_some();
         if error.is_some_and(|error| error.kind() == ErrorKind::ShuttingDown) {
             return;
         }

@@ -268,7 +268,8 @@ fn a_node_is_not_forgotten_while_a_member_with_a_later_state_knows_it() {
         profile
     };
     let own = member(4, 0, Acquaintance::Member);
-    let rejoins = |others: &[Profile]| matches!(member::decide(&inputs(&own, others)), Decision::Rejoin { .. });
+    let rejoins =
+        |others: &[Profile]| matches!(member::decide(&inputs(&own, others)), Decision::Rejoin { .. });
     let unknown = |applied| member(2, applied, Acquaintance::Unknown);
     assert!(!rejoins(&[member(1, 8, Acquaintance::Member), unknown(7)]));
     assert!(rejoins(&[member(1, 8, Acquaintance::Member), unknown(9)]));

@@ -139,7 +139,8 @@ impl<M: Machine> Members<M> {
         if leader.is_some() && !contact.is_fresh(READY_LAG_MAX) {
             return obstacles;
         }
-        let is_silent = |id: &u64| leader != Some(*id) && self.engine.versions.has_answered(*id) == Some(false);
+        let is_silent =
+            |id: &u64| leader != Some(*id) && self.engine.versions.has_answered(*id) == Some(false);
         obstacles.extend(membership.voter_ids().filter(is_silent).filter_map(|voter| {
             let address = &membership.membership().get_node(&voter)?.address;
             (!address.is_empty() && self.formation.address() != Some(address)).then(|| {

@@ -171,7 +171,8 @@ impl Disk for Bucket {
     }
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
-        let is_refused = self.faults.lock().refuses_uploads && !path.to_string_lossy().contains("cluster-record");
+        let is_refused =
+            self.faults.lock().refuses_uploads && !path.to_string_lossy().contains("cluster-record");
         match mode {
             OpenMode::Read => self.read(path, |disk| disk.open(path, mode)),
             OpenMode::Create if is_refused => Err(io::ErrorKind::StorageFull.into()),

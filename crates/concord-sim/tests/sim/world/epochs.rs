@@ -261,8 +261,8 @@ impl Site<'_> {
         {
             let are_writes = old.key.is_some() && new.key.is_some();
             // After an orderly stop, the answer to a write that was archived may still be on its way.
-            let is_late =
-                old.began_ms > new.ended_ms || (self.takeover_after.is_some() && are_writes && old.ended_ms > new.ended_ms);
+            let is_late = old.began_ms > new.ended_ms
+                || (self.takeover_after.is_some() && are_writes && old.ended_ms > new.ended_ms);
             if old.epoch < new.epoch && is_late {
                 return Err(format!("I27: two epochs serve at once: {old:?} and {new:?}"));
             }

@@ -101,7 +101,11 @@ impl<M: Machine> Keeper<'_, M> {
     async fn turn(&mut self, is_woken: bool) {
         let (node, unit) = (self.node, self.node.timing.election_max);
         let (role, record) = (node.role(), node.epochs.record());
-        let (serves, leads, follows) = (role.is_some(), role == Some(Role::Leads), role == Some(Role::Follows));
+        let (serves, leads, follows) = (
+            role.is_some(),
+            role == Some(Role::Leads),
+            role == Some(Role::Follows),
+        );
         let has_failed = node.epochs.error().is_some();
         let is_settled = self.is_probed
             && !has_failed
@@ -144,7 +148,9 @@ impl<M: Machine> Keeper<'_, M> {
         // Another node may have removed the file of one probe.
         for random in self.probes {
             match node
-                .ask_place_within(REQUEST_TIMEOUT, move |place| place.honours_conditions(random, host))
+                .ask_place_within(REQUEST_TIMEOUT, move |place| {
+                    place.honours_conditions(random, host)
+                })
                 .await
             {
                 Ok(true) => {
