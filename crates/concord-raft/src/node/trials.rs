@@ -57,8 +57,9 @@ impl<M: Machine> Node<M> {
                 matched >= Some(end) || matched > member.matched.map(|index| index.get())
             })
         };
-        let has_committed =
-            |metrics: &RaftMetrics<TypeConfig<M>>| committed::<M>(metrics).get() >= end.min(before.commit_index.get() + 1);
+        let has_committed = |metrics: &RaftMetrics<TypeConfig<M>>| {
+            committed::<M>(metrics).get() >= end.min(before.commit_index.get() + 1)
+        };
         let done = engine.until(|metrics| {
             has_committed(metrics) && awaited.iter().all(|member| has_moved(member, metrics))
         });

@@ -59,6 +59,7 @@ impl Cluster {
 const ELSEWHERE: [&str; 6] = [
     "etcd_connections",
     "etcd_connections_max",
+    "health_level",
     "gossip_contacts",
     "gossip_packets",
     "gossip_dropped",

@@ -17,8 +17,13 @@ use crate::process::{PATIENCE, free_address, ready};
 /// Sends a request that the client of Concord does not make, and returns the whole answer.
 fn send(address: SocketAddr, target: &str, header: &str, body: &str) -> String {
     let (mut stream, mut answer) = (TcpStream::connect(address).unwrap(), String::new());
-    let head = format!("{target} HTTP/1.0\r\nHost: {address}\r\n{header}\r\nContent-Length: {}", body.len());
-    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).unwrap();
+    let head = format!(
+        "{target} HTTP/1.0\r\nHost: {address}\r\n{header}\r\nContent-Length: {}",
+        body.len()
+    );
+    stream
+        .write_all(format!("{head}\r\n\r\n{body}").as_bytes())
+        .unwrap();
     stream.read_to_string(&mut answer).unwrap();
     answer
 }
@@ -121,7 +126,12 @@ async fn a_check_changes_no_revision_and_names_an_index_only_to_an_administrator
     );
     assert_eq!(revision(), Some(before));
     let secret = std::fs::read_to_string(&root).unwrap();
-    let metrics = send(scene.node(1).http, "GET /metrics", &format!("X-API-Key: {}", secret.trim()), "");
+    let metrics = send(
+        scene.node(1).http,
+        "GET /metrics",
+        &format!("X-API-Key: {}", secret.trim()),
+        "",
+    );
     assert!(
         metrics.contains("concord_health_level{check=\"indexes\"} 2"),
         "{metrics}"
@@ -134,7 +144,12 @@ pub(super) async fn alarms(line: Line) -> Verified {
         .start(|_, _| format!("[etcd]\nlisten = \"{port}\"\n"))
         .await;
     let call = async |path: &str, body: Value| {
-        let answer = send(port, &format!("POST {path}"), "Content-Type: application/json", &body.to_string());
+        let answer = send(
+            port,
+            &format!("POST {path}"),
+            "Content-Type: application/json",
+            &body.to_string(),
+        );
         answer.split(' ').nth(1) == Some("200")
     };
     let alarm = async |action: &str| {
@@ -168,7 +183,14 @@ impl WithClock {
             cluster.stop().await.unwrap();
         }
         let mut cluster = InProcess::start_with(1, |_| Config::at(data_dir)).await.unwrap();
-        let (clock, _) = cluster.node(0).node().unwrap().test_clock().get().unwrap().clone();
+        let (clock, _) = cluster
+            .node(0)
+            .node()
+            .unwrap()
+            .test_clock()
+            .get()
+            .unwrap()
+            .clone();
         // A running node would take the step for time that has passed.
         cluster.kill(0).await.unwrap();
         clock.advance_without_leases(ahead);
