@@ -56,7 +56,7 @@ impl Cluster {
 }
 
 /// Only nodes with TLS or with gossip have these: see the tests of those.
-const ELSEWHERE: [&str; 6] = [
+const ELSEWHERE: [&str; 7] = [
     "etcd_connections",
     "etcd_connections_max",
     "health_level",
