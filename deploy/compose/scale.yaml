@@ -41,7 +41,7 @@ services:
     ports: ["127.0.0.1::4000"]
     deploy:
       replicas: 3
-      # The store holds about a quarter of it.
+      # The store holds about a third of it.
       resources: { limits: { memory: 512M } }
     restart: on-failure
     stop_grace_period: 30s

@@ -6,6 +6,7 @@
 #   export CONCORD_BACKUP_S3_URL=s3://BUCKET/PREFIX CONCORD_BACKUP_S3_REGION=us-east-1
 #   export CONCORD_BACKUP_S3_ACCESS_KEY_ID=... CONCORD_BACKUP_S3_SECRET_ACCESS_KEY=...
 #   export CONCORD_BACKUP_S3_ENDPOINT=https://HOST:PORT      # not for Amazon S3
+#   export CONCORD_BACKUP_S3_ALLOW_HTTP=true                 # only for an endpoint with http://
 #   docker compose -f deploy/compose/without-disks.yaml up --detach --wait
 #   export CONCORD_CLUSTER_ALLOW_NEW=false
 #   docker compose -f deploy/compose/without-disks.yaml up --detach --wait --scale node=10
@@ -47,13 +48,13 @@ services:
       CONCORD_PEERS_LISTEN: 0.0.0.0:4100
       CONCORD_PEERS_SECRET_FILE: /run/secrets/cluster-secret
       CONCORD_HTTP_ALLOWED_HOSTS: node
-    # The image declares /data as a volume. With this unused mount, Docker creates none.
-    tmpfs: [/data]
+    # The image declares /data as a volume. With this mount, Docker creates none. It is the home of the image's user.
+    tmpfs: ["/data:uid=10001"]
     # `docker compose port --index N node 4000` shows the port of a container.
     ports: ["127.0.0.1::4000"]
     deploy:
       replicas: 3
-      # The store holds about a quarter of it.
+      # The store holds about a third of it.
       resources: { limits: { memory: 512M } }
     restart: on-failure
     stop_grace_period: 30s

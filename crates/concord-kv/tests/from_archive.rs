@@ -173,6 +173,16 @@ async fn a_damaged_record_or_a_missing_archive_is_no_empty_place() {
 }
 
 #[tokio::test]
+async fn a_node_that_may_form_no_cluster_names_its_empty_place() {
+    let place = tempfile::tempdir().unwrap();
+    let mut config = with_peers(place.path());
+    config.allow_new_cluster = false;
+    let db = Concord::open(config).await.unwrap();
+    waits_for(&db, &format!("{} has no cluster record", place.path().display())).await;
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_store_with_a_disk_gets_a_record_and_keeps_its_directory_if_it_cannot_close_that() {
     let root = tempfile::tempdir().unwrap();
     let (place, away) = (root.path().join("place"), root.path().join("away"));

@@ -144,10 +144,10 @@ fn the_settings_beside_the_unit_have_a_node_write_where_it_may() {
         .next()
         .map(|name| format!("/var/lib/{name}"))
         .unwrap();
-    let auth = settings.get("auth").unwrap();
-    for path in [settings.get("data_dir"), auth.get("root_token_file")] {
-        let path = path.unwrap().as_str().unwrap();
-        assert!(path.starts_with(&state), "{path} is not below {state}");
-    }
+    let data_dir = settings.get("data_dir").unwrap().as_str().unwrap();
+    assert!(data_dir.starts_with(&state), "{data_dir} is not below {state}");
+    // The operator creates the root token. It must outlast the loss of the data directory.
+    let token = settings.get("auth").unwrap().get("root_token_file").unwrap();
+    assert!(!token.as_str().unwrap().starts_with(&state), "{token}");
     assert!(values("ProtectSystem").any(|value| value == "strict"));
 }

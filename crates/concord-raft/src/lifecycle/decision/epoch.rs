@@ -92,6 +92,21 @@ fn only(inputs: &Inputs, counts: impl Fn(&Profile) -> bool) -> Inputs {
     kept
 }
 
+/// Decides whether a new node claims an empty place.
+fn form(inputs: &Inputs, location: &str) -> Decision {
+    let explain = |reason: String| {
+        format!(
+            "{location} has no cluster record and no archive: check its name, and that it is mounted. So {reason}"
+        )
+    };
+    match founder::check_all_new(inputs) {
+        Ok(()) => Decision::Epoch(EpochStep::Claim(None)),
+        Err(Decision::Wait(reason)) if inputs.rules.forms_no_cluster => Decision::Wait(explain(reason)),
+        Err(Decision::Refuse(reason)) if inputs.rules.forms_no_cluster => Decision::Refuse(explain(reason)),
+        Err(decision) => decision,
+    }
+}
+
 /// Lets a node wait. `is_earlier`: the epoch of its directory is over.
 fn wait(inputs: &Inputs, reason: String, is_earlier: bool) -> Decision {
     match inputs.own.description.cluster_id {
@@ -117,9 +132,7 @@ pub(super) fn decide(inputs: &Inputs, epoch: &EpochInputs) -> Decision {
         Seen::Empty if is_member => member::decide(inputs),
         Seen::Empty => joiner::decide(inputs).unwrap_or_else(|| match &inputs.founding {
             Founding::Never(_) => founder::decide(inputs),
-            Founding::Listed(_) | Founding::Counted(_) => founder::check_all_new(inputs)
-                .err()
-                .unwrap_or(Decision::Epoch(EpochStep::Claim(None))),
+            Founding::Listed(_) | Founding::Counted(_) => form(inputs, &epoch.location),
         }),
         Seen::Found {
             record,

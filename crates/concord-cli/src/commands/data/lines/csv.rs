@@ -187,7 +187,9 @@ fn checked(written: &[u8], cell: &[u8]) -> Result<String, &'static str> {
 }
 
 fn has_padding(cells: &[String]) -> bool {
-    cells.iter().any(|cell| cell.trim() != cell)
+    cells
+        .iter()
+        .any(|cell| cell.trim_matches(|c: char| c.is_whitespace() && c != '\n' && c != '\r') != cell)
 }
 
 /// Checks the names of the columns. A column without a name must stay empty.

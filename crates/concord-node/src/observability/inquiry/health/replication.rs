@@ -42,7 +42,8 @@ impl Cluster {
                 );
             }
             _ if all == 0 => {
-                let advice = "start the other first members, or check peers.seeds and peers.join";
+                let advice = "see what it waits for, in the check `members`; if that is a cluster, start the other first \
+                     members, or check peers.seeds and peers.join";
                 check.add(
                     Unavailable,
                     format!("node {own} belongs to no cluster yet"),
