@@ -39,7 +39,6 @@ pub struct S3Config {
 
 /// The files from which an access key was read. Like the renewal, they do not count in a comparison.
 #[derive(Clone, Debug, Default)]
-#[cfg_attr(not(feature = "s3"), expect(dead_code, reason = "only a bucket reads them"))]
 pub(crate) struct KeyFiles {
     pub(crate) secret: Option<PathBuf>,
     pub(crate) token: Option<PathBuf>,
