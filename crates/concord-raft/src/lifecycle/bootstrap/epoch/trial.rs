@@ -1,4 +1,4 @@
-//! Reads the cluster record for a health check. Only the keeper changes what the node knows of it.
+//! Reads the cluster record for a health check. It notes a lost record, and leaves all else to the keeper.
 
 use concord_core::machine::Machine;
 
