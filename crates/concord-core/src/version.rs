@@ -31,7 +31,7 @@ impl MachineVersion {
     /// The version of a state that was never raised.
     pub const BASE: Self = Self(1);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(5);
+    pub const NEWEST: Self = Self(6);
     /// The first version whose state contains the version itself.
     pub(crate) const KEEPS_VERSION: Self = Self(2);
     /// The first version in which leases survive a stop of the cluster
@@ -42,6 +42,8 @@ impl MachineVersion {
     pub const FOURTH: Self = Self(4);
     /// The first version in which the leader keeps a set number of voters.
     pub const FIFTH: Self = Self(5);
+    /// The first version with indexes of several fields, and with lookups in transactions.
+    pub const SIXTH: Self = Self(6);
 
     /// Wraps a number.
     #[must_use]
@@ -143,6 +145,11 @@ pub const SUPPORTED: &[Features] = &[
         version: MachineVersion::FIFTH,
         release: Release::new(0, 4, 0),
         what: "the leader keeps a set number of voters, and members compare their state",
+    },
+    Features {
+        version: MachineVersion::SIXTH,
+        release: Release::new(0, 5, 0),
+        what: "indexes of several fields and in lower case, lookups in transactions, and a reserve for locks in a full store",
     },
 ];
 
