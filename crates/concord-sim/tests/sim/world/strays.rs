@@ -26,15 +26,20 @@ impl World {
         let alone = alone
             .filter(|status| status.revision.get() > 1)
             .ok_or("liveness: a node alone accepts no write")?;
-        let later = self.run_stray(stray, seeds())?;
+        // The age of two clusters counts only under one name. With the addresses of members, it decides nothing.
+        let members = self.running().into_iter().filter(|number| *number != stray);
+        let addresses = Start::Seeds(members.map(crate::network::address_of).collect());
         let waits = |later: &NodeStatus| later.stopped.is_none() && !later.is_ready();
-        if !later
-            .as_ref()
-            .is_some_and(|later| waits(later) && later.revision == alone.revision)
-        {
-            return Err(format!(
-                "I14: a second cluster does not wait with its data: {later:?}"
-            ));
+        for start in [addresses, seeds()] {
+            let later = self.run_stray(stray, start)?;
+            if !later
+                .as_ref()
+                .is_some_and(|later| waits(later) && later.revision == alone.revision)
+            {
+                return Err(format!(
+                    "I14: a second cluster does not wait with its data: {later:?}"
+                ));
+            }
         }
         let new = self.add_instance();
         self.run_until("a new node joins the cluster that serves", 2 * WHILE, |world| {
