@@ -99,6 +99,8 @@ pub(crate) struct State {
     pub(crate) membership_record: Bytes,
     /// Derived from the expiry queue, after the last batch: its counted size.
     pub(crate) expiry_bytes: u64,
+    /// The first deadline of a key or lease after the last batch. Derived.
+    pub(crate) first_deadline: Option<Timestamp>,
     /// False only in a view whose data was removed: see [`Machine::without_data`](crate::Machine::without_data).
     pub(crate) has_data: bool,
     /// The machine version by which the replicas apply entries (I24).
@@ -171,6 +173,7 @@ impl State {
             limit: Arc::default(),
             membership_record: Bytes::new(),
             expiry_bytes: 0,
+            first_deadline: None,
             has_data: true,
             version: ClusterVersion::BASE,
             marks: Arc::new(Vec::new()),

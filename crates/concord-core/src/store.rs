@@ -105,6 +105,7 @@ impl Store {
     ) -> Self {
         state.session_usage = sessions.usage();
         state.expiry_bytes = expiry.counted_bytes();
+        state.first_deadline = expiry.first();
         Self {
             state,
             expiry,
@@ -251,13 +252,7 @@ impl Store {
     }
 
     fn command(&mut self, command: Command, keeps_lifetime: bool) -> Result<Reply, Rejection> {
-        if let Command::LeaseGrant { .. }
-        | Command::CreateIndex { .. }
-        | Command::Reindex { .. }
-        | Command::CreateSubscription { .. } = command
-        {
-            self.check_not_full()?;
-        }
+        self.check_room_for(&command)?;
         match command {
             Command::Put {
                 key,
@@ -427,6 +422,7 @@ impl Machine for Store {
         self.flush_usage();
         self.state.session_usage = self.sessions.usage();
         self.state.expiry_bytes = self.expiry.counted_bytes();
+        self.state.first_deadline = self.expiry.first();
         self.scratch.trim();
         replies
     }

@@ -25,7 +25,7 @@ use core::fmt;
 
 use crate::codec::reader::Reader;
 use crate::error::ErrorKind;
-use crate::ids::{LogIndex, Revision, Timestamp};
+use crate::ids::{LogIndex, Millis, Revision, Timestamp};
 use crate::key::KeyRange;
 use crate::record::{PinnedRecord, RecordRef};
 use crate::settings::Settings;
@@ -50,6 +50,8 @@ pub use size::StoreSize;
 #[derive(Clone)]
 pub struct ReadView {
     state: Arc<State>,
+    /// The clock of the state, or a later time before its first deadline.
+    now: Timestamp,
 }
 
 /// Why a view cannot answer a read. Reads write nothing.
@@ -217,7 +219,8 @@ impl Statistics {
 
 impl ReadView {
     pub(crate) fn new(state: Arc<State>) -> Self {
-        Self { state }
+        let now = state.now;
+        Self { state, now }
     }
 
     pub(crate) fn state(&self) -> &State {
@@ -239,7 +242,23 @@ impl ReadView {
     /// Returns the replicated clock, which decides what has expired.
     #[must_use]
     pub fn now(&self) -> Timestamp {
-        self.state.now
+        self.now
+    }
+
+    /// Returns this view with its clock advanced by `age`, the time since the last entry. While all deadlines are
+    /// distant, entries are rare, and remaining lifetimes would otherwise stand still. `None`: the clock is recent, or
+    /// nothing can expire. The clock stays far before the first deadline (I17).
+    #[doc(hidden)]
+    #[inline]
+    pub fn advanced(&self, age: impl FnOnce() -> Millis) -> Option<Self> {
+        /// Up to this age, in milliseconds, a clock counts as recent.
+        const RECENT_MS: u64 = 200;
+        let most = self.state.first_deadline?.since(self.state.now).get() / 100;
+        let by = (most > RECENT_MS).then(|| age().get().min(most))?;
+        (by > RECENT_MS).then(|| Self {
+            state: Arc::clone(&self.state),
+            now: self.state.now.plus(Millis::new(by)),
+        })
     }
 
     /// Returns the log index of the last entry that the view contains.

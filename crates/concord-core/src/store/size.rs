@@ -8,12 +8,16 @@
 //! The size is an estimate of memory that depends only on the content of the state, so all replicas decide alike.
 //! Once the data has reached the limit, requests that would add to it are rejected. The request that reaches the limit
 //! may end within the margin. History uses what the data leaves, and is compacted beyond that. A delete therefore makes
-//! room at once, and the margin keeps the newest changes for watchers of a full store.
+//! room at once, and the margin keeps the newest changes for watchers of a full store. Locks and elections have a small
+//! reserve beyond the limit.
 
 use alloc::sync::Arc;
 
 use super::Store;
 use super::mutate::bytes;
+use super::restore::holders::is_holder;
+use crate::command::Command;
+use crate::ids::Millis;
 use crate::index::scope;
 use crate::limits::{INDEX_ENTRIES_PER_RECORD_MAX, INDEX_VALUE_BYTES_MAX};
 use crate::record::RecordRef;
@@ -30,6 +34,14 @@ const ENTRY_BYTES: u64 = 32;
 const ROUNDING_PART: u64 = 4;
 /// The part of the limit that is the margin.
 const MARGIN_PART: u64 = 8;
+/// How far locks and elections may take the data beyond the margin.
+const RESERVE_BYTES: u64 = 64 * 1_024;
+/// With fewer leases and attached keys than this, the reserve is open however far the store exceeds its limit.
+const RESERVE_ENTRIES: usize = 256;
+/// The longest TTL of a lease in the reserve. Other programs than locks may take such leases, and must not keep it.
+const RESERVE_TTL: Millis = Millis::new(600_000);
+/// The most that the writes of a request may add to the reserve.
+const RESERVE_GROWTH_BYTES: u64 = 4 * 1_024;
 
 /// A key, with the header and the value that a request gives it. `None`: the request deletes the key.
 pub(super) type Write<'a> = (&'a [u8], Option<(Header, &'a [u8])>);
@@ -173,10 +185,31 @@ impl Store {
         limit.map_or(u64::MAX, |limit| limit.saturating_sub(self.data_bytes()))
     }
 
-    /// Checks that the store can take one more small object, such as a lease.
-    pub(super) fn check_not_full(&self) -> Result<(), Rejection> {
+    /// Returns whether a full store can still take a lock. The program that would empty it may need one.
+    fn has_reserve(&self, limit: u64) -> bool {
+        let state = &self.state;
+        let end = limit.saturating_add(margin(limit)).saturating_add(RESERVE_BYTES);
+        state.version.version >= MachineVersion::SIXTH
+            && (self.data_bytes() < end || state.leases.len() + state.lease_keys.len() < RESERVE_ENTRIES)
+    }
+
+    /// Checks that the store can take the small object that a command creates, such as a lease.
+    #[inline]
+    pub(super) fn check_room_for(&self, command: &Command) -> Result<(), Rejection> {
+        let may_use_reserve = if let Command::LeaseGrant { ttl, .. } = command {
+            *ttl <= RESERVE_TTL
+        } else if let Command::CreateIndex { .. }
+        | Command::Reindex { .. }
+        | Command::CreateSubscription { .. } = command
+        {
+            false
+        } else {
+            return Ok(());
+        };
         match self.state.limit.bytes {
-            Some(limit) if self.data_bytes() >= limit => Err(full(limit)),
+            Some(limit) if self.data_bytes() >= limit && !(may_use_reserve && self.has_reserve(limit)) => {
+                Err(full(limit))
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -222,19 +255,21 @@ impl Store {
         data: u64,
         limit: u64,
     ) -> Result<(), Rejection> {
-        let (mut removed, mut added) = (0_u64, 0_u64);
+        let (mut removed, mut added, mut are_holders) = (0_u64, 0_u64, true);
         for (key, after) in writes {
             if let Some(current) = self.current(key) {
                 removed = removed.saturating_add(self.indexed_record_bytes(key, &current.record));
             }
             if let Some((header, value)) = after {
+                are_holders &= header.lease.is_some_and(|lease| is_holder(key, lease));
                 let record = RecordRef::staged(key, header, value);
                 added = added.saturating_add(self.indexed_record_bytes(key, &record));
             }
         }
         let growth = added.saturating_sub(removed);
         let fits = data < limit && data.saturating_add(growth) <= limit.saturating_add(margin(limit));
-        if growth == 0 || fits {
+        let is_reserved = || are_holders && growth <= RESERVE_GROWTH_BYTES && self.has_reserve(limit);
+        if growth == 0 || fits || is_reserved() {
             Ok(())
         } else {
             Err(full(limit))

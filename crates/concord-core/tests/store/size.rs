@@ -340,3 +340,56 @@ fn the_membership_record_is_kept_from_machine_version_5_on() {
     let again = restored(&log.view()).view();
     assert_eq!(Store::membership_record(&again), Some(&b"three"[..]));
 }
+
+/// Grants a lease, and puts the key of a lock on it.
+fn take_lock(log: &mut Log, lease: u64, value: &str) -> Reply {
+    let lease = LeaseId::new(lease);
+    let ttl = Millis::new(600_000);
+    if log.run(Command::LeaseGrant { lease, ttl }) == FULL {
+        return FULL;
+    }
+    log.run(Command::Put {
+        key: key(&format!("lock:purge#{:016x}", lease.get())),
+        value: Value::text(value.to_owned()).into(),
+        lifetime: Lifetime::Lease(lease),
+        condition: None,
+        return_previous: false,
+    })
+}
+
+#[test]
+fn a_full_store_has_a_bounded_reserve_for_locks() {
+    let mut log = limited();
+    fill(&mut log, "k");
+    log.bytes(vec![Store::raise(MachineVersion::FIFTH).unwrap()]);
+    assert_eq!(take_lock(&mut log, 1, ""), FULL);
+    log.bytes(vec![Store::raise(MachineVersion::SIXTH).unwrap()]);
+    take_lock(&mut log, 1, "").into_result().unwrap();
+
+    assert_eq!(take_lock(&mut log, 2, &value()), FULL);
+    let (lease, ttl) = (LeaseId::new(3), Millis::new(600_001));
+    assert_eq!(log.run(Command::LeaseGrant { lease, ttl }), FULL);
+    let session = Command::Put {
+        key: key("session"),
+        value: Value::text("").into(),
+        lifetime: Lifetime::Lease(LeaseId::new(1)),
+        condition: None,
+        return_previous: false,
+    };
+    assert_eq!(log.run(session), FULL);
+
+    assert!((4..10_000).any(|lease| take_lock(&mut log, lease, "") == FULL));
+    assert!(log.view().size().data_bytes < LIMIT + LIMIT / 8 + 65 * 1_024);
+    assert_replicas_agree(&log);
+}
+
+#[test]
+fn a_store_far_above_its_limit_still_grants_a_lock() {
+    let mut log = unlimited();
+    log.bytes(vec![Store::raise(MachineVersion::SIXTH).unwrap()]);
+    change(&mut log, capacity(1, Some(2 * LIMIT)));
+    fill(&mut log, "k");
+    change(&mut log, capacity(1, Some(LIMIT)));
+    take_lock(&mut log, 1, "").into_result().unwrap();
+    assert!((2..300).any(|lease| take_lock(&mut log, lease, "") == FULL));
+}

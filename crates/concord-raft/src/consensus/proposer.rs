@@ -31,7 +31,7 @@ mod time;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -173,6 +173,7 @@ pub(crate) struct Proposer<M: Machine> {
     forwarded: mpsc::Sender<forward::ForwardedGroup<M>>,
     usage: Arc<Usage>,
     reach: Arc<Reach>,
+    has_new_stream: Arc<AtomicBool>,
 }
 
 impl<M: Machine> Clone for Proposer<M> {
@@ -182,6 +183,7 @@ impl<M: Machine> Clone for Proposer<M> {
             forwarded: self.forwarded.clone(),
             usage: Arc::clone(&self.usage),
             reach: Arc::clone(&self.reach),
+            has_new_stream: Arc::clone(&self.has_new_stream),
         }
     }
 }
@@ -207,13 +209,22 @@ impl<M: Machine> Proposer<M> {
         let (forwarded, forwarded_queue) = mpsc::channel(limits::FORWARDED_GROUPS_MAX);
         let reach = Arc::new(Reach::default());
         let queues = (request_queue, forwarded_queue);
-        let task = task::Task::new(consensus, ports, queues, Arc::clone(&reach), stop);
+        let has_new_stream = Arc::default();
+        let task = task::Task::new(
+            consensus,
+            ports,
+            queues,
+            Arc::clone(&reach),
+            Arc::clone(&has_new_stream),
+            stop,
+        );
         (
             Self {
                 requests,
                 forwarded,
                 usage: Arc::default(),
                 reach,
+                has_new_stream,
             },
             task.run(),
         )
@@ -272,6 +283,7 @@ impl<M: Machine> Proposer<M> {
 
     /// Serves proposals from another node until either side ends the stream.
     pub(crate) async fn serve(&self, duplex: Duplex) {
+        self.has_new_stream.store(true, Ordering::Relaxed);
         forward::serve(self.forwarded.clone(), duplex).await;
     }
 }

@@ -61,6 +61,39 @@ async fn a_full_store_warns_stays_ready_and_keeps_its_leases() {
 }
 
 #[tokio::test]
+async fn a_full_store_elects_the_leader_that_empties_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Concord::open(Config::at(dir.path())).await.unwrap();
+    db.set_store_limit(Some(MIB)).await.unwrap();
+    assert!(fill(&db).await.is_store_full());
+    let lock = db.lock("purge").try_acquire().await.unwrap().unwrap();
+    let leader = db.election("purger").campaign("me").await.unwrap();
+    assert!(lock.put("more", "v").await.unwrap_err().is_store_full());
+    assert!(leader.is_held());
+    db.delete("k0").await.unwrap();
+    db.put("more", "v").await.unwrap();
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_distant_deadline_draws_nearer_without_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Concord::open(Config::at(dir.path())).await.unwrap();
+    db.put("k", "v")
+        .ttl(Duration::from_secs(30 * 86_400))
+        .await
+        .unwrap();
+    eventually("the time passes while the log rests", async || {
+        let clock = db.service().node().published().view.now();
+        let answer = db.get("k").await.unwrap();
+        let has_rested = db.service().node().published().view.now() == clock;
+        (has_rested && answer.now.since(clock).get() > 500).then_some(())
+    })
+    .await;
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn data_above_the_limit_opens_whole() {
     let dir = tempfile::tempdir().unwrap();
     let db = Concord::open(Config::at(dir.path())).await.unwrap();

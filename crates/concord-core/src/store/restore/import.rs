@@ -173,6 +173,7 @@ impl Import {
         let state = &mut self.store.state;
         state.revision = state.revision.max(revision);
         state.expiry_bytes = self.store.expiry.counted_bytes();
+        state.first_deadline = self.store.expiry.first();
         self.store
     }
 }

@@ -1,10 +1,12 @@
 //! Admits reads: authorizes a read by the policy of its view, and counts it against the rate of its tenant.
 //!
-//! A read that needs no wait is also reported here. It reads no clock and allocates nothing. Not here: waiting for a view.
+//! A read that needs no wait is also reported here. It reads no clock and allocates nothing, unless the first deadline
+//! of the store is distant. Not here: waiting for a view.
 
 use std::time::Duration;
 
 use concord_auth::{Principal, Read, authorize};
+use concord_core::ids::Millis;
 use concord_core::view::ReadView;
 use concord_raft::{Published, ReadConsistency};
 
@@ -23,7 +25,7 @@ impl Service {
     ) -> Option<Result<AuthorizedView, Error>> {
         let snapshot = self.node.read_now(plan)?;
         let admitted = self.admit_now(caller, request, plan.consistency, &snapshot.view)?;
-        Some(admitted.map(|principal| seen_by(principal, snapshot)))
+        Some(admitted.map(|principal| self.seen_by(principal, snapshot)))
     }
 
     /// Does the same as [`Service::view_if_ready`] for a read of one key, but lends the view to `answer`, which must be
@@ -38,7 +40,10 @@ impl Service {
     ) -> Option<Result<T, Error>> {
         self.node.peek_now(plan, |view| {
             let admitted = self.admit_now(caller, &Read::Get(key), plan.consistency, view)?;
-            Some(admitted.and_then(|principal| answer(shortened(view, &principal).as_ref().unwrap_or(view))))
+            Some(
+                admitted
+                    .and_then(|principal| answer(self.adjusted(view, &principal).as_ref().unwrap_or(view))),
+            )
         })
     }
 
@@ -50,7 +55,7 @@ impl Service {
         snapshot: Snapshot,
     ) -> Result<AuthorizedView, Error> {
         let principal = self.admit_read(caller, request, &snapshot.view)?;
-        Ok(seen_by(principal, snapshot))
+        Ok(self.seen_by(principal, snapshot))
     }
 
     /// Admits and reports a read, or returns `None` if it must wait after all.
@@ -89,23 +94,27 @@ impl Service {
         self.count_tenant(&principal, admitted.as_ref().err());
         admitted.map(|()| principal)
     }
-}
 
-/// Returns the view without the history that a principal may not read, if it has such history.
-#[inline]
-fn shortened(view: &ReadView, principal: &Principal) -> Option<ReadView> {
-    (principal.past_begins() > view.compact_revision()).then(|| view.since(principal.past_begins()))
-}
-
-fn seen_by(principal: Identified<'_>, mut snapshot: Snapshot) -> AuthorizedView {
-    if let Some(view) = shortened(&snapshot.view, &principal) {
-        snapshot = Snapshot::new(Published {
-            view,
-            applied: snapshot.applied,
-        });
+    /// Returns the view as a principal reads it, if that differs: without the history that the principal may not read,
+    /// and with the time that has passed since the last entry.
+    #[inline]
+    fn adjusted(&self, view: &ReadView, principal: &Principal) -> Option<ReadView> {
+        let begins = principal.past_begins();
+        let shortened = (begins > view.compact_revision()).then(|| view.since(begins));
+        let age = || Millis::new(u64::try_from(self.views.clock_age().as_millis()).unwrap_or(u64::MAX));
+        shortened.as_ref().unwrap_or(view).advanced(age).or(shortened)
     }
-    AuthorizedView {
-        sight: KeyVisibility::of(principal.into_shared()),
-        snapshot,
+
+    fn seen_by(&self, principal: Identified<'_>, mut snapshot: Snapshot) -> AuthorizedView {
+        if let Some(view) = self.adjusted(&snapshot.view, &principal) {
+            snapshot = Snapshot::new(Published {
+                view,
+                applied: snapshot.applied,
+            });
+        }
+        AuthorizedView {
+            sight: KeyVisibility::of(principal.into_shared()),
+            snapshot,
+        }
     }
 }

@@ -2,11 +2,12 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use concord_core::batch::Batch;
-use concord_core::ids::SessionId;
+use concord_core::ids::{SessionId, Timestamp};
 use concord_core::machine::Machine;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::mpsc::error::TrySendError;
@@ -29,8 +30,10 @@ use crate::storage::identity;
 
 /// How often deadlines are checked. A caller may learn this much later that its deadline has passed.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(20);
-/// The longest time without an entry while a key, lease or token can expire.
+/// How often the task checks whether an entry is due, while a key, lease or token can expire.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the clock does not rest after a change of leader, or after a node has connected and may be catching up.
+const AWAKE: Duration = Duration::from_secs(2);
 /// The longest pause before the task checks again whether upkeep is due.
 const UPKEEP_PAUSE_MAX: Duration = Duration::from_secs(3_600);
 /// The first pause after a leader rejected a group. It doubles up to the maximum.
@@ -113,6 +116,9 @@ pub(super) struct Task<M: Machine, C> {
     request_buffer: Vec<Pending<M::Reply>>,
     forwarded_buffer: Vec<ForwardedGroup<M>>,
     last_entry_at: Instant,
+    /// Set when another node opens a stream to this one.
+    has_new_stream: Arc<AtomicBool>,
+    awake_until: Instant,
     next_sweep_at: Instant,
     alarm: DeadlineTimer,
     /// When a stopping task ends, even if callers still wait.
@@ -141,6 +147,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         ports: &Ports,
         (requests, forwarded): Queues<M>,
         reach: Arc<Reach>,
+        has_new_stream: Arc<AtomicBool>,
         stop: watch::Receiver<bool>,
     ) -> Self {
         let leadership = consensus.leadership();
@@ -169,6 +176,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             request_buffer: Vec::new(),
             forwarded_buffer: Vec::with_capacity(TAKE_AT_ONCE),
             last_entry_at: now,
+            has_new_stream,
+            awake_until: now,
             next_sweep_at: now,
             alarm: DeadlineTimer::default(),
             ends_at: None,
@@ -313,7 +322,14 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         }
         let soon = self.last_entry_at + TICK_INTERVAL;
         let uptime = self.uptime();
-        if self.consensus.next_deadline().is_some() || self.time.has_stood(uptime, self.clock.now()) {
+        let deadline = self.consensus.next_deadline();
+        let has_stood = self.time.has_stood(uptime, self.clock.now());
+        if !has_stood && deadline.is_some_and(|deadline| self.may_rest(uptime, deadline)) {
+            // Uptime includes a sleep of the machine, and timers do not. So the task checks again soon.
+            let now = Instant::now();
+            return Some(if soon > now { soon } else { now + TICK_INTERVAL });
+        }
+        if deadline.is_some() || has_stood {
             // Requests do not wait for this work: it has one entry in flight, and none while there are others.
             let is_urgent = self.views.peek(|latest| M::has_urgent_work(&latest.view));
             return Some(if is_urgent { self.last_entry_at } else { soon });
@@ -326,7 +342,20 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         }
     }
 
+    /// Returns whether the clock may rest. It may not if a node lacks a recent timestamp from which it could continue as
+    /// the leader, or if upkeep is due.
+    fn may_rest(&self, uptime: Duration, deadline: Timestamp) -> bool {
+        let has_upkeep = || {
+            let upkeep = self.views.peek(|latest| M::next_upkeep(&latest.view));
+            upkeep.is_some_and(|upkeep| upkeep <= self.time.present(uptime))
+        };
+        self.time.may_rest(uptime, deadline) && Instant::now() >= self.awake_until && !has_upkeep()
+    }
+
     fn look_at_the_time(&mut self) {
+        if self.has_new_stream.swap(false, Ordering::Relaxed) {
+            self.awake_until = Instant::now() + AWAKE;
+        }
         let now = Instant::now();
         if now >= self.next_sweep_at {
             self.session.sweep(now, self.leader.leader.is_some());
@@ -380,6 +409,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         let Moment { uptime, shown, .. } = self.moment();
         self.time.begin(shown, uptime.saturating_sub(silence));
         self.has_inherited = true;
+        self.awake_until = Instant::now() + AWAKE;
         self.choose_route();
     }
 
@@ -401,7 +431,10 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
                 uptime: uptime.saturating_sub(age),
             },
             keeps_leases,
-            expects_entries: self.consensus.next_deadline().is_some() && !self.clock.is_skipping(),
+            deadline: self
+                .consensus
+                .next_deadline()
+                .filter(|_| !self.clock.is_skipping()),
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use concord_core::ids::Timestamp;
+use concord_core::ids::{Millis, Timestamp};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -406,7 +406,7 @@ async fn the_clock_advances_while_something_can_expire() {
     sleep(10 * SECOND).await;
     let idle = node.consensus.batches.lock().len();
     assert!(idle <= 1, "nothing can expire: {idle} entries");
-    *node.consensus.deadline.lock() = Some(Timestamp::new(u64::MAX));
+    *node.consensus.deadline.lock() = Some(Timestamp::new(1));
     // The deadline comes from an entry, which wakes the proposer.
     applied(node.propose("a", SECOND).await.unwrap());
     let before = node.consensus.batches.lock().len();
@@ -416,6 +416,46 @@ async fn the_clock_advances_while_something_can_expire() {
     assert!((9..=11).contains(&ticks.len()), "{} ticks", ticks.len());
     assert!(ticks.iter().all(|batch| batch.groups.is_empty()));
     assert!(ticks.is_sorted_by_key(|batch| batch.proposed_at));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_clock_rests_until_a_deadline_is_near() {
+    let node = TestNode::alone();
+    let count = || node.consensus.batches.lock().len();
+    let latest = || node.consensus.batches.lock().last().unwrap().proposed_at;
+    let after = |seconds: u64| latest().plus(Millis::new(seconds * 1_000));
+    applied(node.propose("a", SECOND).await.unwrap());
+    *node.consensus.deadline.lock() = Some(after(30 * 86_400));
+    applied(node.propose("b", SECOND).await.unwrap());
+    sleep(3 * SECOND).await;
+    let before = count();
+    sleep(610 * SECOND).await;
+    assert_eq!(count() - before, 2);
+
+    applied(node.propose("c", SECOND).await.unwrap());
+    let deadline = after(600);
+    *node.consensus.deadline.lock() = Some(deadline);
+    sleep(600 * SECOND + SECOND / 10).await;
+    assert!(latest() >= deadline);
+    assert!(count() - before < 1_000, "{} entries", count() - before);
+}
+
+/// A node that has just started knows no recent timestamp. As the next leader, it would have to trust its wall clock.
+#[tokio::test(start_paused = true)]
+async fn a_resting_clock_advances_for_a_node_that_connects() {
+    let (log, transport) = (SharedLog::new(), Arc::default());
+    let leader = TestNode::start(1, &log, &transport);
+    *leader.consensus.deadline.lock() = Some(Timestamp::new(u64::MAX));
+    leader.consensus.leads(1);
+    sleep(10 * SECOND).await;
+    let count = || leader.consensus.batches.lock().len();
+    let before = count();
+    sleep(10 * SECOND).await;
+    assert_eq!(count(), before);
+    let follower = TestNode::start(2, &log, &transport);
+    follower.consensus.sees(1, Some(LeaderRef::Remote(peer(1))));
+    sleep(SECOND).await;
+    assert!(count() > before);
 }
 
 /// I25: the timestamp of an entry depends on the entries before it.
@@ -435,7 +475,7 @@ async fn an_inherited_deadline_advances_the_clock_without_a_request() {
     let node = TestNode::alone();
     node.consensus.has_inherited.send_replace(false);
     sleep(SECOND).await;
-    *node.consensus.deadline.lock() = Some(Timestamp::new(u64::MAX));
+    *node.consensus.deadline.lock() = Some(Timestamp::new(1));
     node.consensus.has_inherited.send_replace(true);
     sleep(SECOND).await;
     let ticks = node.consensus.batches.lock().len();
@@ -445,7 +485,7 @@ async fn an_inherited_deadline_advances_the_clock_without_a_request() {
 #[tokio::test(start_paused = true)]
 async fn a_busy_leader_sends_no_clock_ticks() {
     let node = TestNode::alone();
-    *node.consensus.deadline.lock() = Some(Timestamp::new(u64::MAX));
+    *node.consensus.deadline.lock() = Some(Timestamp::new(1));
     for n in 0..100 {
         applied(node.propose(format!("{n}"), SECOND).await.unwrap());
         sleep(Duration::from_millis(50)).await;

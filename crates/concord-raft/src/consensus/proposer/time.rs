@@ -22,9 +22,21 @@ const FAR: Millis = Millis::new(1_000);
 /// The time in which the replicated clock is corrected by at most a millisecond. So it runs at most 1 % faster or slower
 /// than real time.
 const STEP: Duration = Duration::from_millis(100);
-/// The longest time without an entry that counts against leases. It covers an election. After a longer one, the cluster
+/// The longest delay of an entry that counts against leases. It covers an election. After a longer one, the cluster
 /// had no majority or no working leader, so no holder could renew.
 const OUTAGE: Millis = Millis::new(3_000);
+/// The time between entries while a deadline is near.
+const TICK: Millis = Millis::new(100);
+/// The longest time between entries while something can expire.
+const REST_MAX: Millis = Millis::new(300_000);
+/// The clock rests for this part of the time until the first deadline. A new leader can be late by one rest, and its
+/// correction of 1 % then makes up for that before the deadline.
+const REST_PART: u64 = 200;
+
+/// Returns how long the log may go without an entry after this time.
+fn rest(at: Timestamp, deadline: Timestamp) -> Millis {
+    Millis::new(deadline.since(at).get() / REST_PART).clamp(TICK, REST_MAX)
+}
 
 /// A time, and this node's uptime at that time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -74,8 +86,8 @@ pub(super) struct Moment {
     pub(super) shown: Mark,
     /// Whether the state machine extends leases when the clock is set forward.
     pub(super) keeps_leases: bool,
-    /// Whether a working cluster has an entry several times a second, as it does while something can expire.
-    pub(super) expects_entries: bool,
+    /// The first deadline. While there is one, a working cluster has an entry after each rest.
+    pub(super) deadline: Option<Timestamp>,
 }
 
 /// The replicated clock as this node advances it. Entries use it while the node leads.
@@ -142,6 +154,12 @@ impl LeaderTime {
         self.from.carried(uptime)
     }
 
+    /// Returns whether the first deadline is so distant that no entry is due yet.
+    pub(super) fn may_rest(&self, uptime: Duration, deadline: Timestamp) -> bool {
+        let rest = rest(self.latest, deadline);
+        rest > TICK && self.present(uptime).since(self.latest) < rest
+    }
+
     /// Returns whether an entry must set the clock forward even without a request, because tokens expire by it.
     pub(super) fn has_stood(&self, uptime: Duration, wall: Timestamp) -> bool {
         self.may_have_stood && self.from.at.get() > 0 && wall.since(self.from.carried(uptime)) > FAR
@@ -159,7 +177,7 @@ impl LeaderTime {
             wall,
             shown,
             keeps_leases,
-            expects_entries,
+            deadline,
         } = moment;
         if mutant!("leader-uses-its-wall-clock") {
             self.latest = self.latest.max(wall);
@@ -185,7 +203,9 @@ impl LeaderTime {
         }
         self.correct(uptime, wall);
         let at = self.latest.max(self.from.carried(uptime));
-        self.resumes |= keeps_leases && expects_entries && at.since(self.latest) > OUTAGE;
+        let is_overdue =
+            |deadline| at.plus(TICK).since(self.latest.plus(rest(self.latest, deadline))) > OUTAGE;
+        self.resumes |= keeps_leases && deadline.is_some_and(is_overdue);
         self.latest = at;
         self.report(wall);
         Stamp {

@@ -13,7 +13,7 @@ struct Node {
     shown: Mark,
     /// The flag of the last timestamp.
     resumes: bool,
-    expects_entries: bool,
+    deadline: Option<Timestamp>,
     time: LeaderTime,
 }
 
@@ -25,7 +25,7 @@ impl Node {
             wall,
             shown,
             resumes: false,
-            expects_entries: false,
+            deadline: None,
             time: LeaderTime::default(),
         }
     }
@@ -56,7 +56,7 @@ impl Node {
             wall: Timestamp::new(self.wall),
             shown: self.shown,
             keeps_leases: true,
-            expects_entries: self.expects_entries,
+            deadline: self.deadline,
         };
         let stamp = self.time.stamp(moment);
         assert_eq!(!stamp.batch().groups.is_empty(), stamp.resumes);
@@ -228,7 +228,7 @@ fn a_leader_that_is_elected_again_counts_from_its_own_last_entry() {
 fn a_time_without_a_majority_extends_leases_and_an_election_does_not() {
     for (silence, resumes) in [(2 * SECOND, false), (8 * SECOND, true)] {
         let mut elected = Node::new(NOON);
-        elected.expects_entries = true;
+        elected.deadline = Some(Timestamp::new(NOON + 10 * SECOND));
         elected.sees(NOON, true);
         elected.pass(silence);
         elected.leads(silence);
@@ -236,7 +236,7 @@ fn a_time_without_a_majority_extends_leases_and_an_election_does_not() {
 
         // The leader stays, and its last entry is committed when the majority is back.
         let mut staying = successor(NOON);
-        staying.expects_entries = true;
+        staying.deadline = Some(Timestamp::new(NOON + 10 * SECOND));
         let last = staying.stamp();
         staying.pass(silence);
         staying.sees(last, true);
@@ -247,4 +247,52 @@ fn a_time_without_a_majority_extends_leases_and_an_election_does_not() {
         staying.stamp();
         assert!(!staying.resumes);
     }
+}
+
+#[test]
+fn a_rest_before_a_distant_deadline_is_no_outage() {
+    let rest = HOUR / 200;
+    for (silence, resumes) in [
+        (rest, false),
+        (rest + 2 * SECOND, false),
+        (rest + 4 * SECOND, true),
+    ] {
+        let mut node = successor(NOON);
+        let deadline = Timestamp::new(node.stamp() + HOUR);
+        node.deadline = Some(deadline);
+        node.pass(rest - 1);
+        assert!(
+            node.time
+                .may_rest(Duration::from_millis(node.uptime_ms), deadline)
+        );
+        node.pass(silence - rest + 1);
+        assert!(
+            !node
+                .time
+                .may_rest(Duration::from_millis(node.uptime_ms), deadline)
+        );
+        node.stamp();
+        assert_eq!(node.resumes, resumes, "{silence}");
+    }
+}
+
+#[test]
+fn a_leader_that_is_late_by_a_rest_is_on_time_at_the_deadline() {
+    let (rest, deadline) = (HOUR / 200, Timestamp::new(NOON + HOUR));
+    let mut node = Node::new(NOON + rest);
+    node.deadline = Some(deadline);
+    node.sees(NOON, true);
+    node.leads(0);
+    let mut at = node.stamp();
+    assert_eq!(at, NOON);
+    while at < deadline.get() {
+        node.pass(100);
+        if !node
+            .time
+            .may_rest(Duration::from_millis(node.uptime_ms), deadline)
+        {
+            at = node.stamp();
+        }
+    }
+    assert!(node.wall.abs_diff(deadline.get()) <= 100, "{}", node.wall);
 }
