@@ -46,8 +46,12 @@ use crate::ids::{LeaseId, Revision, Timestamp};
 use crate::limits::{EXPRESSION_BYTES_MAX, EXPRESSION_DEPTH_MAX};
 use crate::record::{Record, RecordRef};
 use crate::value::{CorruptValue, StoredRef, ValueFormat};
+use crate::version::MachineVersion;
 
 pub(crate) use datum::{BYTES_A_STEP, Datum, Meter};
+
+/// The byte order mark, which editors of Windows put before a text.
+const MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// An expression within the limits. Equal expressions have equal bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,7 +119,7 @@ pub enum Variable {
     /// The id of the lease that the key is attached to; null without a lease.
     Lease,
     /// The value as JSON: a document, or the document that a text value contains. For any other value it is missing.
-    /// From machine version 4.
+    /// From machine version 4. From version 6 on, the text can begin with a byte order mark.
     Json,
 }
 
@@ -230,6 +234,8 @@ pub struct Scope<'a> {
     expires_at: Option<Timestamp>,
     lease: Option<LeaseId>,
     now: Timestamp,
+    /// Whether JSON text can begin with [`MARK`].
+    skips_mark: bool,
 }
 
 impl<'a> Scope<'a> {
@@ -247,6 +253,7 @@ impl<'a> Scope<'a> {
             expires_at: record.expires_at(),
             lease: record.lease(),
             now,
+            skips_mark: true,
         }
     }
 
@@ -264,7 +271,33 @@ impl<'a> Scope<'a> {
             expires_at: record.expires_at,
             lease: record.lease,
             now,
+            skips_mark: true,
         }
+    }
+
+    /// I24: returns the scope in which expressions have the meaning of a machine version.
+    pub(crate) fn as_of(mut self, machine: MachineVersion) -> Self {
+        (self.skips_mark, self.parsed) = (machine >= MachineVersion::SIXTH, OnceCell::new());
+        self
+    }
+
+    /// Returns whether the value begins with a byte order mark.
+    pub(crate) fn is_marked(&self) -> bool {
+        self.content().is_ok_and(|content| content.starts_with(MARK))
+    }
+
+    /// Returns whether a text can be JSON of any length: an object, a list or a string.
+    pub(crate) fn begins_like_json(&self) -> bool {
+        let text = self.unmarked().unwrap_or_default();
+        matches!(text.trim_ascii_start().first(), Some(b'{' | b'[' | b'"'))
+    }
+
+    fn unmarked(&self) -> Result<&[u8], EvaluationError> {
+        let text = self.content()?;
+        Ok(text
+            .strip_prefix(MARK)
+            .filter(|_| self.skips_mark)
+            .unwrap_or(text))
     }
 
     /// Returns the format of the value.
@@ -290,7 +323,7 @@ impl<'a> Scope<'a> {
             ValueFormat::Document => self.content(),
             ValueFormat::Binary => Err(EvaluationError::Missing),
             ValueFormat::Text => {
-                let text = self.content()?;
+                let text = self.unmarked()?;
                 let (document, steps) = self.parsed.get_or_init(|| {
                     let mut own = Meter::new();
                     (json::document(text, &mut own), own.spent())
@@ -359,7 +392,15 @@ impl Expression {
 
     /// Returns the result, which borrows from the expression and the record where possible.
     pub(crate) fn datum<'a>(&'a self, scope: &'a Scope<'a>) -> Result<Datum<'a>, EvaluationError> {
-        eval::evaluate(&self.0, scope)
+        self.datum_within(scope, Meter::new())
+    }
+
+    pub(crate) fn datum_within<'a>(
+        &'a self,
+        scope: &'a Scope<'a>,
+        meter: Meter,
+    ) -> Result<Datum<'a>, EvaluationError> {
+        eval::evaluate(&self.0, scope, meter)
     }
 
     /// Returns whether the expression reads `variable`.

@@ -16,6 +16,7 @@ use crate::key::KeyRange;
 use crate::limits::{FILTER_TESTS_MAX, KEY_BYTES_MAX};
 use crate::pattern::Pattern;
 use crate::record::RecordRef;
+use crate::version::MachineVersion;
 
 /// Selects the records whose keys lie in a range and that pass all tests.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,6 +110,17 @@ impl Filter {
     /// Returns whether a record matches. Adds the steps taken to `work`.
     #[must_use]
     pub fn holds(&self, record: &RecordRef<'_>, now: Timestamp, work: &mut u64) -> bool {
+        self.holds_as_of(MachineVersion::NEWEST, record, now, work)
+    }
+
+    /// I24: like [`Filter::holds`], with the meaning that expressions have in a machine version.
+    pub(crate) fn holds_as_of(
+        &self,
+        machine: MachineVersion,
+        record: &RecordRef<'_>,
+        now: Timestamp,
+        work: &mut u64,
+    ) -> bool {
         *work = work.saturating_add(STEPS_A_RECORD);
         self.range.contains(record.key())
             && self.tests.iter().all(|test| test.holds(record.key(), work))
@@ -116,7 +128,7 @@ impl Filter {
                 if record.stored().is_packed() {
                     charge(record.value_len(), work);
                 }
-                predicate.holds_within(&Scope::of(record, now), work)
+                predicate.holds_within(&Scope::of(record, now).as_of(machine), work)
             })
     }
 }

@@ -6,19 +6,26 @@
 //! therefore correct however a key changes, expiry included.
 //!
 //! - Null, missing values and objects are not indexed. A list gives one entry for each of its items. An
-//!   extractor that fails finds nothing, and never makes a write fail.
+//!   extractor that fails finds nothing.
 //! - Values are ordered: bools, numbers by their exact value, strings, bytes. Only the first
 //!   [`INDEX_VALUE_BYTES_MAX`](crate::limits::INDEX_VALUE_BYTES_MAX) bytes of a string or byte string are
-//!   indexed, and only the first
-//!   [`INDEX_ENTRIES_PER_RECORD_MAX`](crate::limits::INDEX_ENTRIES_PER_RECORD_MAX) values of a record in that
-//!   order.
+//!   indexed.
+//! - An index can have several fields, each also in lower case: see [`IndexDefinition::of_fields`].
+//! - An index rejects a record with more than
+//!   [`INDEX_ENTRIES_PER_RECORD_MAX`](crate::limits::INDEX_ENTRIES_PER_RECORD_MAX) values, or whose values take too
+//!   many steps to find. An index that was built before machine version 6 stores the smallest values, or none.
 //! - A new index covers all records written from then on and, on request, the existing ones. Apply adds those
 //!   in small steps, alike on every replica.
 
 mod codec;
 mod extract;
+mod lower;
+mod status;
+mod tuple;
 
-use alloc::string::String;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString as _};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
@@ -28,12 +35,20 @@ use bytes::Bytes;
 use crate::expr::{Expression, Variable};
 use crate::ids::Revision;
 use crate::key::{Key, KeyRange};
-use crate::limits::{INDEX_NAME_BYTES_MAX, INDEX_PATH_STEPS_MAX, KEY_BYTES_MAX};
+use crate::limits::{INDEX_FIELDS_MAX, INDEX_NAME_BYTES_MAX, INDEX_PATH_STEPS_MAX, KEY_BYTES_MAX};
 use crate::tree::Tree;
+use crate::version::MachineVersion;
 
 pub(crate) use extract::{
-    Strays, VALUES_END, VALUES_START, encode_literal, is_cut, is_value, kind_bounds, scope, value_len,
+    NULL, Strays, VALUES_END, VALUES_START, encode_field, encode_literal, is_cut, is_value, is_valued,
+    kind_bounds, scope, value_len,
 };
+#[doc(hidden)]
+pub use status::WholeStatus;
+pub(crate) use status::too_large;
+pub use status::{IndexProgress, IndexStatus};
+pub(crate) use tuple::Entries;
+pub use tuple::{IndexField, literal_of_bytes, tuple};
 
 /// The name of an index: 1 to [`INDEX_NAME_BYTES_MAX`] bytes of UTF-8.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -44,7 +59,10 @@ pub struct IndexName(String);
 pub struct IndexDefinition {
     name: IndexName,
     prefix: Bytes,
+    /// The only extractor, or that of the first field.
     extractor: Extractor,
+    /// Empty if the index has the values of a single extractor as they are.
+    fields: Vec<IndexField>,
     unique: bool,
 }
 
@@ -84,40 +102,9 @@ pub enum InvalidIndex {
     /// The extractor reads a value that changes without a write.
     #[error("an index cannot use ttl or ttl_ms, because they change without a write")]
     ReadsTime,
-}
-
-/// The progress of an index.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum IndexProgress {
-    /// The index covers only records written after this revision, as requested.
-    WritesSince(Revision),
-    /// The index is being filled and cannot be used for lookups yet.
-    Filling {
-        /// The number of keys visited so far.
-        keys: u64,
-    },
-    /// The index covers all records.
-    Ready,
-    /// The index is unique and two records have the same value, or its entries do not fit into the store:
-    /// see [`IndexStatus::lacks_room`]. It covers no records and rejects no writes.
-    Failed {
-        /// The record at which the fill ended: the second one with the value, or the first one without room.
-        duplicate: Key,
-    },
-}
-
-/// An index with its current status.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct IndexStatus {
-    /// The definition.
-    pub definition: Arc<IndexDefinition>,
-    /// The progress.
-    pub progress: IndexProgress,
-    /// The number of entries.
-    pub entries: usize,
-    /// Whether the index has failed because the store reached its limit.
-    pub lacks_room: bool,
+    /// The index has no field, or too many.
+    #[error("an index must have 1 to {INDEX_FIELDS_MAX} fields")]
+    Fields,
 }
 
 impl IndexName {
@@ -169,7 +156,32 @@ impl IndexDefinition {
             name,
             prefix,
             extractor,
+            fields: Vec::new(),
             unique,
+        })
+    }
+
+    /// Creates a definition of several fields, or in lower case. Such an index needs machine version 6. A single
+    /// field that is not in lower case gives the same definition as [`IndexDefinition::new`].
+    ///
+    /// # Errors
+    ///
+    /// Those of [`IndexDefinition::new`], and unless there are 1 to [`INDEX_FIELDS_MAX`] fields.
+    pub fn of_fields(
+        name: IndexName,
+        prefix: impl Into<Bytes>,
+        mut fields: Vec<IndexField>,
+        unique: bool,
+    ) -> Result<Self, InvalidIndex> {
+        let first = fields.first().filter(|_| fields.len() <= INDEX_FIELDS_MAX);
+        let first = first.ok_or(InvalidIndex::Fields)?.clone();
+        fields.iter().try_for_each(|field| field.extractor.check())?;
+        if fields.len() == 1 && !first.is_lower {
+            fields.clear();
+        }
+        Ok(Self {
+            fields,
+            ..Self::new(name, prefix, first.extractor, unique)?
         })
     }
 
@@ -177,21 +189,21 @@ impl IndexDefinition {
     /// [`Variable::Json`] in place of `value`.
     #[must_use]
     pub fn reading_json(self) -> Self {
-        let extractor = match self.extractor {
-            Extractor::Path(steps) | Extractor::JsonPath(steps) => Extractor::JsonPath(steps),
-            Extractor::Expression(expression) => Extractor::Expression(expression.reading_json()),
-        };
-        Self { extractor, ..self }
+        let fields = self.fields.into_iter().map(|field| IndexField {
+            extractor: field.extractor.reading_json(),
+            ..field
+        });
+        Self {
+            extractor: self.extractor.reading_json(),
+            fields: fields.collect(),
+            ..self
+        }
     }
 
     /// Returns whether the index reads text values as JSON.
     #[must_use]
     pub fn reads_json(&self) -> bool {
-        match &self.extractor {
-            Extractor::Path(_) => false,
-            Extractor::JsonPath(_) => true,
-            Extractor::Expression(expression) => expression.reads(Variable::Json),
-        }
+        self.extractors().any(Extractor::reads_json)
     }
 
     /// Returns the name.
@@ -206,10 +218,36 @@ impl IndexDefinition {
         &self.prefix
     }
 
-    /// Returns how the values of a record are found.
+    /// Returns how the values of a record are found: with several fields, those of the first one.
     #[must_use]
     pub const fn extractor(&self) -> &Extractor {
         &self.extractor
+    }
+
+    /// Returns the extractors of all fields, in order.
+    pub fn extractors(&self) -> impl Iterator<Item = &Extractor> {
+        let others = self.fields.iter().skip(1).map(|field| &field.extractor);
+        core::iter::once(&self.extractor).chain(others)
+    }
+
+    /// Returns all fields as they are written: `$.mail`, or `($.org, lower($.mail))`.
+    #[must_use]
+    pub fn extractor_text(&self) -> String {
+        let fields: Vec<String> = self.fields.iter().map(IndexField::to_string).collect();
+        match fields.as_slice() {
+            [] => self.extractor.to_string(),
+            [only] => only.clone(),
+            several => format!("({})", several.join(", ")),
+        }
+    }
+
+    pub(crate) fn fields(&self) -> &[IndexField] {
+        &self.fields
+    }
+
+    /// Returns whether the values of the index are tuples.
+    pub(crate) fn has_fields(&self) -> bool {
+        !self.fields.is_empty()
     }
 
     /// Returns whether the index is unique: no two records may then share a value.
@@ -220,6 +258,21 @@ impl IndexDefinition {
 }
 
 impl Extractor {
+    fn reading_json(self) -> Self {
+        match self {
+            Self::Path(steps) | Self::JsonPath(steps) => Self::JsonPath(steps),
+            Self::Expression(expression) => Self::Expression(expression.reading_json()),
+        }
+    }
+
+    fn reads_json(&self) -> bool {
+        match self {
+            Self::Path(_) => false,
+            Self::JsonPath(_) => true,
+            Self::Expression(expression) => expression.reads(Variable::Json),
+        }
+    }
+
     /// Checks that the extractor depends only on the record, and that its path is not too long.
     ///
     /// # Errors
@@ -269,6 +322,11 @@ pub(crate) struct Index {
     /// Records written after this revision are covered.
     pub(crate) since: Revision,
     pub(crate) fill: Fill,
+    /// Whether the index was built by machine version 6 or later: it skips a byte order mark, and omits no value. Entries
+    /// are derived from each snapshot again, so an older index keeps its rules until it is rebuilt.
+    pub(crate) is_exact: bool,
+    /// Derived: the number of records with a value and without an entry for [`Strays`].
+    pub(crate) valued: usize,
     /// Derived: value, then key; see [`extract`].
     pub(crate) entries: Tree,
 }
@@ -285,6 +343,12 @@ pub(crate) enum Fill {
     Complete,
     Failed {
         duplicate: Key,
+        /// The other record with the value. Only an exact index keeps it.
+        holder: Option<Key>,
+    },
+    /// An exact index cannot cover the record of this key.
+    TooLarge {
+        at: Key,
     },
     /// The entries of this key did not fit into the store.
     NoRoom {
@@ -293,7 +357,12 @@ pub(crate) enum Fill {
 }
 
 impl Index {
-    pub(crate) fn new(definition: Arc<IndexDefinition>, since: Revision, fills: bool) -> Self {
+    pub(crate) fn new(
+        definition: Arc<IndexDefinition>,
+        since: Revision,
+        fills: bool,
+        machine: MachineVersion,
+    ) -> Self {
         let fill = if fills {
             Fill::Upto {
                 key: None,
@@ -306,6 +375,8 @@ impl Index {
             definition,
             since,
             fill,
+            is_exact: machine >= MachineVersion::SIXTH,
+            valued: 0,
             entries: Tree::new(),
         }
     }
@@ -315,7 +386,7 @@ impl Index {
     pub(crate) fn covers(&self, key: &[u8], written: Revision) -> bool {
         key.starts_with(self.definition.prefix())
             && match &self.fill {
-                Fill::Failed { .. } | Fill::NoRoom { .. } => false,
+                Fill::Failed { .. } | Fill::NoRoom { .. } | Fill::TooLarge { .. } => false,
                 Fill::Complete => true,
                 Fill::NotAsked => written > self.since,
                 Fill::Upto { key: upto, .. } => {
@@ -333,29 +404,50 @@ impl Index {
         KeyRange::prefix(self.definition.prefix.clone())
     }
 
-    /// Returns whether a record other than that of `key` has `value`. Ignores records for which
-    /// `is_rewritten` returns true.
-    pub(crate) fn is_taken(&self, value: &[u8], key: &[u8], is_rewritten: impl Fn(&[u8]) -> bool) -> bool {
+    /// Returns the key of a record other than that of `key` that has `value`. Ignores records for which
+    /// `is_ignored` returns true.
+    pub(crate) fn holder(
+        &self,
+        value: &[u8],
+        key: &[u8],
+        is_ignored: impl Fn(&[u8]) -> bool,
+    ) -> Option<&[u8]> {
         // No encoded value is a prefix of another, so these entries have exactly this value.
-        self.entries.prefix(value).any(|(entry, _)| {
-            let holder = entry.get(value.len()..).unwrap_or_default();
-            holder != key && !is_rewritten(holder)
-        })
+        let entries = self.entries.prefix(value);
+        let mut holders = entries.map(|(entry, _)| entry.get(value.len()..).unwrap_or_default());
+        holders.find(|holder| *holder != key && !is_ignored(holder))
     }
 
-    pub(crate) fn status(&self) -> IndexStatus {
-        IndexStatus {
-            definition: Arc::clone(&self.definition),
-            progress: match &self.fill {
-                Fill::NotAsked => IndexProgress::WritesSince(self.since),
-                Fill::Upto { visited, .. } => IndexProgress::Filling { keys: *visited },
-                Fill::Complete => IndexProgress::Ready,
-                Fill::Failed { duplicate } | Fill::NoRoom { at: duplicate } => IndexProgress::Failed {
-                    duplicate: duplicate.clone(),
-                },
-            },
-            entries: self.entries.len(),
-            lacks_room: matches!(self.fill, Fill::NoRoom { .. }),
+    /// Returns the values of a record that no other record may have.
+    pub(crate) fn unique_values(&self, values: BTreeSet<Vec<u8>>) -> impl Iterator<Item = Vec<u8>> {
+        values.into_iter().filter(|value| self.must_be_unique(value))
+    }
+
+    /// As in SQL, tuples with a null differ from each other.
+    pub(crate) fn must_be_unique(&self, value: &[u8]) -> bool {
+        self.definition.unique && is_value(value) && !extract::has_null(value)
+    }
+
+    /// Returns whether these values of a record are incomplete, and the index must not omit any.
+    pub(crate) fn refuses(&self, values: &BTreeSet<Vec<u8>>) -> bool {
+        self.is_exact && values.contains(&[extract::PARTLY_KNOWN][..])
+    }
+
+    /// Returns the failure for a record with a value that the record `holder` has too.
+    pub(crate) fn duplicate(&self, key: &[u8], holder: &[u8]) -> Fill {
+        Fill::Failed {
+            duplicate: owned(key),
+            holder: self.is_exact.then(|| owned(holder)),
         }
     }
+
+    /// Ends the index without entries.
+    pub(crate) fn fail(&mut self, failure: Fill) {
+        (self.entries, self.valued, self.fill) = (Tree::new(), 0, failure);
+    }
+}
+
+/// Copies the key of a stored record.
+pub(crate) fn owned(key: &[u8]) -> Key {
+    Key::trusted(Bytes::copy_from_slice(key))
 }

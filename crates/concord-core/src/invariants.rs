@@ -21,7 +21,7 @@ use alloc::vec::Vec;
 
 use crate::idempotency::Remembered;
 use crate::ids::{LeaseId, Revision, SessionId, Timestamp};
-use crate::index::{is_value, scope};
+use crate::index::{is_valued, scope};
 use crate::key::namespace_of;
 use crate::lease::{LeaseCell, attached, decode_lease_key};
 use crate::limits::{
@@ -438,25 +438,31 @@ fn check_indexes(state: &State) -> Result<(), Violation> {
             detail: detail.into(),
         })?;
         let mut expected = BTreeSet::new();
-        let mut values = BTreeSet::new();
+        let (mut values, mut valued) = (BTreeSet::new(), 0);
         for (key, cell) in state.live.iter() {
             let record = RecordRef::new(key, VersionCell::alone(cell));
             let Some(record) = record.filter(|record| index.covers(key, record.mod_revision())) else {
                 continue;
             };
-            for value in index.values(&scope(&record)) {
+            let found = index.values(&scope(&record));
+            valued += usize::from(is_valued(&found));
+            hold("I20", !index.refuses(&found), || {
+                format!("{} omits values", index.definition.name())
+            })?;
+            for value in found {
                 let mut entry = value.clone();
                 entry.extend_from_slice(key);
                 expected.insert(entry);
-                // Objects have no value that could be unique.
-                let is_first = !is_value(&value) || values.insert(value);
-                hold("I20", is_first || !index.definition.is_unique(), || {
-                    format!("{} has a value twice", index.definition.name())
-                })?;
+                hold(
+                    "I20",
+                    !index.must_be_unique(&value) || values.insert(value),
+                    || format!("{} has a value twice", index.definition.name()),
+                )?;
             }
         }
         let kept = index.entries.iter().map(|(entry, _)| entry.to_vec()).collect();
         equal("I20", "entries of an index", kept, expected)?;
+        equal("I20", "records with a value", index.valued, valued)?;
     }
     Ok(())
 }

@@ -184,6 +184,12 @@ pub const INDEXES_MAX: usize = 64;
 /// The maximum length of an index name.
 pub const INDEX_NAME_BYTES_MAX: usize = 255;
 
+/// The maximum number of fields of an index.
+pub const INDEX_FIELDS_MAX: usize = 8;
+
+/// The steps that an index may take to find the values of a document, if [`EXPRESSION_STEPS_MAX`] are too few.
+pub(crate) const INDEX_STEPS_MAX: u64 = 1 << 25;
+
 /// The maximum number of steps in the path of an index.
 pub const INDEX_PATH_STEPS_MAX: usize = 32;
 
@@ -191,8 +197,8 @@ pub const INDEX_PATH_STEPS_MAX: usize = 32;
 /// as one value.
 pub const INDEX_VALUE_BYTES_MAX: usize = 512;
 
-/// The maximum number of values that an index stores for one record. If there are more, it stores the
-/// smallest ones.
+/// The maximum number of values that an index stores for one record. It rejects a record with more. An index
+/// that was built before machine version 6 stores the smallest ones.
 pub const INDEX_ENTRIES_PER_RECORD_MAX: usize = 1_000;
 
 /// The number of keys that one batch visits to fill indexes.

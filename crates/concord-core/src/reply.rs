@@ -578,6 +578,20 @@ impl From<InvalidValue> for Rejection {
 }
 
 impl Rejection {
+    /// The rejection of a record that an index cannot cover. The variants are released, so it has none of its own.
+    pub(crate) const INDEX_RECORD_TOO_LARGE: Self = Self::BatchTooLarge {
+        unit: BatchUnit::Items,
+        count: crate::limits::INDEX_ENTRIES_PER_RECORD_MAX as u64 + 1,
+        limit: crate::limits::INDEX_ENTRIES_PER_RECORD_MAX as u64,
+    };
+
+    /// Returns whether an index has rejected a record of the request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_of_index(&self) -> bool {
+        matches!(self, Self::UniqueViolation { .. }) || *self == Self::INDEX_RECORD_TOO_LARGE
+    }
+
     /// Returns the error name that all interfaces use. The name is stable, unlike the message.
     #[must_use]
     pub const fn name(&self) -> &'static str {

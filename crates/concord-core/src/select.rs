@@ -9,6 +9,7 @@
 //! state, so all replicas choose the same one. `concord-query` chooses for queries, which know their order and
 //! the size of a page.
 
+mod fields;
 mod plan;
 mod position;
 mod spans;
@@ -17,7 +18,7 @@ mod walk;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::index::{IndexDefinition, IndexName, Strays};
+use crate::index::{Extractor, IndexDefinition, IndexName, NULL, Strays};
 use crate::key::KeyRange;
 use crate::state::State;
 use crate::tree::prefix_end;
@@ -49,9 +50,15 @@ pub struct IndexAccess {
     strays: Strays,
     /// Only keys in this range can match. An access to a single value seeks to them.
     keys: KeyRange,
+    /// The bytes before the sort key in each entry, if only that and the key follow. A walk leaves them out of its values.
+    leading: Option<Vec<u8>>,
 }
 
 impl IndexAccess {
+    /// The value of a [`Candidate`] or a [`Walk`] for a record without a sort key. It precedes all others.
+    #[doc(hidden)]
+    pub const NO_VALUE: &[u8] = &[NULL];
+
     /// Returns the definition of the index.
     #[must_use]
     pub fn definition(&self) -> &IndexDefinition {
@@ -68,7 +75,16 @@ impl IndexAccess {
     /// is then that of [`Extractor::sort_key`](crate::index::Extractor::sort_key).
     #[must_use]
     pub fn is_of_single_values(&self) -> bool {
+        self.strays == Strays::PartlyKnown && !self.definition.has_fields()
+    }
+
+    /// Returns whether the records come in the order of this extractor's sort keys, each one once.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_sorted_by(&self, extractor: &Extractor) -> bool {
         self.strays == Strays::PartlyKnown
+            && self.leading.is_some()
+            && self.definition.extractors().last() == Some(extractor)
     }
 
     /// Returns whether the access covers exactly one value. Its records come in key order.

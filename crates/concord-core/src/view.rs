@@ -9,6 +9,7 @@ mod filter;
 mod history;
 mod index;
 mod leases;
+mod obstacle;
 pub(crate) mod past;
 mod policy;
 mod recent;
@@ -96,6 +97,17 @@ pub enum ViewError {
         "index has failed: its entries exceed the limit of the store; delete data or raise the limit, then rebuild it"
     )]
     IndexLacksRoom,
+    /// The index cannot cover one of the records. Its status names the record.
+    #[error(
+        "index has failed: a record has too many values or is too large; correct it, then rebuild the index"
+    )]
+    IndexRecordTooLarge,
+    /// A bound of the lookup has no field, or more than the index.
+    #[error("a lookup in this index takes values of 1 to {fields} fields, its leading ones included")]
+    IndexFieldCount {
+        /// The number of fields of the index.
+        fields: usize,
+    },
     /// The revision is more than [`crate::limits::INDEX_PAST_CHANGES_MAX`] changes before the latest one.
     #[error(
         "revision {revision} is too old for an index: more than {} changes have followed it",
@@ -120,13 +132,15 @@ impl ViewError {
         match self {
             Self::Compacted { .. } => ErrorKind::Compacted,
             Self::FutureRevision { .. } => ErrorKind::FutureRevision,
-            Self::PageLimit { .. } | Self::InvalidPosition => ErrorKind::InvalidRequest,
+            Self::PageLimit { .. } | Self::InvalidPosition | Self::IndexFieldCount { .. } => {
+                ErrorKind::InvalidRequest
+            }
             Self::Corrupt(_) => ErrorKind::Corrupt,
             Self::IndexNotFound => ErrorKind::NotFound,
             Self::IndexNotReady => ErrorKind::NotReady,
             Self::IndexFailed => ErrorKind::UniqueViolation,
             Self::IndexLacksRoom => ErrorKind::QuotaExceeded,
-            Self::TooManyChanges { .. } => ErrorKind::BatchTooLarge,
+            Self::TooManyChanges { .. } | Self::IndexRecordTooLarge => ErrorKind::BatchTooLarge,
         }
     }
 }

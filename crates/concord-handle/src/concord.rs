@@ -34,6 +34,7 @@ pub mod txn;
 
 mod ensure_index;
 mod index;
+mod index_value;
 mod query;
 
 mod changes;
@@ -73,9 +74,8 @@ pub use self::condition::{Conditional, Only};
 pub use self::convert::IntoValue;
 pub use self::convert::ttl_millis;
 pub use self::ensure_index::EnsureIndex;
-pub use self::index::{
-    CreateIndex, DropIndex, GetIndex, IndexValue, ListIndexes, Lookup, LookupPage, Reindex,
-};
+pub use self::index::{CreateIndex, DropIndex, GetIndex, ListIndexes, Lookup, LookupPage, Reindex};
+pub use self::index_value::IndexValue;
 pub use self::lease::{
     GetLease, HeldLease, LeaseGrant, LeaseInfo, LeaseKeepAlive, LeaseRevoke, Leased, ListLeases, Revoked,
 };

@@ -99,6 +99,10 @@ impl SyntaxError {
         Self { offset, fault }
     }
 
+    pub(crate) fn shifted(self, bytes: usize) -> Self {
+        Self::new(self.offset + bytes, self.fault)
+    }
+
     /// Returns the byte offset of the error in the text.
     #[must_use]
     pub const fn offset(&self) -> usize {

@@ -4,9 +4,12 @@
 //! Names in paths consist of letters, digits, `_` and `-`. Any other name is written in brackets and quotes:
 //! `$["first name"]`. [`Extractor`] prints a path with plain names in the same form.
 
+mod fields;
+
 use concord_core::index::{Extractor, PathStep};
 use concord_core::limits::INDEX_PATH_STEPS_MAX;
 
+pub use self::fields::parse_fields;
 use crate::expression::{Parameters, SyntaxError};
 
 /// The number of characters that a description of an error shows of a path.
@@ -15,7 +18,7 @@ const SHOWN_CHARS: usize = 200;
 /// The error for text that is not a valid extractor. Nothing was read or written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidExtractor {
-    /// The text starts like a path, but is not a valid one.
+    /// The text starts like a path or like several fields, but is not valid.
     #[error("{what} at byte {offset}")]
     Path {
         /// The description of the error.
@@ -35,6 +38,17 @@ impl InvalidExtractor {
         match self {
             Self::Path { offset, .. } => *offset,
             Self::Expression(error) => error.offset(),
+        }
+    }
+
+    /// Returns the error for a text that has `bytes` more bytes at its start.
+    fn shifted(self, bytes: usize) -> Self {
+        match self {
+            Self::Path { what, offset } => Self::Path {
+                what,
+                offset: offset + bytes,
+            },
+            Self::Expression(error) => Self::Expression(error.shifted(bytes)),
         }
     }
 

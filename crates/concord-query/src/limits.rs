@@ -61,3 +61,6 @@ pub const PARAMETER_BYTES_MAX: usize = 64 << 10;
 
 /// From this number of rows on, the query of a table uses an index of documents, although that omits JSON text.
 pub(crate) const JSON_SCAN_RECORDS_MAX: usize = 10_000;
+
+/// How many records with a value a query may pass for each record that it may scan, while it looks for those without one.
+pub(crate) const PASSED_A_SCANNED: u64 = 100;

@@ -77,6 +77,25 @@ step("searches the audit log", async () => {
   await hear("is intact");
 });
 
+step("creates an index of several fields, and looks records up", async () => {
+  await api("PUT", "/kv/member:1", { value: { org: 7, mail: "Ada@example.org" } });
+  await api("PUT", "/kv/member:2", { value: { org: 8, mail: "ada@example.org" } });
+  await open("indexes");
+  await fill("name", "by-mail");
+  await fill("extractor", "($.org, lower($.mail))");
+  await fill("prefix", "member:");
+  await press("Create");
+  await see("member:2", "tbody tr");
+  await fill("within", "7");
+  await fill("value", "ADA@example.org");
+  await press("Look up");
+  await until("one record", () => row("member:1") && !row("member:2"));
+  await look("index");
+  await press("Drop");
+  await agree("Drop");
+  await see("There are no indexes");
+});
+
 step("creates and revokes tokens and tenants", async () => {
   await open("tokens");
   await fill("name", "report");

@@ -47,6 +47,7 @@ pub(crate) struct CreateIndexArgs {
     /// The name of the index.
     pub(crate) name: String,
     /// The extractor of the values: a path such as `$.email` or `$.tags[*]`, or an expression.
+    /// `lower($.email)` ignores the case of letters, and `($.org, $.name)` has several fields.
     pub(crate) extractor: String,
     /// Only index keys with this prefix.
     #[arg(long)]
@@ -77,6 +78,10 @@ pub(crate) struct LookupArgs {
     /// text.
     #[arg(allow_hyphen_values = true, conflicts_with_all = ["from", "after", "upto", "before"])]
     pub(crate) value: Option<String>,
+    /// Only records with this value in the first field of the index. Repeat it for further leading fields. The value
+    /// and the bounds then apply to the next field.
+    #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
+    pub(crate) within: Vec<String>,
     /// Only values from this one on, included.
     #[arg(long, allow_hyphen_values = true, conflicts_with = "after")]
     pub(crate) from: Option<String>,

@@ -59,7 +59,7 @@ pub(crate) struct QueryArgs {
     /// With --keys-only: end each key with a NUL instead of a line end, for `xargs -0`.
     #[arg(long, short = '0', requires = "keys_only")]
     pub(crate) null: bool,
-    /// Print the number of matching records.
+    /// Print the number of matching records. It takes as many requests as it needs, or one with --max-scanned.
     #[arg(long, group = "verb")]
     pub(crate) count: bool,
     /// Delete all matching records at one revision. Without any filter, this requires --all.
@@ -73,10 +73,10 @@ pub(crate) struct QueryArgs {
     #[arg(long, group = "verb")]
     pub(crate) explain: bool,
     /// Continue after an earlier query.
-    #[arg(long, conflicts_with_all = ["count", "delete", "explain"])]
+    #[arg(long, conflicts_with_all = ["delete", "explain"])]
     pub(crate) cursor: Option<String>,
     /// Read all pages, at the revision of the first. With --delete and without a filter: delete every key.
-    #[arg(long, conflicts_with_all = ["count", "explain"])]
+    #[arg(long, conflicts_with = "explain")]
     pub(crate) all: bool,
     #[command(flatten)]
     pub(crate) read: ReadArgs,

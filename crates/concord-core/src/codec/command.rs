@@ -39,6 +39,7 @@ const VERSION: u8 = 1;
 /// need the wide limits.
 const FOURTH: u8 = MachineVersion::FOURTH.get();
 const FIFTH: u8 = MachineVersion::FIFTH.get();
+const SIXTH: u8 = MachineVersion::SIXTH.get();
 
 const PUT: u8 = 1;
 const DELETE: u8 = 2;
@@ -219,6 +220,16 @@ impl Command {
         {
             *version = FOURTH;
         }
+        if self.needs_sixth()
+            && let Some(version) = out.get_mut(start)
+        {
+            *version = SIXTH;
+        }
+    }
+
+    #[inline]
+    fn needs_sixth(&self) -> bool {
+        matches!(self, Self::CreateIndex { definition, .. } if definition.has_fields())
     }
 
     #[inline]
@@ -332,13 +343,14 @@ impl Command {
     pub(crate) fn decode_at(bytes: &Bytes, machine: MachineVersion) -> Result<Self, CommandError> {
         let mut reader = Reader::new(bytes);
         let (version, code) = kind(&mut reader, machine)?;
-        reader.admit_json(version == FOURTH);
-        reader.admit_wide(version == FOURTH);
+        reader.admit_json(version >= FOURTH);
+        reader.admit_wide(version >= FOURTH);
         let command = Self::read(&mut reader, bytes, machine, (version, code))?;
         reader.end()?;
-        if version == FOURTH && !command.needs_fourth() {
+        // I24: an older program finds the parts of a later version malformed, too.
+        if version == FOURTH && !command.needs_fourth() || (version == SIXTH) != command.needs_sixth() {
             return Err(reader
-                .error("request states a version that it does not need")
+                .error("request states another version than it needs")
                 .into());
         }
         Ok(command)
@@ -425,7 +437,10 @@ fn kind(reader: &mut Reader<'_>, machine: MachineVersion) -> Result<(u8, u8), Co
     }
     let code = reader.u8()?;
     let can_read_json = matches!(code, PUT | DELETE | TXN | DELETE_WHERE | CREATE_INDEX);
-    if since(code) == Some(MachineVersion::new(version)) || version == FOURTH && can_read_json {
+    if since(code) == Some(MachineVersion::new(version))
+        || version == FOURTH && can_read_json
+        || version == SIXTH && code == CREATE_INDEX
+    {
         Ok((version, code))
     } else {
         Err(CommandError::Unsupported { version, code })

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::ToString as _;
 
 use super::{COMPACT_REVISION, CURRENT_REVISION, Error, ErrorKind, RETRY_AFTER_MS};
-use crate::index::InvalidIndex;
+use crate::index::{InvalidIndex, too_large};
 use crate::key::InvalidKey;
 use crate::limits;
 use crate::reply::{BatchUnit, Quota, Rejection};
@@ -65,6 +65,12 @@ impl From<Rejection> for Error {
             Rejection::ConditionFailed { current } => {
                 error.with_current(current.and_then(|current| current.into_plain()))
             }
+            Rejection::BatchTooLarge { limit, .. } if rejection.is_of_index() => error
+                .with_message(format!(
+                    "an index cannot cover a record of the request: it {}",
+                    too_large()
+                ))
+                .with("limit", limit),
             Rejection::BatchTooLarge { count, limit, .. } => error.with("count", count).with("limit", limit),
             Rejection::LeaseNotFound { lease } | Rejection::LeaseExists { lease } => {
                 error.with("lease", lease.get())

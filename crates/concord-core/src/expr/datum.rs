@@ -10,7 +10,7 @@ use core::cmp::Ordering;
 use super::{Evaluated, EvaluationError, Literal};
 use crate::document::packed::{self, Head};
 use crate::document::{Finite, Integer};
-use crate::limits::{EXPRESSION_CONCAT_BYTES_MAX, EXPRESSION_STEPS_MAX};
+use crate::limits::{EXPRESSION_CONCAT_BYTES_MAX, EXPRESSION_STEPS_MAX, INDEX_STEPS_MAX};
 
 /// A value during evaluation.
 #[derive(Clone, Debug)]
@@ -56,6 +56,14 @@ impl Meter {
             steps: EXPRESSION_STEPS_MAX,
             concat_bytes: EXPRESSION_CONCAT_BYTES_MAX,
             has_parsed: false,
+        }
+    }
+
+    /// Returns the larger budget of an index.
+    pub(crate) const fn extended() -> Self {
+        Self {
+            steps: INDEX_STEPS_MAX,
+            ..Self::new()
         }
     }
 

@@ -12,12 +12,8 @@ use crate::value::ValueFormat;
 type Outcome<'a> = Result<Datum<'a>, EvaluationError>;
 
 /// Evaluates a tree within the limits. Its maximum depth bounds the recursion.
-pub(super) fn evaluate<'a>(expr: &'a Expr, scope: &'a Scope<'a>) -> Outcome<'a> {
-    let mut run = Run {
-        scope,
-        meter: Meter::new(),
-    };
-    run.expr(expr)
+pub(super) fn evaluate<'a>(expr: &'a Expr, scope: &'a Scope<'a>, meter: Meter) -> Outcome<'a> {
+    Run { scope, meter }.expr(expr)
 }
 
 /// Like [`evaluate`], and also returns the number of steps taken.

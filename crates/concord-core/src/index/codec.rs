@@ -6,18 +6,23 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::{Extractor, Fill, Index, IndexDefinition, IndexName, PathStep};
+use super::{Extractor, Fill, Index, IndexDefinition, IndexField, IndexName, PathStep};
 use crate::codec::DecodeError;
 use crate::codec::reader::Reader;
 use crate::codec::writer;
 use crate::expr::Expression;
 use crate::ids::Revision;
 use crate::key::Key;
+use crate::limits::INDEX_FIELDS_MAX;
 use crate::tree::Tree;
 
+const PATH: u8 = 0;
 const UNIQUE: u8 = 0x01;
 const EXPRESSION: u8 = 0x02;
 const JSON_PATH: u8 = 0x04;
+const FIELDS: u8 = 0x08;
+/// In the flags of a field.
+const LOWER: u8 = 0x01;
 
 const FIELD: u8 = 1;
 const EACH: u8 = 2;
@@ -28,6 +33,9 @@ const UPTO: u8 = 2;
 const COMPLETE: u8 = 3;
 const FAILED: u8 = 4;
 const NO_ROOM: u8 = 5;
+const TOO_LARGE: u8 = 6;
+/// Before the progress of an exact index.
+const EXACT: u8 = 0x80;
 
 impl IndexName {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -43,10 +51,10 @@ impl IndexName {
 impl IndexDefinition {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let unique = if self.unique { UNIQUE } else { 0 };
-        let (kind, body) = match &self.extractor {
-            Extractor::Path(steps) => (0, path(steps)),
-            Extractor::JsonPath(steps) => (JSON_PATH, path(steps)),
-            Extractor::Expression(expression) => (EXPRESSION, expression.to_bytes()),
+        let (kind, body) = if self.has_fields() {
+            (FIELDS, fields(&self.fields))
+        } else {
+            extractor(&self.extractor)
         };
         out.push(unique | kind);
         self.name.encode(out);
@@ -57,30 +65,71 @@ impl IndexDefinition {
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let flags = reader.u8()?;
         let kind = flags & !UNIQUE;
-        if !matches!(kind, 0 | EXPRESSION | JSON_PATH) {
+        if !matches!(kind, PATH | EXPRESSION | JSON_PATH | FIELDS) {
             return Err(reader.error("unknown index flags"));
         }
         let name = IndexName::decode(reader)?;
         let prefix = Bytes::copy_from_slice(reader.bytes()?);
         let offset = reader.offset();
         let body = reader.bytes()?;
-        let extractor = match kind {
-            EXPRESSION => Expression::decode(body).map(Extractor::Expression),
-            JSON_PATH => decode_path(body).map(Extractor::JsonPath),
-            _ => decode_path(body).map(Extractor::Path),
+        let fields = match kind {
+            FIELDS => decode_fields(body),
+            _ => decode_extractor(kind, body).map(|only| alloc::vec![IndexField::new(only)]),
         };
-        let extractor = extractor.map_err(|error| DecodeError {
+        let fields = fields.map_err(|error| DecodeError {
             what: error.what,
             offset: offset.saturating_add(error.offset),
         })?;
-        let definition =
-            Self::new(name, prefix, extractor, flags & UNIQUE != 0).map_err(|_| DecodeError {
-                what: "invalid index",
-                offset,
-            })?;
+        let definition = Self::of_fields(name, prefix, fields, flags & UNIQUE != 0).ok();
+        // Each definition has one form.
+        let definition = definition.filter(|definition| definition.has_fields() == (kind == FIELDS));
+        let definition = definition.ok_or(DecodeError {
+            what: "invalid index",
+            offset,
+        })?;
         reader.check_json(|| definition.reads_json())?;
         Ok(definition)
     }
+}
+
+/// Returns the kind and the body of an extractor.
+fn extractor(extractor: &Extractor) -> (u8, Vec<u8>) {
+    match extractor {
+        Extractor::Path(steps) => (PATH, path(steps)),
+        Extractor::JsonPath(steps) => (JSON_PATH, path(steps)),
+        Extractor::Expression(expression) => (EXPRESSION, expression.to_bytes()),
+    }
+}
+
+fn decode_extractor(kind: u8, body: &[u8]) -> Result<Extractor, DecodeError> {
+    match kind {
+        PATH => decode_path(body).map(Extractor::Path),
+        JSON_PATH => decode_path(body).map(Extractor::JsonPath),
+        EXPRESSION => Expression::decode(body).map(Extractor::Expression),
+        _ => Err(Reader::new(body).error("unknown index flags")),
+    }
+}
+
+fn fields(fields: &[IndexField]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for field in fields {
+        let (kind, body) = extractor(&field.extractor);
+        out.push(kind | if field.is_lower { LOWER } else { 0 });
+        writer::bytes(&body, &mut out);
+    }
+    out
+}
+
+fn decode_fields(bytes: &[u8]) -> Result<Vec<IndexField>, DecodeError> {
+    let (mut reader, mut fields) = (Reader::new(bytes), Vec::new());
+    while reader.left() > 0 && fields.len() < INDEX_FIELDS_MAX {
+        let flags = reader.u8()?;
+        fields.push(IndexField {
+            extractor: decode_extractor(flags & !LOWER, reader.bytes()?)?,
+            is_lower: flags & LOWER != 0,
+        });
+    }
+    reader.end().map(|()| fields)
 }
 
 impl Index {
@@ -88,6 +137,9 @@ impl Index {
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         self.definition.encode(out);
         writer::number(self.since.get(), out);
+        if self.is_exact {
+            out.push(EXACT);
+        }
         match &self.fill {
             Fill::NotAsked => out.push(NOT_ASKED),
             Fill::Upto { key: None, .. } => out.push(NOT_BEGUN),
@@ -100,9 +152,16 @@ impl Index {
                 writer::number(*visited, out);
             }
             Fill::Complete => out.push(COMPLETE),
-            Fill::Failed { duplicate } => {
+            Fill::Failed { duplicate, holder } => {
                 out.push(FAILED);
                 writer::bytes(duplicate.as_bytes(), out);
+                if let Some(holder) = holder {
+                    writer::bytes(holder.as_bytes(), out);
+                }
+            }
+            Fill::TooLarge { at } => {
+                out.push(TOO_LARGE);
+                writer::bytes(at.as_bytes(), out);
             }
             Fill::NoRoom { at } => {
                 out.push(NO_ROOM);
@@ -115,7 +174,12 @@ impl Index {
         let mut reader = Reader::new(bytes);
         let definition = Arc::new(IndexDefinition::decode(&mut reader)?);
         let since = Revision::new(reader.number()?);
-        let fill = match reader.u8()? {
+        let first = reader.u8()?;
+        let is_exact = first == EXACT;
+        if definition.has_fields() && !is_exact {
+            return Err(reader.error("unknown index flags"));
+        }
+        let fill = match if is_exact { reader.u8()? } else { first } {
             NOT_ASKED => Fill::NotAsked,
             NOT_BEGUN => Fill::Upto {
                 key: None,
@@ -128,6 +192,10 @@ impl Index {
             COMPLETE => Fill::Complete,
             FAILED => Fill::Failed {
                 duplicate: key(&mut reader)?,
+                holder: is_exact.then(|| key(&mut reader)).transpose()?,
+            },
+            TOO_LARGE if is_exact => Fill::TooLarge {
+                at: key(&mut reader)?,
             },
             NO_ROOM => Fill::NoRoom {
                 at: key(&mut reader)?,
@@ -139,6 +207,8 @@ impl Index {
             definition,
             since,
             fill,
+            is_exact,
+            valued: 0,
             entries: Tree::new(),
         })
     }

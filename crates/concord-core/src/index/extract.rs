@@ -6,6 +6,7 @@
 //! | number | 3, the nearest float with its bits in order (8), the difference to it plus 2^15 (2) |
 //! | string | 4, the bytes with each 0 as 0 255, then 0 0, or 0 1 if it was truncated |
 //! | bytes | 5, then like a string |
+//! | tuple | 16, the number of fields, then the value of each, or 0 for null |
 //!
 //! No encoded value is a prefix of another, so a key can follow it. Rounding to the nearest float keeps the
 //! order of integers, and the difference is less than 2^11. Equal numbers are equal bytes.
@@ -13,19 +14,23 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use super::{Extractor, Index, PathStep};
+use super::{Extractor, Index, PathStep, lower};
 use crate::document::Integer;
 use crate::expr::{Datum, EvaluationError, Literal, Meter, Scope};
 use crate::ids::Timestamp;
 use crate::limits::{INDEX_ENTRIES_PER_RECORD_MAX, INDEX_VALUE_BYTES_MAX};
 use crate::record::RecordRef;
 use crate::value::ValueFormat;
+use crate::version::MachineVersion;
 
+/// A field of a tuple that has no value.
+pub(crate) const NULL: u8 = 0;
 const FALSE: u8 = 1;
 const TRUE: u8 = 2;
 const NUMBER: u8 = 3;
 const STRING: u8 = 4;
 const BYTES: u8 = 5;
+pub(super) const TUPLE: u8 = 16;
 
 /// The cost of an index entry in evaluation steps.
 const STEPS_A_VALUE: u64 = 16;
@@ -39,13 +44,17 @@ pub(crate) fn scope<'a>(record: &RecordRef<'a>) -> Scope<'a> {
 /// The entry of a record whose value is an object. It follows all values. An object has names, but no order.
 const OBJECT: u8 = 0xf0;
 /// The entry of a record of which not all values are indexed. It follows those of objects.
-const PARTLY_KNOWN: u8 = 0xf1;
+pub(super) const PARTLY_KNOWN: u8 = 0xf1;
+/// The entry of a record whose values are all indexed, but do not tell its place in a query: it has several tuples, or
+/// is too large for a query's steps.
+pub(super) const IRREGULAR: u8 = 0xf2;
 
 /// Entries, in key order, of records that can have a value without an index entry. A lookup ignores them; a
 /// query that must find all records visits them too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Strays {
-    /// Records with more values than an index stores, or whose extraction took too many steps.
+    /// Records with more values than an index stores, or whose extraction took too many steps, and
+    /// irregular ones.
     PartlyKnown,
     /// The same, and records whose value is an object, because it can contain a name.
     PartlyKnownAndObjects,
@@ -75,19 +84,72 @@ pub(crate) fn is_value(entry: &[u8]) -> bool {
     entry.first().is_some_and(|kind| *kind < OBJECT)
 }
 
+/// Returns whether a record has a value, and no entry for [`Strays`].
+pub(crate) fn is_valued(values: &BTreeSet<Vec<u8>>) -> bool {
+    values.last().is_some_and(|last| is_value(last))
+}
+
 /// The values that an extractor has found so far.
 #[derive(Default)]
-struct Found {
-    values: BTreeSet<Vec<u8>>,
+pub(super) struct Found {
+    pub(super) values: BTreeSet<Vec<u8>>,
+    is_lower: bool,
     is_object: bool,
     is_more: bool,
+    is_too_costly: bool,
+    /// Whether the values took more steps than a query has.
+    pub(super) is_irregular: bool,
+}
+
+impl Found {
+    /// Returns whether these are all values of the record.
+    pub(super) const fn is_whole(&self) -> bool {
+        !self.is_more && !self.is_too_costly
+    }
+
+    /// Returns the values, followed by the entries for [`Strays`].
+    pub(super) fn entries(mut self) -> BTreeSet<Vec<u8>> {
+        for (is_set, entry) in [
+            (self.is_object, OBJECT),
+            (!self.is_whole(), PARTLY_KNOWN),
+            (self.is_irregular, IRREGULAR),
+        ] {
+            if is_set {
+                self.values.insert(alloc::vec![entry]);
+            }
+        }
+        self.values
+    }
 }
 
 impl Index {
     /// Returns the values of a record in its [`scope`], encoded and in order, followed by the entries for
     /// [`Strays`].
     pub(crate) fn values(&self, scope: &Scope<'_>) -> BTreeSet<Vec<u8>> {
-        self.definition.extractor.values(scope)
+        let extractor = &self.definition.extractor;
+        if self.is_exact {
+            self.definition.values_of(scope)
+        } else if self.overlooks(scope) {
+            extractor.values(&scope.clone().as_of(MachineVersion::FIFTH))
+        } else {
+            extractor.values(scope)
+        }
+    }
+
+    /// Returns whether a record is text that the index does not read as JSON because of its byte order mark.
+    pub(crate) fn overlooks(&self, scope: &Scope<'_>) -> bool {
+        !self.is_exact
+            && scope.format() == ValueFormat::Text
+            && self.definition.reads_json()
+            && scope.is_marked()
+    }
+
+    /// Returns whether the index covers a record whatever its content is. This costs less than to find the values.
+    pub(crate) fn surely_covers(&self, record: &RecordRef<'_>) -> bool {
+        // A path finds at most one value for each byte.
+        let is_path =
+            !self.definition.has_fields() && !matches!(self.definition.extractor, Extractor::Expression(_));
+        !self.is_exact || is_path && record.value_len() <= INDEX_ENTRIES_PER_RECORD_MAX
     }
 }
 
@@ -96,38 +158,58 @@ impl Extractor {
     /// comes first, if the record has no value.
     #[must_use]
     pub fn sort_key(&self, record: &RecordRef<'_>) -> Vec<u8> {
-        let first = self.values(&scope(record)).pop_first();
-        first.filter(|value| is_value(value)).unwrap_or_default()
+        let mut found = self.find(&scope(record), false, Meter::new);
+        found.values.pop_first().unwrap_or_default()
     }
 
     fn values(&self, scope: &Scope<'_>) -> BTreeSet<Vec<u8>> {
-        let mut found = Found::default();
-        let outcome = match self {
-            Self::Expression(expression) => match expression.datum(scope) {
-                Ok(result) => scalars(&result, &mut Meter::new(), &mut found),
-                Err(error) => Err(error),
+        self.find(scope, false, Meter::new).entries()
+    }
+
+    /// Finds the values for an index that rejects what it cannot cover, and so must not give up early.
+    pub(super) fn find_exactly(&self, scope: &Scope<'_>, is_lower: bool) -> Found {
+        let found = self.find(scope, is_lower, Meter::new);
+        if !found.is_too_costly || found.is_more {
+            return found;
+        }
+        match scope.format() {
+            // A large field can lie before the wanted one.
+            ValueFormat::Document => Found {
+                is_irregular: true,
+                ..self.find(scope, is_lower, Meter::extended)
             },
+            ValueFormat::Text if self.reads_json() && !scope.begins_like_json() => Found::default(),
+            ValueFormat::Text | ValueFormat::Binary => found,
+        }
+    }
+
+    fn find(&self, scope: &Scope<'_>, is_lower: bool, new_meter: fn() -> Meter) -> Found {
+        let mut found = Found {
+            is_lower,
+            ..Found::default()
+        };
+        let mut meter = new_meter();
+        let outcome = match self {
+            Self::Expression(expression) => expression
+                .datum_within(scope, new_meter())
+                .and_then(|result| scalars(&result, &mut meter, &mut found)),
             Self::Path(_) if scope.format() != ValueFormat::Document => Ok(()),
-            Self::Path(steps) | Self::JsonPath(steps) => {
-                let mut meter = Meter::new();
-                scope
-                    .json(&mut meter)
-                    .and_then(|content| Datum::packed(content, &mut meter))
-                    .and_then(|document| follow(&document, steps, &mut meter, &mut found))
-            }
+            Self::Path(steps) | Self::JsonPath(steps) => scope
+                .json(&mut meter)
+                .and_then(|content| Datum::packed(content, &mut meter))
+                .and_then(|document| follow(&document, steps, &mut meter, &mut found)),
         };
         // Which values were found before an extractor failed depends on its evaluation order, so none of them
         // counts.
-        if outcome.is_err() {
-            found = Found::default();
+        match outcome {
+            Ok(()) => found,
+            Err(EvaluationError::TooCostly) => Found {
+                is_too_costly: true,
+                is_more: found.is_more,
+                ..Found::default()
+            },
+            Err(_) => Found::default(),
         }
-        if found.is_object {
-            found.values.insert(alloc::vec![OBJECT]);
-        }
-        if found.is_more || outcome == Err(EvaluationError::TooCostly) {
-            found.values.insert(alloc::vec![PARTLY_KNOWN]);
-        }
-        found.values
     }
 }
 
@@ -177,7 +259,7 @@ fn scalars(datum: &Datum<'_>, meter: &mut Meter, found: &mut Found) -> Result<()
 fn insert(datum: &Datum<'_>, meter: &mut Meter, found: &mut Found) -> Result<(), EvaluationError> {
     // An entry costs more than visiting an item, so that huge lists are not indexed.
     meter.charge(STEPS_A_VALUE)?;
-    if let Some(value) = encode(datum) {
+    if let Some(value) = encode_in_case(datum, found.is_lower) {
         found.values.insert(value);
         if found.values.len() > INDEX_ENTRIES_PER_RECORD_MAX {
             // The smallest values are kept, so that the result does not depend on their positions.
@@ -191,7 +273,8 @@ fn insert(datum: &Datum<'_>, meter: &mut Meter, found: &mut Found) -> Result<(),
 /// Returns the length of the value in an entry. The rest of the entry is the key.
 pub(crate) fn value_len(entry: &[u8]) -> Option<usize> {
     match *entry.first()? {
-        FALSE | TRUE | OBJECT | PARTLY_KNOWN => Some(1),
+        NULL | FALSE | TRUE | OBJECT | PARTLY_KNOWN | IRREGULAR => Some(1),
+        TUPLE => field_ends(entry).last()?,
         NUMBER => Some(11),
         _ => {
             let mut pairs = entry.windows(2).skip(1).enumerate();
@@ -200,6 +283,21 @@ pub(crate) fn value_len(entry: &[u8]) -> Option<usize> {
             end.map(|(place, _)| place.saturating_add(3))
         }
     }
+}
+
+/// Returns where each field of a tuple ends; `None` from the first one that is incomplete.
+fn field_ends(tuple: &[u8]) -> impl Iterator<Item = Option<usize>> {
+    let mut end = Some(2_usize);
+    (0..tuple.get(1).copied().unwrap_or_default()).map(move |_| {
+        end = end.and_then(|start| Some(start + value_len(tuple.get(start..)?)?));
+        end
+    })
+}
+
+/// Returns whether a value is a tuple with a field that is null.
+pub(super) fn has_null(value: &[u8]) -> bool {
+    let mut starts = core::iter::once(2).chain(field_ends(value).flatten());
+    value.first() == Some(&TUPLE) && starts.any(|start| value.get(start) == Some(&NULL))
 }
 
 /// Returns the bounds of all values of the same kind as a constant.
@@ -218,6 +316,21 @@ pub(crate) fn is_cut(encoded: &[u8]) -> bool {
 /// Encodes a constant for a lookup; `None` if no index can contain it.
 pub(crate) fn encode_literal(literal: &Literal) -> Option<Vec<u8>> {
     encode(&Datum::literal(literal))
+}
+
+/// Encodes a constant as a field of a tuple.
+pub(crate) fn encode_field(literal: &Literal, is_lower: bool) -> Vec<u8> {
+    encode_in_case(&Datum::literal(literal), is_lower).unwrap_or_else(|| alloc::vec![NULL])
+}
+
+fn encode_in_case(datum: &Datum<'_>, is_lower: bool) -> Option<Vec<u8>> {
+    if let (Datum::String(text), true) = (datum, is_lower) {
+        return Some(string(
+            STRING,
+            lower::start_of(text, INDEX_VALUE_BYTES_MAX).as_bytes(),
+        ));
+    }
+    encode(datum)
 }
 
 fn encode(datum: &Datum<'_>) -> Option<Vec<u8>> {

@@ -10,10 +10,12 @@ use super::spans::{self, Spans};
 use super::{Access, IndexAccess, Plan};
 use crate::expr::{Binary, Expr, Literal, Unary, Variable};
 use crate::filter::{Filter, KeyTest};
-use crate::index::{Extractor, Fill, Index, PathStep, Strays, VALUES_END, VALUES_START};
+use crate::index::{Extractor, Fill, Index, PathStep, Strays, VALUES_END, VALUES_START, scope};
 use crate::key::KeyRange;
 use crate::limits::{PLAN_ACCESSES_MAX, PLAN_COUNT_MAX};
+use crate::record::RecordRef;
 use crate::state::State;
+use crate::value::ValueFormat;
 use crate::view::ReadView;
 
 impl ReadView {
@@ -23,22 +25,56 @@ impl ReadView {
         plan(self.state(), filter)
     }
 
-    /// Returns an access to all entries of an index that has this extractor and covers all these keys. A
+    /// Returns an access to all entries of an index that has the values of this extractor and covers all these keys. A
     /// record with several values has an entry for each of them; a record without a value has none.
     #[must_use]
     pub fn in_order_of(&self, extractor: &Extractor, keys: &KeyRange) -> Option<Access> {
-        let mut indexes = self.state().indexes.iter();
-        let index = indexes.find(|index| {
+        let usable = self.state().indexes.iter().rev().filter(|index| {
             matches!(index.fill, Fill::Complete)
-                && index.definition.extractor() == extractor
+                && has_values_of(index, extractor)
                 && is_within(keys, index.definition.prefix())
-        })?;
+        });
+        let fit = |index: &&Index| {
+            (
+                index.definition.extractor() == extractor,
+                index.definition.prefix().len(),
+            )
+        };
         Some(Access::Index(IndexAccess {
-            definition: Arc::clone(&index.definition),
+            definition: Arc::clone(&usable.max_by_key(fit)?.definition),
             spans: Spans::one(VALUES_START.to_vec(), VALUES_END.to_vec()),
             strays: Strays::LeftOut,
             keys: KeyRange::all(),
+            leading: Some(Vec::new()),
         }))
+    }
+
+    /// Returns the sort key of a record as the index of an access knows it. An index that was built before machine version
+    /// 6 finds no value behind a byte order mark.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sort_key_in(&self, access: &Access, extractor: &Extractor, record: &RecordRef<'_>) -> Vec<u8> {
+        if let Access::Index(access) = access
+            && record.stored().format() == ValueFormat::Text
+            && super::walk::find(self.state(), access).is_some_and(|index| index.overlooks(&scope(record)))
+        {
+            return Vec::new();
+        }
+        extractor.sort_key(record)
+    }
+
+    /// Returns whether the index of an access shows that every record under its prefix has a sort key now.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sorts_all(&self, access: &Access, extractor: &Extractor) -> bool {
+        let Access::Index(access) = access else {
+            return false;
+        };
+        let state = self.state();
+        super::walk::find(state, access).is_some_and(|index| {
+            index.definition.extractor() == extractor
+                && index.valued == state.live.count(index.range().bounds())
+        })
     }
 
     /// Returns each access that finds all records of a filter: first the keys, then the indexes, each with the
@@ -314,12 +350,16 @@ fn is_within(range: &KeyRange, prefix: &[u8]) -> bool {
 /// Returns the parts of an index that contain all records of these conjuncts, each with the conjuncts that it
 /// answers.
 fn accesses(index: &Index, conjuncts: &[&Expr]) -> Vec<(IndexAccess, Vec<usize>)> {
+    if index.definition.has_fields() {
+        return Vec::from_iter(super::fields::access(&index.definition, conjuncts));
+    }
     let extractor = index.definition.extractor();
     let access = |spans: Spans, strays: Strays| IndexAccess {
         definition: Arc::clone(&index.definition),
         spans,
         strays,
         keys: KeyRange::all(),
+        leading: Some(Vec::new()),
     };
     let mut found = Vec::new();
     // These conditions test a single value, so they can be intersected. None of them is true for a list.
@@ -349,6 +389,19 @@ fn contained(conjunct: &Expr, extractor: &Extractor) -> Option<(Vec<u8>, Vec<u8>
         return None;
     }
     spans::point(item)
+}
+
+/// Returns whether an index has an entry for the sort key of each record that has one.
+fn has_values_of(index: &Index, order: &Extractor) -> bool {
+    let own = index.definition.extractor();
+    !index.definition.has_fields()
+        && match (own, order) {
+            _ if own == order => true,
+            (Extractor::JsonPath(own), Extractor::Path(steps)) => own == steps,
+            // A path and an expression run out of steps at different points, and only an exact index goes on then.
+            (_, Extractor::Expression(expression)) => index.is_exact && finds(own, expression.root()),
+            (_, Extractor::Path(_) | Extractor::JsonPath(_)) => false,
+        }
 }
 
 /// Returns whether an extractor finds the result of an expression.

@@ -243,7 +243,7 @@ fn is_crossed(start: Bound<&[u8]>, end: Bound<&[u8]>) -> bool {
     }
 }
 
-fn find<'a>(state: &'a State, access: &IndexAccess) -> Option<&'a Index> {
+pub(super) fn find<'a>(state: &'a State, access: &IndexAccess) -> Option<&'a Index> {
     let place = state
         .indexes
         .binary_search_by(|index| index.definition.name().cmp(access.name()));
@@ -272,13 +272,11 @@ fn entries<'a>(
         is_over = flow.is_break();
         flow
     })?;
-    let after = walk.after.map(|(value, key)| {
+    let leading = access.leading.as_deref().unwrap_or_default();
+    let after = walk.after.map(|(value, key)| match access.spans.point() {
         // In an access to a single value, all entries have that value and keys decide the order.
-        let value = match access.spans.point() {
-            Some(point) if value.is_empty() => point,
-            Some(_) | None => value,
-        };
-        [value, key].concat()
+        Some(point) if value.is_empty() => [point, key].concat(),
+        Some(_) | None => [leading, value, key].concat(),
     });
     let narrowed = access.narrowed();
     let rest: Vec<_> = narrowed
@@ -302,7 +300,7 @@ fn entries<'a>(
                 return ControlFlow::Continue(());
             }
             let value = entry
-                .get(..entry.len().saturating_sub(key.len()))
+                .get(leading.len()..entry.len().saturating_sub(key.len()))
                 .unwrap_or_default();
             visit(Candidate {
                 key,

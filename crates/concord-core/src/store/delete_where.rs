@@ -49,7 +49,7 @@ impl Store {
         };
         let walked = candidates(state, &plan.access, walk, |candidate| {
             if let Some(record) = candidate.record
-                && filter.holds(&record, state.now, &mut work)
+                && filter.holds_as_of(state.version.version, &record, state.now, &mut work)
             {
                 doomed.insert(record.to_key());
                 if doomed.len() > most {

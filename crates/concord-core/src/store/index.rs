@@ -1,6 +1,6 @@
 //! Maintains indexes: creates, drops and fills them, and updates them as records change.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -11,7 +11,7 @@ use super::Store;
 use super::size::counted;
 use crate::expr::Scope;
 use crate::ids::Revision;
-use crate::index::{Fill, Index, IndexDefinition, IndexName, is_value, scope};
+use crate::index::{Fill, Index, IndexDefinition, IndexName, is_valued, owned, scope};
 use crate::key::Key;
 use crate::limits::{
     INDEX_FILL_BYTES_PER_BATCH, INDEX_FILL_KEYS_PER_BATCH, INDEXES_MAX, RESTORE_INDEX_BYTES_PER_STEP,
@@ -30,6 +30,8 @@ struct Edit {
     place: usize,
     removed: Vec<Vec<u8>>,
     added: Vec<Vec<u8>>,
+    was_valued: bool,
+    is_valued: bool,
 }
 
 impl Store {
@@ -47,7 +49,7 @@ impl Store {
                 reason: InvalidRequestReason::TooManyIndexes,
             });
         }
-        let index = Index::new(definition, self.state.revision, fills);
+        let index = Index::new(definition, self.state.revision, fills, self.state.version.version);
         Arc::make_mut(&mut self.state.indexes).insert(place, index);
         Ok(self.index_changed())
     }
@@ -61,9 +63,9 @@ impl Store {
     /// Empties an index and starts to fill it with all records.
     pub(super) fn reindex(&mut self, name: &IndexName) -> Result<Reply, Rejection> {
         let place = self.index_place(name).map_err(|_| Rejection::IndexNotFound)?;
-        let since = self.state.revision;
+        let (since, machine) = (self.state.revision, self.state.version.version);
         if let Some(index) = Arc::make_mut(&mut self.state.indexes).get_mut(place) {
-            *index = Index::new(Arc::clone(&index.definition), since, true);
+            *index = Index::new(Arc::clone(&index.definition), since, true, machine);
         }
         Ok(self.index_changed())
     }
@@ -79,34 +81,56 @@ impl Store {
         indexes.binary_search_by(|index| index.definition.name().cmp(name))
     }
 
-    /// Checks that no write uses a value that a unique index already has for another record. Keys for which
-    /// `is_rewritten` returns true are ignored, because the same request writes or deletes them.
+    /// Checks that every index can cover the writes, and that none of them uses a value that a unique index already has
+    /// for another record. Keys for which `is_rewritten` returns true are ignored, because the same request writes or
+    /// deletes them.
     pub(super) fn check_unique<'a>(
         &self,
         writes: impl Iterator<Item = (&'a [u8], Header, &'a [u8])>,
         is_rewritten: impl Fn(&[u8]) -> bool,
     ) -> Result<(), Rejection> {
-        let indexes = &self.state.indexes;
-        if !indexes.iter().any(|index| index.definition.is_unique()) {
-            return Ok(());
+        match self.obstacle(writes, is_rewritten) {
+            None => Ok(()),
+            Some((_, Fill::TooLarge { .. })) => Err(Rejection::INDEX_RECORD_TOO_LARGE),
+            Some((index, _)) => Err(Rejection::UniqueViolation { index }),
         }
-        let mut taken = BTreeSet::new();
+    }
+
+    /// Returns the first index that cannot have these writes, and how it would fail with them.
+    pub(super) fn obstacle<'a>(
+        &self,
+        writes: impl Iterator<Item = (&'a [u8], Header, &'a [u8])>,
+        is_rewritten: impl Fn(&[u8]) -> bool,
+    ) -> Option<(IndexName, Fill)> {
+        let indexes = &self.state.indexes;
+        if !indexes
+            .iter()
+            .any(|index| index.is_exact || index.definition.is_unique())
+        {
+            return None;
+        }
+        let mut taken = BTreeMap::new();
         for (key, header, value) in writes {
-            let scope = scope(&RecordRef::staged(key, header, value));
+            let record = RecordRef::staged(key, header, value);
+            let scope = scope(&record);
             for (place, index) in indexes.iter().enumerate() {
-                if !index.definition.is_unique() || !index.covers(key, header.mod_revision) {
+                let is_harmless = || !index.definition.is_unique() && index.surely_covers(&record);
+                if !index.covers(key, header.mod_revision) || is_harmless() {
                     continue;
                 }
-                for value in index.values(&scope).into_iter().filter(|value| is_value(value)) {
-                    if index.is_taken(&value, key, &is_rewritten) || !taken.insert((place, value)) {
-                        return Err(Rejection::UniqueViolation {
-                            index: index.definition.name().clone(),
-                        });
+                let (name, values) = (index.definition.name(), index.values(&scope));
+                if index.refuses(&values) {
+                    return Some((name.clone(), Fill::TooLarge { at: owned(key) }));
+                }
+                for value in index.unique_values(values) {
+                    let stored = index.holder(&value, key, &is_rewritten);
+                    if let Some(holder) = stored.or_else(|| taken.insert((place, value), key)) {
+                        return Some((name.clone(), index.duplicate(key, holder)));
                     }
                 }
             }
         }
-        Ok(())
+        None
     }
 
     /// Checks one write against the quota of its namespace, the limit of the store and all unique indexes.
@@ -146,6 +170,8 @@ impl Store {
                     place,
                     removed: before.difference(&after).cloned().collect(),
                     added: after.difference(&before).cloned().collect(),
+                    was_valued: is_valued(&before),
+                    is_valued: is_valued(&after),
                 });
             }
         }
@@ -157,6 +183,8 @@ impl Store {
             let Some(index) = indexes.get_mut(edit.place) else {
                 continue;
             };
+            index.valued =
+                (index.valued + usize::from(edit.is_valued)).saturating_sub(edit.was_valued.into());
             for mut entry in edit.removed {
                 entry.extend_from_slice(key);
                 index.entries.remove(&entry);
@@ -221,28 +249,32 @@ fn fill(index: &mut Index, live: &Tree, keys: &mut usize, bytes: &mut usize, mut
         let Some(record) = record.filter(|record| record.mod_revision() <= index.since) else {
             continue;
         };
-        for mut value in index.values(&scope(&record)) {
-            let is_to_be_unique = index.definition.is_unique() && is_value(&value);
-            if is_to_be_unique && index.is_taken(&value, key, |_| false) {
-                index.entries = Tree::new();
-                index.fill = Fill::Failed {
-                    duplicate: Key::trusted(Bytes::copy_from_slice(key)),
-                };
-                return;
-            }
-            value.extend_from_slice(key);
-            let Some(left) = room.checked_sub(counted(value.len(), 1)) else {
-                index.entries = Tree::new();
-                index.fill = Fill::NoRoom {
-                    at: Key::trusted(Bytes::copy_from_slice(key)),
-                };
-                return;
-            };
-            room = left;
-            index.entries.set(&value, &[]);
+        if let Err(failure) = add(index, &record, &mut room) {
+            return index.fail(failure);
         }
     }
     index.fill = Fill::Complete;
+}
+
+/// Adds the entries of an existing record to an index that is being filled.
+fn add(index: &mut Index, record: &RecordRef<'_>, room: &mut u64) -> Result<(), Fill> {
+    let (key, values) = (record.key(), index.values(&scope(record)));
+    if index.refuses(&values) {
+        return Err(Fill::TooLarge { at: owned(key) });
+    }
+    index.valued += usize::from(is_valued(&values));
+    for mut value in values {
+        if index.must_be_unique(&value)
+            && let Some(holder) = index.holder(&value, key, |_| false)
+        {
+            return Err(index.duplicate(key, holder));
+        }
+        value.extend_from_slice(key);
+        let left = room.checked_sub(counted(value.len(), 1));
+        *room = left.ok_or_else(|| Fill::NoRoom { at: owned(key) })?;
+        index.entries.set(&value, &[]);
+    }
+    Ok(())
 }
 
 /// Builds the entries of all indexes of a snapshot from its records.
@@ -305,7 +337,9 @@ fn derive(
         let Some(record) = record.filter(|record| index.covers(key, record.mod_revision())) else {
             continue;
         };
-        for mut value in index.values(&scope(&record)) {
+        let values = index.values(&scope(&record));
+        index.valued += usize::from(is_valued(&values));
+        for mut value in values {
             value.extend_from_slice(key);
             index.entries.set(&value, &[]);
         }

@@ -17,7 +17,6 @@ use crate::changelog::ChangeLog;
 use crate::codec::StoreRestorer;
 use crate::idempotency::Remembered;
 use crate::ids::{LeaseId, Millis, Revision, Timestamp};
-use crate::index::Fill;
 use crate::key::Key;
 use crate::lease::lease_key;
 use crate::limits::{
@@ -305,13 +304,10 @@ impl Store {
             return;
         };
         // I20: both records must stay, so the index fails, as when it finds a duplicate while it is filled.
-        while let Err(Rejection::UniqueViolation { index: name }) =
-            self.check_unique([(key, header, value)].into_iter(), |_| false)
-        {
+        while let Some((name, failure)) = self.obstacle([(key, header, value)].into_iter(), |_| false) {
             let indexes = Arc::make_mut(&mut self.state.indexes).iter_mut();
             for index in indexes.filter(|index| *index.definition.name() == name) {
-                let duplicate = Key::trusted(Bytes::copy_from_slice(key));
-                (index.entries, index.fill) = (Tree::new(), Fill::Failed { duplicate });
+                index.fail(failure.clone());
             }
         }
         self.state.revision = header.mod_revision;

@@ -210,7 +210,9 @@ impl Store {
             return 0;
         }
         // The encoding of a value at most doubles its length. The doubled number covers all markers.
-        let entries = 2 * INDEX_ENTRIES_PER_RECORD_MAX * self.state.indexes.len();
+        let indexes = self.state.indexes.iter();
+        let fields: usize = indexes.map(|index| index.definition.fields().len().max(1)).sum();
+        let entries = 2 * INDEX_ENTRIES_PER_RECORD_MAX * fields;
         counted(entries * (2 * INDEX_VALUE_BYTES_MAX + key.len()), entries)
     }
 

@@ -165,11 +165,11 @@ impl Store {
             if let Test::Predicate(_) = test {
                 run.budget.evaluate()?;
             }
-            if !test.holds(Some(&record), self.state.now) {
+            if !test.holds(Some(&record), self.state.now, self.state.version.version) {
                 return Ok(false);
             }
         }
-        Ok(!is_empty || test.holds(None, self.state.now))
+        Ok(!is_empty || test.holds(None, self.state.now, self.state.version.version))
     }
 
     fn operation(&self, run: &mut Run, operation: &Operation) -> Result<OperationResult, Rejection> {
@@ -287,7 +287,7 @@ impl<'a> Iterator for Selected<'a> {
 
 impl Test {
     /// Returns whether the test holds for the stored record.
-    fn holds(&self, current: Option<&RecordRef<'_>>, now: Timestamp) -> bool {
+    fn holds(&self, current: Option<&RecordRef<'_>>, now: Timestamp, machine: MachineVersion) -> bool {
         let number = |number: fn(&RecordRef<'_>) -> u64| current.map_or(0, number);
         match self {
             Self::Value(operator, value) => {
@@ -306,7 +306,7 @@ impl Test {
             ),
             Self::Exists(exists) => *exists == current.is_some(),
             Self::Predicate(expression) => {
-                current.is_some_and(|current| expression.holds(&Scope::of(current, now)))
+                current.is_some_and(|current| expression.holds(&Scope::of(current, now).as_of(machine)))
             }
         }
     }

@@ -11,19 +11,19 @@ use crate::codec::writer;
 use crate::crc32c;
 use crate::expr::Literal;
 use crate::ids::Revision;
-use crate::index::{Fill, Index, IndexName, IndexStatus, VALUES_END, encode_literal, scope};
+use crate::index::{Entries, Fill, Index, IndexDefinition, IndexName, IndexStatus, scope, tuple};
 use crate::limits::{INDEX_PAST_CHANGES_MAX, SCAN_PAGE_BYTES, SCAN_PAGE_RECORDS_MAX};
 use crate::record::cell::Place;
 use crate::record::{Record, RecordRef};
 use crate::state::{State, VersionCell, change};
-use crate::tree::{self, prefix_end};
+use crate::tree;
 
 /// A request for one page of an index lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IndexRequest {
     /// An existing index.
     pub name: IndexName,
-    /// The lower bound of the values.
+    /// The lower bound of the values. For several fields, it is the first one or a [`tuple()`] of the leading ones.
     pub from: Bound<Literal>,
     /// The upper bound of the values.
     pub to: Bound<Literal>,
@@ -116,22 +116,32 @@ impl IndexRequest {
         }
     }
 
-    /// Returns the bounds of the requested entries; `None` if no entry can match.
-    fn bounds(&self) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
-        let encode = |literal| encode_literal(literal);
-        // In an entry, the key follows the value. A bound therefore lies before or after all keys of its
-        // value.
-        let start = match &self.from {
-            Bound::Unbounded => Vec::new(),
-            Bound::Included(value) => encode(value)?,
-            Bound::Excluded(value) => prefix_end(&encode(value)?)?,
+    /// Restricts the request to records with these leading fields: a value or a [`tuple()`]. Its bounds so far apply to
+    /// the fields that follow.
+    #[must_use]
+    pub fn within(mut self, leading: &Literal) -> Self {
+        let joined = |value: Literal| tuple(&[leading.clone(), value]);
+        self.from = match (self.from, &self.to) {
+            (Bound::Unbounded, Bound::Unbounded) => Bound::Included(leading.clone()),
+            // The least value. Null precedes it, but is not less than any value.
+            (Bound::Unbounded, _) => Bound::Included(joined(Literal::Bool(false))),
+            (from, _) => from.map(joined),
         };
-        let end = match &self.to {
-            Bound::Unbounded => Some(VALUES_END.to_vec()),
-            Bound::Included(value) => Some(prefix_end(&encode(value)?)?),
-            Bound::Excluded(value) => Some(encode(value)?),
+        self.to = match self.to {
+            Bound::Unbounded => Bound::Included(leading.clone()),
+            to @ (Bound::Included(_) | Bound::Excluded(_)) => to.map(joined),
         };
-        Some((start, end))
+        self
+    }
+
+    /// Returns the first requested entry of an index and the one after the last; `None` if no entry can match.
+    ///
+    /// # Errors
+    ///
+    /// [`ViewError::IndexFieldCount`] if a bound has more fields than the index.
+    #[doc(hidden)]
+    pub fn bounds(&self, definition: &IndexDefinition) -> Result<Option<Entries>, ViewError> {
+        definition.bounds(&self.from, &self.to)
     }
 }
 
@@ -147,7 +157,7 @@ impl ReadView {
         self.find_index(name).map(Index::status)
     }
 
-    fn find_index(&self, name: &IndexName) -> Option<&Index> {
+    pub(super) fn find_index(&self, name: &IndexName) -> Option<&Index> {
         let indexes = &self.state().indexes;
         let place = indexes.binary_search_by(|index| index.definition.name().cmp(name));
         indexes.get(place.ok()?)
@@ -187,13 +197,10 @@ impl ReadView {
             records: Vec::new(),
             next: None,
         };
-        let Some((start, end)) = request.bounds() else {
+        let Some((start, end)) = request.bounds(&index.definition)? else {
             return Ok(page);
         };
-        let (mut start, mut end) = (
-            Bound::Included(start.as_slice()),
-            end.as_deref().map_or(Bound::Unbounded, Bound::Excluded),
-        );
+        let (mut start, mut end) = (Bound::Included(start.as_slice()), Bound::Excluded(end.as_slice()));
         let after = request.after.as_ref().map(|position| position.entry.as_slice());
         match (request.direction, after) {
             (Direction::Ascending, Some(after)) if within(after, (start, end)) => {
@@ -252,6 +259,7 @@ impl ReadView {
             Fill::Upto { .. } => Err(ViewError::IndexNotReady),
             Fill::Failed { .. } => Err(ViewError::IndexFailed),
             Fill::NoRoom { .. } => Err(ViewError::IndexLacksRoom),
+            Fill::TooLarge { .. } => Err(ViewError::IndexRecordTooLarge),
             Fill::NotAsked | Fill::Complete => Ok(index),
         }
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::{DecodeError, Input, Wire};
 use crate::expr::Literal;
 use crate::ids::{LeaseId, LogIndex, Millis, NodeId, Revision, Timestamp};
-use crate::index::{IndexDefinition, IndexName, IndexProgress, IndexStatus};
+use crate::index::{IndexDefinition, IndexName, IndexProgress};
 use crate::key::{Key, KeyRange};
 use crate::namespace::SharedQuota;
 use crate::options::{CompressionMode, ReadConsistency};
@@ -48,7 +48,6 @@ wire_structs! {
     HistoryRequest { key, direction, limit, after }
     Settings { value_bytes_max, compaction }
     Compaction { keep_ms, keep_revisions, keep_bytes }
-    IndexStatus { definition, progress, entries, lacks_room }
     StoreSize { data_bytes, index_bytes, history_bytes, limit_bytes, limited_by }
     SharedQuota { max_leases, max_watches_per_node }
 }

@@ -1,5 +1,7 @@
 //! Secondary indexes: what they find is what a full scan finds, after every history.
 
+mod fields;
+
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use concord_auth::policy::RoleInfo;
 use concord_auth::{Permission, Permissions, TokenId};
 use concord_core::ids::{LeaseId, LogIndex, NodeId, Revision};
-use concord_core::index::{IndexName, IndexStatus};
+use concord_core::index::{IndexName, IndexStatus, WholeStatus};
 use concord_core::key::{Key, KeyRange};
 use concord_core::namespace::SharedQuota;
 use concord_core::options::ReadPlan;
@@ -172,6 +172,9 @@ calls! { local:
         = later!(local.explain_access(&token, key));
     37 Keyed create_token(request: TokenRequest) -> IssuedToken
         = later!(local.create_token(request));
+
+    40 Reads whole_indexes[plan](name: Option<IndexName>) -> Answer<Vec<WholeStatus>>
+        = local.whole_indexes(plan, name);
 
     50 Reads tenant(id: String) -> Tenant
         = later!(local.tenant(&id));

@@ -15,7 +15,8 @@ use crate::limits::{INDEX_POLL_INTERVAL, REQUEST_TIMEOUT_MAX};
 /// # Indexes that a program requires
 impl Concord {
     /// Creates an index unless it exists with the same definition, and waits until lookups can use it. Any number of
-    /// processes can call this at the same time, and at every start.
+    /// processes can call this at the same time, and at every start. If the index has failed, each call builds it again
+    /// once.
     ///
     /// ```no_run
     /// # async fn example(db: concord_kv::Concord) -> Result<(), concord_kv::Error> {
@@ -28,7 +29,8 @@ impl Concord {
     /// # Errors
     ///
     /// - `already_exists`, with both definitions, if the index has another one. The index does not change.
-    /// - `unique_violation` or `quota_exceeded` if building the index has failed.
+    /// - `unique_violation`, `batch_too_large` or `quota_exceeded` if the index cannot be built: see
+    ///   [`IndexStatus::failure`].
     /// - `not_ready` after [`EnsureIndex::timeout`]. The cluster continues to build the index.
     /// - Otherwise those of [`Concord::index`] and [`Concord::create_index`].
     pub fn ensure_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
@@ -102,77 +104,97 @@ impl<'a> EnsureIndex<'a> {
             unreachable!("the builder of an index creates an index");
         };
         // An expression of the whole `value` reads plain text, which `json` would hide.
-        let reads_text =
-            matches!(definition.extractor(), Extractor::Expression(found) if found.reads_whole_value());
+        let reads_text = definition
+            .extractors()
+            .any(|extractor| matches!(extractor, Extractor::Expression(found) if found.reads_whole_value()));
         let with_json = (!reads_text).then(|| IndexDefinition::clone(&definition).reading_json());
         let mut adds_json = self.prefers_json && with_json.as_ref().is_some_and(|json| *json != *definition);
-        let began = Instant::now();
+        let (began, mut has_built) = (Instant::now(), false);
         loop {
-            // The read comes first, so that a caller without the right to create indexes can use an existing one.
-            match self.concord.index(&self.name).await {
-                Ok(found) if is_ready(&found, &definition, with_json.as_ref())? => {
-                    if adds_json && !found.definition.reads_json() {
-                        tracing::warn!(
-                            index = self.name,
-                            "the index omits rows that are JSON text, and so do its lookups and the queries of a large table; \
-                             ensure an index with a new name, then drop this one"
-                        );
+            // The read comes first, so that an existing index costs no write. After a build has begun, an eventual read
+            // could still show the failure of the previous one.
+            let read = self.concord.index(&self.name);
+            let found = match if has_built { read.strong() } else { read }.await {
+                Ok(found) => found.data,
+                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+                Err(_) => {
+                    match self.create(self.json || adds_json).await {
+                        Ok(_) => has_built = true,
+                        // The cluster does not have machine version 4 yet.
+                        Err(error) if adds_json && error.kind() == ErrorKind::Unsupported => {
+                            adds_json = false
+                        }
+                        // Another process was faster. The next read compares its definition.
+                        Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
+                        Err(error) => return Err(error),
                     }
-                    return Ok(found.data);
+                    continue;
                 }
-                Ok(_) if began.elapsed() >= self.timeout => {
+            };
+            check(&found, &definition, with_json.as_ref())?;
+            match found.failure() {
+                // The records may have been corrected since.
+                Some(_) if !has_built => {
+                    self.concord.reindex(&self.name).await?;
+                    has_built = true;
+                }
+                Some(failure) => return Err(failure),
+                None if found.progress == IndexProgress::Ready => {
+                    self.warn_of_omissions(&found, adds_json);
+                    return Ok(found);
+                }
+                None if began.elapsed() >= self.timeout => {
                     let message = format!("index {} is still being built", self.name);
                     return Err(Error::new(ErrorKind::NotReady, message));
                 }
-                Ok(_) => tokio::time::sleep(INDEX_POLL_INTERVAL).await,
-                Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-                Err(_) => match self.create(self.json || adds_json).await {
-                    // The cluster does not have machine version 4 yet.
-                    Err(error) if adds_json && error.kind() == ErrorKind::Unsupported => adds_json = false,
-                    // With `already_exists`, another process was faster. The next read compares its definition.
-                    Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
-                    Ok(_) | Err(_) => {}
-                },
+                None => tokio::time::sleep(INDEX_POLL_INTERVAL).await,
             }
+        }
+    }
+
+    fn warn_of_omissions(&self, found: &IndexStatus, wants_json: bool) {
+        if wants_json && !found.definition.reads_json() {
+            tracing::warn!(
+                index = self.name,
+                "the index omits rows that are JSON text, and so do its lookups and the queries of a large table; \
+                 ensure an index with a new name, then drop this one"
+            );
+        }
+        if let records @ 1.. = found.incomplete_records {
+            tracing::warn!(
+                index = self.name,
+                records,
+                "lookups in the index omit values of large records; reindex it"
+            );
         }
     }
 }
 
-/// Returns whether lookups can use the index, or an error if it will never be the wanted one. `with_json` covers
-/// more records, and is accepted too.
-fn is_ready(
+/// Checks that an index is the wanted one, and will contain all records. `with_json` covers more records, and is
+/// accepted too.
+fn check(
     found: &IndexStatus,
     wanted: &IndexDefinition,
     with_json: Option<&IndexDefinition>,
-) -> Result<bool, Error> {
-    let (kind, trouble) = match &found.progress {
-        _ if *found.definition != *wanted && Some(&*found.definition) != with_json => {
-            let (found, wanted) = (describe(&found.definition), describe(wanted));
-            let trouble = format!("is {found}, not {wanted}: drop it, or use another name");
-            (ErrorKind::AlreadyExists, trouble)
-        }
-        IndexProgress::Ready => return Ok(true),
-        IndexProgress::Filling { .. } => return Ok(false),
-        IndexProgress::WritesSince(revision) => (
-            ErrorKind::AlreadyExists,
-            format!("lacks the records written up to revision {revision}: reindex it"),
-        ),
-        IndexProgress::Failed { .. } if found.lacks_room => (
-            ErrorKind::QuotaExceeded,
-            "has failed at the limit of the store: make room, and reindex it".to_owned(),
-        ),
-        IndexProgress::Failed { duplicate } => (
-            ErrorKind::UniqueViolation,
-            format!("has failed, because {duplicate} repeats a value: correct the record, and reindex it"),
-        ),
+) -> Result<(), Error> {
+    let trouble = if *found.definition != *wanted && Some(&*found.definition) != with_json {
+        let (found, wanted) = (describe(&found.definition), describe(wanted));
+        format!("is {found}, not {wanted}: drop it, or use another name")
+    } else if let IndexProgress::WritesSince(revision) = found.progress {
+        format!("lacks the records written up to revision {revision}: reindex it")
+    } else {
+        return Ok(());
     };
-    Err(Error::new(kind, format!("index {} {trouble}", wanted.name())))
+    Err(Error::new(
+        ErrorKind::AlreadyExists,
+        format!("index {} {trouble}", wanted.name()),
+    ))
 }
 
 fn describe(index: &IndexDefinition) -> String {
     let unique = if index.is_unique() { "unique " } else { "" };
     let json = if index.reads_json() { " with JSON text" } else { "" };
-    let (extractor, prefix) = (index.extractor(), index.prefix().escape_ascii());
+    let (extractor, prefix) = (index.extractor_text(), index.prefix().escape_ascii());
     format!("{unique}on `{extractor}` of the keys `{prefix}*`{json}")
 }
 

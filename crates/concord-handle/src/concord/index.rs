@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_core::command::Command;
-use concord_core::document::Finite;
 use concord_core::expr::Literal;
 use concord_core::ids::Revision;
-use concord_core::index::{Extractor, IndexDefinition, IndexName, IndexStatus};
+use concord_core::index::{IndexDefinition, IndexField, IndexName, IndexStatus};
 use concord_core::options::ReadConsistency;
 use concord_core::record::Record;
 use concord_core::reply::Reply;
@@ -18,20 +17,22 @@ use concord_core::view::{Direction, IndexRequest};
 use concord_query::{IndexCursor, extractor};
 use futures::Stream;
 use futures::stream::{self, TryStreamExt as _};
+use serde::Serialize;
 
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
 use super::write::{Write, WriteKind};
-use super::{Concord, call};
+use super::{Concord, IndexValue, call};
 use crate::answer::Answer;
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 use crate::limits;
 use concord_core::options::ReadPlan;
 
 /// # Indexes
 impl Concord {
     /// Creates an index over a path into documents (`$.email`, `$.tags[*]`) or an expression (`value.first +
-    /// value.last`).
+    /// value.last`). From machine version 6 on, `lower($.email)` ignores the case of letters, and `($.org, $.name)` is
+    /// an index of several fields.
     ///
     /// From then on every write updates the index. Concord adds the existing records in the background:
     /// [`Concord::index`] returns the progress.
@@ -52,12 +53,12 @@ impl Concord {
     /// # Errors
     ///
     /// `already_exists`; `invalid_request` if the name, extractor or prefix is invalid, with the position of the
-    /// error in `offset`, or if the maximum number of indexes is reached; `forbidden`; otherwise those of
-    /// [`Concord::put`].
+    /// error in `offset`, or if the maximum number of indexes is reached; `unsupported` if the machine
+    /// version is too old; `forbidden`; otherwise those of [`Concord::put`].
     pub fn create_index(&self, name: impl AsRef<str>, extractor: &str) -> Write<'_, CreateIndex> {
         self.draft(CreateIndex {
             name: name_of(name),
-            extractor: extractor_of(extractor),
+            fields: fields_of(extractor),
             prefix: Bytes::new(),
             unique: false,
             fill: true,
@@ -112,9 +113,9 @@ impl Concord {
     ///
     /// `not_found` if the index does not exist; `not_ready` while it is being built; `unique_violation` if building
     /// it failed because of duplicate values; `quota_exceeded` if it failed at the limit of the store;
-    /// `invalid_request` if the limit is out of range, the cursor belongs to
-    /// another lookup, or a float is not finite; `batch_too_large` if too many changes have happened since the
-    /// requested revision; otherwise those of [`Concord::get`].
+    /// `invalid_request` if the limit is out of range, the cursor belongs to another lookup, or a value is invalid or
+    /// has more fields than the index; `batch_too_large` if too many changes have happened since the requested revision,
+    /// or the index failed at a large record; otherwise those of [`Concord::get`].
     ///
     /// # Consistency
     ///
@@ -127,6 +128,7 @@ impl Concord {
         Lookup {
             concord: self,
             request,
+            leading: None,
             keys_only: false,
             cursor: None,
             plan: self.read_plan(),
@@ -138,8 +140,8 @@ fn name_of(name: impl AsRef<str>) -> Result<IndexName, Error> {
     IndexName::new(name.as_ref()).map_err(Error::from)
 }
 
-fn extractor_of(text: &str) -> Result<Extractor, Error> {
-    extractor::parse(text).map_err(|error| {
+fn fields_of(text: &str) -> Result<Vec<IndexField>, Error> {
+    extractor::parse_fields(text).map_err(|error| {
         let message = format!("invalid extractor:\n{}", error.explain(text));
         let offset = u64::try_from(error.offset()).unwrap_or(u64::MAX);
         Error::invalid_request(message).with("offset", offset)
@@ -150,7 +152,7 @@ fn extractor_of(text: &str) -> Result<Extractor, Error> {
 #[derive(Debug)]
 pub struct CreateIndex {
     name: Result<IndexName, Error>,
-    extractor: Result<Extractor, Error>,
+    fields: Result<Vec<IndexField>, Error>,
     prefix: Bytes,
     unique: bool,
     fill: bool,
@@ -170,8 +172,8 @@ impl Write<'_, CreateIndex> {
         self
     }
 
-    /// Also reads text values as JSON, as clients of etcd write it. Text that is not JSON, or is 2 MiB or longer, is
-    /// not indexed. In an expression, `value` becomes `json`. Queries find such records by the variable `json`, as in
+    /// Also reads text values as JSON, as clients of etcd write it. Text that is not JSON is not indexed, and JSON of
+    /// 2 MiB or more is rejected. In an expression, `value` becomes `json`. Queries find such records by the variable `json`, as in
     /// `json.email == email`. Fails with `unsupported` until the cluster has machine version 4.
     pub fn json(mut self) -> Self {
         self.kind.reads_json = true;
@@ -189,7 +191,7 @@ impl WriteKind for CreateIndex {
     type Answer = Revision;
 
     fn command(self) -> Result<Command, Error> {
-        let definition = IndexDefinition::new(self.name?, self.prefix, self.extractor?, self.unique)?;
+        let definition = IndexDefinition::of_fields(self.name?, self.prefix, self.fields?, self.unique)?;
         Ok(Command::CreateIndex {
             definition: Arc::new(if self.reads_json {
                 definition.reading_json()
@@ -266,7 +268,14 @@ impl<'a> IntoFuture for ListIndexes<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        call::indexes(self.concord, self.plan)
+        let (concord, plan) = (self.concord, self.plan);
+        call::whole_indexes(concord, plan, None).and_then(move |found| match found {
+            Err(error) if error.kind() == ErrorKind::Unsupported => call::indexes(concord, plan),
+            found => Operation::ready(found.map(|all| {
+                let each = all.data.into_iter().map(|whole| whole.status);
+                Answer::new(each.collect(), all.revision, all.now)
+            })),
+        })
     }
 }
 
@@ -289,86 +298,18 @@ impl<'a> IntoFuture for GetIndex<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        call::checked(self.name, |name| call::index(self.concord, self.plan, name))
-    }
-}
-
-/// A value to look up: a boolean, number, text or bytes. Numbers are compared by their exact value. There is no
-/// conversion between types: `"1"` is not `1`.
-#[derive(Clone, Debug, PartialEq)]
-pub struct IndexValue(Option<Literal>);
-
-impl IndexValue {
-    fn literal(self) -> Result<Literal, Error> {
-        self.0
-            .ok_or_else(|| Error::invalid_request("a float in a lookup must be finite"))
-    }
-}
-
-impl From<Literal> for IndexValue {
-    fn from(literal: Literal) -> Self {
-        Self(Some(literal))
-    }
-}
-
-impl From<bool> for IndexValue {
-    fn from(value: bool) -> Self {
-        Literal::Bool(value).into()
-    }
-}
-
-impl From<i64> for IndexValue {
-    fn from(value: i64) -> Self {
-        Literal::Integer(value.into()).into()
-    }
-}
-
-impl From<u64> for IndexValue {
-    fn from(value: u64) -> Self {
-        Literal::Integer(value.into()).into()
-    }
-}
-
-impl From<i32> for IndexValue {
-    fn from(value: i32) -> Self {
-        i64::from(value).into()
-    }
-}
-
-impl From<u32> for IndexValue {
-    fn from(value: u32) -> Self {
-        u64::from(value).into()
-    }
-}
-
-impl From<f64> for IndexValue {
-    /// Converts a float. If it is not finite, the lookup fails.
-    fn from(value: f64) -> Self {
-        Self(Finite::new(value).map(Literal::Float))
-    }
-}
-
-impl From<&str> for IndexValue {
-    fn from(value: &str) -> Self {
-        Literal::String(value.to_owned()).into()
-    }
-}
-
-impl From<&String> for IndexValue {
-    fn from(value: &String) -> Self {
-        value.as_str().into()
-    }
-}
-
-impl From<String> for IndexValue {
-    fn from(value: String) -> Self {
-        Literal::String(value).into()
-    }
-}
-
-impl From<&[u8]> for IndexValue {
-    fn from(value: &[u8]) -> Self {
-        Literal::Bytes(value.to_vec()).into()
+        let (concord, plan) = (self.concord, self.plan);
+        call::checked(self.name, |name| {
+            call::whole_indexes(concord, plan, Some(name.clone())).and_then(move |found| match found {
+                Ok(mut one) => match one.data.pop() {
+                    Some(whole) => Operation::ready(Ok(Answer::new(whole.status, one.revision, one.now))),
+                    None => call::index(concord, plan, name),
+                },
+                // A server of release 0.4.0.
+                Err(error) if error.kind() == ErrorKind::Unsupported => call::index(concord, plan, name),
+                Err(error) => Operation::ready(Err(error)),
+            })
+        })
     }
 }
 
@@ -378,6 +319,7 @@ impl From<&[u8]> for IndexValue {
 pub struct Lookup<'a> {
     concord: &'a Concord,
     request: Result<IndexRequest, Error>,
+    leading: Option<Literal>,
     keys_only: bool,
     cursor: Option<IndexCursor>,
     plan: ReadPlan,
@@ -402,7 +344,45 @@ impl<'a> Lookup<'a> {
     read_options!(plan);
     takes_plan!();
 
-    /// Returns only records with this value, in the order of their keys.
+    /// Returns only records with this value in the first field of the index, or with this tuple in its leading fields.
+    /// [`Lookup::equal`] and the bounds then apply to the next field.
+    ///
+    /// ```no_run
+    /// # async fn example(db: concord_kv::Concord, now: u64) -> Result<(), concord_kv::Error> {
+    /// #[derive(serde::Serialize)]
+    /// enum State { Queued }
+    ///
+    /// db.ensure_index("due", "($.state, $.due)").await?;
+    /// let due = db.lookup("due").within(State::Queued).before(now).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The value is converted by [`IndexValue::of`]. Another call adds further fields.
+    pub fn within(mut self, leading: impl Serialize) -> Self {
+        let fields = self.leading.take().map(IndexValue::from).into_iter();
+        match fields
+            .chain([IndexValue::of(leading)])
+            .collect::<IndexValue>()
+            .literal()
+        {
+            Ok(leading) => self.leading = Some(leading),
+            Err(invalid) => self.request = Err(invalid),
+        }
+        self
+    }
+
+    /// Returns the request with all options so far.
+    pub(crate) fn request(&self) -> Result<IndexRequest, Error> {
+        let request = self.request.clone()?;
+        Ok(match &self.leading {
+            Some(leading) => request.within(leading),
+            None => request,
+        })
+    }
+
+    /// Returns only records with this value, in the order of their keys. In an index of several fields, it is that of the
+    /// first field, or a tuple for the leading ones. For an enum, use [`IndexValue::of`] or [`Lookup::within`].
     pub fn equal(self, value: impl Into<IndexValue>) -> Self {
         let value = value.into();
         self.from(value.clone()).upto(value)
@@ -525,7 +505,12 @@ impl<'a> IntoFuture for Lookup<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        call::checked(self.request, |request| {
+        let request = if self.leading.is_some() {
+            self.request()
+        } else {
+            self.request
+        };
+        call::checked(request, |request| {
             call::lookup(self.concord, self.plan, request, self.cursor, self.keys_only)
         })
     }

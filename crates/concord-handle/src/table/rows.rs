@@ -88,7 +88,8 @@ macro_rules! all_options {
         options!($($rows)+, Scan: descending());
         options!($($rows)+, Query: filter(expression: &str), bind(name: &str, value: impl serde::Serialize),
             order_by(extractor: &str), descending());
-        options!($($rows)+, Lookup: equal(value: impl Into<IndexValue>), from(value: impl Into<IndexValue>),
+        options!($($rows)+, Lookup: within(leading: impl serde::Serialize),
+            equal(value: impl Into<IndexValue>), from(value: impl Into<IndexValue>),
             after(value: impl Into<IndexValue>), upto(value: impl Into<IndexValue>),
             before(value: impl Into<IndexValue>), descending());
     };

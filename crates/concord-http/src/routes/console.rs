@@ -41,13 +41,13 @@ macro_rules! pages {
     };
 }
 
-const PAGES: [Page; 32] = pages! {
+const PAGES: [Page; 33] = pages! {
     "": "index.html" "text/html; charset=utf-8",
     "style.css": "style.css" "text/css; charset=utf-8",
     "icon.svg": "icon.svg" "image/svg+xml",
     scripts:
     "actions" "api" "app" "audit" "backups" "caller" "charts" "cluster" "code" "diff" "dom" "drafts"
-    "editor" "format" "history" "json" "key" "keys" "leases" "locks" "login" "preview" "progress" "services"
+    "editor" "format" "history" "indexes" "json" "key" "keys" "leases" "locks" "login" "preview" "progress" "services"
     "tenants" "tokens" "undo" "value" "watch"
 };
 

@@ -23,6 +23,7 @@ use crate::respond::record::in_page;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::scan::limit;
 use concord_kv::Error;
+use concord_kv::document::document_from_json;
 use concord_kv::index::{IndexValue, Lookup};
 use concord_kv::limits::SCAN_PAGE_DEFAULT;
 
@@ -46,7 +47,8 @@ impl<S: Sync> FromRequestParts<S> for PathIndex {
 pub(crate) struct CreateIndexBody {
     /// The name of the index, 1 to 255 bytes.
     name: String,
-    /// A path into documents, such as `$.email` or `$.tags[*]`, or an expression.
+    /// A path into documents, such as `$.email` or `$.tags[*]`, or an expression. `lower($.email)` ignores the case of
+    /// letters, and `($.org, $.name)` has several fields.
     extractor: String,
     /// Index only keys with this prefix.
     #[serde(default)]
@@ -160,7 +162,7 @@ pub(crate) async fn reindex(
 pub struct IndexBody {
     /// The name of the index.
     pub name: String,
-    /// The path or expression that selects the indexed values.
+    /// The path, expression or fields that select the indexed values.
     pub extractor: String,
     /// The prefix of the indexed keys. Empty: all keys.
     pub prefix: String,
@@ -172,8 +174,8 @@ pub struct IndexBody {
     /// `ready`: complete. `filling`: existing records are being added. `partial`: contains only records written after
     /// `since_revision`. `failed`: see `failure`.
     pub state: &'static str,
-    /// For `failed`: `duplicate` if two records have the same value in a unique index, or `store_full` if the entries
-    /// exceed the limit of the store.
+    /// For `failed`: `duplicate` if two records have the same value in a unique index, `large_record` if a record has
+    /// too many values or is too large, or `store_full` if the entries exceed the limit of the store.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<&'static str>,
     /// For `filling`: the number of keys that were processed.
@@ -182,9 +184,19 @@ pub struct IndexBody {
     /// For `partial`: the revision after which records are indexed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since_revision: Option<u64>,
-    /// For the failure `duplicate`: the key of the second record with the same value.
+    /// For the failure `duplicate`: the key of the second record with the same value, or `(hidden)` without the right to
+    /// read it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub duplicate: Option<String>,
+    /// For the failure `duplicate`: the key of the first record, likewise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub duplicate_of: Option<String>,
+    /// For the failure `large_record`: the key of the record, likewise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub large_record: Option<String>,
+    /// Present if lookups omit values of so many records. Rebuild the index then.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub incomplete_records: Option<usize>,
     /// The number of index entries.
     pub entries: u64,
 }
@@ -194,7 +206,7 @@ impl IndexBody {
     pub fn new(status: &IndexStatus) -> Self {
         let definition = &status.definition;
         let (mut keys_visited, mut since_revision, mut duplicate) = (None, None, None);
-        let mut failure = None;
+        let (mut failure, mut large_record) = (None, None);
         let state = match &status.progress {
             IndexProgress::Ready => "ready",
             IndexProgress::Filling { keys } => {
@@ -209,6 +221,11 @@ impl IndexBody {
                 failure = Some("store_full");
                 "failed"
             }
+            IndexProgress::Failed { duplicate: key } if status.has_large_record => {
+                failure = Some("large_record");
+                large_record = Some(key.to_string());
+                "failed"
+            }
             IndexProgress::Failed { duplicate: key } => {
                 failure = Some("duplicate");
                 duplicate = Some(key.to_string());
@@ -217,7 +234,7 @@ impl IndexBody {
         };
         Self {
             name: definition.name().to_string(),
-            extractor: definition.extractor().to_string(),
+            extractor: definition.extractor_text(),
             prefix: String::from_utf8_lossy(definition.prefix()).into_owned(),
             unique: definition.is_unique(),
             json: definition.reads_json().then_some(true),
@@ -226,6 +243,9 @@ impl IndexBody {
             keys_visited,
             since_revision,
             duplicate,
+            duplicate_of: status.duplicate_of.as_ref().map(ToString::to_string),
+            large_record,
+            incomplete_records: Some(status.incomplete_records).filter(|count| *count > 0),
             entries: u64::try_from(status.entries).unwrap_or(u64::MAX),
         }
     }
@@ -273,7 +293,11 @@ pub(crate) async fn show(
 #[serde(deny_unknown_fields, default)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct LookupParams {
-    /// Only records with this value: a JSON string, number or bool. Cannot be combined with bounds.
+    /// Only records with this value in the first field, or with the values of this JSON array in the leading fields.
+    /// `value` and the bounds then apply to the next field.
+    within: Option<String>,
+    /// Only records with this value: a JSON string, number or bool, or an array for several fields. Cannot be combined
+    /// with bounds.
     value: Option<String>,
     /// Only values from this one on (included).
     from: Option<String>,
@@ -367,6 +391,9 @@ fn within<'a>(mut lookup: Lookup<'a>, params: &LookupParams) -> ApiResult<Lookup
             return Err(ApiError::invalid_request(format!("{names} cannot be combined")));
         }
     }
+    if let Some(text) = &params.within {
+        lookup = lookup.within(json_of("within", text)?);
+    }
     if let Some(text) = &params.value {
         lookup = lookup.equal(value_of("value", text)?);
     }
@@ -385,26 +412,26 @@ fn within<'a>(mut lookup: Lookup<'a>, params: &LookupParams) -> ApiResult<Lookup
     Ok(lookup)
 }
 
-/// Reads a value from the query, where it is written as JSON.
 fn value_of(name: &'static str, text: &str) -> ApiResult<IndexValue> {
-    let refused = || {
+    json_of(name, text).map(IndexValue::of)
+}
+
+/// Reads a value from the query, where it is written as JSON.
+fn json_of(name: &'static str, text: &str) -> ApiResult<JsonValue> {
+    let is_field = |value: &JsonValue| !value.is_array() && !value.is_object();
+    let is_valid = |value: &JsonValue| match value.as_array() {
+        Some(fields) => fields.iter().all(is_field),
+        None => is_field(value) && !value.is_null(),
+    };
+    // A document rejects an integer with more than 64 bits instead of rounding it.
+    let exact = document_from_json(text).ok();
+    let value = exact.and_then(|_| serde_json::from_str(text).ok());
+    value.filter(is_valid).ok_or_else(|| {
         let message = format!(
-            "query parameter `{name}` must be a JSON string, number or bool such as \"a\" or 7, not `{text:.40}`"
+            "query parameter `{name}` must be a JSON string, number or bool such as \"a\" or 7, or an array of these, \
+             not `{text:.40}`"
         );
         ApiError::invalid_request(message).with("parameter", name.to_owned())
-    };
-    let value: JsonValue = serde_json::from_str(text).map_err(|_| refused())?;
-    Ok(match value {
-        JsonValue::Bool(value) => value.into(),
-        JsonValue::String(value) => value.into(),
-        JsonValue::Number(number) => match (number.as_i64(), number.as_u64(), number.as_f64()) {
-            (Some(value), _, _) => value.into(),
-            (None, Some(value), _) => value.into(),
-            // Reject an integer with more than 64 bits instead of rounding it.
-            (None, None, Some(value)) if text.contains(['.', 'e', 'E']) => value.into(),
-            (None, None, _) => return Err(refused()),
-        },
-        JsonValue::Null | JsonValue::Array(_) | JsonValue::Object(_) => return Err(refused()),
     })
 }
 
@@ -425,11 +452,13 @@ mod tests {
         assert_eq!(read("18446744073709551615"), Some(u64::MAX.into()));
         assert_eq!(read("1.5"), Some(1.5.into()));
         assert_eq!(read("true"), Some(Literal::Bool(true).into()));
+        assert_eq!(read(r#"["a", null, 7]"#), Some(("a", None::<u8>, 7).into()));
         for text in [
             "a",
             "",
             "null",
-            "[1]",
+            "[[1]]",
+            "[18446744073709551616]",
             "{}",
             "NaN",
             "1e999",

@@ -5,6 +5,7 @@
 
 mod admit;
 mod clock;
+mod indexes;
 mod leases;
 mod login;
 mod observe;

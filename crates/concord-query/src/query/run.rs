@@ -10,14 +10,14 @@ use concord_core::index::Extractor;
 use concord_core::key::KeyRange;
 use concord_core::limits::SCAN_PAGE_BYTES;
 use concord_core::record::{Record, RecordRef};
-use concord_core::select::{Access, Candidate, QueryPosition, Walk};
+use concord_core::select::{Access, Candidate, IndexAccess, QueryPosition, Walk};
 use concord_core::view::{Direction, KeyFilter, ReadView, ViewError, pieces};
 
 use super::answer::Asked;
 use super::project::projected;
 use super::ways::{Order, Race, Way, readable};
 use super::{InvalidQuery, OrderBy, Query, QueryCursor};
-use crate::limits::STEPS_BETWEEN_LOOKS;
+use crate::limits::{PASSED_A_SCANNED, STEPS_BETWEEN_LOOKS};
 
 /// What a query returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -183,6 +183,8 @@ pub(super) struct Run<'a, 'q> {
     work: u64,
     looked_at: u64,
     scanned: u64,
+    /// The number of records that were left to the index, in the search for those without a value.
+    passed: u64,
     records: Vec<Record>,
     bytes: usize,
     /// The position of the last returned or skipped record, where the next page continues.
@@ -200,16 +202,15 @@ enum Part<'q> {
     Whole,
     /// Index entries for the value by which a record is ordered.
     Ordered(&'q Extractor),
-    /// Records without such a value.
-    Unordered(&'q Extractor),
+    /// Records for which the index of this access has no such value.
+    Unordered(&'q Extractor, &'q Access),
 }
 
 impl Part<'_> {
     fn has(self, value: &[u8], record: &RecordRef<'_>, work: &mut u64) -> bool {
         match self {
-            Self::Whole => true,
+            Self::Whole | Self::Unordered(..) => true,
             Self::Ordered(extractor) => sort_key(extractor, record, work) == value,
-            Self::Unordered(extractor) => sort_key(extractor, record, work).is_empty(),
         }
     }
 }
@@ -251,6 +252,7 @@ impl<'a, 'q> Run<'a, 'q> {
             work: 0,
             looked_at: 0,
             scanned: 0,
+            passed: 0,
             records: Vec::new(),
             bytes: 0,
             last: None,
@@ -271,7 +273,7 @@ impl<'a, 'q> Run<'a, 'q> {
     pub(super) fn walk(&mut self, way: &Way) -> Result<(), ViewError> {
         match &way.order {
             Order::Queried => return self.stream(&way.access, Part::Whole),
-            Order::Greatest(keys) => return self.descend(&way.access, keys),
+            Order::OfValues(keys) => return self.stream_both(&way.access, keys),
             Order::Other => {}
         }
         self.is_resumable = false;
@@ -289,27 +291,57 @@ impl<'a, 'q> Run<'a, 'q> {
             return self.hide();
         }
         self.overtaken_by = self.race.as_mut().and_then(Race::ended);
-        if self.overtaken_by.is_some() {
-            return ControlFlow::Break(());
-        }
-        // Scan at least one record, so that every request makes progress.
-        if self.scanned > 0 {
-            if self.scanned >= self.query.max_scanned {
-                self.stopped = Some(Stop::MaxScanned);
-                return ControlFlow::Break(());
-            }
-            if self.work.saturating_sub(self.looked_at) >= STEPS_BETWEEN_LOOKS {
-                self.looked_at = self.work;
-                if (self.is_over)() {
-                    self.stopped = Some(Stop::Deadline);
-                    return ControlFlow::Break(());
-                }
-            }
-        }
+        self.go_on(self.scanned >= self.query.max_scanned)?;
         self.scanned += 1;
         self.work += 1;
         let matches = record.is_some_and(|record| self.filter.holds(record, self.now, &mut self.work));
         ControlFlow::Continue(matches)
+    }
+
+    /// Like [`Run::look`], but passes a record that belongs to another part.
+    fn look_in(
+        &mut self,
+        part: Part<'_>,
+        key: &[u8],
+        record: Option<&RecordRef<'a>>,
+    ) -> ControlFlow<(), bool> {
+        let (Part::Unordered(extractor, by_value), Some(found)) = (part, record) else {
+            return self.look(key, record);
+        };
+        if self.shown.is_some_and(|shown| !shown.shows(key)) {
+            return self.hide();
+        }
+        self.work = self.work.saturating_add(STEPS_BETWEEN_LOOKS);
+        if self.view.sort_key_in(by_value, extractor, found).is_empty() {
+            return self.look(key, record);
+        }
+        self.overtaken_by = self.race.as_mut().and_then(Race::ended_by_index);
+        self.go_on(self.passed >= self.query.max_scanned.saturating_mul(PASSED_A_SCANNED))?;
+        self.passed += 1;
+        ControlFlow::Continue(false)
+    }
+
+    /// Ends the run if another way is shorter, if it has reached a limit, or if its deadline has passed.
+    fn go_on(&mut self, is_at_limit: bool) -> ControlFlow<()> {
+        if self.overtaken_by.is_some() {
+            return ControlFlow::Break(());
+        }
+        // Read at least one record, so that every request makes progress.
+        if self.scanned == 0 && self.passed == 0 {
+            return ControlFlow::Continue(());
+        }
+        if is_at_limit {
+            self.stopped = Some(Stop::MaxScanned);
+            return ControlFlow::Break(());
+        }
+        if self.work.saturating_sub(self.looked_at) >= STEPS_BETWEEN_LOOKS {
+            self.looked_at = self.work;
+            if (self.is_over)() {
+                self.stopped = Some(Stop::Deadline);
+                return ControlFlow::Break(());
+            }
+        }
+        ControlFlow::Continue(())
     }
 
     /// Skips a hidden record. Hidden records have their own limit, so that neither the scan limit nor the
@@ -349,24 +381,43 @@ impl<'a, 'q> Run<'a, 'q> {
         Ok(())
     }
 
-    /// Reads in descending order: first the records in the index, then those without a value.
-    fn descend(&mut self, by_value: &Access, keys: &KeyRange) -> Result<(), ViewError> {
+    /// Reads the records with a value from an index, and the others by key. These come first in ascending order.
+    fn stream_both(&mut self, by_value: &Access, keys: &KeyRange) -> Result<(), ViewError> {
         let OrderBy::Value(extractor) = &self.query.order else {
             return Ok(());
         };
-        let begins_behind = self.after.clone();
-        let is_among_values = begins_behind.as_ref().is_none_or(|(value, _)| !value.is_empty());
-        if is_among_values {
-            self.stream(by_value, Part::Ordered(extractor))?;
+        let by_key = Access::Keys(keys.clone());
+        let mut parts = [
+            (&by_key, Part::Unordered(extractor, by_value)),
+            (by_value, Part::Ordered(extractor)),
+        ];
+        if self.query.direction == Direction::Descending {
+            parts.reverse();
+        }
+        // Hidden keys must not decide how a query reads.
+        let all_have_values = self.shown.is_none()
+            && self.revision == self.view.revision()
+            && self.view.sorts_all(by_value, extractor);
+        for (access, part) in parts {
+            let is_of_values = matches!(part, Part::Ordered(_));
+            if self
+                .after
+                .as_ref()
+                .is_some_and(|(value, _)| value.is_empty() == is_of_values)
+            {
+                // An earlier page has completed this part.
+                continue;
+            }
+            if is_of_values || !all_have_values {
+                self.stream(access, part)?;
+            }
             if self.is_more || self.overtaken_by.is_some() || self.stopped.is_some() || self.damage.is_some()
             {
-                return Ok(());
+                break;
             }
             self.after = None;
         }
-        let done = self.stream(&Access::Keys(keys.clone()), Part::Unordered(extractor));
-        self.after = begins_behind;
-        done
+        Ok(())
     }
 
     /// Reads records that arrive in the order of the query.
@@ -376,14 +427,15 @@ impl<'a, 'q> Run<'a, 'q> {
         let walk = Walk {
             direction: self.query.direction,
             revision: self.revision,
-            after: after
-                .as_ref()
-                .map(|(value, key)| (value.as_slice(), key.as_slice())),
+            after: after.as_ref().map(|(value, key)| match value.as_slice() {
+                [] if is_by_value => (IndexAccess::NO_VALUE, key.as_slice()),
+                value => (value, key.as_slice()),
+            }),
         };
         self.each(access, walk, |run, candidate| {
             let Candidate { key, value, record } = candidate;
             let hidden = run.hidden;
-            let matches = run.look(key, record.as_ref())?;
+            let matches = run.look_in(part, key, record.as_ref())?;
             // A hidden key becomes the position only if the page ends at it, and if it has a place in the order.
             if run.hidden > hidden && (run.may_skip || matches!(access, Access::Index(_)) && value.is_empty())
             {
@@ -407,7 +459,7 @@ impl<'a, 'q> Run<'a, 'q> {
             }
             let (by_value, by_key) = run.last.get_or_insert_default();
             by_value.clear();
-            if is_by_value {
+            if is_by_value && value != IndexAccess::NO_VALUE {
                 by_value.extend_from_slice(value);
             }
             by_key.clear();

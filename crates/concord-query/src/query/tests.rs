@@ -1,5 +1,6 @@
 //! Tests of single queries. For tests over all queries see [`properties`].
 
+mod orders;
 mod packed;
 mod plans;
 mod properties;
@@ -28,6 +29,12 @@ impl Log {
             sequence: 1,
         };
         log.group(true, vec![]);
+        log
+    }
+
+    fn newest() -> Self {
+        let mut log = Self::new();
+        log.group(false, vec![Store::raise(MachineVersion::NEWEST).unwrap()]);
         log
     }
 
@@ -69,8 +76,8 @@ impl Log {
 
     fn index(&mut self, name: &str, text: &str, prefix: &str) {
         let name = IndexName::new(name).unwrap();
-        let extractor = extractor::parse(text).unwrap();
-        let definition = IndexDefinition::new(name, prefix.as_bytes().to_vec(), extractor, false).unwrap();
+        let fields = extractor::parse_fields(text).unwrap();
+        let definition = IndexDefinition::of_fields(name, prefix.as_bytes().to_vec(), fields, false).unwrap();
         self.run(&Command::CreateIndex {
             definition: definition.into(),
             fill: true,

@@ -39,23 +39,33 @@ pub(super) enum Order {
     Queried,
     /// Another order, so the records have to be sorted.
     Other,
-    /// The descending order of the query, if the records without a value follow. They are among these keys.
-    Greatest(KeyRange),
+    /// The order of the query, but only for records with a value. The others are among these keys.
+    OfValues(KeyRange),
 }
 
 /// Counts the records of several ways at the same time, up to the end of the shortest.
-pub(super) struct Race<'a>(Vec<Steps<'a>>);
+pub(super) struct Race<'a> {
+    ways: Vec<Steps<'a>>,
+    /// The place of the way by key.
+    keys: Option<usize>,
+}
 
 impl Race<'_> {
     /// Counts one more record of each way. Returns the place of a way that has no more.
     pub(super) fn ended(&mut self) -> Option<usize> {
-        self.0.iter_mut().position(|steps| steps.next().is_none())
+        self.ways.iter_mut().position(|steps| steps.next().is_none())
+    }
+
+    /// Like [`Race::ended`], while the keys are searched for records without a value. To sort all keys would cost more.
+    pub(super) fn ended_by_index(&mut self) -> Option<usize> {
+        let mut ways = self.ways.iter_mut().enumerate();
+        ways.position(|(place, steps)| Some(place) != self.keys && steps.next().is_none())
     }
 
     /// Returns the place of the shortest way, if it has at most `most` records.
     fn shortest(&mut self, most: u64, is_over: &mut dyn FnMut() -> bool) -> Option<usize> {
         // A single way needs no choice.
-        if self.0.len() < 2 {
+        if self.ways.len() < 2 {
             return None;
         }
         for count in 0..=most {
@@ -72,7 +82,7 @@ impl Race<'_> {
 
     /// Lets the way at this place never end.
     pub(super) fn without(mut self, place: usize) -> Self {
-        if let Some(steps) = self.0.get_mut(place) {
+        if let Some(steps) = self.ways.get_mut(place) {
             *steps = Box::new(std::iter::repeat(()));
         }
         self
@@ -98,7 +108,7 @@ impl<'a> Asked<'a, '_> {
         if let Some(Access::Keys(keys)) = keys
             && ways.iter().all(|way| way.order == Order::Other)
         {
-            ways.extend(self.greatest(keys)?);
+            ways.extend(self.of_values(keys)?);
         }
         self.avoid_shared_indexes(&mut ways);
         ways.sort_by_key(|way| match (&way.order, &way.access) {
@@ -106,9 +116,12 @@ impl<'a> Asked<'a, '_> {
             (Order::Queried, Access::Keys(_) | Access::Nothing) => 1,
             (Order::Other, Access::Keys(_) | Access::Nothing) => 2,
             (Order::Other, Access::Index(_)) => 3,
-            (Order::Greatest(_), _) => 4,
+            (Order::OfValues(_), _) => 4,
         });
-        let race = Race(ways.iter().map(|way| self.steps(way)).collect());
+        let race = Race {
+            ways: ways.iter().map(|way| self.steps(way)).collect(),
+            keys: ways.iter().position(|way| matches!(way.access, Access::Keys(_))),
+        };
         Ok((ways, race))
     }
 
@@ -138,11 +151,9 @@ impl<'a> Asked<'a, '_> {
         }
     }
 
-    /// Returns an index that yields the records in descending order of the query. Ascending order is not possible,
-    /// because it starts with the records without a value, and no index contains these.
-    fn greatest(&self, keys: KeyRange) -> Result<Option<Way>, QueryError> {
-        let (OrderBy::Value(extractor), Direction::Descending) = (&self.query.order, self.query.direction)
-        else {
+    /// Returns an index that yields the records with a value in the order of the query.
+    fn of_values(&self, keys: KeyRange) -> Result<Option<Way>, QueryError> {
+        let OrderBy::Value(extractor) = &self.query.order else {
             return Ok(None);
         };
         let Some(access) = self.view.in_order_of(extractor, &keys) else {
@@ -152,7 +163,7 @@ impl<'a> Asked<'a, '_> {
         Ok(order.map(|_| Way {
             access,
             conjuncts: Vec::new(),
-            order: Order::Greatest(keys),
+            order: Order::OfValues(keys),
         }))
     }
 
@@ -160,7 +171,7 @@ impl<'a> Asked<'a, '_> {
         // Hidden keys do not count: the answer shows which way was chosen.
         let steps = self.view.steps_shown(&way.access, self.shown);
         match &way.order {
-            Order::Greatest(keys) => {
+            Order::OfValues(keys) => {
                 Box::new(steps.chain(self.view.steps_shown(&Access::Keys(keys.clone()), self.shown)))
             }
             Order::Queried | Order::Other => steps,
@@ -214,7 +225,13 @@ impl Query {
                 .flat_map(|(_, conjuncts)| conjuncts)
                 .collect()
         };
-        let is_ordered = |query: &Self| matches!(&query.order, OrderBy::Value(extractor) if view.in_order_of(extractor, &query.range).is_some());
+        let is_ordered = |query: &Self| {
+            let OrderBy::Value(extractor) = &query.order else {
+                return false;
+            };
+            let access = view.in_order_of(extractor, &query.range);
+            matches!(access, Some(Access::Index(access)) if access.definition().extractor() == extractor)
+        };
         let with_json = answered(reading_json);
         let loses_index = answered(self)
             .iter()
@@ -237,9 +254,7 @@ impl Query {
             (Access::Nothing, _) | (Access::Keys(_), OrderBy::Key) => true,
             (Access::Index(access), OrderBy::Key) => access.is_point(),
             (Access::Keys(_), OrderBy::Value(_)) => false,
-            (Access::Index(access), OrderBy::Value(extractor)) => {
-                access.is_of_single_values() && access.definition().extractor() == extractor
-            }
+            (Access::Index(access), OrderBy::Value(extractor)) => access.is_sorted_by(extractor),
         }
     }
 }

@@ -77,6 +77,8 @@ cases! {
         lookups_by_range_are_in_the_order_of_values,
         pages_of_a_lookup_show_one_revision,
         a_unique_index_refuses_the_second_writer,
+        an_index_of_several_fields_finds_by_the_leading_ones,
+        an_index_names_the_records_that_it_cannot_have,
         a_faulty_extractor_is_shown_with_its_place,
         an_index_without_what_was_there_is_completed_by_a_reindex,
     ]

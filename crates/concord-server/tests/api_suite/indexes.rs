@@ -1,11 +1,16 @@
 //! Cases about secondary indexes.
 
+mod fields;
+
 use std::time::Duration;
 
 use concord_server::{Concord, IndexProgress, IndexStatus, Lookup};
 use futures::TryStreamExt as _;
 use serde_json::json;
 
+pub(crate) use self::fields::{
+    an_index_names_the_records_that_it_cannot_have, an_index_of_several_fields_finds_by_the_leading_ones,
+};
 use crate::api_suite::cases::{get, keys, put, refusal};
 use crate::api_suite::patience::eventually;
 

@@ -79,6 +79,51 @@ async fn an_index_reads_json_text_only_if_it_is_asked_to() {
 }
 
 #[tokio::test]
+async fn an_index_of_several_fields_is_looked_up_within_the_leading_ones() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    for (key, org, mail) in [("u1", 7, "Ada"), ("u2", 7, "bob"), ("u3", 8, "ada")] {
+        ok(
+            node,
+            &[
+                "put",
+                key,
+                &format!(r#"{{"org":{org},"mail":"{mail}"}}"#),
+                "--json",
+            ],
+        );
+    }
+    let create = |fields| ["index", "create", fields, fields, "--unique", "--wait"];
+    ok(node, &create("($.org, lower($.mail))"));
+    let lookup = [
+        "index",
+        "lookup",
+        "($.org, lower($.mail))",
+        "--keys-only",
+        "--within",
+        "7",
+    ];
+    for (more, keys) in [
+        (&[][..], "u1\nu2\n"),
+        (&["ADA"], "u1\n"),
+        (&["--after", "ada"], "u2\n"),
+    ] {
+        assert_eq!(ok(node, &[&lookup[..], more].concat()), keys);
+    }
+    fails(node, &create("lower($.mail)"), 5, "u3 repeats a value of u1");
+    fails(
+        node,
+        &["put", "u4", r#"{"org":7,"mail":"BOB"}"#, "--json"],
+        5,
+        "key `u2`",
+    );
+
+    let count = ["query", "value.org > 0", "--count", "--max-scanned", "1"];
+    fails(node, &count, 4, "max_scanned");
+    assert_eq!(ok(node, &[&count[..], &["--all"]].concat()), "3\n");
+}
+
+#[tokio::test]
 async fn only_people_are_told_that_a_json_object_is_stored_as_text() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];

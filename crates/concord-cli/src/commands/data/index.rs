@@ -74,23 +74,15 @@ pub(crate) async fn run(
 
 /// Fails unless the wait has ended with an index that lookups can use.
 fn check_filled(name: &str, index: &IndexStatus) -> Result<(), CliError> {
-    let again = format!("and run `concord index reindex {name}`");
-    let (code, trouble) = match &index.progress {
-        IndexProgress::Ready | IndexProgress::WritesSince(_) => return Ok(()),
-        IndexProgress::Filling { .. } => (
-            "incomplete",
-            format!("makes no progress: see `concord index show {name}`"),
-        ),
-        IndexProgress::Failed { .. } if index.lacks_room => (
-            "quota_exceeded",
-            format!("has failed at the limit of the store: make room, {again}"),
-        ),
-        IndexProgress::Failed { duplicate } => (
-            "unique_violation",
-            format!("has failed, because {duplicate} repeats a value: correct the record, {again}"),
-        ),
-    };
-    Err(CliError::request(code, format!("index {name} {trouble}")))
+    if let Some(failure) = index.failure() {
+        let message = format!("{}, and run `concord index reindex {name}`", failure.message());
+        return Err(failure.with_message(message).into());
+    }
+    if let IndexProgress::Filling { .. } = index.progress {
+        let message = format!("index {name} makes no progress: see `concord index show {name}`");
+        return Err(CliError::request("incomplete", message));
+    }
+    Ok(())
 }
 
 fn show(out: &mut Out, index: IndexStatus) -> Result<(), CliError> {
@@ -140,21 +132,37 @@ fn print(out: &mut Out, answer: &Value, indexes: &[IndexStatus]) -> Result<(), C
 
 /// Describes the build progress of an index.
 fn state_of(index: &IndexBody) -> String {
-    match (index.keys_visited, index.since_revision, &index.duplicate) {
+    let of = index
+        .duplicate_of
+        .as_ref()
+        .map(|key| format!(", a duplicate of {key}"));
+    match (
+        index.keys_visited,
+        index.since_revision,
+        &index.duplicate,
+        &index.large_record,
+    ) {
         (Some(keys), ..) => format!("filling, {keys} keys"),
-        (_, Some(revision), _) => format!("since revision {revision}"),
-        (.., Some(key)) => cell(&format!("failed at {key}")),
+        (_, Some(revision), ..) => format!("since revision {revision}"),
+        (.., Some(key), _) => cell(&format!("failed at {key}{}", of.unwrap_or_default())),
+        (.., Some(key)) => cell(&format!("failed at {key}, which is too large")),
         _ if index.failure.is_some() => "failed: the store is full".to_owned(),
-        _ => index.state.to_owned(),
+        _ => match index.incomplete_records {
+            Some(count) => format!("{}, omits values of {count} records", index.state),
+            None => index.state.to_owned(),
+        },
     }
 }
 
 async fn lookup(db: &Concord, out: &mut Out, args: &LookupArgs) -> Result<(), CliError> {
     let value = |text: &Option<String>| text.as_deref().map(|text| scalar(text, args.text)).transpose();
+    let leading = args.within.iter().map(|text| json_of(text, args.text));
+    let leading = leading.collect::<Result<Vec<_>, _>>()?;
     let lookup = db
         .lookup(&args.name)
         .plan(args.read.plan(db)?)
         .limit(options::limit(args.limit, SCAN_PAGE_DEFAULT)?)
+        .flag(!leading.is_empty(), |lookup| lookup.within(&leading))
         .given(value(&args.value)?, Lookup::equal)
         .given(value(&args.from)?, Lookup::from)
         .given(value(&args.after)?, Lookup::after)
@@ -174,22 +182,18 @@ async fn lookup(db: &Concord, out: &mut Out, args: &LookupArgs) -> Result<(), Cl
 }
 
 /// Reads a number, a boolean or a quoted string as JSON, unless it must be text. Everything else is text.
+fn json_of(text: &str, is_text: bool) -> Result<Value, Error> {
+    match serde_json::from_str(text).ok().filter(|_| !is_text) {
+        Some(Value::Number(number)) if number.is_f64() && !text.contains(['.', 'e', 'E']) => Err(
+            Error::invalid_request(format!("`{text:.40}` is not a whole number of 64 bits")),
+        ),
+        Some(value @ (Value::Bool(_) | Value::String(_) | Value::Number(_))) => Ok(value),
+        Some(Value::Null | Value::Array(_) | Value::Object(_)) | None => Ok(text.into()),
+    }
+}
+
 fn scalar(text: &str, is_text: bool) -> Result<IndexValue, Error> {
-    Ok(match serde_json::from_str(text).ok().filter(|_| !is_text) {
-        Some(Value::Bool(value)) => value.into(),
-        Some(Value::String(value)) => value.into(),
-        Some(Value::Number(number)) => match (number.as_i64(), number.as_u64(), number.as_f64()) {
-            (Some(value), ..) => value.into(),
-            (_, Some(value), _) => value.into(),
-            (.., Some(value)) if text.contains(['.', 'e', 'E']) => value.into(),
-            _ => {
-                return Err(Error::invalid_request(format!(
-                    "`{text:.40}` is not a whole number of 64 bits"
-                )));
-            }
-        },
-        Some(Value::Null | Value::Array(_) | Value::Object(_)) | None => text.into(),
-    })
+    json_of(text, is_text).map(IndexValue::of)
 }
 
 impl IndexCommand {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use concord_core::limits::DELETE_WHERE_KEYS_MAX;
 use concord_http::json::{PlanBody, QueryAnswer};
 use concord_kv::query::Query;
-use concord_kv::{Concord, Error};
+use concord_kv::{Concord, Error, ErrorKind};
 use serde_json::json;
 
 use crate::args::QueryArgs;
@@ -25,9 +25,7 @@ pub(crate) async fn query(Session { db, out, .. }: &mut Session, args: &QueryArg
         return delete(db, out, args).await;
     }
     if args.count {
-        let found = query_of(db, args, None)?.count().await?;
-        let answer = json!({ "count": found.data, "revision": found.revision.get() });
-        return out.answer(&answer, found.data.to_string());
+        return count(db, out, args).await;
     }
     if args.explain {
         let found = query_of(db, args, None)?.explain().await?;
@@ -57,6 +55,22 @@ pub(crate) async fn query(Session { db, out, .. }: &mut Session, args: &QueryArg
         Ok(page.cursor.map(|cursor| cursor.to_string()))
     })
     .await
+}
+
+/// Counts the matching records. The cursor of a request that stops early contains the count so far.
+async fn count(db: &Concord, out: &mut Out, args: &QueryArgs) -> Result<(), CliError> {
+    let mut cursor = args.cursor.clone();
+    let found = loop {
+        match query_of(db, args, cursor.as_deref())?.count().await {
+            Ok(found) => break found,
+            Err(error) => {
+                let is_unbounded = args.max_scanned.is_none() && error.kind() == ErrorKind::BatchTooLarge;
+                cursor = go_on(out, error, args.all || is_unbounded, cursor.as_deref())?;
+            }
+        }
+    };
+    let answer = json!({ "count": found.data, "revision": found.revision.get() });
+    out.answer(&answer, found.data.to_string())
 }
 
 /// A request that has scanned its maximum without finding a record fails with a cursor. Returns it for `--all`.
@@ -171,10 +185,15 @@ fn is_narrowed(args: &QueryArgs) -> bool {
 
 /// Parses fields as `NAME=EXPRESSION`, or as an expression that is also the name.
 fn fields(written: &[String]) -> Result<BTreeMap<&str, &str>, CliError> {
+    // The sign can also belong to an operator, or stand in a string.
+    let is_name = |name: &str| !name.is_empty() && !name.ends_with(['<', '>', '!']);
+    let is_expression = |text: &str| concord_query::expression::parse(text).is_ok();
     let mut fields = BTreeMap::new();
     for field in written {
         let (name, text) = match field.split_once('=') {
-            Some((name, text)) if !name.is_empty() && !text.starts_with('=') => (name, text),
+            Some((name, text)) if is_name(name) && !text.starts_with('=') && !is_expression(field) => {
+                (name, text)
+            }
             Some(_) | None => (field.as_str(), field.as_str()),
         };
         if fields.insert(name, text).is_some() {
@@ -202,4 +221,25 @@ fn print_plan(out: &mut Out, plan: &PlanBody) -> Result<(), CliError> {
     ])?;
     out.facts(plan.by_index.iter().map(|part| ("by index", cell(part))))?;
     out.facts(plan.filters.iter().map(|part| ("filter", cell(part))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_sign_of_its_own_ends_the_name_of_a_field() {
+        let whole = [
+            "value.age>=18",
+            "value.age <= age",
+            "value.a!=1",
+            "value.a==1",
+            "value.s.contains('a=b')",
+        ];
+        for text in whole {
+            assert_eq!(fields(&[text.to_owned()]).unwrap(), [(text, text)].into());
+        }
+        let named = ["is adult=value.age>=18".to_owned()];
+        assert_eq!(fields(&named).unwrap(), [("is adult", "value.age>=18")].into());
+    }
 }

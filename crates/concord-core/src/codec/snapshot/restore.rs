@@ -447,6 +447,9 @@ impl StoreRestorer {
         if matches!(index.fill, Fill::NoRoom { .. }) && self.state.version.version < MachineVersion::FOURTH {
             return Err(malformed("unknown index progress"));
         }
+        if index.is_exact && self.state.version.version < MachineVersion::SIXTH {
+            return Err(malformed("unknown index progress"));
+        }
         if index.since > self.state.revision {
             return Err(malformed("index is newer than the snapshot"));
         }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use concord_auth::Read;
-use concord_core::index::{IndexName, IndexStatus};
+use concord_core::index::{IndexName, IndexStatus, WholeStatus};
 use concord_core::options::ReadPlan;
 use concord_core::view::{IndexRequest, ViewError};
 use concord_node::not_found::Named;
@@ -21,7 +21,7 @@ impl Local {
             (),
             |()| Read::ListIndexes,
             plan,
-            |(), seen| Ok(seen.view().indexes().collect()),
+            |(), seen| Ok(statuses(seen).collect()),
         )
     }
 
@@ -30,9 +30,23 @@ impl Local {
             name,
             |_| Read::ListIndexes,
             plan,
-            |name, seen| {
-                let found = seen.view().index(&name);
-                found.ok_or_else(|| Named::index(name.as_str()).not_found())
+            |name, seen| status(seen, &name),
+        )
+    }
+
+    /// Returns one index, or all.
+    pub(in crate::concord) fn whole_indexes(
+        &self,
+        plan: ReadPlan,
+        name: Option<IndexName>,
+    ) -> Reading<'_, Vec<WholeStatus>> {
+        self.read(
+            name,
+            |_| Read::ListIndexes,
+            plan,
+            |name, seen| match name {
+                Some(name) => Ok(vec![status(seen, &name)?.into()]),
+                None => Ok(statuses(seen).map(WholeStatus::from).collect()),
             },
         )
     }
@@ -73,6 +87,17 @@ impl Local {
                 .await?
         })
     }
+}
+
+/// The right to list indexes includes no right to keys.
+fn statuses(seen: &AuthorizedView) -> impl Iterator<Item = IndexStatus> {
+    let shown = |status: IndexStatus| status.shown(|key| seen.sight().shows(key));
+    seen.view().indexes().map(shown)
+}
+
+fn status(seen: &AuthorizedView, name: &IndexName) -> Result<IndexStatus, Error> {
+    let found = statuses(seen).find(|status| status.definition.name() == name);
+    found.ok_or_else(|| Named::index(name.as_str()).not_found())
 }
 
 /// Returns the request that continues behind a cursor.

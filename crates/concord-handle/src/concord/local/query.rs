@@ -108,8 +108,12 @@ fn refusal(error: QueryError) -> Error {
             cursor,
         } => {
             let advice = match &cursor {
-                Some(_) => "continue with the cursor, narrow the query, or create an index",
-                None => "it must sort all results: narrow the query, create an index, or raise the limit",
+                Some(_) => {
+                    "continue with the cursor, raise max_scanned, narrow the query, or create an index"
+                }
+                None => {
+                    "it must sort all results: narrow the query, create an index for its order, or raise max_scanned"
+                }
             };
             let (kind, message) = match stopped {
                 Stop::MaxScanned => (ErrorKind::BatchTooLarge, format!("{message}; {advice}")),

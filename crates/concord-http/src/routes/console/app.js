@@ -10,6 +10,7 @@ import { forget, isSignInNeeded, keepLogin, signInForms } from "./login.js";
 import * as audit from "./audit.js";
 import * as backups from "./backups.js";
 import * as cluster from "./cluster.js";
+import * as indexes from "./indexes.js";
 import * as key from "./key.js";
 import * as keys from "./keys.js";
 import * as leases from "./leases.js";
@@ -23,6 +24,7 @@ import * as watch from "./watch.js";
 /// The pages in the order of the menu. `needs` is a permission for the whole cluster.
 const PAGES = {
   keys: { group: "Data", title: "Keys", icon: "folder", show: (root, at) => (at.name || at.parameters.new ? key : keys).show(root, at) },
+  indexes: { group: "Data", title: "Indexes", icon: "search", show: indexes.show, needs: "admin" },
   undo: { group: "Data", title: "Undo", icon: "undo", show: undo.show },
   watch: { group: "Data", title: "Watch", icon: "eye", show: watch.show },
   locks: { group: "Coordination", title: "Locks", icon: "lock", show: locks.show },

@@ -56,6 +56,7 @@ export function keyLink({ key, key_base64 }) {
 const ICONS = {
   folder: "M3 5h6l2 3h10v11H3z",
   file: "M6 3h8l5 5v13H6zM14 3v5h5",
+  search: "M4 10.5a6.5 6.5 0 1 0 13 0 6.5 6.5 0 1 0-13 0M15 15l6 6",
   undo: "M9 4 4 9l5 5M4 9h10a5.5 5.5 0 0 1 0 11h-4",
   eye: "M2 12q10-14 20 0-10 14-20 0M10 12a2 2 0 1 0 4 0 2 2 0 1 0-4 0",
   lock: "M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4",

@@ -66,6 +66,10 @@ impl Service {
             // Boxed, because its future would enlarge every write.
             Box::pin(self.admit_lease_command(caller, &request.command, deadline)).await?;
         }
+        if let Command::CreateIndex { .. } | Command::Reindex { .. } = request.command {
+            // An index keeps the rules of the version that builds it, and a new cluster is about to get the newest one.
+            Box::pin(self.node.supports(MachineVersion::SIXTH, deadline)).await;
+        }
         let about = Named::in_command(&request.command);
         let answered = |outcome: Result<Reply, Rejection>| outcome.map_err(|found| refusal(found, about));
         // An anonymous write is guarded by the policy, too: none is applied after the cluster requires tokens.
@@ -73,7 +77,7 @@ impl Service {
             && !caller.depends_on_policy()
         {
             let encoding = self.prepare(authorize(principal, *request)?, packing, deadline);
-            return answered(self.send(encoding.await?, deadline).await?);
+            return answered(self.send_for(caller, encoding.await?, deadline).await?);
         }
         if request.guard.is_some() {
             return Err(Error::invalid_request(
@@ -123,7 +127,7 @@ impl Service {
             {
                 return Ok(Err(refusal));
             }
-            match self.send(bytes.clone(), deadline).await? {
+            match self.send_for(caller, bytes.clone(), deadline).await? {
                 Err(Rejection::PolicyChanged { policy_revision }) => {
                     self.check_again(authorized_by, policy_revision, deadline)?;
                     authorized =
@@ -247,6 +251,27 @@ impl Service {
             self.reserve.admit(&request.command)?;
         }
         Ok(())
+    }
+
+    /// Like [`Service::send`], but turns the rejection by an index into an error that names the record.
+    async fn send_for(
+        &self,
+        caller: &Caller,
+        bytes: Bytes,
+        deadline: Instant,
+    ) -> Result<Result<Reply, Rejection>, Error> {
+        let kept = self
+            .views
+            .peek(|latest| latest.view.has_indexes())
+            .then(|| bytes.clone());
+        let refused = match (self.send(bytes, deadline).await?, kept) {
+            // Boxed, because this case is rare and its future would enlarge every write.
+            (Err(rejection), Some(request)) if rejection.is_of_index() => {
+                Box::pin(self.refused_by_index(caller, request, rejection, deadline))
+            }
+            (outcome, _) => return Ok(outcome),
+        };
+        Err(refused.await)
     }
 
     async fn send(&self, bytes: Bytes, deadline: Instant) -> Result<Result<Reply, Rejection>, Error> {

@@ -21,7 +21,7 @@ const KEYS: [&str; 8] = ["a:1", "a:2", "a:3", "a:40", "b:1", "b:2", "c", "a:1:x"
 fn arb_document() -> impl Strategy<Value = Document> {
     let scalar = prop_oneof![
         4 => (0_i64..4).prop_map(Document::integer),
-        2 => select(&["x", "y", "", "xa", "x\0", "xb"][..]).prop_map(text),
+        2 => select(&["x", "y", "", "X", "xa", "x\0", "xb"][..]).prop_map(text),
         1 => any::<bool>().prop_map(Document::Bool),
         1 => Just(Document::Null),
     ];
@@ -255,12 +255,12 @@ proptest! {
         writes in arb_writes(),
         later in arb_writes(),
         sources in vec(select(&["a:*", "a:1*", "b:*", "c", "a:2", "*1", "*"][..]), 0..3),
-        index in proptest::option::of(select(&["$.n", "$.n[*]", "$.m"][..])),
+        index in proptest::option::of(select(&["$.n", "$.n[*]", "$.m", "($.n, $.m)"][..])),
         is_past in any::<bool>(),
         asked in arb_asked(),
     ) {
         let shown = Shown::new(sources);
-        let mut log = Log::new();
+        let mut log = Log::newest();
         if let Some(text) = index {
             log.index("i", text, "");
         }
@@ -302,7 +302,7 @@ proptest! {
         limit in 1_usize..4,
     ) {
         let shown = Shown::new(sources);
-        let mut log = Log::new();
+        let mut log = Log::newest();
         log.index("i", "$.n", "");
         write(&mut log, &writes);
         let direction = if is_descending { Direction::Descending } else { Direction::Ascending };
@@ -351,13 +351,14 @@ proptest! {
     fn plans_find_what_a_full_scan_finds_over_any_pages(
         first in arb_writes(),
         between in arb_writes(),
-        indexes in vec((select(&["$.n", "$.n[*]", "$.m", "value.n", "value", "value.n + value.m"][..]),
+        indexes in vec((select(&["$.n", "$.n[*]", "$.m", "value.n", "value", "value.n + value.m",
+            "($.n, $.m)", "($.m, value.n)", "lower($.n)", "($.n, $.m[*], version)"][..]),
             select(&["", "a:"][..])), 0..4),
         is_late in any::<bool>(),
         drops in any::<bool>(),
         asked in arb_asked(),
     ) {
-        let mut log = Log::new();
+        let mut log = Log::newest();
         if is_late {
             write(&mut log, &first);
         }
@@ -416,12 +417,12 @@ proptest! {
     fn hidden_keys_change_no_page(
         writes in arb_writes(),
         hidden in [vec((select(&KEYS[..]), arb_document()), 6), vec((select(&KEYS[..]), arb_document()), 6)],
-        index in select(&["$.n", "$.n[*]", "$.m"][..]),
+        index in select(&["$.n", "$.n[*]", "$.m", "($.n, $.m)"][..]),
         asked in arb_asked(),
         output in select(&[Output::Pairs, Output::Count][..]),
     ) {
         let [one, other] = hidden.map(|hidden| {
-            let mut log = Log::new();
+            let mut log = Log::newest();
             log.index("i", index, "");
             write(&mut log, &writes);
             for (beside, document) in hidden {
@@ -437,11 +438,11 @@ proptest! {
     #[test]
     fn a_delete_by_filter_removes_what_the_query_finds(
         writes in arb_writes(),
-        indexes in vec((select(&["$.n", "$.n[*]", "$.m", "value"][..]), select(&["", "a:"][..])), 0..3),
+        indexes in vec((select(&["$.n", "$.n[*]", "$.m", "value", "($.n, $.m)"][..]), select(&["", "a:"][..])), 0..3),
         asked in arb_asked(),
         limit in proptest::option::of(0_u64..4),
     ) {
-        let mut log = Log::new();
+        let mut log = Log::newest();
         for (place, (text, prefix)) in indexes.iter().enumerate() {
             log.index(&format!("i{place}"), text, prefix);
         }

@@ -131,7 +131,10 @@ impl Cluster {
             let (cause, repair) = match index.lacks_room {
                 true => ("the store is full", "make room".to_owned()),
                 false => (
-                    "two records have one value",
+                    match index.has_large_record {
+                        true => "a record has too many values or is too large",
+                        false => "two records have one value",
+                    },
                     format!("correct the record that `concord index show {name}` names"),
                 ),
             };
@@ -150,6 +153,15 @@ impl Cluster {
                 Degraded,
                 format!("failed indexes that are not named here: {unnamed}"),
                 advice,
+            );
+        }
+        let incomplete = indexes.iter().filter(|index| index.incomplete_records > 0);
+        if let count @ 1.. = incomplete.count() {
+            let message = format!("indexes whose lookups omit values of large records: {count}");
+            check.add(
+                Warning,
+                message,
+                "find them with `concord index list`, and run `concord index reindex`",
             );
         }
         check.or_ok("no index has failed".to_owned());
