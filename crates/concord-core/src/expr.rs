@@ -276,7 +276,7 @@ impl<'a> Scope<'a> {
     }
 
     /// I24: returns the scope in which expressions have the meaning of a machine version.
-    pub(crate) fn as_of(mut self, machine: MachineVersion) -> Self {
+    pub(crate) fn in_version(mut self, machine: MachineVersion) -> Self {
         (self.skips_mark, self.parsed) = (machine >= MachineVersion::SIXTH, OnceCell::new());
         self
     }

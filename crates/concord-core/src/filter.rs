@@ -128,7 +128,7 @@ impl Filter {
                 if record.stored().is_packed() {
                     charge(record.value_len(), work);
                 }
-                predicate.holds_within(&Scope::of(record, now).as_of(machine), work)
+                predicate.holds_within(&Scope::of(record, now).in_version(machine), work)
             })
     }
 }

@@ -130,7 +130,7 @@ impl Index {
         if self.is_exact {
             self.definition.values_of(scope)
         } else if self.overlooks(scope) {
-            extractor.values(&scope.clone().as_of(MachineVersion::FIFTH))
+            extractor.values(&scope.clone().in_version(MachineVersion::FIFTH))
         } else {
             extractor.values(scope)
         }

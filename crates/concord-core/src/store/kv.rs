@@ -208,7 +208,7 @@ impl Store {
             (Condition::ModRevisionIs(revision), Some(current)) => *revision == current.mod_revision(),
             (Condition::VersionIs(version), Some(current)) => *version == current.version(),
             (Condition::Predicate(expression), Some(current)) => {
-                expression.holds(&Scope::of(current, self.state.now).as_of(self.state.version.version))
+                expression.holds(&Scope::of(current, self.state.now).in_version(self.state.version.version))
             }
         };
         if holds {

@@ -306,7 +306,7 @@ impl Test {
             ),
             Self::Exists(exists) => *exists == current.is_some(),
             Self::Predicate(expression) => {
-                current.is_some_and(|current| expression.holds(&Scope::of(current, now).as_of(machine)))
+                current.is_some_and(|current| expression.holds(&Scope::of(current, now).in_version(machine)))
             }
         }
     }
