@@ -1,5 +1,6 @@
 //! Cases about indexes of several fields, and about the records that an index rejects.
 
+use concord_server::access::{Permission, Permissions};
 use concord_server::{Concord, IndexValue, RestoreOptions};
 use serde_json::json;
 
@@ -130,7 +131,7 @@ async fn errors_of_indexes_name_only_keys_that_the_caller_may_read() {
     let shown = refusal(writer.put("own:2", mail("Y")).await);
     assert!(format!("{shown:?}").contains(r#"key=Text("own:1")"#), "{shown:?}");
 
-    let admin = concord_auth::Permissions::of(&[concord_auth::Permission::Admin]);
+    let admin = Permissions::of(&[Permission::Admin]);
     let token = db.create_token().permissions(admin).await.unwrap();
     let admin = db.as_principal(token.secret.expose());
     let failed = refusal(admin.ensure_index("same", "has(value.mail)").unique().await);
