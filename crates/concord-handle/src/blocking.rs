@@ -25,17 +25,22 @@
 //! # Panics
 //!
 //! The functions of this module panic in an async task, whose thread they would block, and if the system cannot create
-//! the runtime or its thread.
+//! the runtime or its thread. A future that [`Wait::wait`] runs is not such a task, so it can call `wait` itself.
 
+use std::cell::RefCell;
 use std::future::IntoFuture;
 use std::ops::Deref;
-use std::sync::LazyLock;
+use std::pin::pin;
+use std::sync::{Arc, LazyLock};
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::Thread;
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
 use tokio::runtime::{Builder, Handle};
 
 use crate::setup::SetupError;
+use crate::table::Tx;
 
 static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
     let runtime = Builder::new_current_thread().enable_all().build();
@@ -47,6 +52,11 @@ static RUNTIME: LazyLock<Handle> = LazyLock::new(|| {
     started.expect("the system can create a thread for Concord");
     handle
 });
+
+tokio::task_local! {
+    /// Is set while a call of [`Wait::wait`] polls its future.
+    static WAITING: ();
+}
 
 /// A handle whose background work runs on Concord's own thread. Dereferences to the [handle](crate::Concord).
 #[derive(Clone, Debug)]
@@ -75,6 +85,30 @@ impl Concord {
     pub fn from_env() -> Result<Self, SetupError> {
         crate::Concord::from_env().wait().map(Self)
     }
+
+    /// Runs a [transaction](crate::Concord::transaction) whose closure is synchronous.
+    ///
+    /// ```no_run
+    /// # use concord_kv::blocking::{Concord, Wait as _};
+    /// # fn example(db: Concord) -> Result<(), concord_kv::Error> {
+    /// let balances = db.table::<u64>("balance:");
+    /// db.transaction_sync(|tx| {
+    ///     let balance = tx.get(&balances, "ada").wait()?.unwrap_or(0);
+    ///     tx.put(&balances, "ada", &(balance + 30))
+    /// })
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Those of [`crate::Concord::transaction`].
+    pub fn transaction_sync<R, E: From<crate::Error>>(
+        &self,
+        body: impl FnMut(&Tx) -> Result<R, E>,
+    ) -> Result<R, E> {
+        let body = RefCell::new(body);
+        self.transaction(async |tx| body.borrow_mut()(tx)).wait()
+    }
 }
 
 impl Deref for Concord {
@@ -90,7 +124,11 @@ pub trait Wait: IntoFuture + Sized {
     /// Returns the result that `.await` would give.
     fn wait(self) -> Self::Output {
         // The conversion happens inside the runtime, because it may create a timer.
-        RUNTIME.block_on(async { self.await })
+        let future = async { self.await };
+        match WAITING.try_with(|()| ()) {
+            Ok(()) => wait_nested(future),
+            Err(_) => RUNTIME.block_on(WAITING.scope((), future)),
+        }
     }
 
     /// Does the same for up to this time. After that it drops the future and returns `None`, so the outcome of a write
@@ -101,6 +139,27 @@ pub trait Wait: IntoFuture + Sized {
 }
 
 impl<F: IntoFuture> Wait for F {}
+
+/// Runs a future inside another call of [`Wait::wait`], where Tokio does not allow a second `block_on`.
+fn wait_nested<F: Future>(future: F) -> F::Output {
+    struct Unpark(Thread);
+
+    impl Wake for Unpark {
+        fn wake(self: Arc<Self>) {
+            self.0.unpark();
+        }
+    }
+
+    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    // Only the outer call could renew a budget of Tokio that is used up.
+    let mut future = pin!(tokio::task::coop::unconstrained(future));
+    loop {
+        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+            Poll::Ready(output) => return output,
+            Poll::Pending => std::thread::park(),
+        }
+    }
+}
 
 /// Reads a watcher or another stream, and blocks this thread meanwhile.
 pub trait WaitEach: Stream + Sized {
@@ -132,6 +191,27 @@ mod tests {
         assert_eq!(mirror.get("").unwrap(), None);
         let kinds = watcher.events().wait_each().map(|event| event.unwrap().kind);
         assert!(kinds.take(2).eq([ChangeKind::Put, ChangeKind::Expire]));
+        db.shutdown().wait().unwrap();
+    }
+
+    #[test]
+    fn the_closure_of_a_transaction_can_wait() {
+        let db = Concord::open(Config::temporary()).unwrap();
+        let (numbers, mut attempts) = (db.table::<u32>("n:"), 0);
+        let done = db.transaction_sync(|tx| {
+            // These are more reads than Tokio's budget allows in one poll.
+            let sum: u32 = (0..200)
+                .filter_map(|id| tx.get(&numbers, id).wait().unwrap())
+                .sum();
+            attempts += 1;
+            if attempts == 1 {
+                numbers.put(7, &1).wait()?;
+            }
+            tx.put(&numbers, "sum", &sum)
+        });
+        assert!(done.is_ok() && attempts == 2);
+        let read = db.transaction(async |tx| tx.get(&numbers, "sum").wait());
+        assert_eq!(read.wait().unwrap(), Some(1));
         db.shutdown().wait().unwrap();
     }
 

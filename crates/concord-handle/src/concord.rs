@@ -90,6 +90,8 @@ pub use self::subscription::{
     AckSubscription, Acked, Consume, CreateSubscription, DeleteSubscription, GetSubscription,
     ListSubscriptions, ResetSubscription, SubscriptionInfo,
 };
+pub(crate) use self::turns::chains::{Chains, Member, Outcome, RowRead};
+pub(crate) use self::turns::reservations::{Reservation, Reservations, writes_into};
 pub(crate) use self::turns::{Turn, Turns};
 pub use self::undo::{Point, Undo};
 pub use self::watch::Watch;
@@ -176,7 +178,7 @@ impl Concord {
     }
 
     /// Returns the revision that this node has applied. A remote handle returns the newest one that a server has
-    /// reported to it. Does not wait or use the network.
+    /// reported to it. It includes the handle's own transactions. Does not wait or use the network.
     pub fn revision(&self) -> Revision {
         by_backend!(self, local => local.service().revision(), remote => remote.calls.revision())
     }
@@ -202,6 +204,24 @@ impl Concord {
     /// Returns the default timeout of an operation.
     pub fn request_timeout(&self) -> Duration {
         by_backend!(self, local => local.request_timeout(), remote => remote.calls.timeout())
+    }
+
+    /// Makes [`Concord::revision`] include a commit of this handle. A follower has the reply before it applies the entry.
+    #[cfg_attr(
+        not(feature = "embedded"),
+        expect(unused_variables, reason = "only a node waits")
+    )]
+    pub(crate) async fn catch_up(&self, commit: Revision, timeout: Duration) {
+        by_backend! { self,
+            local => if self.revision() < commit {
+                use concord_core::options::{ReadConsistency, ReadPlan};
+                let mut plan = ReadPlan::new(ReadConsistency::Eventual, timeout);
+                plan.min_revision = Some(commit);
+                // The commit has succeeded, even if this node is cut off now.
+                drop(Box::pin(local.service().node().read(&plan, tokio::time::Instant::now() + timeout)).await);
+            },
+            remote => remote.calls.saw_commit(commit),
+        }
     }
 
     /// Returns whether [`Concord::shutdown`] has completed.

@@ -17,6 +17,7 @@ mod answer;
 mod concord;
 pub mod error;
 pub mod limits;
+mod range_set;
 
 pub mod cluster;
 pub mod document;

@@ -21,6 +21,7 @@ use concord_core::ids::{LeaseId, Revision, Timestamp};
 use concord_core::key::Key;
 use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::record::Record;
+use concord_core::value::Value;
 use concord_value::ToDoc as _;
 use futures::StreamExt as _;
 use serde::Serialize;
@@ -30,8 +31,9 @@ pub use self::any::{AnyTable, TakesId};
 pub use self::id::Id;
 pub use self::keyed::{KeyedRow, KeyedRows, KeyedTable};
 pub use self::rows::Rows;
+use self::transaction::Update;
 pub(crate) use self::transaction::{Attempts, Holder};
-pub use self::transaction::{Tx, TxList};
+pub use self::transaction::{Committed, Tx, TxList};
 use crate::concord::{Concord, Delete, EnsureIndex, Lookup, Put, Query, Scan, Write};
 use crate::error::Error;
 
@@ -228,6 +230,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// The row keeps its deadline, its lease, and the fields that `T` does not know. If `change` leaves the value as it
     /// is, nothing is written. To refuse a change, or to change several rows, use [`Concord::transaction`].
     ///
+    /// Concurrent updates of one handle share a sync of the log, and each has its own revision. For that, `change` can
+    /// get the result of an update that has not committed yet. If that value is not stored, `change` runs again.
+    ///
     /// # Errors
     ///
     /// - `timeout` if the conflicts continue for [`Concord::request_timeout`]. Nothing was written.
@@ -238,26 +243,41 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         id: impl Display,
         mut change: impl FnMut(&mut T),
     ) -> Result<Option<Row<T>>, Error> {
-        let key = Key::new(self.key(id))?;
-        let mut attempts = Attempts::new(&self.concord, self.concord.request_timeout(), None);
-        loop {
-            let tx = attempts.begin();
-            let Some(record) = tx.read(&key).await? else {
-                return Ok(None);
+        let mut update = Update::new(&self.concord, Key::new(self.key(id))?);
+        while let Some(record) = update.next().await? {
+            // An error counts only if the row has really had this value.
+            let (row, value) = match self.changed(&record, &mut change) {
+                Ok((row, value)) => (Ok(row), value),
+                Err(error) => (Err(error), None),
             };
-            let mut row = Row::read(&self.prefix, &record)?;
-            let before = encode::document(&row.value)?;
-            change(&mut row.value);
-            if encode::checked_document(&row.value).is_ok_and(|after| after == before) {
-                return Ok(Some(row));
+            if let Some(stored) = update.commit(record, value).await? {
+                return Ok(Some(Row {
+                    create_revision: stored.create_revision,
+                    mod_revision: stored.mod_revision,
+                    version: stored.version,
+                    expires_at: stored.expires_at,
+                    lease: stored.lease,
+                    ..row?
+                }));
             }
-            tx.change(key.clone(), &row.value)?;
-            if let Some(revision) = attempts.commit(&tx).await? {
-                (row.mod_revision, row.version) = (revision, row.version + 1);
-                return Ok(Some(row));
-            }
-            attempts.wait_after_conflict(tx).await?;
         }
+        Ok(None)
+    }
+
+    /// Changes a row. Also returns the value to store, unless nothing has to be written.
+    fn changed(
+        &self,
+        record: &Record,
+        change: impl FnOnce(&mut T),
+    ) -> Result<(Row<T>, Option<Value>), Error> {
+        let mut row = Row::read(&self.prefix, record)?;
+        let before = encode::document(&row.value)?;
+        change(&mut row.value);
+        if encode::checked_document(&row.value).is_ok_and(|after| after == before) {
+            return Ok((row, None));
+        }
+        let value = encode::changed(Some(&record.value), &row.value);
+        Ok((row, Some(value.map_err(|error| error.of_key(&record.key))?)))
     }
 }
 

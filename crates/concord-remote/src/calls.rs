@@ -160,6 +160,12 @@ impl Calls {
         self.shared.observed.revision()
     }
 
+    /// Records the revision of a commit. A follower that has answered it may report an older one.
+    #[doc(hidden)]
+    pub fn saw_commit(&self, revision: Revision) {
+        self.shared.observed.saw(revision);
+    }
+
     /// Returns how often another cluster has begun to answer at the endpoints. Revisions are comparable only while
     /// this number stays the same. Servers of release 0.3.0 do not name their cluster.
     pub fn cluster_changes(&self) -> u64 {

@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub(crate) use self::release::TrackedLease;
-use super::{Concord, Turns, by_backend, carried};
+use super::{Chains, Concord, Reservations, Turns, by_backend, carried};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{OUTAGE_CAUSE_AGE_MAX, OUTAGE_WARNING_INTERVAL, RECIPE_RETRY_PAUSE};
 
@@ -30,6 +30,8 @@ pub(super) struct Background {
     leases: release::Leases,
     watches: shared_watch::Watches,
     turns: Turns,
+    reservations: Reservations,
+    chains: Chains,
     warned_at: Mutex<Option<Instant>>,
     /// When a node that serves calls has last found that it is not cut off.
     #[cfg(feature = "embedded")]
@@ -55,6 +57,17 @@ impl Concord {
     /// Returns the queues of conflicting transactions.
     pub(crate) fn turns(&self) -> &Turns {
         &self.background().turns
+    }
+
+    /// Returns the keys that starving transactions have reserved.
+    #[inline]
+    pub(crate) fn reservations(&self) -> &Reservations {
+        &self.background().reservations
+    }
+
+    /// Returns the rows that are being updated.
+    pub(crate) fn chains(&self) -> &Chains {
+        &self.background().chains
     }
 
     /// Returns how often another cluster has begun to answer this handle.

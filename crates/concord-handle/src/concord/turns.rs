@@ -4,6 +4,9 @@
 //! fairness: the compares of the commit give correctness. A transaction joins the queues of all its keys at once, and
 //! waits only for earlier ones, so there is no deadlock.
 
+pub(super) mod chains;
+pub(super) mod reservations;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -57,6 +60,10 @@ impl Turn<'_> {
             .iter()
             .filter_map(|key| last.get(key))
             .any(|last| !last.same_channel(&own))
+    }
+
+    pub(crate) fn is_first(&self) -> bool {
+        self.earlier.is_empty()
     }
 
     /// Waits until the turns before this one have ended.

@@ -114,7 +114,7 @@ impl Concord {
         self.draft(Configure { settings })
     }
 
-    /// Sends a write that is already complete.
+    /// Sends a write that is already complete, and has waited for reservations.
     pub(crate) fn send(&self, request: Request, timeout: Duration) -> Operation<'_, Result<Reply, Error>> {
         let packing = CompressionMode::Configured;
         by_backend! { self,
@@ -229,9 +229,14 @@ fn perform(
     concord: &Concord,
     request: Result<Request, Error>,
     packing: CompressionMode,
-    timeout: Duration,
+    mut timeout: Duration,
 ) -> impl Future<Output = Result<Reply, Error>> + Send {
     async move {
+        if let Ok(request) = &request
+            && !concord.reservations().is_empty()
+        {
+            timeout = Box::pin(concord.reservations().delay(&request.command, timeout)).await;
+        }
         by_backend! { concord,
             local => local.service().perform(local.caller(), request?, packing, timeout).await,
             // Boxed, so that the future of a local write does not grow.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Guard;
 use crate::error::Error;
-use crate::table::{Attempts, Holder, Tx};
+use crate::table::{Attempts, Committed, Holder, Tx};
 
 impl Guard {
     /// Runs a [transaction](crate::Concord::transaction) that Concord commits only if this guard is still held at that
@@ -32,13 +32,27 @@ impl Guard {
         timeout: Duration,
         body: impl AsyncFnOnce(&Tx) -> Result<R, E> + Clone,
     ) -> Result<R, E> {
+        Ok(self.attempts(timeout).run(body).await?.value)
+    }
+
+    /// Does the same as [`Guard::transaction`], and also returns the revision of the commit.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Guard::transaction`].
+    pub async fn transaction_with_revision<R, E: From<Error>>(
+        &self,
+        body: impl AsyncFnOnce(&Tx) -> Result<R, E> + Clone,
+    ) -> Result<Committed<R>, E> {
+        self.attempts(self.concord().request_timeout()).run(body).await
+    }
+
+    fn attempts(&self, timeout: Duration) -> Attempts<'_> {
         let holder = Holder {
             name: self.name(),
             key: self.key(),
             token: self.token(),
         };
         Attempts::new(self.concord(), timeout, Some(holder))
-            .run(body)
-            .await
     }
 }

@@ -14,6 +14,7 @@ mod list;
 mod state;
 #[cfg(test)]
 mod tests;
+mod update;
 
 use std::fmt;
 use std::time::Duration;
@@ -33,11 +34,12 @@ use serde::de::DeserializeOwned;
 pub(crate) use self::attempts::{Attempts, Holder};
 pub use self::list::TxList;
 use self::state::{Change, State, exists_already};
+pub(super) use self::update::Update;
 use super::{TakesId, encode};
 use crate::concord::{Concord, Operation, ttl_millis};
 use crate::error::{Error, ErrorKind};
 
-/// # Transactions with another timeout
+/// # More transactions
 impl Concord {
     /// Does the same as [`Concord::transaction`] with another timeout, of at most 10 minutes. A conflict after it ends
     /// the transaction, and it is the timeout of each request. It does not interrupt the closure.
@@ -50,8 +52,30 @@ impl Concord {
         timeout: Duration,
         body: impl AsyncFnOnce(&Tx) -> Result<R, E> + Clone,
     ) -> Result<R, E> {
-        Attempts::new(self, timeout, None).run(body).await
+        Ok(Attempts::new(self, timeout, None).run(body).await?.value)
     }
+
+    /// Does the same as [`Concord::transaction`], and also returns the revision of the commit.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::transaction`].
+    pub async fn transaction_with_revision<R, E: From<Error>>(
+        &self,
+        body: impl AsyncFnOnce(&Tx) -> Result<R, E> + Clone,
+    ) -> Result<Committed<R>, E> {
+        Attempts::new(self, self.request_timeout(), None).run(body).await
+    }
+}
+
+/// The result of [`Concord::transaction_with_revision`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Committed<R> {
+    /// The result of the closure.
+    pub value: R,
+    /// The revision of the writes. Without writes, it is that of the reads.
+    pub revision: Revision,
 }
 
 /// One attempt of a transaction: see [`Concord::transaction`].

@@ -5,21 +5,24 @@ use std::time::Duration;
 use concord_core::ids::Revision;
 use concord_core::key::Key;
 use concord_core::reply::Reply;
+use concord_core::request::Request;
 use concord_core::txn::{Compare, Keys, Operator, Test};
+use futures::TryFutureExt as _;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::Tx;
+use super::{Committed, Tx};
 use crate::concord::background::note_failure;
-use crate::concord::{Concord, Turn, unexpected_reply};
+use crate::concord::{Concord, Reservation, Turn, unexpected_reply, writes_into};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{
     REQUEST_TIMEOUT_MAX, TRANSACTION_PAUSE_ATTEMPTS, TRANSACTION_PAUSE_MAX, UPDATE_PAUSE_MAX,
 };
+use crate::range_set::RangeSet;
 
-/// After this many conflicts, a transaction also queues for the rows that it only reads. To do so at once would
-/// serialize all transactions that read one row of settings.
-const CONFLICTS_BEFORE_READS_QUEUE: u32 = 3;
+/// After this many conflicts, a transaction reserves all that it reads. To do so at once would serialize all
+/// transactions that read one row of settings.
+const CONFLICTS_BEFORE_RESERVATION: u32 = 3;
 
 /// The guard that must be held at the commit.
 pub(crate) struct Holder<'a> {
@@ -37,6 +40,7 @@ pub(crate) struct Attempts<'a> {
     timeout: Duration,
     conflicts: u32,
     turn: Option<Turn<'a>>,
+    reservation: Option<Reservation<'a>>,
 }
 
 impl<'a> Attempts<'a> {
@@ -49,6 +53,7 @@ impl<'a> Attempts<'a> {
             timeout: timeout.min(REQUEST_TIMEOUT_MAX),
             conflicts: 0,
             turn: None,
+            reservation: None,
         }
     }
 
@@ -56,20 +61,21 @@ impl<'a> Attempts<'a> {
     pub(crate) async fn run<R, E: From<Error>>(
         mut self,
         body: impl AsyncFnOnce(&Tx) -> Result<R, E> + Clone,
-    ) -> Result<R, E> {
+    ) -> Result<Committed<R>, E> {
         loop {
             let (tx, attempt) = (self.begin(), body.clone());
             let cluster = self.concord.cluster_changes();
-            let value = match attempt(&tx).await {
+            let value = match Reservation::scope(self.reservation.as_ref(), attempt(&tx)).await {
                 _ if tx.state.lock().is_compacted => None,
                 // The revisions of another cluster mean other data.
                 _ if self.concord.cluster_changes() != cluster => None,
                 result => Some(result?),
             };
             if let Some(value) = value
-                && self.commit(&tx).await?.is_some()
+                && let Some(revision) = self.commit(&tx).await?
             {
-                return Ok(value);
+                self.concord.catch_up(revision, self.timeout).await;
+                return Ok(Committed { value, revision });
             }
             self.wait_after_conflict(tx).await?;
         }
@@ -132,20 +138,34 @@ impl<'a> Attempts<'a> {
             test: Test::CreateRevision(Operator::Equal, holder.token),
         });
         let request = tx.state.lock().request(fence)?;
-        let keeps_lifetime = request.keeps_lifetime;
-        match self.concord.send(request, self.timeout).await {
+        self.wait_for_reservations(|keys| writes_into(&request.command, keys))
+            .await;
+        match self.propose(request).await {
             Ok(Reply::Txn { revision, outcome }) => Ok(outcome.succeeded.then_some(revision)),
             Ok(Reply::Written { revision, .. }) => Ok(Some(revision)),
             Ok(_) => Err(unexpected_reply()),
             Err(error) if error.kind() == ErrorKind::ConditionFailed => Ok(None),
-            Err(error) if keeps_lifetime && error.kind() == ErrorKind::Unsupported => {
-                let message = format!(
-                    "cannot keep the deadline or lease of a row until all members are upgraded: {error}"
-                );
-                Err(error.with_message(message))
-            }
             Err(error) => Err(error),
         }
+    }
+
+    /// Sends a commit. If the cluster is too old for it, the error names what it cannot do.
+    pub(super) fn propose(
+        &self,
+        request: Request,
+    ) -> impl Future<Output = Result<Reply, Error>> + Unpin + use<'a> {
+        let needs = request
+            .keeps_lifetime
+            .then_some("keep the deadline or lease of a row");
+        self.concord
+            .send(request, self.timeout)
+            .map_err(move |error| match needs {
+                Some(needs) if error.kind() == ErrorKind::Unsupported => {
+                    let message = format!("cannot {needs} until all members are upgraded: {error}");
+                    error.with_message(message)
+                }
+                Some(_) | None => error,
+            })
     }
 
     async fn check_holder(&self) -> Result<(), Error> {
@@ -161,7 +181,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Returns when the transaction stops to respect the queue, so that a slow closure before it cannot make it fail.
-    fn queue_deadline(&self) -> Instant {
+    pub(super) fn queue_deadline(&self) -> Instant {
         self.began + self.timeout * 4 / 5
     }
 
@@ -177,27 +197,80 @@ impl<'a> Attempts<'a> {
     /// Waits until the next attempt may start.
     pub(crate) async fn wait_after_conflict(&mut self, tx: Tx) -> Result<(), Error> {
         let state = tx.state.into_inner();
+        let mut keys: Vec<Key> = state.reads.keys().cloned().collect();
+        self.pause_after_conflict(&keys, state.is_compacted).await?;
+        keys.retain(|key| state.writes.contains_key(key));
+        self.take_turn(keys, || state.read_keys()).await;
+        Ok(())
+    }
+
+    /// Counts a conflict of an attempt that has read these keys. Fails after the timeout.
+    pub(super) async fn pause_after_conflict(
+        &mut self,
+        keys: &[Key],
+        is_compacted: bool,
+    ) -> Result<(), Error> {
         self.conflicts += 1;
-        let is_contended =
-            |key: &Key| self.conflicts >= CONFLICTS_BEFORE_READS_QUEUE || state.writes.contains_key(key);
-        let keys: Vec<_> = state.reads.into_keys().filter(is_contended).collect();
         tracing::debug!(attempt = self.conflicts, "a transaction has a conflict");
         if self.began.elapsed() >= self.timeout {
-            return Err(self.timed_out(&keys, state.is_compacted)).inspect_err(note_failure);
+            return Err(self.timed_out(keys, is_compacted)).inspect_err(note_failure);
         }
+        // A reservation lasts for two attempts, because the first one can meet writes that were already sent. If the
+        // second one fails too, the cause is another process, and the writes of this handle should not wait for it.
+        if self.reservation.is_some()
+            && !self
+                .conflicts
+                .saturating_sub(CONFLICTS_BEFORE_RESERVATION)
+                .is_multiple_of(2)
+        {
+            return Ok(());
+        }
+        self.reservation = None;
         if self.conflicts > 1 {
             // The queue does not reach other processes. A random pause keeps them from colliding again.
             let [share] = self.concord.random()?;
             sleep(self.pause_max() * share.into() / 256).await;
         }
+        Ok(())
+    }
+
+    /// Waits for the turn at these keys, and reserves what the transaction reads if it is starving. Returns whether it
+    /// has waited. After the deadline of the queue, the attempt runs out of turn.
+    pub(super) async fn take_turn(&mut self, keys: Vec<Key>, read_keys: impl FnOnce() -> RangeSet) -> bool {
+        let (deadline, mut has_waited) = (self.queue_deadline(), false);
         if !self.turn.as_ref().is_some_and(|turn| turn.covers(&keys)) {
-            let deadline = self.queue_deadline();
+            // The holder of an earlier turn may be waiting for this reservation.
+            self.reservation = None;
             let turn = self.turn.insert(self.concord.turns().join(keys));
-            // After the deadline, the attempt runs out of turn.
-            let _ = timeout_at(deadline, turn.reached()).await;
+            has_waited = !turn.is_first();
+            if has_waited {
+                let _ = timeout_at(deadline, turn.reached()).await;
+            }
+        }
+        if self.conflicts >= CONFLICTS_BEFORE_RESERVATION
+            && self.reservation.is_none()
+            && Instant::now() < deadline
+        {
+            let reserving = self.concord.reservations().reserve(read_keys(), deadline);
+            self.reservation = Some(Box::pin(reserving).await);
         }
         self.attempt_began = Instant::now();
-        Ok(())
+        has_waited
+    }
+
+    /// Gives up the turn. It ends when the result is dropped.
+    pub(super) fn leave_turn(&mut self) -> Option<Turn<'a>> {
+        self.turn.take()
+    }
+
+    /// Waits for the reservations of other transactions that a write would disturb. Returns whether there was one.
+    pub(super) async fn wait_for_reservations(&self, is_affected: impl Fn(&RangeSet) -> bool) -> bool {
+        let (all, own) = (self.concord.reservations(), self.reservation.as_ref());
+        !all.is_empty() && Box::pin(all.wait(own, is_affected, self.queue_deadline())).await
+    }
+
+    pub(super) const fn conflicts(&self) -> u32 {
+        self.conflicts
     }
 
     /// Returns the bound of the random pause. It grows with the duration of an attempt, so that retries do not overload

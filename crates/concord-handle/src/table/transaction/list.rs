@@ -1,7 +1,6 @@
 //! Lists in a transaction: the stored rows of a range, merged with the transaction's own writes.
 
 use std::borrow::Borrow;
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::future::IntoFuture;
 use std::marker::PhantomData;
@@ -12,11 +11,12 @@ use concord_core::value::Value;
 use concord_query::Cursor;
 use serde::de::DeserializeOwned;
 
-use super::state::{Change, successor, within};
+use super::state::{Change, State, successor, within};
 use super::{Tx, parse};
 use crate::concord::Operation;
 use crate::error::Error;
 use crate::limits::SCAN_PAGE_DEFAULT;
+use crate::range_set::RangeSet;
 use crate::table::any::{id_range, id_text, parse_id};
 use crate::table::id::first_part;
 use crate::table::{AnyTable, Id};
@@ -39,26 +39,18 @@ impl Tx {
         }
     }
 
-    async fn select(&self, selection: &Selection) -> Result<Vec<(Key, Value)>, Error> {
-        if selection.limit == 0 || selection.range.is_empty() {
-            return Ok(Vec::new());
+    async fn select(&self, mut selection: Selection) -> Result<Vec<(Key, Value)>, Error> {
+        let mut rows = Vec::new();
+        // A closure that takes rows from the head of a queue would otherwise read all taken ones again.
+        let known = selection.take_known(&self.state.lock().ranges);
+        if let Some(known) = known {
+            selection.add_rows(&self.state.lock(), &known, &mut rows);
         }
-        let range = self.read_range(selection).await?;
-        let mut state = self.state.lock();
-        let stored = within(&state.reads, &range).map(|(key, _)| key);
-        let keys: BTreeSet<_> = stored
-            .chain(within(&state.writes, &range).map(|(key, _)| key))
-            .collect();
-        let mut rows: Vec<_> = keys
-            .into_iter()
-            .filter_map(|key| Some((key.clone(), state.visible(key)??)))
-            .collect();
-        if selection.is_descending {
-            rows.reverse();
-        }
-        rows.truncate(selection.limit);
-        if !state.ranges.contains(&range) {
-            state.ranges.push(range);
+        if selection.limit > 0 && !selection.range.is_empty() {
+            let range = self.read_range(&selection).await?;
+            let mut state = self.state.lock();
+            selection.add_rows(&state, &range, &mut rows);
+            state.ranges.insert(range);
         }
         Ok(rows)
     }
@@ -116,6 +108,44 @@ struct Selection {
 }
 
 impl Selection {
+    /// Removes the first part of the range, in the direction of the list, if it is known. Returns that part.
+    fn take_known(&mut self, known: &RangeSet) -> Option<KeyRange> {
+        let (part, rest) = if self.is_descending {
+            let part = known
+                .last_in(&self.range)
+                .filter(|part| part.end() == self.range.end())?;
+            let rest = KeyRange::between("", part.start().to_vec());
+            (part, rest)
+        } else {
+            let part = known.around(self.range.start())?.intersection(&self.range);
+            let rest = part
+                .end()
+                .map_or(KeyRange::between("", ""), |end| KeyRange::from(end.to_vec()));
+            (part, rest)
+        };
+        self.range = self.range.intersection(&rest);
+        Some(part)
+    }
+
+    /// Appends the rows of a range that is known completely, and counts them against the limit.
+    fn add_rows(&mut self, state: &State, range: &KeyRange, rows: &mut Vec<(Key, Value)>) {
+        let stored = within(&state.reads, range).map(|(key, _)| key);
+        let written = within(&state.writes, range).map(|(key, _)| key);
+        let mut keys: Vec<&Key> = stored.chain(written).collect();
+        // This sort merges the two sorted parts in linear time.
+        keys.sort();
+        keys.dedup();
+        if self.is_descending {
+            keys.reverse();
+        }
+        let found = keys
+            .into_iter()
+            .filter_map(|key| Some((key.clone(), state.visible(key)??)));
+        let before = rows.len();
+        rows.extend(found.take(self.limit));
+        self.limit -= rows.len() - before;
+    }
+
     /// Returns the part of the range that ends with this key, in the direction of the list.
     fn upto(&self, last: Key) -> KeyRange {
         self.range.intersection(&if self.is_descending {
@@ -183,7 +213,7 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxList<'a, K, T> {
     fn into_future(self) -> Self::IntoFuture {
         // This part is not generic, so that it is compiled once.
         fn select(tx: &Tx, selection: Selection) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
-            Operation::waiting(async move { tx.select(&selection).await })
+            Operation::waiting(async move { tx.select(selection).await })
         }
         let (rows, prefix) = (select(self.tx, self.selection), self.prefix);
         Operation::waiting(async move {

@@ -14,6 +14,7 @@ use concord_core::value::Value;
 
 use crate::error::{Error, ErrorKind};
 use crate::limits::{TRANSACTION_PARTS_MAX, TRANSACTION_READS_MAX};
+use crate::range_set::RangeSet;
 
 #[derive(Default)]
 pub(super) struct State {
@@ -22,7 +23,7 @@ pub(super) struct State {
     /// The stored records at that revision; `None` for an absent key.
     pub(super) reads: BTreeMap<Key, Option<Record>>,
     /// The ranges whose records are all in `reads`.
-    pub(super) ranges: Vec<KeyRange>,
+    pub(super) ranges: RangeSet,
     pub(super) writes: BTreeMap<Key, Write>,
     /// Whether a read has failed because the revision was compacted. The attempt is then repeated.
     pub(super) is_compacted: bool,
@@ -87,6 +88,12 @@ impl State {
             .iter()
             .filter(|(key, write)| select(write) && !self.reads.contains_key(*key));
         unread.map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Returns the keys at which a write can cause a conflict.
+    pub(super) fn read_keys(&self) -> RangeSet {
+        let ranges = self.ranges.iter().cloned();
+        ranges.chain(self.reads.keys().map(only)).collect()
     }
 
     /// Returns the error that the attempt has whatever other clients do.
@@ -247,6 +254,11 @@ pub(super) fn within<'a, V>(
 /// Returns the first key after this one.
 pub(super) fn successor(key: &Key) -> Vec<u8> {
     [key.as_bytes(), &[0]].concat()
+}
+
+/// Returns the range that has only this key.
+pub(super) fn only(key: &Key) -> KeyRange {
+    KeyRange::between(key.clone().into_bytes(), successor(key))
 }
 
 pub(super) fn exists_already(key: &Key) -> Error {

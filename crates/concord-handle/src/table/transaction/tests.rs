@@ -306,3 +306,80 @@ async fn conflicting_transactions_of_one_handle_take_turns() {
     assert!(most <= 4, "{most} attempts");
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn overlapping_lists_count_once() {
+    let (db, _) = open().await;
+    let queue: Numbers = db.table("q:").keyed();
+    db.put_many((0..400).map(|id| (queue.key(id), 1))).await.unwrap();
+    let taken = db.transaction(async |tx| {
+        for round in 0..150 {
+            let (first, _) = tx.list(&queue).limit(1).await?.remove(0);
+            let (last, _) = tx.list(&queue).descending().limit(2).await?.remove(0);
+            assert_eq!((first, last), (round, 399 - round));
+            tx.delete(&queue, first)?;
+            tx.delete(&queue, last)?;
+        }
+        assert_eq!(tx.state.lock().ranges.iter().count(), 2);
+        tx.list(&queue).await
+    });
+    let left: Vec<_> = (150..250).map(|id| (id, 1)).collect();
+    assert_eq!((taken.await.unwrap(), stored(&queue).await), (left.clone(), left));
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn writers_of_the_same_handle_do_not_starve_a_transaction() {
+    let (db, numbers) = open().await;
+    let writers = ["put", "insert", "update"].map(|kind| {
+        let (db, numbers) = (db.clone(), numbers.clone());
+        tokio::spawn(async move {
+            for id in 100.. {
+                match kind {
+                    "put" => drop(numbers.put(2, &1).await.unwrap()),
+                    "insert" => db
+                        .transaction(async |tx| tx.insert(&numbers, id, &1))
+                        .await
+                        .unwrap(),
+                    _ => drop(numbers.update(4, |number| *number += 1).await.unwrap()),
+                }
+            }
+        })
+    });
+    for lists in [true, false] {
+        let attempts = AtomicU32::new(0);
+        let total = db.transaction(async |tx| {
+            assert!(attempts.fetch_add(1, Ordering::Relaxed) < 5);
+            match lists {
+                true => drop(tx.list(&numbers).await?),
+                false => drop(tx.get(&numbers, 2).await?),
+            }
+            // The writers have time for a write. The closure's own writes never wait for its reservation.
+            for _ in 0..2 {
+                numbers.delete(99).await?;
+            }
+            tx.put(&db.table("total:"), "n", &1)
+        });
+        total.await.unwrap();
+        assert!(attempts.into_inner() > 3 && db.reservations().is_empty());
+    }
+    assert!(!writers.iter().any(tokio::task::JoinHandle::is_finished));
+    writers.iter().for_each(tokio::task::JoinHandle::abort);
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_revision_of_a_follower_includes_its_commit() {
+    let patient = |config: Config| config.request_timeout(Duration::from_secs(60));
+    let cluster = crate::testing::Cluster::start_with(2, patient).await.unwrap();
+    let db = cluster.node(1 - cluster.leader().await.unwrap());
+    let flags = db.table::<u32>("flag:");
+    for n in 0..30 {
+        let done = db.transaction_with_revision(async |tx| tx.put(&flags, "a", &n).map(|()| n));
+        let done = done.await.unwrap();
+        assert!(done.value == n && db.revision() >= done.revision);
+        let row = flags.eventual().get("a").await.unwrap().unwrap();
+        assert_eq!((row.value, row.mod_revision), (n, done.revision));
+    }
+    cluster.stop().await.unwrap();
+}
