@@ -386,7 +386,7 @@ impl Request for Command {
     }
 }
 
-/// No part of the envelope grants or needs a right.
+/// No part of the envelope grants a right. Only the extension of a transaction needs one.
 impl Request for concord_core::request::Request {
     fn action(&self) -> Action {
         self.command.action()
@@ -394,6 +394,13 @@ impl Request for concord_core::request::Request {
 
     fn demands(&self, ask: &mut dyn FnMut(Place<'_>, Permissions)) {
         self.command.demands(ask);
+        if let Some(extension) = &self.extension {
+            extension
+                .ranges()
+                .for_each(|range| ask(Place::Range(range), READ));
+            // Whether a sum overflows shows the stored number.
+            extension.adds.iter().for_each(|key| ask(at(key), READ));
+        }
     }
 
     fn part(&self, asked_before: usize) -> Vec<(RequestPart, usize)> {

@@ -1,11 +1,13 @@
 //! A command in its envelope: everything that the log keeps of one request.
 //!
 //! ```text
-//!   trace context │ guard │ idempotency key or write id │ keeps the lifetime │ command
+//!   trace context │ guard │ idempotency key or write id │ extension │ keeps the lifetime │ command
 //! ```
 //!
 //! Every part but the command is optional. [`Command::Guarded`] and [`Command::Idempotent`] are another way to write
 //! two of the parts, with the same bytes. `From<Command>` converts them.
+
+use alloc::boxed::Box;
 
 use crate::command::{Command, Lifetime};
 use crate::idempotency::IdempotencyKey;
@@ -13,6 +15,7 @@ use crate::ids::LogIndex;
 use crate::policy::Guard;
 use crate::reply::{InvalidRequestReason, Rejection};
 use crate::trace::TraceContext;
+use crate::txn::extension::Extension;
 
 /// A command with the parts that say for whom and how often it applies.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +27,9 @@ pub struct Request {
     pub guard: Option<Guard>,
     /// What lets the store recognize a retry.
     pub idempotency: Option<Idempotency>,
+    /// The lookups, counts and adds of a transaction, from machine version 6.
+    #[doc(hidden)]
+    pub extension: Option<Box<Extension>>,
     /// Whether the key keeps its deadline or lease. Only for a put with [`Lifetime::Forever`], from machine version 4.
     /// From machine version 5, also for a transaction: it then applies to each such put.
     pub keeps_lifetime: bool,
@@ -75,6 +81,7 @@ impl From<Command> for Request {
             trace: None,
             guard: outer,
             idempotency,
+            extension: None,
             keeps_lifetime: false,
             is_wide: false,
             command,
@@ -100,6 +107,7 @@ impl Request {
             || self.idempotency.is_some()
                 && command.facts().is_internal
                 && !matches!(command, Command::Undo(_))
+            || self.extension.is_some() && !matches!(command, Command::Txn(_))
             || self.keeps_lifetime && !can_keep_lifetime(command)
         {
             let reason = InvalidRequestReason::Malformed;

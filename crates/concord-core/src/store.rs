@@ -246,11 +246,12 @@ impl Store {
 
     /// Performs the command of a request that is not a retry.
     fn perform(&mut self, request: Request) -> Reply {
-        let outcome = self.command(request.command, request.keeps_lifetime);
+        let outcome = self.command(request);
         outcome.unwrap_or_else(Reply::Rejected)
     }
 
-    fn command(&mut self, command: Command, keeps_lifetime: bool) -> Result<Reply, Rejection> {
+    fn command(&mut self, request: Request) -> Result<Reply, Rejection> {
+        let (command, keeps_lifetime) = (request.command, request.keeps_lifetime);
         if let Command::LeaseGrant { .. }
         | Command::CreateIndex { .. }
         | Command::Reindex { .. }
@@ -295,7 +296,7 @@ impl Store {
             Command::DeleteMany { keys } => self.delete_many(&keys),
             Command::TouchMany { items } => self.touch_many(&items),
             Command::DeleteWhere { filter, limit } => self.delete_where(&filter, limit),
-            Command::Txn(txn) => self.txn(&txn, keeps_lifetime),
+            Command::Txn(txn) => self.txn(&txn, request.extension.as_deref(), keeps_lifetime),
             Command::LeaseGrant { lease, ttl } => self.lease_grant(lease, ttl),
             Command::LeaseKeepAlive { lease } => self.lease_keep_alive(lease),
             Command::LeaseRevoke { lease } => self.lease_revoke(lease),

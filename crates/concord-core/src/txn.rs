@@ -4,6 +4,9 @@
 //! before it. A key changes at most once, to its content after the last write. A key that is created and
 //! deleted again is not a change. All other semantics follow etcd.
 
+#[doc(hidden)]
+pub mod extension;
+
 use alloc::vec::Vec;
 
 use crate::command::{PutItem, TouchItem};

@@ -74,7 +74,9 @@ impl Value {
     }
 
     /// Creates a document value that consists of one integer.
-    pub(crate) fn integer(value: i64) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn integer(value: i64) -> Self {
         Self::trusted(
             ValueFormat::Document,
             Bytes::from(document::encode_integer(value)),

@@ -3,6 +3,7 @@
 mod clock;
 mod compaction;
 mod cost;
+mod extensions;
 mod filters;
 mod idempotency;
 mod indexes;

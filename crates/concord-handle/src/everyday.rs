@@ -210,12 +210,13 @@ impl Concord {
     /// - `timeout` if the conflicts continue for [`Concord::request_timeout`].
     /// - `condition_failed` if the id of a [`Tx::insert`] exists.
     /// - `batch_too_large` above [`TRANSACTION_PARTS_MAX`](crate::limits::TRANSACTION_PARTS_MAX).
-    /// - `unsupported` if a row has to keep a deadline or a lease, until the cluster has machine version 5.
+    /// - `unsupported` if a row has to keep a deadline or a lease, until the cluster has machine version 5, and
+    ///   after a lookup or a count, until it has version 6.
     /// - Those of [`Concord::put`]. Only after `outcome_unknown` may the writes have been applied, together and once.
     ///
     /// # Consistency
     ///
-    /// Strictly serializable, also for absent rows and for lists.
+    /// Strictly serializable, also for absent rows, lists, counts and lookups.
     pub async fn transaction<R, E: From<Error>>(
         &self,
         body: impl AsyncFnOnce(&Tx) -> Result<R, E> + Clone,

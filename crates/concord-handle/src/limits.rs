@@ -77,7 +77,7 @@ pub const REMOTE_WATCH_SILENCE_MAX: Duration = Duration::from_secs(7);
 pub const REMOTE_WATCH_PAUSE: Duration = Duration::from_millis(200);
 
 /// The maximum number of compares and writes in the commit of a closure. Each row that it reads or writes counts once,
-/// and each row that it lists or inserts counts twice.
+/// and each row that it lists or inserts counts twice. A lookup or a count also counts once.
 pub const TRANSACTION_PARTS_MAX: usize = concord_core::limits::FLAT_TXN_PARTS_MAX;
 
 /// The maximum number of rows that the closure of a transaction reads, even if it writes nothing.

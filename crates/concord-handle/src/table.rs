@@ -3,6 +3,7 @@
 //! A table is only a view. The store has no schema, so other clients can write any value under the prefix.
 
 mod any;
+mod counter;
 mod encode;
 mod id;
 mod keyed;
@@ -28,12 +29,13 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use self::any::{AnyTable, TakesId};
+pub use self::counter::Counter;
 pub use self::id::Id;
 pub use self::keyed::{KeyedRow, KeyedRows, KeyedTable};
 pub use self::rows::Rows;
 use self::transaction::Update;
 pub(crate) use self::transaction::{Attempts, Holder};
-pub use self::transaction::{Committed, Tx, TxList};
+pub use self::transaction::{Committed, Expiry, Tx, TxList, TxLookup};
 use crate::concord::{Concord, Delete, EnsureIndex, Lookup, Put, Query, Scan, Write};
 use crate::error::Error;
 

@@ -3,6 +3,7 @@
 mod bulk;
 mod condition;
 pub(crate) mod effort;
+mod extension;
 mod index;
 pub(crate) mod limit;
 pub(crate) mod membership;
@@ -77,6 +78,7 @@ const WRITE_ID: u8 = 76;
 const KEEP_LIFETIME: u8 = 77;
 const SET_MEMBERSHIP_RECORD: u8 = 78;
 const UNDO: u8 = 80;
+const EXTENDED: u8 = 81;
 
 /// Returns the machine version that introduced a kind of request, if this program supports it. This version
 /// is the first byte of such a request. If a kind gets more fields later, the requests with these fields get
@@ -95,6 +97,7 @@ const fn since(code: u8) -> Option<MachineVersion> {
         RAISE_VERSION => Some(MachineVersion::KEEPS_VERSION),
         CONFIGURE_LIMIT..=KEEP_LIFETIME | UNDO => Some(MachineVersion::FOURTH),
         SET_MEMBERSHIP_RECORD => Some(MachineVersion::FIFTH),
+        EXTENDED => Some(MachineVersion::SIXTH),
         _ => None,
     }
 }

@@ -152,19 +152,7 @@ impl Store {
         };
         let current = self.current(key.as_bytes());
         let record = current.as_ref().map(|current| &current.record);
-        let (format, number) = match record {
-            Some(record) => (record.format(), stored_number(record)?),
-            None => (ValueFormat::Document, 0),
-        };
-        let overflow = Rejection::InvalidValue {
-            reason: InvalidValueReason::Overflow,
-        };
-        let sum = number.checked_add(delta).ok_or(overflow)?;
-        let value = match format {
-            ValueFormat::Text => Value::text(sum.to_string()),
-            ValueFormat::Document | ValueFormat::Binary => Value::integer(sum),
-        };
-        let value = StoredValue::from(value);
+        let (sum, value) = sum(record, delta)?;
         self.check_value(value.as_ref())?;
 
         // Without a TTL the lifetime stays as it is: an increment does not extend it.
@@ -249,6 +237,23 @@ impl Store {
 
 /// When a key ends: at a deadline or with a lease.
 pub(super) type Ends = (Option<Timestamp>, Option<LeaseId>);
+
+/// Adds to the number in a record. Returns the sum, also as a value in the format of the record.
+pub(super) fn sum(record: Option<&RecordRef<'_>>, delta: i64) -> Result<(i64, StoredValue), Rejection> {
+    let (format, number) = match record {
+        Some(record) => (record.format(), stored_number(record)?),
+        None => (ValueFormat::Document, 0),
+    };
+    let overflow = Rejection::InvalidValue {
+        reason: InvalidValueReason::Overflow,
+    };
+    let sum = number.checked_add(delta).ok_or(overflow)?;
+    let value = match format {
+        ValueFormat::Text => Value::text(sum.to_string()),
+        ValueFormat::Document | ValueFormat::Binary => Value::integer(sum),
+    };
+    Ok((sum, value.into()))
+}
 
 /// Returns the number in a record, or a rejection if its value is not a number.
 pub(crate) fn stored_number(record: &RecordRef<'_>) -> Result<i64, Rejection> {

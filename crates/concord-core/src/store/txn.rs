@@ -1,24 +1,29 @@
 //! Transactions: performed on a draft, then committed at one revision.
 
+mod checks;
+
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
 use super::Store;
 use super::draft::{Draft, DraftedRange};
+use super::kv::sum;
 use super::mutate::bytes;
 use crate::check::{check_count, check_operations};
 use crate::command::{Lifetime, PutItem, TouchItem};
+use crate::document::decode_integer;
 use crate::expr::Scope;
 use crate::ids::{LeaseId, Timestamp};
-use crate::key::KeyRange;
+use crate::key::{Key, KeyRange};
 use crate::limits::{
     DELETE_RANGE_KEYS_MAX, TXN_EVALUATIONS_MAX, TXN_KEYS_MAX, TXN_KEYS_MAX_BEFORE_3, TXN_REPLY_BYTES_MAX,
 };
 use crate::mutants::mutant;
 use crate::record::{RecordRef, StoredRecord};
-use crate::reply::{BatchUnit, Rejection, Reply, RequestPart};
+use crate::reply::{BatchUnit, InvalidValueReason, Rejection, Reply, RequestPart};
+use crate::txn::extension::Extension;
 use crate::txn::{Compare, Keys, Operation, OperationResult, Operator, Test, Txn, TxnOutcome};
-use crate::value::Value;
+use crate::value::{Value, ValueFormat};
 use crate::version::MachineVersion;
 use crate::view::ChangeKind;
 
@@ -31,6 +36,8 @@ struct Run {
     budget: Budget,
     /// Whether a put without a lifetime keeps the deadline or lease of its key.
     keeps_lifetime: bool,
+    /// The keys whose puts add to the stored number, in order.
+    adds: Vec<Key>,
 }
 
 /// How much of its limits a transaction has used.
@@ -72,10 +79,16 @@ impl Budget {
 }
 
 impl Store {
-    pub(super) fn txn(&mut self, txn: &Txn, keeps_lifetime: bool) -> Result<Reply, Rejection> {
+    pub(super) fn txn(
+        &mut self,
+        txn: &Txn,
+        extension: Option<&Extension>,
+        keeps_lifetime: bool,
+    ) -> Result<Reply, Rejection> {
         // Decoding has already checked the structure.
         check_operations(txn, self.state.settings.value_bytes_max)?;
         if let Some(range) = only_deleted_range(txn)
+            && extension.is_none()
             && self.state.version.version >= MachineVersion::FOURTH
         {
             return self.delete_range(range);
@@ -83,6 +96,9 @@ impl Store {
         let mut run = Run {
             draft: Draft::default(),
             keeps_lifetime,
+            adds: extension
+                .map(|extension| extension.adds.clone())
+                .unwrap_or_default(),
             budget: Budget {
                 keys: 0,
                 keys_max: self.txn_keys_max(),
@@ -90,7 +106,8 @@ impl Store {
                 evaluations: 0,
             },
         };
-        let outcome = self.run_txn(&mut run, txn)?;
+        let is_unchanged = extension.is_none_or(|extension| self.is_unchanged(extension));
+        let outcome = self.run_txn(&mut run, txn, is_unchanged)?;
         let revision = self.commit(run.draft)?;
         Ok(Reply::Txn { revision, outcome })
     }
@@ -132,17 +149,13 @@ impl Store {
         }
     }
 
-    fn run_txn(&self, run: &mut Run, txn: &Txn) -> Result<TxnOutcome, Rejection> {
-        let mut succeeded = true;
+    fn run_txn(&self, run: &mut Run, txn: &Txn, mut succeeded: bool) -> Result<TxnOutcome, Rejection> {
         for (index, compare) in txn.compares.iter().enumerate() {
-            if index > 0 && mutant!("only-the-first-compare-counts") {
+            if !succeeded || index > 0 && mutant!("only-the-first-compare-counts") {
                 break;
             }
             let holds = self.compare(run, compare);
-            if !holds.map_err(|cause| cause.in_part(RequestPart::Compare, index))? {
-                succeeded = false;
-                break;
-            }
+            succeeded = holds.map_err(|cause| cause.in_part(RequestPart::Compare, index))?;
         }
         let (part, branch) = if succeeded {
             (RequestPart::Success, &txn.success)
@@ -184,7 +197,8 @@ impl Store {
                     Some(current) => Some(run.budget.answer(&current)?),
                     None => None,
                 };
-                self.put_step(run, item)?;
+                let added = self.added(run, item)?;
+                self.put_step(run, added.as_ref().unwrap_or(item))?;
                 Ok(OperationResult::Written { previous })
             }
             Operation::Delete {
@@ -195,8 +209,24 @@ impl Store {
                 let outcome = self.draft_touch(&mut run.draft, key, *lifetime)?;
                 Ok(OperationResult::Touched(outcome))
             }
-            Operation::Txn(txn) => Ok(OperationResult::Txn(self.run_txn(run, txn)?)),
+            Operation::Txn(txn) => Ok(OperationResult::Txn(self.run_txn(run, txn, true)?)),
         }
+    }
+
+    /// Returns the put of the sum, if this put is an add.
+    fn added(&self, run: &Run, item: &PutItem) -> Result<Option<PutItem>, Rejection> {
+        if run.adds.binary_search(&item.key).is_err() {
+            return Ok(None);
+        }
+        let is_document = item.value.format() == ValueFormat::Document && !item.value.is_packed();
+        let amount = is_document.then(|| decode_integer(item.value.bytes())).flatten();
+        let reason = InvalidValueReason::NotAnInteger;
+        let amount = amount.ok_or(Rejection::InvalidValue { reason })?;
+        let (_, value) = sum(self.drafted(&run.draft, &item.key).as_ref(), amount)?;
+        Ok(Some(PutItem {
+            value,
+            ..item.clone()
+        }))
     }
 
     fn put_step(&self, run: &mut Run, item: &PutItem) -> Result<(), Rejection> {

@@ -24,6 +24,7 @@ use concord_core::options::ReadPlan;
 use concord_core::restore::PastRestore;
 use concord_core::settings::Settings;
 use concord_core::subscription::SubscriptionName;
+use concord_core::txn::extension::IndexRules;
 use concord_core::undo::Report;
 use concord_core::view::{HistoryRequest, IndexRequest, RemovedPage, RevisionsPage, ScanRequest, StoreSize};
 use concord_core::wire::Wire;
@@ -135,6 +136,8 @@ calls! { local:
     #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a local write needs no id"))]
     18 Reads write_position[plan]() -> Option<LogIndex>
         = later!(local.service().write_position(local.caller(), plan.timeout));
+    19 Reads lookup_rows[plan](request: IndexRequest, keys: KeyRange, cursor: Option<IndexCursor>) -> (IndexRules, LookupPage)
+        = later!(local.lookup_rows(plan, request, keys, cursor));
 
     20 Reads tokens(after: Option<TokenId>) -> Vec<TokenDetails>
         = later!(local.tokens(after));

@@ -5,6 +5,7 @@ mod cut_off;
 mod index;
 mod keys;
 mod lease;
+mod lookup_rows;
 mod once;
 mod past;
 mod query;

@@ -28,16 +28,20 @@ use bytes::Bytes;
 use concord_core::command::{Command, Lifetime, TouchItem};
 use concord_core::ids::{LeaseId, Revision, Timestamp};
 use concord_core::key::{Key, KeyRange};
+use concord_core::options::ReadPlan;
 use concord_core::record::{Record, StoredRecord};
 use concord_core::reply::{Reply, RequestPart, TouchOutcome};
+use concord_core::txn::extension::IndexRules;
 use concord_core::txn::{Compare, Keys, Operation, OperationResult, Operator, Test, Txn, TxnOutcome};
+use concord_core::view::IndexRequest;
+use concord_query::IndexCursor;
 use serde::Serialize;
 
-use super::Concord;
 use super::bulk::Item;
 use super::condition::Predicate;
 use super::convert::{IntoValue, ttl_millis};
 use super::write::{Stores, Write, WriteKind, key_of, parts};
+use super::{Concord, LookupPage, call};
 use crate::error::{Error, ErrorKind};
 use concord_value::Doc;
 
@@ -67,6 +71,17 @@ impl Concord {
             failure: txn.failure.into_iter().map(step).collect(),
             fence: None,
         })
+    }
+
+    /// Reads one page of a lookup for a closure: the records with these keys, and the rules of the index.
+    pub(crate) fn lookup_rows(
+        &self,
+        plan: ReadPlan,
+        request: IndexRequest,
+        keys: KeyRange,
+        cursor: Option<IndexCursor>,
+    ) -> super::Operation<'_, Result<(IndexRules, LookupPage), Error>> {
+        call::lookup_rows(self, plan, request, keys, cursor)
     }
 }
 

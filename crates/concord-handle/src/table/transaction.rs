@@ -10,7 +10,9 @@
 //! A closure without writes has its place at its first read, which is linearizable.
 
 mod attempts;
+mod counters;
 mod list;
+mod lookup;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -20,8 +22,8 @@ use std::fmt;
 use std::time::Duration;
 
 use concord_core::command::Lifetime;
-use concord_core::ids::{LeaseId, Revision};
-use concord_core::key::Key;
+use concord_core::ids::{LeaseId, Revision, Timestamp};
+use concord_core::key::{Key, KeyRange};
 use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::record::Record;
 use concord_core::value::Value;
@@ -33,9 +35,11 @@ use serde::de::DeserializeOwned;
 
 pub(crate) use self::attempts::{Attempts, Holder};
 pub use self::list::TxList;
-use self::state::{Change, State, exists_already};
+pub use self::lookup::TxLookup;
+use self::state::{Change, State, exists_already, within};
 pub(super) use self::update::Update;
-use super::{TakesId, encode};
+use super::any::{id_text, parse_id};
+use super::{Id, TakesId, encode};
 use crate::concord::{Concord, Operation, ttl_millis};
 use crate::error::{Error, ErrorKind};
 
@@ -76,6 +80,20 @@ pub struct Committed<R> {
     pub value: R,
     /// The revision of the writes. Without writes, it is that of the reads.
     pub revision: Revision,
+}
+
+/// When a row ends: see [`Tx::expiry`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Expiry {
+    /// It has neither a deadline nor a lease.
+    Never,
+    /// It expires at this time of the cluster's clock.
+    At(Timestamp),
+    /// It expires this long after the commit, because of [`Tx::touch`].
+    After(Duration),
+    /// It ends with this lease.
+    Lease(LeaseId),
 }
 
 /// One attempt of a transaction: see [`Concord::transaction`].
@@ -125,6 +143,40 @@ impl Tx {
         })
     }
 
+    /// Reads the deadline or the lease of a row, or returns `None` if the row does not exist. For the commit, this counts
+    /// as [`Tx::get`].
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::get`].
+    pub fn expiry<I>(&self, table: &impl TakesId<I>, id: I) -> Operation<'_, Result<Option<Expiry>, Error>> {
+        self.expiry_of(table.key_of(id))
+    }
+
+    fn expiry_of(&self, key: String) -> Operation<'_, Result<Option<Expiry>, Error>> {
+        Operation::waiting(async move {
+            let key = Key::new(key)?;
+            if !self.state.lock().reads.contains_key(&key) {
+                self.read(&key).await?;
+            }
+            let state = self.state.lock();
+            let stored = state.reads.get(&key).and_then(Option::as_ref);
+            let stored = stored.and_then(|record| {
+                record
+                    .lease
+                    .map(Expiry::Lease)
+                    .or(record.expires_at.map(Expiry::At))
+            });
+            let expiry = match state.writes.get(&key).and_then(|write| write.lifetime) {
+                None => stored.unwrap_or(Expiry::Never),
+                Some(Lifetime::Forever) => Expiry::Never,
+                Some(Lifetime::Ttl(ttl)) => Expiry::After(Duration::from_millis(ttl.get())),
+                Some(Lifetime::Lease(lease)) => Expiry::Lease(lease),
+            };
+            Ok(state.visible(&key).flatten().map(|_| expiry))
+        })
+    }
+
     /// Writes a row, which keeps its deadline or lease. If this transaction has read the row, it also keeps the stored
     /// fields that `T` does not know.
     ///
@@ -165,6 +217,7 @@ impl Tx {
         let mut state = self.state.lock();
         match state.visible(&key) {
             Some(Some(_)) => Err(exists_already(&key)),
+            None if state.pending_add(&key).is_some() => Err(exists_already(&key)),
             known => state.write(key, |write| {
                 write.change = Change::Put(value);
                 write.must_be_new |= known.is_none();
@@ -271,6 +324,20 @@ impl Tx {
         Ok(())
     }
 
+    /// Reads the stored rows of a range that have one of the selected changes.
+    async fn read_written(&self, range: &KeyRange, select: fn(&Change) -> bool) -> Result<(), Error> {
+        let unread: Vec<Key> = {
+            let state = self.state.lock();
+            let written = within(&state.writes, range).filter(|(_, write)| select(&write.change));
+            written
+                .map(|(key, _)| key)
+                .filter(|key| !state.reads.contains_key(*key))
+                .cloned()
+                .collect()
+        };
+        self.read_all(&unread).await
+    }
+
     /// Runs a read at the revision of the transaction. The first read asks the leader, and sets that revision.
     async fn at_revision<A, F: Future<Output = Result<A, Error>>>(
         &self,
@@ -297,6 +364,20 @@ impl Tx {
 
 fn parse<T: DeserializeOwned>(key: &Key, value: &Value) -> Result<T, Error> {
     Ok(value.parse().map_err(|error| error.of_key(key))?)
+}
+
+/// Converts the result of a list or a lookup.
+fn typed_rows<'a, K: Id + 'a, T: DeserializeOwned + 'a>(
+    prefix: String,
+    rows: Operation<'a, Result<Vec<(Key, Value)>, Error>>,
+) -> Operation<'a, Result<Vec<(K, T)>, Error>> {
+    Operation::waiting(async move {
+        let rows = rows.await?;
+        let id = |key| parse_id(&prefix, id_text(&prefix, key)?);
+        rows.iter()
+            .map(|(key, value)| Ok((id(key)?, parse(key, value)?)))
+            .collect()
+    })
 }
 
 fn value_of<T: Serialize + DeserializeOwned>(

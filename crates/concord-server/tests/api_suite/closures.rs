@@ -94,3 +94,54 @@ fn a_blocking_tenant_changes_more_than_a_page_and_keeps_deadlines() {
     assert!(before.expires_at.is_some() && rows[0].expires_at == before.expires_at);
     cluster.stop().wait();
 }
+
+#[test]
+fn blocking_clients_of_different_servers_see_no_phantoms_in_an_index() {
+    let cluster = Cluster::start(3).wait();
+    let clients = [0, 1, 2].map(|place| blocking::Concord::connect_with(connect(&cluster, place)).unwrap());
+    let (owners, taken) = (
+        clients[0].table::<String>("seat:"),
+        clients[0].table::<u64>("taken:"),
+    );
+    owners.ensure_index("owner", "value").wait().unwrap();
+    let book = |seat: usize| {
+        let db = &clients[seat % 3];
+        db.transaction_sync(|tx| {
+            if tx.lookup(&owners, "owner").equal("ada").wait()?.len() < 2 {
+                tx.insert(&owners, seat, &"ada".to_owned())?;
+                tx.add(&taken, "ada", 1)?;
+            }
+            Ok::<_, Error>(())
+        })
+        .unwrap();
+        let write = db.transaction_with_revision(async |tx| tx.add(&taken, "requests", 1));
+        assert!(write.wait().unwrap().revision <= db.revision());
+    };
+    std::thread::scope(|scope| (0..6).for_each(|seat| drop(scope.spawn(move || book(seat)))));
+    let counted = clients[1]
+        .transaction_sync(|tx| Ok::<_, Error>((tx.count(&owners).wait()?, tx.list(&taken).wait()?)));
+    assert_eq!(
+        counted.unwrap(),
+        (2, vec![("ada".to_owned(), 2), ("requests".to_owned(), 6)])
+    );
+    cluster.stop().wait();
+}
+
+#[tokio::test]
+async fn the_updates_of_two_remote_handles_share_entries_and_all_count() {
+    let cluster = Cluster::start(1).await;
+    let tables = [(); 2].map(|()| {
+        Concord::connect_with(connect(&cluster, 0))
+            .unwrap()
+            .table::<u64>("n:")
+    });
+    tables[0].put("n", &0).await.unwrap();
+    let entries = || cluster.node(0).service().node().stats().applied_entries.get();
+    let before = entries();
+    let updates = (0..200).map(|number| tables[number % 2].update("n", |n| *n += 1));
+    let rows = futures::future::try_join_all(updates).await.unwrap();
+    let values: std::collections::BTreeSet<u64> = rows.iter().flatten().map(|row| row.value).collect();
+    assert!(values.into_iter().eq(1..=200));
+    assert!(entries() - before < 200, "{} entries", entries() - before);
+    cluster.stop().await;
+}

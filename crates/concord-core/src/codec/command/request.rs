@@ -1,12 +1,13 @@
 //! The byte form of a [`Request`]: each part of the envelope is a head in front of the rest.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 
 use super::{
-    CommandError, EDIT_POLICY, FIFTH, FOURTH, GUARDED, IDEMPOTENT, KEEP_LIFETIME, RESTORE_ABORT,
-    RESTORE_BEGIN, VERSION, WRITE_ID, decode_flags, policy, trace,
+    CommandError, EDIT_POLICY, EXTENDED, FIFTH, FOURTH, GUARDED, IDEMPOTENT, KEEP_LIFETIME, RESTORE_ABORT,
+    RESTORE_BEGIN, SIXTH, VERSION, WRITE_ID, decode_flags, policy, trace,
 };
 use crate::codec::reader::Reader;
 use crate::codec::writer;
@@ -15,6 +16,7 @@ use crate::idempotency::IdempotencyKey;
 use crate::ids::LogIndex;
 use crate::policy::Guard;
 use crate::request::{Idempotency, Request, WriteId, can_keep_lifetime};
+use crate::txn::extension::Extension;
 use crate::version::MachineVersion;
 
 impl Request {
@@ -38,6 +40,10 @@ impl Request {
                 writer::number(id.position.get(), &mut out);
                 out.extend_from_slice(&id.random);
             }
+        }
+        if let Some(extension) = &self.extension {
+            out.extend_from_slice(&[SIXTH, EXTENDED]);
+            extension.encode(&mut out);
         }
         if self.keeps_lifetime {
             out.extend_from_slice(&[version_that_keeps(&self.command), KEEP_LIFETIME]);
@@ -81,6 +87,16 @@ impl Request {
             }
             Ok(_) | Err(_) => (None, bytes.as_ref()),
         };
+        let (extension, rest) = match rest {
+            [SIXTH, EXTENDED, body @ ..] if machine >= MachineVersion::SIXTH => {
+                let body = bytes.slice_ref(body);
+                let mut reader = Reader::new(&body);
+                let extension = Extension::decode(&mut reader, &body)?;
+                let command = rest.get(2 + reader.offset()..).unwrap_or_default();
+                (Some(Box::new(extension)), command)
+            }
+            _ => (None, rest),
+        };
         let (keeps_since, rest) = match rest {
             [version @ (FOURTH | FIFTH), KEEP_LIFETIME, command @ ..] if *version <= machine.get() => {
                 (Some(*version), command)
@@ -93,10 +109,14 @@ impl Request {
         {
             return Err(reader.error("this request cannot keep a lifetime").into());
         }
+        if extension.is_some() && !matches!(command, Command::Txn(_)) {
+            return Err(reader.error("only a transaction has an extension").into());
+        }
         Ok(Self {
             trace: None,
             guard: None,
             idempotency,
+            extension,
             keeps_lifetime: keeps_since.is_some(),
             is_wide: false,
             command,

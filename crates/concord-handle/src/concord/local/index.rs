@@ -101,7 +101,7 @@ fn status(seen: &AuthorizedView, name: &IndexName) -> Result<IndexStatus, Error>
 }
 
 /// Returns the request that continues behind a cursor.
-fn continued(
+pub(super) fn continued(
     mut request: IndexRequest,
     cursor: Option<IndexCursor>,
     seen: &AuthorizedView,
@@ -127,7 +127,11 @@ fn of_index(name: &IndexName) -> Read<'_> {
     Read::Lookup(name.as_str())
 }
 
-fn page(seen: &AuthorizedView, request: &IndexRequest, keys_only: bool) -> Result<LookupPage, Error> {
+pub(super) fn page(
+    seen: &AuthorizedView,
+    request: &IndexRequest,
+    keys_only: bool,
+) -> Result<LookupPage, Error> {
     let page = seen
         .view()
         .lookup_shown(request, seen.filter())

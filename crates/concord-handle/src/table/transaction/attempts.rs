@@ -111,11 +111,12 @@ impl<'a> Attempts<'a> {
             .as_ref()
             .is_err_and(|error| error.kind() == ErrorKind::Unsupported)
         {
-            // An older cluster cannot keep lifetimes. A read can show that the rows have none.
+            // An older cluster cannot keep lifetimes or add. A read can show that a row has no lifetime, and turns an add
+            // into a put.
             let unread = tx
                 .state
                 .lock()
-                .unread(|write| write.lifetime.is_none() && !write.must_be_new);
+                .unread(|write| write.lifetime.is_none() && !write.must_be_new || write.change.is_add());
             if !unread.is_empty() {
                 tx.read_all(&unread).await?;
                 sent = self.send(tx).await;
@@ -154,9 +155,12 @@ impl<'a> Attempts<'a> {
         &self,
         request: Request,
     ) -> impl Future<Output = Result<Reply, Error>> + Unpin + use<'a> {
-        let needs = request
-            .keeps_lifetime
-            .then_some("keep the deadline or lease of a row");
+        let needs = match request.extension {
+            Some(_) => Some("commit a lookup or a count"),
+            None => request
+                .keeps_lifetime
+                .then_some("keep the deadline or lease of a row"),
+        };
         self.concord
             .send(request, self.timeout)
             .map_err(move |error| match needs {

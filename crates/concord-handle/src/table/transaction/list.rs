@@ -12,12 +12,12 @@ use concord_query::Cursor;
 use serde::de::DeserializeOwned;
 
 use super::state::{Change, State, successor, within};
-use super::{Tx, parse};
+use super::{Tx, typed_rows};
 use crate::concord::Operation;
 use crate::error::Error;
 use crate::limits::SCAN_PAGE_DEFAULT;
 use crate::range_set::RangeSet;
-use crate::table::any::{id_range, id_text, parse_id};
+use crate::table::any::id_range;
 use crate::table::id::first_part;
 use crate::table::{AnyTable, Id};
 
@@ -40,6 +40,7 @@ impl Tx {
     }
 
     async fn select(&self, mut selection: Selection) -> Result<Vec<(Key, Value)>, Error> {
+        self.read_written(&selection.range, Change::is_add).await?;
         let mut rows = Vec::new();
         // A closure that takes rows from the head of a queue would otherwise read all taken ones again.
         let known = selection.take_known(&self.state.lock().ranges);
@@ -166,7 +167,13 @@ pub struct TxList<'a, K, T> {
     row: PhantomData<fn() -> (K, T)>,
 }
 
-impl<K: Id, T> TxList<'_, K, T> {
+impl<'a, K: Id, T> TxList<'a, K, T> {
+    /// Returns only the number of the rows: see [`Tx::count`]. The commit checks the whole range, also with a limit.
+    pub fn count(self) -> Operation<'a, Result<u64, Error>> {
+        self.tx
+            .count_in(self.selection.range, self.selection.limit as u64)
+    }
+
     /// Returns at most this many rows. Changes beyond them are no conflict.
     pub fn limit(mut self, limit: usize) -> Self {
         self.selection.limit = limit;
@@ -215,13 +222,6 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxList<'a, K, T> {
         fn select(tx: &Tx, selection: Selection) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
             Operation::waiting(async move { tx.select(selection).await })
         }
-        let (rows, prefix) = (select(self.tx, self.selection), self.prefix);
-        Operation::waiting(async move {
-            let rows = rows.await?;
-            let id = |key| parse_id(&prefix, id_text(&prefix, key)?);
-            rows.iter()
-                .map(|(key, value)| Ok((id(key)?, parse(key, value)?)))
-                .collect()
-        })
+        typed_rows(self.prefix, select(self.tx, self.selection))
     }
 }

@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use concord_core::command::{Command, Condition, Lifetime, PutItem, TouchItem};
-use concord_core::ids::Revision;
+use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::{Key, KeyRange};
 use concord_core::mutant;
 use concord_core::record::Record;
 use concord_core::request::Request;
+use concord_core::txn::extension::{Extension, LookupCheck};
 use concord_core::txn::{Compare, Keys, Operation, Operator, Test, Txn};
 use concord_core::value::Value;
 
+use super::counters::overflow;
+use super::parse;
 use crate::error::{Error, ErrorKind};
 use crate::limits::{TRANSACTION_PARTS_MAX, TRANSACTION_READS_MAX};
 use crate::range_set::RangeSet;
@@ -24,11 +27,14 @@ pub(super) struct State {
     pub(super) reads: BTreeMap<Key, Option<Record>>,
     /// The ranges whose records are all in `reads`.
     pub(super) ranges: RangeSet,
+    /// What the commit has to check of lookups and counts.
+    lookups: Vec<LookupCheck>,
+    counts: Vec<(KeyRange, u64)>,
     pub(super) writes: BTreeMap<Key, Write>,
     /// Whether a read has failed because the revision was compacted. The attempt is then repeated.
     pub(super) is_compacted: bool,
-    /// The limit that the attempt has exceeded. It fails even if the closure ignores this error.
-    exceeded: Option<Error>,
+    /// An exceeded limit, or an add that is impossible. The attempt fails even if the closure ignores this error.
+    failure: Option<Error>,
 }
 
 /// The combined effect of all writes to one key.
@@ -46,7 +52,24 @@ pub(super) enum Change {
     #[default]
     OnlyLifetime,
     Put(Value),
+    /// Only while the key is unread. A read turns it into a put.
+    Add(i64),
     Delete,
+}
+
+impl Write {
+    pub(super) fn lease(&self) -> Option<LeaseId> {
+        let Some(Lifetime::Lease(lease)) = self.lifetime else {
+            return None;
+        };
+        Some(lease)
+    }
+}
+
+impl Change {
+    pub(super) const fn is_add(&self) -> bool {
+        matches!(self, Self::Add(_))
+    }
 }
 
 impl State {
@@ -62,20 +85,67 @@ impl State {
         }
     }
 
+    /// Returns whether the attempt puts or deletes a key.
+    pub(super) fn replaces(&self, key: &Key) -> bool {
+        let change = self.writes.get(key).map(|write| &write.change);
+        matches!(change, Some(Change::Put(_) | Change::Delete))
+    }
+
+    pub(super) fn pending_add(&self, key: &Key) -> Option<i64> {
+        let Change::Add(amount) = self.writes.get(key)?.change else {
+            return None;
+        };
+        Some(amount)
+    }
+
     pub(super) fn observe(&mut self, key: Key, record: Option<Record>) -> Result<(), Error> {
-        if self.reads.len() >= TRANSACTION_READS_MAX && !self.reads.contains_key(&key) {
-            return Err(self
-                .exceeded
-                .insert(too_large("rows to read", TRANSACTION_READS_MAX))
-                .clone());
+        self.check_reads(self.reads.len() + usize::from(!self.reads.contains_key(&key)))?;
+        if let Some(amount) = self.pending_add(&key) {
+            let value = sum(&key, record.as_ref().map(|record| &record.value), amount);
+            let value = value.inspect_err(|error| self.failure = Some(error.clone()))?;
+            self.write(key.clone(), |write| write.change = Change::Put(value))?;
         }
         self.reads.insert(key, record);
         Ok(())
     }
 
+    pub(super) fn check_reads(&mut self, count: usize) -> Result<(), Error> {
+        if count > TRANSACTION_READS_MAX {
+            return Err(self
+                .failure
+                .insert(too_large("rows to read", TRANSACTION_READS_MAX))
+                .clone());
+        }
+        Ok(())
+    }
+
+    pub(super) fn add(&mut self, key: Key, amount: i64) -> Result<(), Error> {
+        let change = match self.visible(&key) {
+            Some(value) => Change::Put(sum(&key, value.as_ref(), amount)?),
+            None => {
+                let total = amount.checked_add(self.pending_add(&key).unwrap_or(0));
+                Change::Add(total.ok_or_else(|| overflow(&key))?)
+            }
+        };
+        self.write(key, |write| write.change = change)
+    }
+
+    // Beyond the limit of parts, the commit fails. A closure without writes needs no checks.
+    pub(super) fn add_lookup(&mut self, check: LookupCheck) {
+        if self.lookups.len() <= TRANSACTION_PARTS_MAX {
+            self.lookups.push(check);
+        }
+    }
+
+    pub(super) fn add_count(&mut self, range: KeyRange, count: u64) {
+        if self.counts.len() <= TRANSACTION_PARTS_MAX {
+            self.counts.push((range, count));
+        }
+    }
+
     pub(super) fn write(&mut self, key: Key, edit: impl FnOnce(&mut Write)) -> Result<(), Error> {
         if self.writes.len() >= TRANSACTION_PARTS_MAX && !self.writes.contains_key(&key) {
-            return Err(self.exceeded.insert(too_many_parts()).clone());
+            return Err(self.failure.insert(too_many_parts()).clone());
         }
         edit(self.writes.entry(key).or_default());
         Ok(())
@@ -92,7 +162,9 @@ impl State {
 
     /// Returns the keys at which a write can cause a conflict.
     pub(super) fn read_keys(&self) -> RangeSet {
-        let ranges = self.ranges.iter().cloned();
+        let counted = self.counts.iter().map(|(range, _)| range);
+        let searched = self.lookups.iter().map(LookupCheck::keys);
+        let ranges = self.ranges.iter().chain(counted).chain(searched).cloned();
         ranges.chain(self.reads.keys().map(only)).collect()
     }
 
@@ -103,7 +175,7 @@ impl State {
                 return Err(exists_already(key));
             }
         }
-        self.exceeded.clone().map_or(Ok(()), Err)
+        self.failure.clone().map_or(Ok(()), Err)
     }
 
     /// Returns the commit, with the compare of a guard.
@@ -118,13 +190,28 @@ impl State {
             success: self.operations(keeps_lifetime),
             failure: Vec::new(),
         };
-        if txn.compares.len() + txn.success.len() > TRANSACTION_PARTS_MAX {
+        let extension = self.extension();
+        let conditions = txn.compares.len() + extension.as_deref().map_or(0, Extension::conditions);
+        if conditions + txn.success.len() > TRANSACTION_PARTS_MAX {
             return Err(too_many_parts());
         }
-        let mut request = Request::from(conditional_put(&txn).unwrap_or(Command::Txn(txn)));
+        let put = conditional_put(&txn).filter(|_| extension.is_none());
+        let mut request = Request::from(put.unwrap_or(Command::Txn(txn)));
+        request.extension = extension;
         request.keeps_lifetime = keeps_lifetime;
         request.admit_long_lists();
         Ok(request)
+    }
+
+    /// Returns `None` if the commit needs no extension, and so no machine version 6.
+    fn extension(&self) -> Option<Box<Extension>> {
+        let extension = Extension {
+            revision: self.revision.unwrap_or(Revision::EMPTY),
+            lookups: self.lookups.clone(),
+            counts: self.counts.clone(),
+            adds: self.unread(|write| write.change.is_add()),
+        };
+        (extension.conditions() > 0 || !extension.adds.is_empty()).then(|| Box::new(extension))
     }
 
     /// Returns whether the stored record can have a deadline or a lease when the commit succeeds.
@@ -195,34 +282,46 @@ impl State {
                     lifetime,
                 })
             };
-            match &write.change {
-                Change::OnlyLifetime => operations.push(touch()),
-                Change::Delete => operations.push(Operation::Delete {
-                    keys: Keys::One(key.clone()),
-                    return_previous,
-                }),
-                Change::Put(value) => {
-                    let item = PutItem {
-                        key: key.clone(),
-                        value: value.clone().into(),
-                        lifetime,
-                    };
-                    operations.push(Operation::Put {
-                        item,
+            let value = match &write.change {
+                Change::OnlyLifetime => {
+                    operations.push(touch());
+                    continue;
+                }
+                Change::Delete => {
+                    let keys = Keys::One(key.clone());
+                    operations.push(Operation::Delete {
+                        keys,
                         return_previous,
                     });
-                    // The option of the request applies to all of its puts.
-                    if keeps_lifetime
-                        && write.lifetime == Some(Lifetime::Forever)
-                        && self.may_expire(key, write)
-                    {
-                        operations.push(touch());
-                    }
+                    continue;
                 }
+                Change::Put(value) => value.clone(),
+                Change::Add(amount) => Value::integer(*amount),
+            };
+            let item = PutItem {
+                key: key.clone(),
+                value: value.into(),
+                lifetime,
+            };
+            operations.push(Operation::Put {
+                item,
+                return_previous,
+            });
+            // The option of the request applies to all of its puts.
+            if keeps_lifetime && write.lifetime == Some(Lifetime::Forever) && self.may_expire(key, write) {
+                operations.push(touch());
             }
         }
         operations
     }
+}
+
+/// Returns a row plus an amount. An absent row counts as 0.
+fn sum(key: &Key, row: Option<&Value>, amount: i64) -> Result<Value, Error> {
+    let number: i64 = row.map_or(Ok(0), |value| parse(key, value))?;
+    Ok(Value::integer(
+        number.checked_add(amount).ok_or_else(|| overflow(key))?,
+    ))
 }
 
 /// Returns the change of a single row as a put, which costs less, and keeps a lifetime from machine version 4 on.

@@ -383,3 +383,108 @@ async fn the_revision_of_a_follower_includes_its_commit() {
     }
     cluster.stop().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_thousand_concurrent_adds_have_no_conflict() {
+    let (db, numbers) = open().await;
+    let attempts = AtomicU32::new(0);
+    let add = |id| {
+        let (numbers, attempts) = (&numbers, &attempts);
+        db.transaction(async move |tx| {
+            attempts.fetch_add(1, Ordering::Relaxed);
+            tx.add(numbers, 2, 3)?;
+            tx.add(numbers, id, -1)
+        })
+    };
+    try_join_all((0..1_000).map(|n| add(2 + n % 2))).await.unwrap();
+    assert_eq!(attempts.into_inner(), 1_000);
+    assert_eq!(stored(&numbers).await[..2], [(2, 2_501), (3, -500)]);
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn reads_see_an_add_and_an_impossible_one_writes_nothing() {
+    let (db, numbers) = open().await;
+    let done = db.transaction(async |tx| {
+        [2, 3, 4, 5]
+            .into_iter()
+            .try_for_each(|id| tx.add(&numbers, id, 5))?;
+        assert_eq!(tx.insert(&numbers, 3, &1).unwrap_err().code(), "condition_failed");
+        assert_eq!(tx.get(&numbers, 2).await?, Some(6));
+        tx.add(&numbers, 2, 1)?;
+        tx.delete(&numbers, 10)?;
+        tx.add(&numbers, 10, 2)?;
+        tx.touch(&numbers, 5, HOUR)?;
+        tx.list(&numbers).range(..5).await
+    });
+    assert_eq!(done.await.unwrap(), [(2, 7), (3, 5), (4, 6)]);
+    assert_eq!(stored(&numbers).await, [(2, 7), (3, 5), (4, 6), (5, 5), (10, 2)]);
+    assert!(numbers.get(5).await.unwrap().unwrap().expires_at.is_some());
+    let before = db.put(numbers.key(6), "text").await.unwrap().revision;
+    for (id, reads) in [(2, false), (2, true), (6, false), (6, true)] {
+        let failed = db.transaction(async |tx| {
+            tx.delete(&numbers, 4)?;
+            tx.add(&numbers, id, i64::MAX)?;
+            if reads {
+                drop(tx.get(&numbers, id).await);
+            }
+            Ok::<_, Error>(())
+        });
+        assert_eq!(
+            (failed.await.unwrap_err().code(), db.revision()),
+            ("invalid_value", before)
+        );
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn only_another_number_of_rows_is_a_conflict_of_a_count() {
+    let (db, numbers) = open().await;
+    for (written, counts) in [(2, &[3][..]), (10, &[3]), (11, &[3]), (5, &[3, 4])] {
+        let seen = Mutex::new(Vec::new());
+        let done = db.transaction(async |tx| {
+            tx.put(&numbers, 3, &1)?;
+            let count = tx.list(&numbers).range(..10).count().await?;
+            numbers.put(written, &7).await?;
+            seen.lock().push(count);
+            Ok::<_, Error>(())
+        });
+        done.await.unwrap();
+        assert_eq!(seen.into_inner(), counts, "{written}");
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_expiry_of_a_row_includes_the_own_writes() {
+    let (db, numbers) = open().await;
+    let lease = db.lease_grant(HOUR).await.unwrap().id;
+    let deadline = db.touch(numbers.key(2), HOUR).await.unwrap().expires_at.unwrap();
+    numbers.put(4, &1).lease(lease).await.unwrap();
+    let done = db.transaction(async |tx| {
+        let all = || try_join_all([2, 3, 4, 10].map(|id| tx.expiry(&numbers, id)));
+        tx.put(&numbers, 2, &7)?;
+        let stored = [
+            Some(Expiry::At(deadline)),
+            None,
+            Some(Expiry::Lease(lease)),
+            Some(Expiry::Never),
+        ];
+        assert_eq!(all().await?, stored);
+        tx.replace(&numbers, 2, &7)?;
+        tx.add(&numbers, 3, 1)?;
+        tx.touch(&numbers, 3, HOUR)?;
+        tx.delete(&numbers, 4)?;
+        tx.attach(&numbers, 10, lease)?;
+        all().await
+    });
+    let written = [
+        Some(Expiry::Never),
+        Some(Expiry::After(HOUR)),
+        None,
+        Some(Expiry::Lease(lease)),
+    ];
+    assert_eq!(done.await.unwrap(), written);
+    db.shutdown().await.unwrap();
+}

@@ -475,6 +475,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "phantoms under repeatable read",
     ),
     mutant(
+        "transaction-ignores-index-phantoms",
+        "a closure commits although a lookup that it has made has a new match",
+        "phantoms in an index without predicate locks",
+    ),
+    mutant(
         "last-attempt-decides-the-outcome",
         "a remote write that was applied is reported as refused, because its repetition was",
         "FoundationDB, commit_unknown_result",

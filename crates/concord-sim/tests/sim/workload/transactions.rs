@@ -5,6 +5,9 @@
 //! | transfer | the balances add up to 0 | a lost update, or reads at two revisions |
 //! | leave | at most one of two doctors is away | write skew, also on absent rows |
 //! | book | the room has at most one booking | a phantom |
+//! | relieve | at most one guard is on duty | a phantom in an index of the table, or in a shared one |
+//! | park | at most one car is parked | a phantom in a count |
+//! | update | each revision adds 1, and an update returns its own | a write that follows a lost one |
 //!
 //! Each transaction also writes its id into a receipt, which shows how often it was applied.
 
@@ -12,7 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use concord_checks::ledger::Ledger;
 use concord_checks::random::Random;
-use concord_kv::{Error, ErrorKind, ToDoc as _, Tx};
+use concord_kv::{Concord, Error, ErrorKind, ToDoc as _, Tx};
+use futures::future::join_all;
 use tokio::time::sleep;
 
 use super::Client;
@@ -22,8 +26,15 @@ pub(crate) const TABLES: &str = "table:";
 const BALANCES: &str = "table:balance:";
 const AWAY: &str = "table:away:";
 const BOOKINGS: &str = "table:booking:";
+const GUARDS: &str = "table:guard:";
+const CARS: &str = "table:car:";
+const COUNTERS: &str = "table:counter:";
 const RECEIPTS: &str = "table:receipt:";
 const ACCOUNTS: usize = 4;
+/// The names and the prefixes of the indexes in which the guards are.
+const INDEXES: [(&str, &str); 2] = [("guards", GUARDS), ("tables", TABLES)];
+/// This many transactions in a row have the same closure, so that they collide.
+const SERIES: usize = 5;
 
 /// What the clients know of their transactions.
 #[derive(Default)]
@@ -32,6 +43,8 @@ pub(crate) struct Outcomes {
     committed: BTreeMap<i64, bool>,
     /// The last acknowledged transaction of each seat.
     acknowledged: BTreeMap<usize, i64>,
+    /// The values that updates have returned, with their revisions.
+    updated: Vec<(u64, i64)>,
     wrong_read: Option<String>,
 }
 
@@ -45,6 +58,10 @@ impl Client {
                 if random.chance(30) {
                     drop(self.audit().await);
                 }
+                if random.chance(10) {
+                    self.update(if random.chance(50) { &self.local } else { &self.db })
+                        .await;
+                }
             }
         };
         self.until_stopped(work).await;
@@ -54,14 +71,17 @@ impl Client {
         let id = self.new_value();
         let mut random = Random::new(seed);
         let db = if random.chance(30) { &self.local } else { &self.db };
-        let (kind, pause) = (random.index(3), random.millis(0..100));
+        let series = self.transactions.lock().committed.len() / SERIES;
+        let (kind, pause) = (series % 6, random.millis(0..100));
         let (one, other) = (random.index(ACCOUNTS), random.index(ACCOUNTS));
         let done = db.transaction(async |tx| {
             self.trace.mark("transaction attempted");
             match kind {
                 0 => self.transfer(tx, one, other).await?,
-                1 => self.leave(tx, one % 2).await?,
-                _ => self.book(tx, id).await?,
+                1 | 4 => self.relieve(tx, INDEXES[kind / 4], one).await?,
+                2 => self.leave(tx, one % 2).await?,
+                3 => self.book(tx, id).await?,
+                _ => self.park(tx, one).await?,
             }
             sleep(pause).await;
             tx.put(&db.table(RECEIPTS), self.seat, &id)
@@ -69,6 +89,8 @@ impl Client {
         let done = done.await;
         let mut outcomes = self.transactions.lock();
         if done.is_ok() {
+            self.trace
+                .mark_times("lookup committed", u64::from(kind % 3 == 1));
             outcomes.acknowledged.insert(self.seat, id);
             let is_embedded = db.node().is_ok();
             self.trace.mark(if is_embedded {
@@ -85,11 +107,9 @@ impl Client {
 
     async fn transfer(&self, tx: &Tx, from: usize, to: usize) -> Result<(), Error> {
         let balances = self.db.table::<i64>(BALANCES);
-        for (account, amount) in [(from, -7), (to, 7)] {
-            let balance = tx.get(&balances, account).await?.unwrap_or(0);
-            tx.put(&balances, account, &(balance + amount))?;
-        }
-        Ok(())
+        let balance = tx.get(&balances, from).await?.unwrap_or(0);
+        tx.put(&balances, from, &(balance - 7))?;
+        tx.add(&balances, to, 7)
     }
 
     /// Lets a doctor leave if the other one is there, and otherwise calls the other one back.
@@ -108,6 +128,47 @@ impl Client {
             Some((booked, _)) => tx.delete(&bookings, booked),
             None => tx.insert(&bookings, id, &1),
         }
+    }
+
+    /// Puts a guard on duty if none is, and otherwise relieves that one.
+    async fn relieve(&self, tx: &Tx, (index, prefix): (&str, &str), guard: usize) -> Result<(), Error> {
+        let guards = self.db.table::<i64>(GUARDS);
+        let on_duty = || tx.lookup(&guards, index).equal(1).limit(1).into_future();
+        let mut found = on_duty().await;
+        if found
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        {
+            // The error of this write would pass for the outcome of the transaction.
+            drop(self.db.create_index(index, "$").prefix(prefix).await);
+            found = on_duty().await;
+        }
+        match found?.pop() {
+            Some((relieved, _)) => tx.put(&guards, relieved, &0),
+            None => tx.put(&guards, guard, &1),
+        }
+    }
+
+    /// Parks a car if there is none, and otherwise removes all.
+    async fn park(&self, tx: &Tx, place: usize) -> Result<(), Error> {
+        let cars = self.db.table::<i64>(CARS);
+        match tx.count(&cars).await? {
+            0 => tx.put(&cars, place, &1),
+            _ => (0..ACCOUNTS).try_for_each(|place| tx.delete(&cars, place)),
+        }
+    }
+
+    /// Runs concurrent updates of one row, of which one changes nothing.
+    async fn update(&self, db: &Concord) {
+        let counters = db.table::<i64>(COUNTERS);
+        let updates = [1, 1, 0, 1].map(|step| counters.update("n", move |n| *n += step));
+        let rows: Vec<_> = join_all(updates).await.into_iter().flatten().flatten().collect();
+        if rows.is_empty() {
+            drop(counters.insert("n", &1).await);
+        }
+        self.trace.mark_times("row updated", rows.len() as u64);
+        let updated = rows.iter().map(|row| (row.mod_revision.get(), row.value));
+        self.transactions.lock().updated.extend(updated);
     }
 
     /// Checks that a transaction without writes sees one revision, and all transactions that had ended before it.
@@ -140,6 +201,31 @@ impl Client {
 }
 
 impl Outcomes {
+    /// Checks that the counter equals the number of its writes, and that updates have returned this value.
+    fn check_counter(&self, ledger: &Ledger, revision: u64) -> Result<(), String> {
+        let Some(state) = ledger.state(revision) else {
+            return Ok(());
+        };
+        let counter = state
+            .values()
+            .find(|record| record.key.as_bytes().starts_with(COUNTERS.as_bytes()));
+        let stored = counter.map(|record| {
+            (
+                record.mod_revision.get(),
+                record.parse::<i64>().expect("it is a number"),
+            )
+        });
+        let mut returned = self.updated.iter().filter(|(at, _)| *at == revision);
+        if counter.map(|record| record.version.cast_signed()) != stored.map(|(_, value)| value)
+            || returned.any(|row| Some(*row) != stored)
+        {
+            return Err(format!(
+                "I5: an update of revision {revision} is lost or has returned another row than {counter:?}"
+            ));
+        }
+        Ok(())
+    }
+
     /// Checks the rules at every revision, and the receipts against the answers. Returns the number of receipts.
     pub(crate) fn check(&self, ledger: &Ledger) -> Result<u64, String> {
         let number = |record: &concord_kv::Record| record.parse::<i64>().expect("all rows are numbers");
@@ -161,6 +247,13 @@ impl Outcomes {
                     "I5: no serial order gives revision {revision}: balance {balance}, {away} doctors away, {bookings} bookings"
                 ));
             }
+            let (guards, cars) = (sum(GUARDS), sum(CARS));
+            if guards > 1 || cars > 1 {
+                return Err(format!(
+                    "I5: no serial order gives revision {revision}: {guards} guards on duty, {cars} cars"
+                ));
+            }
+            self.check_counter(ledger, revision)?;
             let written = ledger
                 .changes(revision)
                 .iter()
@@ -205,6 +298,7 @@ fn transactions_of_both_handles_are_serializable_during_faults() {
             "embedded transaction committed",
             "remote transaction committed",
             "transaction audited",
+            "row updated",
         ] {
             assert!(marks.contains_key(mark), "{mark} never happened: {marks:?}");
         }

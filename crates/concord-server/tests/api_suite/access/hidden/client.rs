@@ -218,6 +218,12 @@ impl Client {
             "scan" => shown(&db.scan().prefix(prefix).revision(revision).limit(2).await),
             "query" => shown(&db.query().filter(&format!("value.n == {}", probe.n)).await),
             "lookup" => shown(&db.lookup("n").from(i64::from(probe.n)).limit(2).await),
+            "lookup_rows" => {
+                let rows = db.table::<serde_json::Value>(prefix);
+                let found =
+                    db.transaction(async |tx| tx.lookup(&rows, "n").from(i64::from(probe.n)).limit(2).await);
+                shown(&found.await)
+            }
             "lease" => shown(&db.lease_info(LeaseId::new(self.lease)).await),
             "leases" => shown(&db.leases().await),
             "whoami" => shown(&db.whoami().await),

@@ -1,0 +1,95 @@
+//! The byte form of the extension of a transaction.
+//!
+//! ```text
+//! extension:  revision  lookups  counts  adds        each list is a count, then its items
+//! lookup:     name  fingerprint  keys  entries  found
+//! count:      keys  number
+//! range:      start  [end]
+//! ```
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use super::{CommandError, decode_key};
+use crate::codec::reader::Reader;
+use crate::codec::writer;
+use crate::ids::Revision;
+use crate::index::IndexName;
+use crate::key::KeyRange;
+use crate::limits::FLAT_TXN_PARTS_MAX;
+use crate::reply::BatchUnit;
+use crate::txn::extension::{Extension, LookupCheck};
+
+impl Extension {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        writer::number(self.revision.get(), out);
+        writer::count(self.lookups.len(), out);
+        for lookup in &self.lookups {
+            lookup.index.encode(out);
+            out.extend_from_slice(&lookup.fingerprint.to_be_bytes());
+            encode_range(&lookup.keys, out);
+            encode_range(&lookup.entries, out);
+            writer::number(lookup.found, out);
+        }
+        writer::count(self.counts.len(), out);
+        for (range, count) in &self.counts {
+            encode_range(range, out);
+            writer::number(*count, out);
+        }
+        writer::count(self.adds.len(), out);
+        for key in &self.adds {
+            writer::bytes(key.as_bytes(), out);
+        }
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>, whole: &Bytes) -> Result<Self, CommandError> {
+        let extension = Self {
+            revision: Revision::new(reader.number()?),
+            lookups: list(reader, |reader| {
+                Ok(LookupCheck {
+                    index: IndexName::decode(reader)?,
+                    fingerprint: u128::from_be_bytes(reader.array()?),
+                    keys: decode_range(reader, whole)?,
+                    entries: decode_range(reader, whole)?,
+                    found: reader.number()?,
+                })
+            })?,
+            counts: list(reader, |reader| {
+                Ok((decode_range(reader, whole)?, reader.number()?))
+            })?,
+            adds: list(reader, |reader| decode_key(reader, whole))?,
+        };
+        if !extension.adds.is_sorted_by(|one, next| one < next) {
+            return Err(reader.error("keys are not in order").into());
+        }
+        Ok(extension)
+    }
+}
+
+fn list<'a, T>(
+    reader: &mut Reader<'a>,
+    item: impl Fn(&mut Reader<'a>) -> Result<T, CommandError>,
+) -> Result<Vec<T>, CommandError> {
+    let (unit, count, limit) = (BatchUnit::Parts, reader.count(2)?, FLAT_TXN_PARTS_MAX);
+    if count > limit {
+        return Err(CommandError::TooLarge { unit, count, limit });
+    }
+    (0..count).map(|_| item(reader)).collect()
+}
+
+fn encode_range(range: &KeyRange, out: &mut Vec<u8>) {
+    writer::bytes(range.start(), out);
+    out.push(u8::from(range.end().is_some()));
+    if let Some(end) = range.end() {
+        writer::bytes(end, out);
+    }
+}
+
+fn decode_range(reader: &mut Reader<'_>, whole: &Bytes) -> Result<KeyRange, CommandError> {
+    let start = reader.shared(whole)?;
+    Ok(match reader.bool()? {
+        true => KeyRange::between(start, reader.shared(whole)?),
+        false => KeyRange::from(start),
+    })
+}

@@ -1,0 +1,170 @@
+//! What the commit of a closure needs beyond compares and steps, from machine version 6 on.
+//!
+//! It is a part of the [request](crate::request::Request), because the types of a transaction are released and cannot get
+//! new variants. Not here: how apply checks it (`store/txn/checks.rs`).
+
+use alloc::vec::Vec;
+
+use bytes::Bytes;
+
+use crate::codec::DecodeError;
+use crate::idempotency::fingerprint;
+use crate::ids::Revision;
+use crate::index::{Index, IndexName, is_value, scope};
+use crate::key::{Key, KeyRange};
+use crate::record::cell::Header;
+use crate::record::{Record, RecordRef};
+use crate::tree::Tree;
+use crate::view::{IndexRequest, ReadView, ViewError};
+use crate::wire::{Input, Wire};
+
+/// The further conditions and writes of a transaction. A condition that does not hold acts like a false compare.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Extension {
+    /// The revision at which the lookups have read.
+    pub revision: Revision,
+    /// The lookups that must have no new match.
+    pub lookups: Vec<LookupCheck>,
+    /// Ranges, each with the number of keys that it must have.
+    pub counts: Vec<(KeyRange, u64)>,
+    /// The keys whose puts add their integer to the stored one, in ascending order.
+    pub adds: Vec<Key>,
+}
+
+/// The condition that a lookup has no new match. The transaction must also compare each record that it has found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LookupCheck {
+    pub(crate) index: IndexName,
+    /// Tells whether the index was replaced or rebuilt.
+    pub(crate) fingerprint: u128,
+    /// Records with other keys do not count.
+    pub(crate) keys: KeyRange,
+    /// The part of the index that was read.
+    pub(crate) entries: KeyRange,
+    /// The number of entries that it had.
+    pub(crate) found: u64,
+}
+
+impl Extension {
+    /// Returns the number of its conditions.
+    #[must_use]
+    pub fn conditions(&self) -> usize {
+        self.lookups.len().saturating_add(self.counts.len())
+    }
+
+    /// Returns the ranges of keys on which its conditions depend.
+    pub fn ranges(&self) -> impl Iterator<Item = &KeyRange> {
+        let counted = self.counts.iter().map(|(range, _)| range);
+        self.lookups.iter().map(LookupCheck::keys).chain(counted)
+    }
+}
+
+impl LookupCheck {
+    /// Returns the keys among which the lookup has searched.
+    #[must_use]
+    pub const fn keys(&self) -> &KeyRange {
+        &self.keys
+    }
+}
+
+/// An index without its entries. With it, a handle finds the entries of records that it has not written yet.
+#[derive(Clone, Debug)]
+pub struct IndexRules(Index);
+
+impl ReadView {
+    /// Returns the rules of an index that can contain some of these keys. Its prefix then reveals no other key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn index_rules(&self, name: &IndexName, keys: &KeyRange) -> Option<IndexRules> {
+        let mut indexes = self.state().indexes.iter();
+        let index = indexes.find(|index| index.definition.name() == name && index.reaches(keys))?;
+        Some(IndexRules(Index {
+            entries: Tree::new(),
+            ..index.clone()
+        }))
+    }
+}
+
+impl Index {
+    pub(crate) fn reaches(&self, keys: &KeyRange) -> bool {
+        !self.range().intersection(keys).is_empty()
+    }
+
+    pub(crate) fn fingerprint(&self) -> u128 {
+        fingerprint(&self.to_bytes())
+    }
+
+    fn to_bytes(&self) -> Bytes {
+        let mut out = Vec::new();
+        self.encode(&mut out);
+        out.into()
+    }
+
+    /// Returns the entries of a record that lie in `part`.
+    pub(crate) fn entries_in(&self, record: &RecordRef<'_>, part: &KeyRange) -> Vec<Vec<u8>> {
+        if !self.covers(record.key(), record.mod_revision()) {
+            return Vec::new();
+        }
+        let values = self.values(&scope(record)).into_iter();
+        let entries = values
+            .filter(|value| is_value(value))
+            .map(|value| [&value, record.key()].concat());
+        entries.filter(|entry| part.contains(entry)).collect()
+    }
+}
+
+impl IndexRules {
+    /// Returns the part of the index that a lookup asks for.
+    ///
+    /// # Errors
+    ///
+    /// If its bounds do not fit the index.
+    pub fn part(&self, request: &IndexRequest) -> Result<KeyRange, ViewError> {
+        let (start, end) = request.bounds(&self.0.definition)?.unwrap_or_default();
+        Ok(KeyRange::between(start, end))
+    }
+
+    /// Returns the entries of a record that lie in `part`. Their bytes have the order of the index.
+    #[must_use]
+    pub fn entries(&self, record: &Record, part: &KeyRange) -> Vec<Vec<u8>> {
+        let header = Header {
+            format: record.value.format(),
+            is_packed: false,
+            create_revision: record.create_revision,
+            mod_revision: record.mod_revision,
+            version: record.version,
+            expires_at: record.expires_at,
+            lease: record.lease,
+        };
+        let record = RecordRef::staged(record.key.as_bytes(), header, record.bytes());
+        self.0.entries_in(&record, part)
+    }
+
+    /// Returns the condition that a part of the index has no more than the `found` entries for these keys.
+    #[must_use]
+    pub fn check(&self, keys: KeyRange, entries: KeyRange, found: u64) -> LookupCheck {
+        LookupCheck {
+            index: self.0.definition.name().clone(),
+            fingerprint: self.0.fingerprint(),
+            keys,
+            entries,
+            found,
+        }
+    }
+}
+
+impl PartialEq for IndexRules {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.to_bytes() == other.0.to_bytes()
+    }
+}
+
+impl Wire for IndexRules {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.0.to_bytes().write(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        Index::decode(&Bytes::read(input)?).map(Self)
+    }
+}

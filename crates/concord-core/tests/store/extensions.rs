@@ -1,0 +1,125 @@
+//! The extension of a transaction: lookups, counts and adds. The tests of the handle cover what counts as a conflict.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+use concord_core::expr::{Expr, Variable};
+use concord_core::index::{Extractor, IndexDefinition, IndexName};
+use concord_core::request::Request;
+use concord_core::txn::extension::Extension;
+use concord_core::*;
+
+use crate::store::support::*;
+
+/// Returns a store with an index `i` of the values under a prefix.
+fn indexed(version: MachineVersion, prefix: &'static str) -> Log {
+    let mut log = Log::new();
+    log.bytes(vec![ClusterVersion::known(version).unwrap().raise()]);
+    let value = Extractor::Expression(Expression::new(Expr::Variable(Variable::Value)).unwrap());
+    let definition = IndexDefinition::new(name(), prefix, value, false).unwrap().into();
+    log.run(Command::CreateIndex {
+        definition,
+        fill: true,
+    });
+    log
+}
+
+fn name() -> IndexName {
+    IndexName::new("i").unwrap()
+}
+
+/// Returns a commit that adds 2 to `n`, if there is no key under `c:`, and the index has no key under `t:`.
+fn commit(view: &ReadView) -> Request {
+    let keys = KeyRange::prefix("t:");
+    let rules = view.index_rules(&name(), &keys).unwrap();
+    let part = rules.part(&IndexRequest::range(name(), Bound::Unbounded, Bound::Unbounded));
+    let item = PutItem {
+        key: key("n"),
+        value: Value::integer(2).into(),
+        lifetime: Lifetime::Forever,
+    };
+    let mut request = Request::from(Command::Txn(Txn {
+        success: vec![Operation::Put {
+            item,
+            return_previous: false,
+        }],
+        ..Txn::default()
+    }));
+    request.keeps_lifetime = true;
+    request.extension = Some(Box::new(Extension {
+        revision: view.revision(),
+        lookups: vec![rules.check(keys, part.unwrap(), 0)],
+        counts: vec![(KeyRange::prefix("c:"), 0)],
+        adds: vec![key("n")],
+    }));
+    request
+}
+
+fn succeeds(log: &mut Log, request: &Request) -> bool {
+    match log.bytes(vec![request.to_bytes()]).as_slice() {
+        [Reply::Txn { outcome, .. }] => outcome.succeeded,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn an_extension_keeps_its_bytes_and_needs_the_sixth_version() {
+    let request = commit(&indexed(MachineVersion::SIXTH, "t:").view());
+    let bytes = request.to_bytes();
+    assert_eq!(format!("{bytes:x}"), "GOLDEN");
+    assert_eq!(
+        (Request::decode(&bytes), Store::needs(&bytes)),
+        (Ok(request), MachineVersion::SIXTH)
+    );
+    assert!((0..bytes.len()).all(|cut| Request::decode(&bytes.slice(..cut)).is_err()));
+    let unsupported = Reply::Rejected(Rejection::Unsupported { version: 6, code: 0 });
+    assert_eq!(
+        indexed(MachineVersion::FIFTH, "t:").bytes(vec![bytes]),
+        [unsupported]
+    );
+    let around_a_put = [&[6, 81, 1, 0, 0, 0][..], &put_command("k", "v").to_bytes()].concat();
+    assert!(matches!(
+        Request::decode(&Bytes::from(around_a_put)),
+        Err(codec::CommandError::Malformed(_))
+    ));
+}
+
+#[test]
+fn an_add_keeps_the_format_and_the_deadline_and_a_false_condition_prevents_it() {
+    for new_key in ["t:1", "c:1"] {
+        let mut log = indexed(MachineVersion::SIXTH, "t:");
+        log.put_ttl("n", "5", 500);
+        let request = commit(&log.view());
+        assert!(succeeds(&mut log, &request));
+        log.put(new_key, "v");
+        assert!(!succeeds(&mut log, &request));
+        assert_eq!(text(&log.view(), "n").unwrap(), "7");
+        assert_eq!(log.view().get(b"n").unwrap().expires_at(), Some(at(1_500)));
+        assert_eq!(invariants::check(&log.store), Ok(()));
+    }
+}
+
+#[test]
+fn a_lookup_that_cannot_be_checked_is_false() {
+    for event in ["other key", "compaction", "large rows", "reindex", "drop"] {
+        let mut log = indexed(MachineVersion::SIXTH, "");
+        let mut request = commit(&log.view());
+        log.put("other", "v");
+        match event {
+            "compaction" => drop(log.run(Command::Compact {
+                revision: log.view().revision(),
+            })),
+            "large rows" => {
+                let rules = log.view().index_rules(&name(), &KeyRange::all()).unwrap();
+                let nothing = rules.check(KeyRange::prefix("t:"), KeyRange::between("", ""), 0);
+                request.extension.as_mut().unwrap().lookups = vec![nothing; 200];
+                assert!(succeeds(&mut log, &request));
+                log.put("t:1", &"x".repeat(100_000));
+            }
+            "reindex" => drop(log.run(Command::Reindex { name: name() })),
+            "drop" => drop(log.run(Command::DropIndex { name: name() })),
+            _ => {}
+        }
+        assert_eq!(succeeds(&mut log, &request), event == "other key", "{event}");
+    }
+}

@@ -1,0 +1,51 @@
+//! Answers a lookup of a transaction.
+
+use concord_auth::Read;
+use concord_core::key::KeyRange;
+use concord_core::options::ReadPlan;
+use concord_core::txn::Keys;
+use concord_core::txn::extension::IndexRules;
+use concord_core::view::IndexRequest;
+use concord_node::room;
+use concord_query::IndexCursor;
+
+use super::Local;
+use super::index::{continued, page};
+use crate::concord::LookupPage;
+use crate::error::{Error, ErrorKind};
+use crate::limits;
+
+impl Local {
+    /// Returns one page with only the records of these keys, and the rules of the index in the same view. The caller must
+    /// be allowed to read all of the keys, as for the commit.
+    pub(in crate::concord) async fn lookup_rows(
+        &self,
+        plan: ReadPlan,
+        request: IndexRequest,
+        keys: KeyRange,
+        cursor: Option<IndexCursor>,
+    ) -> Result<(IndexRules, LookupPage), Error> {
+        let whole = [Keys::Range(keys.clone())];
+        let seen = self.view(whole, |whole| Read::Whole(whole), &plan).await?;
+        let rules = seen.view().index_rules(&request.name, &keys).ok_or_else(|| {
+            let message = format!("no index `{}` covers this table", request.name);
+            Error::new(ErrorKind::NotFound, message)
+        })?;
+        room::enter(limits::PAGE_ROOM_BYTES).await?;
+        let request = continued(request, cursor, &seen)?;
+        // Other reads may take long enough to delay other tasks of the runtime.
+        let is_short = request.limit <= limits::SCAN_PAGE_DEFAULT
+            && request.after.is_none()
+            && request
+                .revision
+                .is_none_or(|revision| revision == seen.view().revision())
+            && seen.filter().is_none();
+        let read = move || page(&seen, &request, false);
+        let mut page = match is_short {
+            true => read()?,
+            false => self.running().searching(read).await??,
+        };
+        page.records.retain(|record| keys.contains(record.key.as_bytes()));
+        Ok((rules, page))
+    }
+}

@@ -1,0 +1,244 @@
+//! Lookups in a transaction: the stored rows of a part of an index, merged with the transaction's own writes.
+//!
+//! The commit compares each row that was found, and checks that the part has no other row.
+
+use std::collections::BTreeMap;
+use std::future::IntoFuture;
+use std::marker::PhantomData;
+
+use concord_core::ids::Revision;
+use concord_core::key::{Key, KeyRange};
+use concord_core::record::Record;
+use concord_core::txn::extension::IndexRules;
+use concord_core::value::Value;
+use concord_core::view::{Direction, IndexRequest};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::state::{Change, State, within};
+use super::{Tx, typed_rows};
+use crate::concord::{IndexValue, Lookup, Operation};
+use crate::error::{Error, ErrorKind};
+use crate::limits::SCAN_PAGE_DEFAULT;
+use crate::table::{AnyTable, Id};
+
+/// The revision of a write that has not committed, for an index of revisions. It follows all others.
+const UNCOMMITTED: Revision = Revision::new(u64::MAX);
+
+impl Tx {
+    /// Reads the ids and values of a table through an index, in its order. A row with several values in the range appears
+    /// once for each of them. The commit requires that no other client has changed, deleted or added a row in the part
+    /// that was read, also if that part was empty.
+    ///
+    /// ```no_run
+    /// # async fn example(db: concord_kv::Concord) -> Result<(), concord_kv::Error> {
+    /// let owners = db.table::<String>("seat:");
+    /// owners.ensure_index("seat-by-owner", "value").await?;
+    /// db.transaction(async |tx| {
+    ///     if tx.lookup(&owners, "seat-by-owner").equal("ada").await?.len() < 2 {
+    ///         tx.insert(&owners, "12a", &"ada".to_owned())?;
+    ///     }
+    ///     Ok(())
+    /// }).await
+    /// # }
+    /// ```
+    ///
+    /// Errors are those of [`Table::lookup`](crate::Table::lookup), and:
+    ///
+    /// - `forbidden` unless the caller may read the whole table.
+    /// - `not_found` also if the index has only keys of other prefixes.
+    /// - `unsupported` from a server before release 0.5.0, and from the commit until the cluster has machine version 6.
+    pub fn lookup<K, T>(
+        &self,
+        table: &impl AnyTable<Id = K, Row = T>,
+        index: impl AsRef<str>,
+    ) -> TxLookup<'_, K, T> {
+        TxLookup {
+            tx: self,
+            prefix: table.prefix().to_owned(),
+            lookup: self.concord.lookup(index),
+            limit: usize::MAX,
+            row: PhantomData,
+        }
+    }
+
+    async fn look_up(&self, mut search: Search) -> Result<Vec<(Key, Value)>, Error> {
+        if search.limit == 0 {
+            return Ok(Vec::new());
+        }
+        self.read_written(&search.keys, Change::is_add).await?;
+        let (mut stored, mut cursor, mut first_rules) = (Vec::new(), None, None);
+        let written = within(&self.state.lock().writes, &search.keys).count();
+        search.request.limit = search.limit.saturating_add(written).min(SCAN_PAGE_DEFAULT);
+        loop {
+            let read = |plan, revision: Option<Revision>| {
+                let mut request = search.request.clone();
+                request.revision = revision.filter(|_| cursor.is_none());
+                self.concord
+                    .lookup_rows(plan, request, search.keys.clone(), cursor.clone())
+            };
+            let (rules, page) = self
+                .at_revision(read, |(_, page)| page.revision)
+                .await
+                .map_err(explained)?;
+            if *first_rules.get_or_insert_with(|| rules.clone()) != rules {
+                let message = format!("index `{}` was rebuilt during the lookup", search.request.name);
+                return Err(Error::new(ErrorKind::NotReady, message));
+            }
+            stored.extend(page.records);
+            let mut state = self.state.lock();
+            let kept = stored.iter().filter(|record| !state.replaces(&record.key));
+            if page.cursor.is_none() || kept.count() >= search.limit {
+                return search.merge(&mut state, &rules, stored);
+            }
+            state.check_reads(stored.len())?;
+            // The pages can be full of the rows of other tables.
+            (cursor, search.request.limit) = (page.cursor, (search.request.limit * 4).min(SCAN_PAGE_DEFAULT));
+        }
+    }
+}
+
+fn explained(error: Error) -> Error {
+    if error.kind() != ErrorKind::Unsupported {
+        return error;
+    }
+    let message = format!("cannot use an index in a transaction: {error}");
+    error.with_message(message)
+}
+
+struct Search {
+    request: IndexRequest,
+    keys: KeyRange,
+    limit: usize,
+}
+
+impl Search {
+    /// Returns the result, and records what the commit has to check. `stored` has the first matches of the store: all of
+    /// them, or enough to reach the limit.
+    fn merge(
+        &self,
+        state: &mut State,
+        rules: &IndexRules,
+        stored: Vec<Record>,
+    ) -> Result<Vec<(Key, Value)>, Error> {
+        let mut part = rules.part(&self.request)?;
+        let stored: BTreeMap<Key, Record> = stored
+            .into_iter()
+            .map(|record| (record.key.clone(), record))
+            .collect();
+        let stored: Vec<_> = stored
+            .into_values()
+            .map(|record| (rules.entries(&record, &part), record))
+            .collect();
+        let own: Vec<_> = own_records(state, &self.keys)
+            .map(|record| (rules.entries(&record, &part), record))
+            .collect();
+        let kept = stored.iter().filter(|(_, record)| !state.replaces(&record.key));
+        let mut rows: Vec<(&Vec<u8>, &Record)> = kept
+            .chain(&own)
+            .flat_map(|(entries, record)| entries.iter().map(move |entry| (entry, record)))
+            .collect();
+        rows.sort_unstable_by_key(|(entry, _)| *entry);
+        if self.request.direction == Direction::Descending {
+            rows.reverse();
+        }
+        rows.truncate(self.limit);
+        if let Some((last, _)) = rows.last().filter(|_| rows.len() == self.limit) {
+            part = part.intersection(&match self.request.direction {
+                Direction::Ascending => KeyRange::between("", [last.as_slice(), &[0]].concat()),
+                Direction::Descending => KeyRange::from(last.to_vec()),
+            });
+        }
+        let mut found = 0;
+        for (entries, record) in &stored {
+            let count = entries.iter().filter(|entry| part.contains(entry)).count();
+            if count > 0 {
+                state.observe(record.key.clone(), Some(record.clone()))?;
+            }
+            found += count as u64;
+        }
+        state.add_lookup(rules.check(self.keys.clone(), part, found));
+        Ok(rows
+            .into_iter()
+            .map(|(_, record)| (record.key.clone(), record.value.clone()))
+            .collect())
+    }
+}
+
+/// Returns the rows of a range that the transaction puts, with their metadata as far as it is known.
+fn own_records<'a>(state: &'a State, keys: &'a KeyRange) -> impl Iterator<Item = Record> {
+    within(&state.writes, keys).filter_map(|(key, write)| {
+        let Change::Put(value) = &write.change else {
+            return None;
+        };
+        let before = state.reads.get(key).and_then(Option::as_ref);
+        let kept = before.filter(|_| write.lifetime.is_none());
+        Some(Record {
+            key: key.clone(),
+            value: value.clone(),
+            create_revision: before.map_or(UNCOMMITTED, |record| record.create_revision),
+            mod_revision: UNCOMMITTED,
+            version: before.map_or(0, |record| record.version) + 1,
+            expires_at: kept.and_then(|record| record.expires_at),
+            lease: write.lease().or(kept.and_then(|record| record.lease)),
+        })
+    })
+}
+
+/// A lookup in a transaction, which returns ids and values when awaited: see [`Tx::lookup`].
+#[derive(Debug)]
+#[must_use = "nothing happens until it is awaited"]
+pub struct TxLookup<'a, K, T> {
+    tx: &'a Tx,
+    prefix: String,
+    lookup: Lookup<'a>,
+    limit: usize,
+    row: PhantomData<fn() -> (K, T)>,
+}
+
+/// Passes options on to the lookup.
+macro_rules! options {
+    ($($name:ident($($argument:ident: $kind:ty)?)),+) => {$(
+        #[doc = concat!("See [`Lookup::", stringify!($name), "`].")]
+        pub fn $name(mut self, $($argument: $kind)?) -> Self {
+            self.lookup = self.lookup.$name($($argument)?);
+            self
+        }
+    )+};
+}
+
+impl<K, T> TxLookup<'_, K, T> {
+    options!(equal(value: impl Into<IndexValue>), from(value: impl Into<IndexValue>),
+        after(value: impl Into<IndexValue>), upto(value: impl Into<IndexValue>),
+        before(value: impl Into<IndexValue>), within(leading: impl Serialize), descending());
+
+    /// Returns at most this many rows. Changes beyond them are no conflict.
+    pub fn limit(mut self, limit: usize) -> Self {
+        self.limit = limit;
+        self
+    }
+}
+
+impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxLookup<'a, K, T> {
+    type Output = Result<Vec<(K, T)>, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        // This part is not generic, so that it is compiled once.
+        fn look_up(
+            tx: &Tx,
+            search: Result<Search, Error>,
+        ) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
+            Operation::waiting(async move { tx.look_up(search?).await })
+        }
+        let search = self.lookup.request().map(|request| Search {
+            request,
+            keys: KeyRange::prefix(self.prefix.clone()),
+            limit: self.limit,
+        });
+        typed_rows(self.prefix, look_up(self.tx, search))
+    }
+}
+
+#[cfg(test)]
+mod tests;
