@@ -66,7 +66,10 @@ fn succeeds(log: &mut Log, request: &Request) -> bool {
 fn an_extension_keeps_its_bytes_and_needs_the_sixth_version() {
     let request = commit(&indexed(MachineVersion::SIXTH, "t:").view());
     let bytes = request.to_bytes();
-    assert_eq!(format!("{bytes:x}"), "GOLDEN");
+    assert_eq!(
+        format!("{bytes:x}"),
+        "065101010169a271e0e67ce71fcfddfc0505c7df095f02743a0102743b000101f0000102633a0102633b0001016e054d010a00010202016e010200"
+    );
     assert_eq!(
         (Request::decode(&bytes), Store::needs(&bytes)),
         (Ok(request), MachineVersion::SIXTH)

@@ -134,11 +134,11 @@ impl Tx {
     fn value(&self, key: Result<Key, Error>) -> BoxFuture<'_, Result<Option<(Key, Value)>, Error>> {
         Box::pin(async move {
             let key = key?;
-            let known = self.state.lock().visible(&key);
-            let value = match known {
-                Some(value) => value,
-                None => self.read(&key).await?.map(|record| record.value),
-            };
+            if self.state.lock().visible(&key).is_none() {
+                self.read(&key).await?;
+            }
+            // The read has turned an add into a put.
+            let value = self.state.lock().visible(&key).flatten();
             Ok(value.map(|value| (key, value)))
         })
     }
