@@ -10,17 +10,20 @@
 //! A closure without writes has its place at its first read, which is linearizable.
 
 mod attempts;
+mod counters;
 mod list;
+mod lookup;
 mod state;
 #[cfg(test)]
 mod tests;
+mod update;
 
 use std::fmt;
 use std::time::Duration;
 
 use concord_core::command::Lifetime;
-use concord_core::ids::{LeaseId, Revision};
-use concord_core::key::Key;
+use concord_core::ids::{LeaseId, Revision, Timestamp};
+use concord_core::key::{Key, KeyRange};
 use concord_core::options::{ReadConsistency, ReadPlan};
 use concord_core::record::Record;
 use concord_core::value::Value;
@@ -32,12 +35,15 @@ use serde::de::DeserializeOwned;
 
 pub(crate) use self::attempts::{Attempts, Holder};
 pub use self::list::TxList;
-use self::state::{Change, State, exists_already};
-use super::{TakesId, encode};
+pub use self::lookup::TxLookup;
+use self::state::{Change, State, exists_already, within};
+pub(super) use self::update::Update;
+use super::any::{id_text, parse_id};
+use super::{Id, TakesId, encode};
 use crate::concord::{Concord, Operation, ttl_millis};
 use crate::error::{Error, ErrorKind};
 
-/// # Transactions with another timeout
+/// # More transactions
 impl Concord {
     /// Does the same as [`Concord::transaction`] with another timeout, of at most 10 minutes. A conflict after it ends
     /// the transaction, and it is the timeout of each request. It does not interrupt the closure.
@@ -50,8 +56,44 @@ impl Concord {
         timeout: Duration,
         body: impl AsyncFnOnce(&Tx) -> Result<R, E> + Clone,
     ) -> Result<R, E> {
-        Attempts::new(self, timeout, None).run(body).await
+        Ok(Attempts::new(self, timeout, None).run(body).await?.value)
     }
+
+    /// Does the same as [`Concord::transaction`], and also returns the revision of the commit.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::transaction`].
+    pub async fn transaction_with_revision<R, E: From<Error>>(
+        &self,
+        body: impl AsyncFnOnce(&Tx) -> Result<R, E> + Clone,
+    ) -> Result<Committed<R>, E> {
+        Attempts::new(self, self.request_timeout(), None).run(body).await
+    }
+}
+
+/// The result of [`Concord::transaction_with_revision`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Committed<R> {
+    /// The result of the closure.
+    pub value: R,
+    /// The revision of the writes. Without writes, it is that of the reads.
+    pub revision: Revision,
+}
+
+/// When a row ends: see [`Tx::expiry`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Expiry {
+    /// It has neither a deadline nor a lease.
+    Never,
+    /// It expires at this time of the cluster's clock.
+    At(Timestamp),
+    /// It expires this long after the commit, because of [`Tx::touch`].
+    After(Duration),
+    /// It ends with this lease.
+    Lease(LeaseId),
 }
 
 /// One attempt of a transaction: see [`Concord::transaction`].
@@ -92,12 +134,46 @@ impl Tx {
     fn value(&self, key: Result<Key, Error>) -> BoxFuture<'_, Result<Option<(Key, Value)>, Error>> {
         Box::pin(async move {
             let key = key?;
-            let known = self.state.lock().visible(&key);
-            let value = match known {
-                Some(value) => value,
-                None => self.read(&key).await?.map(|record| record.value),
-            };
+            if self.state.lock().visible(&key).is_none() {
+                self.read(&key).await?;
+            }
+            // The read has turned an add into a put.
+            let value = self.state.lock().visible(&key).flatten();
             Ok(value.map(|value| (key, value)))
+        })
+    }
+
+    /// Reads the deadline or the lease of a row, or returns `None` if the row does not exist. For the commit, this counts
+    /// as [`Tx::get`].
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Concord::get`].
+    pub fn expiry<I>(&self, table: &impl TakesId<I>, id: I) -> Operation<'_, Result<Option<Expiry>, Error>> {
+        self.expiry_of(table.key_of(id))
+    }
+
+    fn expiry_of(&self, key: String) -> Operation<'_, Result<Option<Expiry>, Error>> {
+        Operation::waiting(async move {
+            let key = Key::new(key)?;
+            if !self.state.lock().reads.contains_key(&key) {
+                self.read(&key).await?;
+            }
+            let state = self.state.lock();
+            let stored = state.reads.get(&key).and_then(Option::as_ref);
+            let stored = stored.and_then(|record| {
+                record
+                    .lease
+                    .map(Expiry::Lease)
+                    .or(record.expires_at.map(Expiry::At))
+            });
+            let expiry = match state.writes.get(&key).and_then(|write| write.lifetime) {
+                None => stored.unwrap_or(Expiry::Never),
+                Some(Lifetime::Forever) => Expiry::Never,
+                Some(Lifetime::Ttl(ttl)) => Expiry::After(Duration::from_millis(ttl.get())),
+                Some(Lifetime::Lease(lease)) => Expiry::Lease(lease),
+            };
+            Ok(state.visible(&key).flatten().map(|_| expiry))
         })
     }
 
@@ -141,6 +217,7 @@ impl Tx {
         let mut state = self.state.lock();
         match state.visible(&key) {
             Some(Some(_)) => Err(exists_already(&key)),
+            None if state.pending_add(&key).is_some() => Err(exists_already(&key)),
             known => state.write(key, |write| {
                 write.change = Change::Put(value);
                 write.must_be_new |= known.is_none();
@@ -247,6 +324,20 @@ impl Tx {
         Ok(())
     }
 
+    /// Reads the stored rows of a range that have one of the selected changes.
+    async fn read_written(&self, range: &KeyRange, select: fn(&Change) -> bool) -> Result<(), Error> {
+        let unread: Vec<Key> = {
+            let state = self.state.lock();
+            let written = within(&state.writes, range).filter(|(_, write)| select(&write.change));
+            written
+                .map(|(key, _)| key)
+                .filter(|key| !state.reads.contains_key(*key))
+                .cloned()
+                .collect()
+        };
+        self.read_all(&unread).await
+    }
+
     /// Runs a read at the revision of the transaction. The first read asks the leader, and sets that revision.
     async fn at_revision<A, F: Future<Output = Result<A, Error>>>(
         &self,
@@ -273,6 +364,20 @@ impl Tx {
 
 fn parse<T: DeserializeOwned>(key: &Key, value: &Value) -> Result<T, Error> {
     Ok(value.parse().map_err(|error| error.of_key(key))?)
+}
+
+/// Converts the result of a list or a lookup.
+fn typed_rows<'a, K: Id + 'a, T: DeserializeOwned + 'a>(
+    prefix: String,
+    rows: Operation<'a, Result<Vec<(Key, Value)>, Error>>,
+) -> Operation<'a, Result<Vec<(K, T)>, Error>> {
+    Operation::waiting(async move {
+        let rows = rows.await?;
+        let id = |key| parse_id(&prefix, id_text(&prefix, key)?);
+        rows.iter()
+            .map(|(key, value)| Ok((id(key)?, parse(key, value)?)))
+            .collect()
+    })
 }
 
 fn value_of<T: Serialize + DeserializeOwned>(
