@@ -7,6 +7,7 @@
 //! ```
 
 mod follow;
+mod keyed;
 mod map;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+pub use self::keyed::{KeyedMirror, KeyedSnapshot, OpenKeyedMirror};
 use self::map::Map;
 use crate::concord::{Concord, Operation};
 use crate::error::{Error, ErrorKind};

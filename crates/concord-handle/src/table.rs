@@ -3,13 +3,17 @@
 //! A table is only a view. The store has no schema, so other clients can write any value under the prefix.
 
 mod any;
+mod as_id;
+mod counter;
 mod encode;
 mod id;
 mod keyed;
+mod many;
 mod rows;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod watch;
 
 use std::fmt::{self, Display};
 use std::marker::PhantomData;
@@ -26,12 +30,17 @@ use futures::StreamExt as _;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+pub(crate) use self::any::parse_id;
 pub use self::any::{AnyTable, TakesId};
+pub use self::as_id::{AsId, IdPrefix};
+pub use self::counter::Counter;
 pub use self::id::Id;
 pub use self::keyed::{KeyedRow, KeyedRows, KeyedTable};
+pub use self::many::{Clear, Cleared};
 pub use self::rows::Rows;
 pub(crate) use self::transaction::{Attempts, Holder};
 pub use self::transaction::{Tx, TxList};
+pub use self::watch::{RowBatch, RowEvent, RowWatch, RowWatcher};
 use crate::concord::{Concord, Delete, EnsureIndex, Lookup, Put, Query, Scan, Write};
 use crate::error::Error;
 
@@ -92,8 +101,8 @@ impl<T> Deref for Row<T> {
 /// The options of reads, for both kinds of table.
 macro_rules! read_levels {
     ($($plan:tt)+) => {
-        /// Returns the table with this level for `get`, `list`, `query` and `lookup`. Updates and transactions are always
-        /// linearizable.
+        /// Returns the table with this level for its reads, and for the start of a watch. Updates and transactions are
+        /// always linearizable.
         #[must_use]
         pub fn consistency(&self, consistency: ReadConsistency) -> Self {
             let mut view = self.clone();
@@ -135,6 +144,10 @@ impl<T> Table<T> {
             plan: concord.read_plan(),
             row: PhantomData,
         }
+    }
+
+    pub(crate) const fn concord(&self) -> &Concord {
+        &self.concord
     }
 
     read_levels!(plan);

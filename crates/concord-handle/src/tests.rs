@@ -3,5 +3,8 @@
 mod background;
 mod backups;
 mod lifecycle;
+pub(crate) mod link;
+mod subscriptions;
+mod tables;
 mod telemetry;
 mod watches;

@@ -1,6 +1,7 @@
 //! What the node in this process does for each call, of its own handle or of a remote one.
 
 mod access;
+pub(super) mod consumer;
 mod cut_off;
 mod index;
 mod keys;

@@ -1,6 +1,6 @@
 //! What concerns the node in this process: its start, addresses, status and backups.
 //!
-//! On a remote handle these methods fail with `unsupported`, or return nothing. The hidden ones serve interfaces, which
+//! On a remote handle most of these methods fail with `unsupported`, or return nothing. The hidden ones serve interfaces, which
 //! get their handle from a node.
 
 use std::net::SocketAddr;
@@ -143,17 +143,25 @@ impl Concord {
     /// Removes this node from its cluster, and shuts it down. A standby gets its vote. Without one, the cluster has one
     /// voter less. Use it to shrink a cluster below its number of voters; otherwise [`Concord::shutdown`] is enough.
     ///
+    /// The guards of the handle are held until the removal. The node cannot revoke their leases after it, so those
+    /// expire. If the next holder should not wait for that, release the guards first.
+    ///
     /// # Errors
     ///
-    /// `forbidden`, and `unsupported` on a remote handle, change nothing. After the other errors of
-    /// [`Concord::remove_member`] and [`Concord::shutdown`], the node has stopped, but may still be a member.
+    /// Those of [`Concord::remove_member`], and `unsupported` on a remote handle. After a refusal, the node and its
+    /// guards keep running. After `outcome_unknown` and the errors of [`Concord::shutdown`], the node has stopped, but
+    /// may still be a member.
     pub async fn leave(&self) -> Result<(), Error> {
         self.node()?.check_admin(AdminAction::ChangeMembers).await?;
         let concord = self.clone();
         // In a task, because the caller may be work that the loss of its guard cancels.
         let left = detached(async move {
-            concord.release_guards().await;
-            let removed = concord.node()?.leave().await;
+            let node = concord.node()?;
+            let removed = node.leave().await;
+            let is_refused = removed.as_ref().is_err_and(|error| !error.may_have_written());
+            if is_refused && node.stopped().borrow().is_none() {
+                return removed;
+            }
             let ended = concord.shutdown().await;
             if concord.stopped().await? == StopReason::Removed {
                 Ok(())
@@ -167,11 +175,18 @@ impl Concord {
     /// Waits until this node has stopped, and returns the reason. A node stops by itself if its disk fails, its data is
     /// damaged, or an operator removes it. The program should then exit, or open the node again.
     ///
+    /// A remote handle outlasts the failures of its servers, so it waits until [`Concord::shutdown`] has completed.
+    ///
     /// # Errors
     ///
-    /// `unsupported` on a remote handle.
+    /// `shutting_down` if the runtime ends during the shutdown of a remote handle.
     pub async fn stopped(&self) -> Result<StopReason, Error> {
-        let mut stopped = self.node()?.stopped();
+        let Ok(node) = self.node() else {
+            self.shutdown_begun().await;
+            // A second call waits for the first one.
+            return self.shutdown().await.map(|()| StopReason::Shutdown);
+        };
+        let mut stopped = node.stopped();
         let reason = stopped.wait_for(Option::is_some).await;
         Ok(reason
             .ok()

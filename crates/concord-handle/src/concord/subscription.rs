@@ -92,7 +92,8 @@ impl Concord {
     }
 
     /// Moves a subscription to the current revision, or to [`Write::from_revision`]. Use this if compaction has
-    /// removed changes that it still needs, or to process earlier changes again.
+    /// removed changes that it still needs, or to process earlier changes again. Stop its consumers first, because
+    /// they move the position too.
     ///
     /// # Errors
     ///
@@ -127,6 +128,9 @@ impl Concord {
 
     /// Watches the changes of a subscription, starting after the acknowledged revision. Acknowledge them with
     /// [`Concord::ack`]: this does not happen automatically.
+    ///
+    /// Revisions without a change for the subscription need no acknowledgement. While a consumer that may acknowledge
+    /// waits for changes, its node moves the position past them every five seconds.
     ///
     /// Consumers do not divide the changes among themselves. Each one receives all changes from its start, and every
     /// acknowledgement moves the same stored position. If only one consumer of a group may work at a time, use a

@@ -57,7 +57,7 @@ pub struct Watcher(Open);
 )]
 enum Open {
     #[cfg(feature = "embedded")]
-    Local(concord_node::watch::Watcher),
+    Local(super::local::consumer::LocalWatcher),
     #[cfg(feature = "remote")]
     Remote(super::remote::RemoteWatcher),
 }
@@ -160,7 +160,7 @@ impl Watcher {
 
     pub(crate) const fn local(&self) -> Option<&concord_node::watch::Watcher> {
         match &self.0 {
-            Open::Local(watcher) => Some(watcher),
+            Open::Local(watcher) => Some(watcher.of_node()),
             #[cfg(feature = "remote")]
             Open::Remote(_) => None,
         }

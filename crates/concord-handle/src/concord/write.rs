@@ -123,7 +123,7 @@ impl Concord {
         }
     }
 
-    pub(super) fn draft<K>(&self, kind: K) -> Write<'_, K> {
+    pub(crate) fn draft<K>(&self, kind: K) -> Write<'_, K> {
         Write {
             concord: self,
             kind,
@@ -466,6 +466,12 @@ pub struct Increment {
 }
 
 impl Write<'_, Increment> {
+    /// Lets the write fail with this error instead.
+    pub(crate) fn rejected(mut self, error: Error) -> Self {
+        self.kind.key = Err(error);
+        self
+    }
+
     /// Sets the time to live of the key. Without this option, an existing deadline does not change.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.kind.ttl = ttl_millis(ttl).map(Some);

@@ -7,14 +7,18 @@
 //!
 //! ```text
 //!   in one transaction, of which at most one step happens:
-//!     full_at = hi      ? put hi + n          each step is for one state that others may have
+//!     mid < full_at <= hi   ? put hi + n      each step is for states that others may have
 //!     ...                                     left behind since this node looked, so that
-//!     full_at = lo      ? put lo + n          taking permits needs no second round
-//!     full_at <= now    ? put now + n
-//!     absent            ? put now + n
+//!     full_at <= lo         ? put lo + n      taking permits needs no second round
+//!     absent                ? put lo + n
 //! ```
 //!
 //! The steps run from the greatest value to the smallest, so that the result of one step never matches a later one.
+//! Each step is for one state, unless an attempt has shown that the state moves further during one round. A step for
+//! several states takes the permits from the emptiest of them, so it never grants too many.
+
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
@@ -26,6 +30,9 @@ use crate::concord::Concord;
 use crate::error::{Error, ErrorKind};
 use crate::limits::{RATE_CLOCK_LAG_MAX, RATE_STEPS_MAX, RECIPE_RETRY_PAUSE};
 use crate::txn::{StepResult, Transaction, key};
+
+/// The number of attempts that a call makes however long they take.
+const ATTEMPTS_MIN: u32 = 4;
 
 /// # Rate limiters
 impl Concord {
@@ -103,6 +110,11 @@ impl Rate {
         micros(now) / self.period_us
     }
 
+    /// Returns the number of whole ticks in this time.
+    fn whole_ticks(self, time: Duration) -> u64 {
+        u64::try_from(time.as_micros()).unwrap_or(u64::MAX) / self.period_us
+    }
+
     /// Returns the duration of this many ticks, rounded up to whole milliseconds.
     fn ticks(self, count: u64) -> Duration {
         Duration::from_millis(count.saturating_mul(self.period_us).div_ceil(1_000).max(1))
@@ -136,11 +148,25 @@ pub enum Decision {
     },
 }
 
+impl Decision {
+    /// Returns whether the permits were granted.
+    pub const fn is_granted(&self) -> bool {
+        matches!(self, Self::Granted { .. })
+    }
+}
+
 /// The state of a bucket that this node knows.
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
     full_at: u64,
     now: Timestamp,
+}
+
+/// How far a bucket may move between a look and the attempt that follows it, in ticks.
+#[derive(Clone, Copy, Debug, Default)]
+struct Drift {
+    full_at: u64,
+    now: u64,
 }
 
 /// The result of one attempt to take permits.
@@ -152,8 +178,9 @@ enum Attempt {
 }
 
 impl RateLimiter {
-    /// Takes `permits` permits, or none. A grant usually needs one round of consensus. A denial needs none: an
-    /// embedded node decides from the state that it has applied, and a remote handle from one read.
+    /// Takes `permits` permits, or none. A grant usually needs one round of consensus, and two for a distant client or
+    /// after an idle time. A denial needs none: an embedded node decides from the state that it has applied, and a
+    /// remote handle from one read.
     ///
     /// # Errors
     ///
@@ -167,36 +194,65 @@ impl RateLimiter {
             return Err(Error::invalid_request(message));
         }
         let name = format!("{}{}us", self.place.clone()?.prefix(), self.rate.period_us);
+        let mut is_charged = false;
+        let decision = self.take(&name, permits, &mut is_charged).await;
+        decision.map_err(|error| match is_charged {
+            true => {
+                let message = format!("the permits were taken, but the grant is not confirmed: {error}");
+                Error::new(ErrorKind::OutcomeUnknown, message)
+            }
+            false => error,
+        })
+    }
+
+    /// Makes attempts until there is a decision. Sets `is_charged` when one of them has taken permits.
+    async fn take(&self, name: &str, mut missing: u64, is_charged: &mut bool) -> Result<Decision, Error> {
         let deadline = Instant::now() + self.concord.request_timeout();
-        let mut missing = permits;
-        let mut bucket = self.look(&name, None).await?;
+        let (mut bucket, mut drift) = (self.look(name, None).await?, Drift::default());
+        let mut attempts = 0_u32;
         loop {
             if let Some(retry_after) = self.denies(bucket, missing) {
                 return Ok(Decision::Denied { retry_after });
             }
-            match self.attempt(&name, bucket, missing).await? {
-                Attempt::Taken { from, at } => {
-                    let fresh = self.look(&name, Some(at)).await.map_err(|error| {
-                        let message =
-                            format!("the permits were taken, but the grant is not confirmed: {error}");
-                        Error::new(ErrorKind::OutcomeUnknown, message)
-                    })?;
-                    // While no key or lease can expire, the clock stands still until the next write. A decision based
-                    // on such a clock has taken permits that the bucket would have regained since then.
-                    let idle = self.rate.tick(fresh.now).saturating_sub(from);
-                    let lag = fresh.now.since(bucket.now).get();
-                    if lag <= RATE_CLOCK_LAG_MAX || idle == 0 {
-                        return Ok(Decision::Granted { token: at });
-                    }
-                    (missing, bucket) = (missing.min(idle), fresh);
-                }
-                // Other clients were faster. They have received permits, so the limiter as a whole makes progress.
-                Attempt::Missed { at } => bucket = self.look(&name, Some(at)).await?,
-            }
-            if Instant::now() >= deadline {
+            if attempts >= ATTEMPTS_MIN && Instant::now() >= deadline {
                 let message = "other clients were faster at every attempt";
-                return Err(Error::new(ErrorKind::OutcomeUnknown, message));
+                return Err(Error::new(ErrorKind::Timeout, message));
             }
+            attempts = attempts.saturating_add(1);
+            let began = Instant::now();
+            let (from, at) = match self.attempt(name, bucket, missing, drift).await? {
+                Attempt::Taken { from, at } => (from, at),
+                // Other clients were faster. The next attempt allows for twice what has happened during this one.
+                Attempt::Missed { at } => {
+                    let fresh = self.look(name, Some(at)).await?;
+                    let moved = fresh.full_at.saturating_sub(self.least(bucket));
+                    drift = Drift {
+                        full_at: drift.full_at.max(moved.saturating_mul(2)),
+                        now: self.rate.whole_ticks(began.elapsed() * 2),
+                    };
+                    bucket = fresh;
+                    continue;
+                }
+            };
+            *is_charged = true;
+            let fresh = self.look(name, Some(at)).await?;
+            // The clock may stand still until the next write. A decision based on such a clock has taken permits that
+            // the bucket would have regained since then. That concerns only the first attempt: each later one has read
+            // the clock after a write of this call, so it lags only by the latency.
+            let idle = self.rate.tick(fresh.now).saturating_sub(from);
+            if attempts == 1 && idle > 0 && fresh.now.since(bucket.now).get() > RATE_CLOCK_LAG_MAX {
+                (missing, bucket) = (missing.min(idle), fresh);
+                continue;
+            }
+            // A step that has allowed for the drift of the clock may have taken permits that are not yet due.
+            let taken_from = Bucket {
+                full_at: from,
+                now: fresh.now.max(bucket.now),
+            };
+            if let Some(until_due) = self.denies(taken_from, missing) {
+                tokio::time::sleep(until_due).await;
+            }
+            return Ok(Decision::Granted { token: at });
         }
     }
 
@@ -256,42 +312,50 @@ impl RateLimiter {
     /// Returns how long to wait for this many permits, or `None` if they are available.
     fn denies(&self, bucket: Bucket, permits: u64) -> Option<Duration> {
         let now = self.rate.tick(bucket.now);
-        let after = bucket.full_at.max(now).saturating_add(permits);
+        let after = self.least(bucket).saturating_add(permits);
         let wanted = after.checked_sub(self.rate.burst).filter(|tick| *tick > now)?;
         let until_us = wanted.saturating_mul(self.rate.period_us);
         Some(Duration::from_micros(until_us.saturating_sub(micros(bucket.now))))
     }
 
-    async fn attempt(&self, name: &str, bucket: Bucket, permits: u64) -> Result<Attempt, Error> {
+    /// Returns the earliest tick from which permits can be taken.
+    fn least(&self, bucket: Bucket) -> u64 {
+        bucket.full_at.max(self.rate.tick(bucket.now))
+    }
+
+    async fn attempt(
+        &self,
+        name: &str,
+        bucket: Bucket,
+        permits: u64,
+        drift: Drift,
+    ) -> Result<Attempt, Error> {
         let rate = self.rate;
-        let now = rate.tick(bucket.now);
-        let least = bucket.full_at.max(now);
+        let (now, least) = (rate.tick(bucket.now), self.least(bucket));
         let put = |from: u64| {
             let full_at = from.saturating_add(permits);
             let ttl = rate.ticks(full_at.saturating_sub(now));
             key(name).put(text(full_at)).ttl(ttl)
         };
-        // Above `most`, the bucket has too few permits left. The bucket is at least as empty as this node knows.
-        let most = now.saturating_add(rate.burst).saturating_sub(permits);
-        let first = if bucket.full_at > now {
-            least
-        } else {
-            least.saturating_add(1)
-        };
-        let most = most.min(first.saturating_add(RATE_STEPS_MAX));
-        let mut froms: Vec<u64> = (first..=most).rev().collect();
+        // Above `most`, the bucket has too few permits left when the attempt arrives.
+        let arrival = now.saturating_add(drift.now);
+        let most = arrival.saturating_add(rate.burst).saturating_sub(permits);
+        let stride = drift
+            .full_at
+            .min(most.saturating_sub(least))
+            .div_ceil(RATE_STEPS_MAX)
+            .max(1);
+        let from = |step: u64| least.saturating_add(step.saturating_mul(stride)).min(most);
+        let mut froms: Vec<u64> = (0..=RATE_STEPS_MAX).rev().map(from).collect();
+        froms.dedup();
         let mut txn = self.concord.txn();
-        for from in &froms {
-            txn = txn.then(
-                Transaction::new()
-                    .when(key(name).value().is(text(*from)))
-                    .then(put(*from)),
-            );
-        }
-        if bucket.full_at <= now {
-            let is_full = key(name).value().is_less_than(text(now.saturating_add(1)));
-            txn = txn.then(Transaction::new().when(is_full).then(put(now)));
-            froms.push(now);
+        for (place, from) in froms.iter().enumerate() {
+            let stored = || key(name).value();
+            let mut step = Transaction::new().when(stored().is_less_than(text(from.saturating_add(1))));
+            if let Some(below) = froms.get(place + 1) {
+                step = step.when(stored().is_greater_than(text(*below)));
+            }
+            txn = txn.then(step.then(put(*from)));
         }
         txn = txn.then(Transaction::new().when(key(name).is_absent()).then(put(least)));
         froms.push(least);

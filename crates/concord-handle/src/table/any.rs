@@ -99,7 +99,7 @@ pub(super) fn id_text<'a>(prefix: &str, key: &'a Key) -> Result<&'a str, Error> 
         })
 }
 
-pub(super) fn parse_id<K: Id>(prefix: &str, text: &str) -> Result<K, Error> {
+pub(crate) fn parse_id<K: Id>(prefix: &str, text: &str) -> Result<K, Error> {
     K::from_key_text(text).ok_or_else(|| {
         let message = format!(
             "{prefix}{text}: not a key of a table with ids of the type {}",

@@ -7,7 +7,10 @@
 /// | integers up to 64 bits | 20 digits; for a negative number, `-` and 20 digits of its distance from `i64::MIN` |
 /// | `u128` | 39 digits |
 /// | `String` | the string |
-/// | `(A, B)` | both texts with `#` between them; in the first, each character up to `$` is `$` and two hex digits |
+/// | `Vec<u8>`, `[u8; N]` | two lower-case hex digits for each byte. For a UUID, use `[u8; 16]` |
+/// | `(A, B)`, `(A, B, C)` | the texts with `#` between them; in all but the last, each character up to `$` is `$` and two hex digits |
+///
+/// For a type of your own, use the text of one of these:
 ///
 /// ```
 /// use concord_kv::table::Id;
@@ -78,9 +81,37 @@ impl Id for u128 {
     }
 }
 
+impl Id for Vec<u8> {
+    fn to_key_text(&self) -> String {
+        hex(self)
+    }
+
+    fn from_key_text(text: &str) -> Option<Self> {
+        let byte = |digits| u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok();
+        exact(text.as_bytes().chunks(2).map(byte).collect::<Option<_>>()?, text)
+    }
+}
+
+impl<const N: usize> Id for [u8; N] {
+    fn to_key_text(&self) -> String {
+        hex(self)
+    }
+
+    fn from_key_text(text: &str) -> Option<Self> {
+        Vec::from_key_text(text)?.try_into().ok()
+    }
+}
+
+pub(super) fn hex(bytes: &[u8]) -> String {
+    let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    halves
+        .filter_map(|half| char::from_digit(half.into(), 16))
+        .collect()
+}
+
 impl<A: Id, B: Id> Id for (A, B) {
     fn to_key_text(&self) -> String {
-        first_part(&self.0) + &self.1.to_key_text()
+        leading_part(&self.0.to_key_text()) + &self.1.to_key_text()
     }
 
     fn from_key_text(text: &str) -> Option<Self> {
@@ -96,11 +127,21 @@ impl<A: Id, B: Id> Id for (A, B) {
     }
 }
 
-/// Returns the text with which all pairs with this first part start. The separator sorts before every character of the
-/// part, so `"a"` comes before `"a b"`.
-pub(super) fn first_part<A: Id>(id: &A) -> String {
+impl<A: Id, B: Id, C: Id> Id for (A, B, C) {
+    fn to_key_text(&self) -> String {
+        leading_part(&self.0.to_key_text()) + &leading_part(&self.1.to_key_text()) + &self.2.to_key_text()
+    }
+
+    fn from_key_text(text: &str) -> Option<Self> {
+        <(A, (B, C))>::from_key_text(text).map(|(first, (second, third))| (first, second, third))
+    }
+}
+
+/// Returns the text of a part that another one follows, with the separator. The separator sorts before every character
+/// of the part, so `"a"` comes before `"a b"`.
+pub(super) fn leading_part(part: &str) -> String {
     let mut text = String::new();
-    for letter in id.to_key_text().chars() {
+    for letter in part.chars() {
         if letter <= '$' {
             text += &format!("${:02x}", u32::from(letter));
         } else {
@@ -129,7 +170,31 @@ mod tests {
     }
 
     #[test]
+    fn triples_and_bytes_sort_like_their_ids_and_read_back() {
+        let names = ["", " ", "#", "a", "a b", "a#"].map(str::to_owned);
+        let bytes: [&[u8]; 7] = [&[], &[0], &[0, 0], &[0, 255], &[9], &[10], &[255]];
+        let mut ids = Vec::new();
+        for first in bytes {
+            for second in &names {
+                ids.extend(names.clone().map(|third| (first.to_vec(), second.clone(), third)));
+            }
+        }
+        assert!(ids.is_sorted() && ids.iter().map(Id::to_key_text).is_sorted());
+        for id in ids {
+            assert_eq!(Id::from_key_text(&id.to_key_text()), Some(id));
+        }
+    }
+
+    #[test]
     fn each_id_has_one_fixed_text() {
+        assert_eq!(
+            ([1, 171], "#".to_owned(), "#".to_owned()).to_key_text(),
+            "01ab#$23##"
+        );
+        assert_eq!(Id::from_key_text("01ab"), Some([1, 171]));
+        for text in ["01AB", "+1ab", "01a", "01", "01ab00", "é00"] {
+            assert_eq!(<[u8; 2]>::from_key_text(text), None, "{text}");
+        }
         assert_eq!(
             ("a b".to_owned(), 7_u8).to_key_text(),
             "a$20b#00000000000000000007"

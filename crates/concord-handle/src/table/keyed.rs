@@ -1,6 +1,5 @@
 //! Tables with typed ids. Each operation converts its id, and uses the table with text ids.
 
-use std::borrow::Borrow;
 use std::fmt;
 use std::future::IntoFuture;
 use std::marker::PhantomData;
@@ -15,9 +14,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::any::{id_range, parse_id};
-use super::id::first_part;
 use super::rows::{all_options, options};
-use super::{Id, Row, Rows, Table, read_levels};
+use super::{AsId, Id, IdPrefix, Row, Rows, Table, read_levels};
 use crate::concord::{Delete, EnsureIndex, IndexValue, Lookup, Operation, Put, Query, Scan, Write};
 use crate::error::Error;
 
@@ -73,7 +71,7 @@ pub struct KeyedRow<K, T> {
 }
 
 impl<K: Id, T> KeyedRow<K, T> {
-    fn new(prefix: &str, row: Row<T>) -> Result<Self, Error> {
+    pub(super) fn new(prefix: &str, row: Row<T>) -> Result<Self, Error> {
         Ok(Self {
             id: parse_id(prefix, &row.id)?,
             value: row.value,
@@ -95,16 +93,20 @@ impl<K, T> Deref for KeyedRow<K, T> {
 }
 
 impl<K: Id, T> KeyedTable<K, T> {
+    pub(crate) const fn with_text_ids(&self) -> &Table<T> {
+        &self.table
+    }
+
     read_levels!(table.plan);
 
     /// Returns the key of a row.
-    pub fn key(&self, id: impl Borrow<K>) -> String {
-        self.table.key(id.borrow().to_key_text())
+    pub fn key<M>(&self, id: impl AsId<K, M>) -> String {
+        self.table.key(id.id_text())
     }
 
     /// Deletes a row: see [`Table::delete`].
-    pub fn delete(&self, id: impl Borrow<K>) -> Write<'_, Delete> {
-        self.table.delete(id.borrow().to_key_text())
+    pub fn delete<M>(&self, id: impl AsId<K, M>) -> Write<'_, Delete> {
+        self.table.delete(id.id_text())
     }
 
     /// Creates a missing index: see [`Table::ensure_index`].
@@ -115,8 +117,8 @@ impl<K: Id, T> KeyedTable<K, T> {
 
 impl<K: Id, T: DeserializeOwned> KeyedTable<K, T> {
     /// Reads a row: see [`Table::get`], also for the errors.
-    pub async fn get(&self, id: impl Borrow<K>) -> Result<Option<KeyedRow<K, T>>, Error> {
-        let id = id.borrow().to_key_text();
+    pub async fn get<M>(&self, id: impl AsId<K, M>) -> Result<Option<KeyedRow<K, T>>, Error> {
+        let id = id.id_text();
         self.typed(self.table.get(id).await?)
     }
 
@@ -144,36 +146,35 @@ impl<K: Id, T: DeserializeOwned> KeyedTable<K, T> {
     pub fn lookup(&self, index: impl AsRef<str>) -> KeyedRows<'_, K, T, Lookup<'_>> {
         KeyedRows(self.table.lookup(index), PhantomData)
     }
-}
 
-impl<A: Id, B: Id, T: DeserializeOwned> KeyedTable<(A, B), T> {
-    /// Reads the rows whose ids have this first part, in order.
-    pub fn under(&self, first: impl Borrow<A>) -> KeyedRows<'_, (A, B), T, Scan<'_>> {
-        let range = KeyRange::prefix(self.table.key(first_part::<A>(first.borrow())));
+    /// Reads the rows whose ids have this first part, in order: `under("ada")`. For triples it also takes the first two
+    /// parts: `under(("ada", 2026))`.
+    pub fn under<M>(&self, leading: impl IdPrefix<K, M>) -> KeyedRows<'_, K, T, Scan<'_>> {
+        let range = KeyRange::prefix(self.table.key(leading.leading_text()));
         self.list().with(|scan| scan.within(range))
     }
 }
 
 impl<K: Id, T: Serialize + DeserializeOwned> KeyedTable<K, T> {
     /// Stores a row, and replaces any stored one: see [`Table::put`].
-    pub fn put(&self, id: impl Borrow<K>, value: &T) -> Write<'_, Put> {
+    pub fn put<M>(&self, id: impl AsId<K, M>, value: &T) -> Write<'_, Put> {
         self.table
             .concord
             .put(self.key(id), super::encode::Readable(value))
     }
 
     /// Stores a new row: see [`Table::insert`].
-    pub fn insert(&self, id: impl Borrow<K>, value: &T) -> Write<'_, Put> {
+    pub fn insert<M>(&self, id: impl AsId<K, M>, value: &T) -> Write<'_, Put> {
         self.put(id, value).if_absent()
     }
 
     /// Changes a row atomically: see [`Table::update`], also for the errors.
-    pub async fn update(
+    pub async fn update<M>(
         &self,
-        id: impl Borrow<K>,
+        id: impl AsId<K, M>,
         change: impl FnMut(&mut T),
     ) -> Result<Option<KeyedRow<K, T>>, Error> {
-        let id = id.borrow().to_key_text();
+        let id = id.id_text();
         self.typed(self.table.update(id, change).await?)
     }
 }
@@ -196,7 +197,7 @@ impl<K, T> fmt::Debug for KeyedTable<K, T> {
 /// A read of many rows of a [`KeyedTable`]: see [`Rows`].
 #[derive(Debug)]
 #[must_use = "nothing happens until it is awaited"]
-pub struct KeyedRows<'a, K, T, R>(Rows<'a, T, R>, PhantomData<fn() -> K>);
+pub struct KeyedRows<'a, K, T, R>(pub(super) Rows<'a, T, R>, PhantomData<fn() -> K>);
 
 impl<'a, K: Id, T: DeserializeOwned, R> KeyedRows<'a, K, T, R> {
     /// Returns at most this many rows in total.

@@ -56,6 +56,10 @@ impl<'a, T: DeserializeOwned, R> Rows<'a, T, R> {
         self
     }
 
+    pub(super) fn into_read(self) -> (R, Option<usize>) {
+        (self.read, self.limit)
+    }
+
     /// Returns a stream of the rows, which holds one page in memory. It continues after the error of a record that does
     /// not fit `T`.
     pub fn stream(self) -> impl Stream<Item = Result<Row<T>, Error>> + Send + use<'a, T, R> {

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use concord_core::ids::LeaseId;
+use concord_core::ids::{LeaseId, Timestamp};
+use tokio::time::Instant;
 
-use super::{Cluster, Member};
+use super::{Cluster, Member, PATIENCE, PAUSE};
 use crate::concord::Concord;
 use crate::error::{Error, ErrorKind};
 
@@ -17,7 +18,8 @@ const OUTAGE: Duration = Duration::from_secs(10);
 
 impl Cluster {
     /// Advances the clock of all nodes. Keys, leases and tokens with less remaining time expire. Returns when this has
-    /// happened on every node that the leader reaches and whose disk is not stalled.
+    /// happened on every node that the leader reaches and whose disk is not stalled. A node that has left the cluster is
+    /// ignored.
     ///
     /// Holders on those nodes renew their leases meanwhile, so they keep their locks, leaderships and registrations.
     /// A holder on another node notices its loss before the cluster ends its lease. Remote handles and the timers of
@@ -25,11 +27,13 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Those of a write, because the clock of a cluster advances with its log.
+    /// Those of a write, because the clock of a cluster advances with its log. An outage is retried for 30 seconds.
     pub async fn advance(&self, time: Duration) -> Result<(), Error> {
+        // A new leader counts time only from its first entry on.
+        let (mut number, mut now) = self.append_entry().await?;
         let mut passed = Duration::ZERO;
-        let number = loop {
-            let (number, left) = (self.leader().await?, time - passed);
+        while passed < time {
+            let left = time - passed;
             let leases = leases(self.node(number)).await?;
             let is_proven = left > OUTAGE && leases.values().all(|ttl| *ttl < passed);
             let (step, _skip) = match self.until_next_renewal(number, &leases).await? {
@@ -44,15 +48,11 @@ impl Cluster {
                     (step, Some(self.clock.advance(step)))
                 }
             };
-            // Every entry of the log advances the clock. This lease does not exist, so nothing else changes.
-            match self.node(number).lease_keep_alive(LeaseId::new(u64::MAX)).await {
-                Err(error) if error.kind() != ErrorKind::LeaseNotFound => return Err(error),
-                _ => passed += step,
-            }
-            if passed == time {
-                break number;
-            }
-        };
+            // If the leader changes during a step, the cluster may not count it.
+            let before = now;
+            (number, now) = self.append_entry().await?;
+            passed += step.min(Duration::from_millis(now.since(before).get()));
+        }
         let entry = self.node(number).status()?.applied_index;
         let has_applied = |node: &Concord| node.status().is_ok_and(|status| status.applied_index >= entry);
         let all_have = || {
@@ -63,9 +63,31 @@ impl Cluster {
             .await
     }
 
-    /// Returns whether a node runs, and can apply the entries of this leader.
+    /// Brings the cluster's clock up to date with an entry of the log. Returns the leader, and that clock.
+    async fn append_entry(&self) -> Result<(usize, Timestamp), Error> {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let number = self.leader().await?;
+            let leader = self.node(number);
+            // This lease does not exist, so nothing else changes.
+            match leader.lease_keep_alive(LeaseId::new(u64::MAX)).await {
+                Err(error) if leader.is_passing(&error) && Instant::now() < deadline => {
+                    tokio::time::sleep(PAUSE).await;
+                }
+                Err(error) if error.kind() != ErrorKind::LeaseNotFound => return Err(error),
+                _ => return Ok((number, leader.service().node().published().view.now())),
+            }
+        }
+    }
+
+    /// Returns whether a node runs as a member, and can apply the entries of this leader.
     fn follows(&self, leader: usize, other: usize) -> bool {
-        let works = |member: &Member| member.node.is_some() && !member.is_stalled();
+        let members = self.node(leader).status().map(|status| status.members);
+        let is_member = |node: &Concord| {
+            let mut members = members.iter().flatten();
+            !node.is_stopped() && members.any(|member| member.node_id == node.node_id())
+        };
+        let works = |member: &Member| member.node.as_ref().is_some_and(is_member) && !member.is_stalled();
         self.network.are_connected(leader, other) && self.nodes.get(other).is_some_and(works)
     }
 
@@ -83,7 +105,7 @@ impl Cluster {
                 .iter()
                 .filter(|(lease, (node, _))| leases.contains_key(lease) && self.follows(leader, *node));
             let next = possible.map(|(_, (_, due))| *due).min();
-            let until = |due: tokio::time::Instant| due.saturating_duration_since(self.clock.holders_now());
+            let until = |due: Instant| due.saturating_duration_since(self.clock.holders_now());
             next.is_none_or(|due| due > began).then(|| next.map(until))
         };
         self.wait("a holder does not renew its lease", look).await
@@ -138,6 +160,32 @@ mod tests {
 
         assert!(guard.is_held() && guard.lost().now_or_never().is_none());
         guard.put("fenced", "x").await.unwrap();
+        cluster.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn no_time_is_lost_directly_after_a_change_of_the_leader() {
+        let mut cluster = Cluster::start(3).await.unwrap();
+        let leader = cluster.leader().await.unwrap();
+        let put = cluster.node(leader).put("session", "x").ttl(TTL);
+        put.timeout(PATIENCE).await.unwrap();
+        cluster.kill(leader).await.unwrap();
+        cluster.advance(TTL).await.unwrap();
+        for node in cluster.running() {
+            assert!(!node.exists("session").eventual().await.unwrap().data);
+        }
+        cluster.stop().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_node_that_has_left_is_ignored() {
+        let cluster = Cluster::start(3).await.unwrap();
+        let leader = cluster.leader().await.unwrap();
+        cluster.node((leader + 1) % 3).leave().await.unwrap();
+        let db = cluster.node(leader);
+        db.put("session", "x").ttl(TTL).timeout(PATIENCE).await.unwrap();
+        cluster.advance(TTL).await.unwrap();
+        assert!(!db.exists("session").eventual().await.unwrap().data);
         cluster.stop().await.unwrap();
     }
 

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use tokio::runtime::Runtime;
 
+use super::link::{open, remote};
 use crate::Concord;
+use crate::cluster::StopReason;
 use crate::config::Config;
 use crate::index::IndexProgress;
+use crate::testing::Cluster;
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -113,4 +117,41 @@ async fn an_operation_accepts_any_timeout() {
     db.scan().strong().timeout(Duration::MAX).await.unwrap();
     assert!(changes.next().await.unwrap().is_ok());
     db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_refused_leave_keeps_the_node_and_its_guards() {
+    let db = open().await;
+    let guard = db.lock("l").ttl(PATIENCE * 30).acquire().await.unwrap();
+    assert_eq!(db.leave().await.unwrap_err().code(), "invalid_request");
+    assert!(guard.is_held() && db.stopped().now_or_never().is_none());
+    guard.put("fenced", "x").await.unwrap();
+    assert!(db.lock("m").try_acquire().await.unwrap().is_some());
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_guards_of_a_node_that_has_left_are_lost_and_expire() {
+    let (cluster, ttl) = (Cluster::start(3).await.unwrap(), PATIENCE * 30);
+    let leader = cluster.leader().await.unwrap();
+    let leaving = cluster.node((leader + 1) % 3);
+    let guard = leaving.lock("l").ttl(ttl).acquire().await.unwrap();
+    leaving.leave().await.unwrap();
+    assert!(!guard.is_held());
+    cluster.advance(ttl).await.unwrap();
+    assert_eq!(cluster.node(leader).lock("l").holder().await.unwrap(), None);
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_remote_handle_has_stopped_when_its_shutdown_has_released_its_guards() {
+    let node = open().await;
+    let db = remote(&node);
+    let _guard = db.lock("l").ttl(PATIENCE * 30).acquire().await.unwrap();
+    assert!(db.stopped().now_or_never().is_none());
+    let other = db.clone();
+    tokio::spawn(async move { other.shutdown().await });
+    assert_eq!(db.stopped().await.unwrap(), StopReason::Shutdown);
+    assert_eq!(node.lock("l").holder().await.unwrap(), None);
+    node.shutdown().await.unwrap();
 }

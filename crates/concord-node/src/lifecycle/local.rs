@@ -56,7 +56,8 @@ pub struct WeakNode(Weak<Inner>);
 
 impl WeakNode {
     /// Returns the node with all permissions, if it still exists.
-    pub(crate) fn upgrade(&self) -> Option<LocalNode> {
+    #[doc(hidden)]
+    pub fn upgrade(&self) -> Option<LocalNode> {
         self.0.upgrade().map(LocalNode::of)
     }
 }

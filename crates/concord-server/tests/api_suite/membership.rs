@@ -335,8 +335,6 @@ async fn a_cluster_keeps_a_set_number_of_voters_and_shrinks_to_one_node() {
     let members = db.members().await.unwrap();
     assert!(matches!(&members[..], [only] if only.leader && only.node_id == db.node_id()));
     assert_eq!(db.leave().await.unwrap_err().code(), "invalid_request");
-    assert_eq!(
-        db.stopped().await.unwrap(),
-        concord_kv::cluster::StopReason::Shutdown
-    );
+    db.put("k", "still").await.unwrap();
+    db.shutdown().await.unwrap();
 }

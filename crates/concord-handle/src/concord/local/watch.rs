@@ -8,9 +8,10 @@ use concord_core::subscription::{Subscription, SubscriptionName};
 use concord_core::view::ReadView;
 use concord_node::not_found::Named;
 use concord_node::service::AuthorizedView;
-use concord_node::watch::{Plan, Watched, Watcher, behind};
+use concord_node::watch::{Plan, Watched, behind};
 use concord_query::watch::{self, Filter, Position};
 
+use super::consumer::{Consumer, LocalWatcher};
 use super::{Local, Reading};
 use crate::concord::SubscriptionInfo;
 use crate::concord::watcher::{Source, WatchRequest};
@@ -21,7 +22,8 @@ impl Local {
         &self,
         plan: ReadPlan,
         request: WatchRequest,
-    ) -> Result<Watcher, Error> {
+    ) -> Result<LocalWatcher, Error> {
+        let mut consumer = None;
         let (seen, filter, after, is_whole) = match request.source {
             Source::Keys {
                 filter,
@@ -49,7 +51,9 @@ impl Local {
                 let subscription = found(seen.view(), &name)?;
                 let after = request.after.unwrap_or(Position::behind(subscription.acked));
                 let seen = reached(self, after, seen, ((), |()| Read::Subscriptions), &plan).await?;
-                (seen, filter_of(&subscription)?, Some(after), false)
+                let filter = filter_of(&subscription)?;
+                consumer = Consumer::new(self, &seen, (subscription, filter.clone()), after);
+                (seen, filter, Some(after), false)
             }
         };
         let after = match after {
@@ -67,7 +71,8 @@ impl Local {
             progress: request.progress,
             is_whole,
         };
-        self.service().watch(&seen, self.caller().clone(), plan)
+        let watcher = self.service().watch(&seen, self.caller().clone(), plan)?;
+        Ok(LocalWatcher::new(watcher, consumer))
     }
 
     pub(in crate::concord) fn subscription(

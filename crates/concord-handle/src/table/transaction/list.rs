@@ -1,6 +1,5 @@
 //! Lists in a transaction: the stored rows of a range, merged with the transaction's own writes.
 
-use std::borrow::Borrow;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::future::IntoFuture;
@@ -18,8 +17,7 @@ use crate::concord::Operation;
 use crate::error::Error;
 use crate::limits::SCAN_PAGE_DEFAULT;
 use crate::table::any::{id_range, id_text, parse_id};
-use crate::table::id::first_part;
-use crate::table::{AnyTable, Id};
+use crate::table::{AnyTable, Id, IdPrefix};
 
 impl Tx {
     /// Reads the ids and values of a table, in the order of their keys. The commit requires that no other client has
@@ -169,10 +167,10 @@ impl<T> TxList<'_, String, T> {
     }
 }
 
-impl<A: Id, B: Id, T> TxList<'_, (A, B), T> {
-    /// Returns only the ids with this first part.
-    pub fn under(self, first: impl Borrow<A>) -> Self {
-        self.starting_with(first_part::<A>(first.borrow()))
+impl<K: Id, T> TxList<'_, K, T> {
+    /// Returns only the ids with these leading parts: see [`KeyedTable::under`](crate::KeyedTable::under).
+    pub fn under<M>(self, leading: impl IdPrefix<K, M>) -> Self {
+        self.starting_with(leading.leading_text())
     }
 }
 

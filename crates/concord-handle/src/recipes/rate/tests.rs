@@ -1,0 +1,51 @@
+//! Tests of a rate limiter whose client is far from the cluster.
+
+use super::*;
+use crate::tests::link::{open, remote_with};
+
+/// Returns the limiter of a client with this latency. A near client takes `rival` permits before each of its writes.
+fn distant(db: &Concord, rate: Rate, latency_ms: u64, rival: u32) -> RateLimiter {
+    let near = db.rate_limiter("r", rate);
+    let remote = remote_with(db, move |attempt| {
+        let (near, has_rival) = (near.clone(), attempt.is_write && rival > 0);
+        async move {
+            // tidy-allow(sleep): the latency of the network.
+            tokio::time::sleep(Duration::from_millis(latency_ms)).await;
+            if has_rival {
+                near.acquire(rival).await.unwrap();
+            }
+        }
+    });
+    remote.rate_limiter("r", rate)
+}
+
+#[tokio::test]
+async fn a_distant_client_gets_a_permit_from_a_full_bucket() {
+    let db = open().await;
+    let limiter = distant(&db, Rate::new(10, Duration::from_secs(1)).unwrap(), 200, 0);
+    assert!(limiter.try_acquire(1).await.unwrap().is_granted());
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_distant_client_gets_a_permit_although_more_than_a_burst_passes_during_each_round() {
+    let db = open().await;
+    let rate = Rate::new(50, Duration::from_secs(1)).unwrap().burst(4);
+    distant(&db, rate, 100, 3).acquire(1).await.unwrap();
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_slow_client_pays_little_more_than_its_permits_beside_a_busy_one() {
+    let db = open().await;
+    let rate = Rate::new(1, Duration::from_secs(24 * 3_600))
+        .unwrap()
+        .burst(1_000);
+    let limiter = distant(&db, rate, 0, 151);
+    assert!(limiter.try_acquire(1).await.unwrap().is_granted());
+    // Two attempts, of which the second one has a step for every four states.
+    let (near, left) = (db.rate_limiter("r", rate), 1_000 - 2 * 151 - 1);
+    assert!(!near.try_acquire(left + 1).await.unwrap().is_granted());
+    assert!(near.try_acquire(left - 3).await.unwrap().is_granted());
+    db.shutdown().await.unwrap();
+}

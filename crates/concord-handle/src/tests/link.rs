@@ -1,0 +1,70 @@
+//! Remote handles for a node in this process, without a server.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use concord_remote::http::ClientError;
+use concord_remote::{Attempt, Calls, Delivery, Link};
+use futures::future::{BoxFuture, FutureExt as _};
+use futures::stream::{self, BoxStream, StreamExt as _};
+
+use crate::interface::answer_call;
+use crate::{Concord, Config};
+
+pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+
+struct Direct {
+    db: Concord,
+    on_the_way: Box<dyn Fn(&Attempt) -> BoxFuture<'static, ()> + Send + Sync>,
+}
+
+impl fmt::Debug for Direct {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.db.fmt(f)
+    }
+}
+
+impl Link for Direct {
+    fn send(&self, attempt: Attempt) -> BoxStream<'static, Result<Delivery, ClientError>> {
+        if attempt.call.is_empty() {
+            let (revision, answer) = (self.db.revision(), Ok(attempt.call));
+            return stream::iter([Ok(Delivery { revision, answer })]).boxed();
+        }
+        let (db, way) = (self.db.clone(), (self.on_the_way)(&attempt));
+        let answers = async move {
+            way.await;
+            let (first, more) = match answer_call(db.node().unwrap().clone(), attempt.call).await {
+                Ok(answered) => (Ok(answered.first), answered.more),
+                Err(error) => (Err(error), None),
+            };
+            let answers = stream::iter([first]).chain(stream::iter(more).flatten());
+            answers.map(move |answer| {
+                let revision = db.revision();
+                Ok(Delivery { revision, answer })
+            })
+        };
+        answers.flatten_stream().boxed()
+    }
+}
+
+pub(crate) async fn open() -> Concord {
+    let config = Config::temporary().request_timeout(PATIENCE);
+    Concord::open(config).await.unwrap()
+}
+
+/// Returns a remote handle whose calls reach the node when `on_the_way` has completed.
+pub(crate) fn remote_with<F: Future<Output = ()> + Send + 'static>(
+    db: &Concord,
+    on_the_way: impl Fn(&Attempt) -> F + Send + Sync + 'static,
+) -> Concord {
+    let link = Direct {
+        db: db.clone(),
+        on_the_way: Box::new(move |attempt| on_the_way(attempt).boxed()),
+    };
+    Calls::over(Arc::new(link), vec!["node".to_owned()], PATIENCE).into()
+}
+
+pub(crate) fn remote(db: &Concord) -> Concord {
+    remote_with(db, |_| async {})
+}
