@@ -83,10 +83,6 @@ pub const TRANSACTION_PARTS_MAX: usize = concord_core::limits::FLAT_TXN_PARTS_MA
 /// The maximum number of rows that the closure of a transaction reads, even if it writes nothing.
 pub const TRANSACTION_READS_MAX: usize = 100_000;
 
-/// The maximum number of pairs of changed list items that a change compares to keep their unknown fields. Beyond it,
-/// their positions decide.
-pub(crate) const ROW_ITEM_COMPARISONS_MAX: usize = 1 << 16;
-
 /// After a conflict with another handle, a transaction pauses for up to this multiple of the duration of its attempt.
 pub(crate) const TRANSACTION_PAUSE_ATTEMPTS: u32 = 8;
 

@@ -3,9 +3,11 @@
 //! A table is only a view. The store has no schema, so other clients can write any value under the prefix.
 
 mod any;
+pub mod base64;
 mod encode;
 mod id;
 mod keyed;
+mod migrate;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -29,6 +31,7 @@ use serde::de::DeserializeOwned;
 pub use self::any::{AnyTable, TakesId};
 pub use self::id::Id;
 pub use self::keyed::{KeyedRow, KeyedRows, KeyedTable};
+pub use self::migrate::Migrated;
 pub use self::rows::Rows;
 pub(crate) use self::transaction::{Attempts, Holder};
 pub use self::transaction::{Tx, TxList};
@@ -225,8 +228,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Reads a row, changes it, and writes it back unless another client has written it meanwhile. In that case it
     /// starts again, so `change` can run several times. Returns the new row, or `None` if the id does not exist.
     ///
-    /// The row keeps its deadline, its lease, and the fields that `T` does not know. If `change` leaves the value as it
-    /// is, nothing is written. To refuse a change, or to change several rows, use [`Concord::transaction`].
+    /// The row keeps its deadline, its lease, and the fields that `T` does not read. If the stored row is already the
+    /// result, nothing is written. To refuse a change, or to change several rows, use [`Concord::transaction`].
     ///
     /// # Errors
     ///
@@ -246,12 +249,11 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
                 return Ok(None);
             };
             let mut row = Row::read(&self.prefix, &record)?;
-            let before = encode::document(&row.value)?;
-            change(&mut row.value);
-            if encode::checked_document(&row.value).is_ok_and(|after| after == before) {
+            let value = encode::edited(&record.value, &mut row.value, &mut change);
+            let Some(value) = value.map_err(|error| error.of_key(&key))? else {
                 return Ok(Some(row));
-            }
-            tx.change(key.clone(), &row.value)?;
+            };
+            tx.store(key.clone(), value)?;
             if let Some(revision) = attempts.commit(&tx).await? {
                 (row.mod_revision, row.version) = (revision, row.version + 1);
                 return Ok(Some(row));

@@ -7,6 +7,7 @@ mod packed;
 mod read;
 mod write;
 
+pub(crate) use self::packed::unchecked_json;
 pub use self::packed::{PackedJson, packed_from_json};
 pub use self::read::InvalidJson;
 pub use self::write::JsonDocument;

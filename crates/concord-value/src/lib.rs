@@ -6,6 +6,9 @@
 mod conversions;
 mod convert;
 mod json;
+mod pack;
+#[doc(hidden)]
+pub mod row;
 mod typed;
 
 pub use self::convert::{IntoValue, UnfitValue};

@@ -24,6 +24,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::convert::{IntoValue, UnfitValue};
 use crate::json::document_to_json;
+use crate::pack::{Rules, pack};
 
 /// Any serializable type, stored as a document: `db.put("job:1", Doc(&job))`. Can be used wherever a value is expected:
 /// in transactions, bulk writes, guards, registrations and elections.
@@ -34,7 +35,7 @@ impl<T: Serialize> IntoValue for Doc<T> {
     /// Fails if the data has an integer beyond 64 bits or too many levels. A float that is not finite becomes null, as
     /// in JSON.
     fn into_value(self) -> Result<Value, UnfitValue> {
-        serde_json::to_value(self.0).map_err(invalid)?.into_value()
+        Ok(Value::new(ValueFormat::Document, pack(&self.0, Rules::Json)?)?)
     }
 }
 

@@ -113,12 +113,13 @@ impl Tx {
         id: I,
         row: &T,
     ) -> Result<(), Error> {
-        self.change(Key::new(table.key_of(id))?, row)
-    }
-
-    pub(super) fn change<T: Serialize + DeserializeOwned>(&self, key: Key, row: &T) -> Result<(), Error> {
+        let key = Key::new(table.key_of(id))?;
         let stored = self.state.lock().visible(&key).flatten();
         let value = value_of(&key, stored.as_ref(), row)?;
+        self.store(key, value)
+    }
+
+    pub(super) fn store(&self, key: Key, value: Value) -> Result<(), Error> {
         self.state
             .lock()
             .write(key, |write| write.change = Change::Put(value))

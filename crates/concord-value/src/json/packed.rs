@@ -32,6 +32,11 @@ impl Serialize for PackedJson<'_> {
     }
 }
 
+/// Returns the JSON text of bytes that this crate has put together. Their maps may be unsorted, or repeat a name.
+pub(crate) fn unchecked_json(bytes: &[u8]) -> serde_json::Result<String> {
+    serde_json::to_string(&Next(Cell::new(bytes)))
+}
+
 /// Serializes the next item, and moves behind it.
 struct Next<'a>(Cell<&'a [u8]>);
 

@@ -2,22 +2,39 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use concord_core::document::Document;
+use super::node::Node;
 
-use crate::limits::ROW_ITEM_COMPARISONS_MAX;
+/// The number of pairs of changed items that are compared. Beyond it, their positions decide.
+const COMPARISONS_MAX: usize = 1 << 16;
 
 /// Items with their positions.
-type Items<'a> = Vec<(usize, &'a Document)>;
+type Items<'a> = Vec<(usize, &'a Node<'a>)>;
+
+/// Returns for each item that a type has read its position in the stored list. Only a set changes the positions.
+pub(super) fn sources(stored: &[Node<'_>], read: &[Node<'_>]) -> Vec<Option<usize>> {
+    let by_content = origins(stored, read);
+    let in_order: Vec<_> = (0..read.len()).map(Some).collect();
+    let score = |places: &[Option<usize>]| -> usize {
+        let pairs = places.iter().zip(read);
+        pairs
+            .filter_map(|(place, item)| Some(equal_fields(stored.get((*place)?)?, item)))
+            .sum()
+    };
+    if stored.len() == read.len() && score(&in_order) >= score(&by_content) {
+        return in_order;
+    }
+    by_content
+}
 
 /// Returns for each new item its position in `old`, if it has one.
 ///
 /// An equal item is the same one, wherever it is. The other items are compared with those that follow the same equal
 /// item. So an item that is appended inherits nothing from one that was removed at the front.
-pub(super) fn origins(old: &[Document], new: &[Document]) -> Vec<Option<usize>> {
+pub(super) fn origins(old: &[Node<'_>], new: &[Node<'_>]) -> Vec<Option<usize>> {
     let stays = |place: &usize| old.len() == new.len() && old.get(*place) == new.get(*place);
     let mut unused: BTreeMap<_, VecDeque<usize>> = BTreeMap::new();
     for (place, item) in old.iter().enumerate().filter(|(place, _)| !stays(place)) {
-        unused.entry(item.encode().ok()).or_default().push_back(place);
+        unused.entry(item.to_bytes()).or_default().push_back(place);
     }
     let mut found = BTreeMap::new();
     // The old and the new items without an equal one, by the old position of the equal item before them.
@@ -26,7 +43,7 @@ pub(super) fn origins(old: &[Document], new: &[Document]) -> Vec<Option<usize>> 
     for (place, item) in new.iter().enumerate() {
         match Some(place)
             .filter(stays)
-            .or_else(|| unused.get_mut(&item.encode().ok())?.pop_front())
+            .or_else(|| unused.get_mut(&item.to_bytes())?.pop_front())
         {
             Some(origin) => {
                 found.insert(origin, place);
@@ -52,7 +69,7 @@ pub(super) fn origins(old: &[Document], new: &[Document]) -> Vec<Option<usize>> 
 
 /// Returns the positions of the old and new items that are each other's best match.
 fn similar(old: &Items<'_>, new: &Items<'_>) -> Vec<(usize, usize)> {
-    if old.len().saturating_mul(new.len()) > ROW_ITEM_COMPARISONS_MAX {
+    if old.len().saturating_mul(new.len()) > COMPARISONS_MAX {
         let in_order = old.iter().zip(new).filter(|_| old.len() == new.len());
         return in_order.map(|(old, new)| (old.0, new.0)).collect();
     }
@@ -80,13 +97,14 @@ fn best_match(own: &Items<'_>, offset: usize, others: &Items<'_>) -> Option<usiz
     best
 }
 
-fn equal_fields(one: &Document, other: &Document) -> usize {
+fn equal_fields(one: &Node<'_>, other: &Node<'_>) -> usize {
     match (one, other) {
-        (Document::Object(one), Document::Object(other)) => one
+        (Node::Object(one), Node::Object(other)) => one
+            .fields
             .iter()
             .filter_map(|(name, field)| Some(equal_fields(field, other.get(name)?)))
             .sum(),
-        (Document::Array(one), Document::Array(other)) => one
+        (Node::List(one), Node::List(other)) => one
             .iter()
             .zip(other)
             .map(|(one, other)| equal_fields(one, other))

@@ -1,25 +1,31 @@
 //! Tests of what a change keeps, and of the rows that are rejected.
 
-use std::collections::HashSet;
+mod attributes;
+mod versions;
+
+use std::collections::{BTreeMap, HashSet};
 
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::*;
+use crate::IntoValue as _;
 
-/// Changes a row that is stored as a document, and one that is stored as text.
+/// Changes a row as an update does and as a transaction does, stored as a document and as text.
 fn change<T: Serialize + DeserializeOwned>(stored: &Json, edit: impl Fn(&mut T)) -> Json {
-    let [document, text] = [
+    let mut results = Vec::new();
+    for stored in [
         stored.clone().into_value().unwrap(),
         Value::text(stored.to_string()),
-    ]
-    .map(|stored| {
+    ] {
         let mut row = stored.parse().unwrap();
-        edit(&mut row);
-        changed(Some(&stored), &row).unwrap().parse::<Json>().unwrap()
-    });
-    assert_eq!(document, text);
-    document
+        let updated = edited(&stored, &mut row, &edit).unwrap();
+        let put = changed(Some(&stored), &row).unwrap();
+        results.extend([updated.unwrap_or(stored), put].map(|value| value.parse::<Json>().unwrap()));
+    }
+    results.dedup();
+    assert_eq!(results.len(), 1, "{results:?}");
+    results.remove(0)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -108,6 +114,10 @@ fn a_set_without_an_order_does_not_cost_unknown_fields() {
     let value = changed(Some(&stored), &Tagged { tags: tags.clone() }).unwrap();
     assert_eq!(value.parse::<Tagged>().unwrap().tags, tags);
     assert_eq!(value.parse::<Json>().unwrap()["new"], 1);
+    assert_eq!(
+        edited(&value, &mut value.parse::<Tagged>().unwrap(), |_| {}),
+        Ok(None)
+    );
 }
 
 #[test]
@@ -126,11 +136,60 @@ fn a_row_that_could_not_be_read_back_is_rejected() {
         reason(vec![]),
         "the row could not be read back: missing field `rates`"
     );
-    let nested = |levels| Replacement(&(0..levels).fold(json!(1), |inner, _| json!([inner]))).into_value();
+    let nested = |levels| replaced(&(0..levels).fold(json!(1), |inner, _| json!([inner])));
     nested(127).unwrap().parse::<Json>().unwrap();
     assert!(nested(128).is_err());
 
     let inexact = Value::text(r#"{"sku": "a", "n": 1, "id": 100000000000000000000}"#);
     let error = changed(Some(&inexact), &Line { sku: 'a', n: 2 }).unwrap_err();
     assert!(error.to_string().ends_with("does not fit 64 bits"), "{error}");
+    let mut line = Line { sku: 'a', n: 1 };
+    assert_eq!(edited(&inexact, &mut line, |_| {}), Ok(None));
+    assert_eq!(migrated(&inexact, &mut line, |_| {}), Err(error));
+}
+
+#[test]
+fn text_that_has_the_content_of_its_row_is_not_written_again() {
+    fn is_kept<T: Serialize + DeserializeOwned>(text: &str) -> bool {
+        let stored = Value::text(text);
+        edited(&stored, &mut stored.parse::<T>().unwrap(), |_| {}) == Ok(None)
+    }
+    assert!(
+        ["ada", "5", "\"a\"", "{", "\"a"]
+            .into_iter()
+            .all(is_kept::<String>)
+    );
+    assert!(is_kept::<u32>(" 5\n") && is_kept::<f64>("5") && is_kept::<State>("Held"));
+    assert!(is_kept::<Line>(r#"{"sku": "a", "n": 1, "gift": true}"#));
+}
+
+/// Counts how often it is read. Each test has a thread of its own.
+#[derive(Serialize)]
+struct Counted;
+
+thread_local!(static READS: std::cell::Cell<u32> = const { std::cell::Cell::new(0) });
+
+impl<'de> Deserialize<'de> for Counted {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        READS.set(READS.get() + 1);
+        <()>::deserialize(deserializer).map(|()| Self)
+    }
+}
+
+#[test]
+fn the_number_of_reads_does_not_grow_with_the_row() {
+    type Row = (Counted, Vec<Order>, Vec<u8>);
+    let reads = |order: Json, count: usize| {
+        let stored = json!([null, vec![order; count], vec![200; count * 10]]);
+        let stored = stored.into_value().unwrap();
+        let mut row: Row = stored.parse().unwrap();
+        READS.set(0);
+        let value = edited(&stored, &mut row, |row| row.2[0] = 1).unwrap().unwrap();
+        let reads = READS.get();
+        assert_eq!(value.parse::<Row>().unwrap().2, row.2);
+        reads
+    };
+    assert_eq!(reads(json!({"total": 1, "state": "Open", "lines": {}}), 100), 1);
+    let old = json!({"sum": 1, "state": "Held", "frozen": true, "lines": {}});
+    assert_eq!(reads(old.clone(), 100), reads(old, 1));
 }
