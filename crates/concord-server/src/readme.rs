@@ -3,6 +3,7 @@
 //! An example that takes `&Concord` holds for an embedded node and for remote servers, because both have this type.
 #![doc = include_str!("../../../README.md")]
 #![doc = include_str!("../../../docs/guide/background.md")]
+#![doc = include_str!("../../../docs/guide/changing-types.md")]
 #![doc = include_str!("../../../docs/guide/clients.md")]
 #![doc = include_str!("../../../docs/guide/embedding.md")]
 #![doc = include_str!("../../../docs/guide/recipes.md")]
