@@ -4,11 +4,13 @@
 
 mod any;
 mod as_id;
+pub mod base64;
 mod counter;
 mod encode;
 mod id;
 mod keyed;
 mod many;
+mod migrate;
 mod rows;
 #[cfg(test)]
 mod tests;
@@ -38,6 +40,7 @@ pub use self::counter::Counter;
 pub use self::id::Id;
 pub use self::keyed::{KeyedRow, KeyedRows, KeyedTable};
 pub use self::many::{Clear, Cleared};
+pub use self::migrate::Migrated;
 pub use self::rows::Rows;
 use self::transaction::Update;
 pub(crate) use self::transaction::{Attempts, Holder};
@@ -240,8 +243,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// Reads a row, changes it, and writes it back unless another client has written it meanwhile. In that case it
     /// starts again, so `change` can run several times. Returns the new row, or `None` if the id does not exist.
     ///
-    /// The row keeps its deadline, its lease, and the fields that `T` does not know. If `change` leaves the value as it
-    /// is, nothing is written. To refuse a change, or to change several rows, use [`Concord::transaction`].
+    /// The row keeps its deadline, its lease, and the fields that `T` does not read. If the stored row is already the
+    /// result, nothing is written. To refuse a change, or to change several rows, use [`Concord::transaction`].
     ///
     /// Concurrent updates of one handle share a sync of the log, and each has its own revision. For that, `change` can
     /// get the result of an update that has not committed yet. If that value is not stored, `change` runs again.
@@ -284,13 +287,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         change: impl FnOnce(&mut T),
     ) -> Result<(Row<T>, Option<Value>), Error> {
         let mut row = Row::read(&self.prefix, record)?;
-        let before = encode::document(&row.value)?;
-        change(&mut row.value);
-        if encode::checked_document(&row.value).is_ok_and(|after| after == before) {
-            return Ok((row, None));
-        }
-        let value = encode::changed(Some(&record.value), &row.value);
-        Ok((row, Some(value.map_err(|error| error.of_key(&record.key))?)))
+        let value = encode::edited(&record.value, &mut row.value, change);
+        Ok((row, value.map_err(|error| error.of_key(&record.key))?))
     }
 }
 
