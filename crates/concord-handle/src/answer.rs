@@ -15,7 +15,7 @@ use concord_core::value::{StoredRef, StoredValue, Value, ValueFormat};
 use serde::de::DeserializeOwned;
 
 use crate::error::Error;
-use concord_value::{read_document, read_text};
+use concord_value::{UnfitValue, read_stored, read_text};
 
 /// The answer to a read, with its revision. Dereferences to the data.
 #[derive(Clone, Debug)]
@@ -214,7 +214,7 @@ impl Entry {
     ///
     /// `invalid_value` if the value is not a document or does not fit `T`.
     pub fn to_doc<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        Ok(read_document(self.format(), self.document())?)
+        Ok(read_stored(self.format(), self.bytes())?)
     }
 
     /// Returns a document or text as a `T`: see [`ToDoc::parse`](crate::ToDoc::parse).
@@ -223,8 +223,13 @@ impl Entry {
     ///
     /// `invalid_value`, with the field, if the value is binary or does not fit `T`.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, Error> {
+        Ok(self.read()?)
+    }
+
+    /// Does [`Entry::parse`], with an error to which the caller can add the key.
+    pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, UnfitValue> {
         self.text()
-            .map_or_else(|| self.to_doc(), |text| Ok(read_text(text)?))
+            .map_or_else(|| read_stored(self.format(), self.bytes()), read_text)
     }
 
     /// Returns a copy of the value.

@@ -141,7 +141,7 @@ impl<T> Table<T> {
 
     /// Returns the key of a row, for transactions and other operations of the handle.
     pub fn key(&self, id: impl Display) -> String {
-        format!("{}{id}", self.prefix)
+        rows::key(&self.prefix, id)
     }
 
     /// Deletes a row. Options and errors are those of [`Concord::delete`].
@@ -182,9 +182,9 @@ impl<T: DeserializeOwned> Table<T> {
     ///
     /// `invalid_value` if the record does not fit `T`; otherwise those of [`Concord::get`].
     pub async fn get(&self, id: impl Display) -> Result<Option<Row<T>>, Error> {
-        let key = Key::new(self.key(id))?;
+        let key = self.key(id);
         let found = self.concord.get(&key).plan(self.plan).await?.data;
-        let row = found.map(|entry| Row::read(&self.prefix, &entry.to_record(key)));
+        let row = found.map(|entry| Row::of_entry(&self.prefix, key, &entry));
         row.transpose()
     }
 

@@ -12,4 +12,6 @@ pub use self::convert::{IntoValue, UnfitValue};
 pub use self::json::{InvalidJson, JsonDocument, document_from_json, document_from_value, document_to_json};
 #[doc(hidden)]
 pub use self::json::{PackedJson, packed_from_json};
+#[doc(hidden)]
+pub use self::typed::read_stored;
 pub use self::typed::{Doc, ToDoc, read_document, read_text};

@@ -16,6 +16,8 @@
 //! # Ok::<(), concord_value::UnfitValue>(())
 //! ```
 
+mod direct;
+
 use concord_core::document::Document;
 use concord_core::record::Record;
 use concord_core::value::{Value, ValueFormat};
@@ -59,7 +61,7 @@ pub trait ToDoc: sealed::Sealed {
 
 impl ToDoc for Value {
     fn to_doc<T: DeserializeOwned>(&self) -> Result<T, UnfitValue> {
-        read_document(self.format(), self.to_document())
+        read_stored(self.format(), self.bytes())
     }
 
     fn parse<T: DeserializeOwned>(&self) -> Result<T, UnfitValue> {
@@ -82,6 +84,21 @@ mod sealed {
     pub trait Sealed {}
     impl Sealed for super::Value {}
     impl Sealed for super::Record {}
+}
+
+/// Converts the bytes of a value to a `T`, with the results and errors of [`read_document`].
+///
+/// # Errors
+///
+/// If the value is not a document, or does not match `T`.
+pub fn read_stored<T: DeserializeOwned>(format: ValueFormat, bytes: &[u8]) -> Result<T, UnfitValue> {
+    if format != ValueFormat::Document {
+        return read_document(format, None);
+    }
+    match direct::read(bytes) {
+        Some(value) => Ok(value),
+        None => read_document(format, Document::decode(bytes).ok()),
+    }
 }
 
 /// Converts the content of a value to a `T`. `document` is present if the value is a document.

@@ -11,7 +11,7 @@ use concord_core::limits;
 use concord_core::options::ReadConsistency;
 use concord_core::settings::Settings;
 use concord_core::view::{Author, Direction, HistoryRequest, Version};
-use concord_value::read_document;
+use concord_value::read_stored;
 use serde::de::DeserializeOwned;
 
 use super::operation::Operation;
@@ -228,7 +228,7 @@ impl<'a, T: DeserializeOwned + Send + 'a> IntoFuture for GetDoc<'a, T> {
         let (key, found) = (key_of(&self.get.key), self.get.into_future());
         Operation::waiting(async move {
             let (key, found) = (key?, found.await?);
-            let read = |entry: &Entry| read_document(entry.format(), entry.document());
+            let read = |entry: &Entry| read_stored(entry.format(), entry.bytes());
             let document = found.data.as_ref().map(read).transpose();
             let document = document.map_err(|error| error.of_key(&key))?;
             Ok(Answer::new(document, found.revision, found.now))

@@ -1,17 +1,22 @@
 //! Typed results of scans, queries and lookups.
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::future::{IntoFuture, ready};
 use std::marker::PhantomData;
 
+use concord_core::key::Key;
 use concord_core::record::Record;
 use futures::stream::{BoxStream, Stream, StreamExt as _, TryStreamExt as _};
 use serde::de::DeserializeOwned;
 
 use super::Row;
+use crate::answer::Entry;
 use crate::concord::{IndexValue, Lookup, Operation, Query, Scan};
 use crate::error::Error;
 use crate::limits::SCAN_PAGE_DEFAULT;
+
+/// Enough for a UUID.
+const USUAL_ID_BYTES: usize = 36;
 
 /// A read of many rows, all at one revision. `R` is the read of the handle that finds them.
 ///
@@ -68,6 +73,34 @@ impl<'a, T: DeserializeOwned, R> Rows<'a, T, R> {
             .try_filter(move |record| ready(record.key.as_bytes().starts_with(prefix.as_bytes())))
             .take(limit)
             .map(move |record| Row::read(prefix, &record?))
+    }
+}
+
+/// Returns the key of a row. For most ids it allocates once.
+pub(super) fn key(prefix: &str, id: impl fmt::Display) -> String {
+    let mut key = String::with_capacity(prefix.len() + USUAL_ID_BYTES);
+    key.push_str(prefix);
+    write!(key, "{id}").expect("only its output can make `Display` fail");
+    key
+}
+
+impl<T: DeserializeOwned> Row<T> {
+    /// Reads the entry of a key that starts with `prefix`, without a copy of its key or value.
+    pub(super) fn of_entry(prefix: &str, mut key: String, entry: &Entry) -> Result<Self, Error> {
+        let value = match entry.read() {
+            Ok(value) => value,
+            Err(error) => return Err(error.of_key(&Key::new(key)?).into()),
+        };
+        key.drain(..prefix.len());
+        Ok(Self {
+            id: key,
+            value,
+            create_revision: entry.create_revision(),
+            mod_revision: entry.mod_revision(),
+            version: entry.version(),
+            expires_at: entry.expires_at(),
+            lease: entry.lease(),
+        })
     }
 }
 

@@ -30,12 +30,9 @@ impl Local {
             if let Some(position) = cursor.position_in(&request.range, request.direction) {
                 plan.continue_at(position.revision());
             }
+            // A caller that reads page after page must let other tasks run.
+            tokio::task::yield_now().await;
         }
-        // These scans may take long enough to delay other tasks of the runtime.
-        let is_long = request.output == ScanOutput::Count
-            || request.limit > limits::SCAN_PAGE_DEFAULT
-            || request.revision.is_some()
-            || cursor.is_some();
         let deadline = Instant::now() + plan.timeout;
         let seen = self
             .view(&request.range, |range| Read::Scan(range), &plan)
@@ -70,6 +67,10 @@ impl Local {
                 .searching(move || page(&seen, &then, &request))
                 .await?;
         }
+        // These scans may take long enough to delay other tasks of the runtime.
+        let is_long = request.output == ScanOutput::Count
+            || request.limit > limits::SCAN_PAGE_DEFAULT
+            || past.is_some_and(|past| past != seen.view().revision());
         let unpacks = request.output == ScanOutput::Records && seen.view().statistics().packed.values > 0;
         if !is_long && !unpacks && seen.filter().is_none() {
             return page(&seen, seen.view(), &request);
