@@ -183,7 +183,7 @@ impl<M: Machine> Node<M> {
             members: Arc::clone(&members),
             driver: Arc::new(driver),
             inbox: started.inbox,
-            proposer,
+            proposer: proposer.in_group(&engine.tasks),
             reads,
             responder: std::sync::OnceLock::new(),
             is_announced: std::sync::OnceLock::new(),

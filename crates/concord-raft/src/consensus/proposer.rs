@@ -43,6 +43,7 @@ use tokio::time::Instant;
 
 use crate::consensus::interface::Consensus;
 use crate::consensus::request_queue;
+use crate::consensus::tasks::{self, TaskGroup};
 use crate::error::ErrorKind;
 use crate::limits;
 use crate::ports::{Duplex, Ports, TransportError};
@@ -173,6 +174,8 @@ pub(crate) struct Proposer<M: Machine> {
     forwarded: mpsc::Sender<forward::ForwardedGroup<M>>,
     usage: Arc<Usage>,
     reach: Arc<Reach>,
+    /// The group in which the task runs.
+    tasks: Option<TaskGroup>,
 }
 
 impl<M: Machine> Clone for Proposer<M> {
@@ -182,6 +185,7 @@ impl<M: Machine> Clone for Proposer<M> {
             forwarded: self.forwarded.clone(),
             usage: Arc::clone(&self.usage),
             reach: Arc::clone(&self.reach),
+            tasks: self.tasks.clone(),
         }
     }
 }
@@ -214,9 +218,29 @@ impl<M: Machine> Proposer<M> {
                 forwarded,
                 usage: Arc::default(),
                 reach,
+                tasks: None,
             },
             task.run(),
         )
+    }
+
+    /// Names the group in which the task runs, so that a lone caller can run it.
+    pub(crate) fn in_group(mut self, tasks: &TaskGroup) -> Self {
+        self.tasks = Some(tasks.clone());
+        self
+    }
+
+    /// Hands a request to the task. Returns `false` if the task has ended.
+    ///
+    /// A lone caller outside the workers takes its request to the log itself, which saves a switch between threads.
+    fn send(&self, pending: Pending<M::Reply>) -> bool {
+        let mut is_sent = false;
+        let send = || is_sent = self.requests.send(pending).is_ok();
+        match &self.tasks {
+            Some(group) if self.waiting().0 == 1 && tasks::is_beside_workers() => group.continue_after(send),
+            Some(_) | None => send(),
+        }
+        is_sent
     }
 
     /// Applies a request exactly once, whichever node leads, and returns the reply of the state machine.
@@ -241,7 +265,7 @@ impl<M: Machine> Proposer<M> {
             reply,
             permit,
         };
-        if self.requests.send(pending).is_err() {
+        if !self.send(pending) {
             return Err(ProposeError::ShuttingDown);
         }
         match answer.await {
