@@ -4,6 +4,7 @@
 //! Further arguments go to criterion (a filter, for example) or to the load generator. The measured times are only
 //! reported, because they vary too much on shared processors. Only the counts of instructions are checked.
 
+pub(crate) mod embedded;
 mod instructions;
 
 use std::os::unix::process::CommandExt;
@@ -31,7 +32,17 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
                     .args(args.into_rest()),
             )
         }
-        Some(command @ ("compare" | "capacity")) => compare(command, &args.into_rest()),
+        Some("compare") => {
+            let with_hiqlite = args.flag("--hiqlite");
+            let program = if args.flag("--embedded") || with_hiqlite {
+                embedded::prepare(with_hiqlite)?
+            } else {
+                shell::say("Comparing servers. For redb and SQLite, add --embedded; for hiqlite, --hiqlite.");
+                generator("compare")?
+            };
+            continue_as(program, args)
+        }
+        Some("capacity") => continue_as(generator("capacity")?, args),
         Some(_) => {
             let is_update = args.flag("--update");
             args.finish()?;
@@ -54,8 +65,8 @@ pub(crate) fn check_instructions() -> Result<(), Failure> {
     instructions::run(false)
 }
 
-/// Builds the server and the load generator, and continues as the load generator.
-fn compare(command: &str, words: &[String]) -> Result<(), Failure> {
+/// Builds the server and the load generator, and returns this command of the load generator.
+fn generator(command: &str) -> Result<Command, Failure> {
     // In one build, so that both use the same features of their dependencies.
     let mut build = shell::cargo(&["build", "--locked", "--release", "--package", "concord-server"]);
     build
@@ -73,10 +84,16 @@ fn compare(command: &str, words: &[String]) -> Result<(), Failure> {
     let messages = shell::output(build.stderr(Stdio::inherit()))?;
     let program =
         executable(&messages, "concord-bench").ok_or("cargo did not report the path of concord-bench")?;
-    // The load generator finds `concord` beside itself. It replaces this process, so that signals reach it and it can
-    // end the stores.
-    let error = Command::new(&program).arg(command).args(words).exec();
-    Err(format!("cannot run {}: {error}", program.display()))
+    // The load generator finds `concord` beside itself.
+    let mut program = Command::new(program);
+    program.arg(command);
+    Ok(program)
+}
+
+/// Replaces this process, so that signals reach the program and it can end the stores.
+fn continue_as(mut program: Command, args: Args) -> Result<(), Failure> {
+    let error = program.args(args.into_rest()).exec();
+    Err(format!("cannot run {}: {error}", program.get_program().display()))
 }
 
 /// Finds the path of a program in the messages of cargo.

@@ -1,6 +1,6 @@
 //! `check`: the fast half of the gates. Builds no test.
 
-use crate::{Failure, deps, ruff, shell, tidy};
+use crate::{Failure, bench, deps, ruff, shell, tidy};
 
 /// Runs the gates that need no build.
 pub(crate) fn run() -> Result<(), Failure> {
@@ -16,7 +16,10 @@ pub(crate) fn fmt() -> Result<(), Failure> {
     if !is_available("fmt", "rustfmt")? {
         return Ok(());
     }
-    shell::run(&mut shell::cargo(&["fmt", "--all", "--check"]))
+    shell::run(&mut shell::cargo(&["fmt", "--all", "--check"]))?;
+    bench::embedded::PACKAGES.into_iter().try_for_each(|package| {
+        shell::run(shell::cargo(&["fmt", "--check", "--manifest-path"]).arg(format!("{package}/Cargo.toml")))
+    })
 }
 
 /// Checks that there are no warnings: in the whole workspace, in the build that is only embedded,

@@ -1,0 +1,87 @@
+//! Compares a table of Concord with other embedded stores: the same rows and operations, and the stores in turns.
+//!
+//! It uses only what release 0.4 offers, so that it also measures older versions.
+
+mod options;
+mod stores;
+mod workload;
+
+use std::path::Path;
+use std::process::{Command, ExitCode, Stdio};
+
+use crate::options::{HELP, Kind, Options};
+use crate::stores::{concord, redb, sqlite};
+use crate::workload::{Outcome, measure, operations};
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    if std::env::args().any(|word| word == "--help") {
+        println!("{HELP}");
+    } else if let Err(error) = compare().await {
+        eprintln!("error: {error}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+async fn compare() -> Outcome<()> {
+    let options = Options::parse(std::env::args().skip(1))?;
+    // For each store and turn, the rate of each operation.
+    let mut rates = vec![Vec::new(); options.stores.len()];
+    for round in 1..=options.rounds.get() {
+        for (kind, turns) in options.stores.iter().zip(&mut rates) {
+            eprintln!("{}, turn {round}", kind.name());
+            let directory = tempfile::tempdir_in(&options.directory)?;
+            let measured = turn(kind, directory.path(), &options).await;
+            turns.push(measured.map_err(|error| format!("{}: {error}", kind.name()))?);
+        }
+    }
+    print_table(&options, &rates);
+    Ok(())
+}
+
+async fn turn(kind: &Kind, directory: &Path, options: &Options) -> Outcome<Vec<f64>> {
+    let (only, length) = (options.only.as_str(), options.length);
+    match kind {
+        Kind::Concord { nodes } => {
+            let nodes = concord::start(directory, *nodes).await?;
+            let rates = measure(concord::Users::at_leader(&nodes).await?, only, length).await;
+            for node in nodes {
+                node.shutdown().await?;
+            }
+            rates
+        }
+        Kind::Redb => measure(redb::Users::open(directory)?, only, length).await,
+        Kind::Sqlite => measure(sqlite::Users::open(directory)?, only, length).await,
+        Kind::Hiqlite { program } => {
+            let output = Command::new(program)
+                .arg(directory)
+                .args([only, &length.as_secs_f64().to_string()])
+                .stderr(Stdio::inherit())
+                .output()?;
+            if !output.status.success() {
+                return Err(format!("its program failed with {}", output.status).into());
+            }
+            Ok(serde_json::from_slice(&output.stdout)?)
+        }
+    }
+}
+
+/// Prints rows per second, and the ratio of the first store to the best of the others.
+fn print_table(options: &Options, rates: &[Vec<Vec<f64>>]) {
+    let names: Vec<_> = options.stores.iter().map(Kind::name).collect();
+    println!("| rows per second | {} | ratio |", names.join(" | "));
+    println!("|{}", " --- |".repeat(names.len() + 2));
+    for (place, (name, _)) in operations(&options.only).enumerate() {
+        let median = |turns: &Vec<Vec<f64>>| {
+            let mut rates: Vec<_> = turns.iter().map(|turn| turn[place]).collect();
+            rates.sort_by(f64::total_cmp);
+            (rates[(rates.len() - 1) / 2] + rates[rates.len() / 2]) / 2.0
+        };
+        let medians: Vec<_> = rates.iter().map(median).collect();
+        let best = medians[1..].iter().copied().reduce(f64::max);
+        let ratio = best.map_or_else(String::new, |best| format!("{:.2}", medians[0] / best));
+        let cells: Vec<_> = medians.iter().map(|rate| format!("{rate:.0}")).collect();
+        println!("| {name} | {} | {ratio} |", cells.join(" | "));
+    }
+}

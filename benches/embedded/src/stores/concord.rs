@@ -1,0 +1,87 @@
+//! Concord with its default settings: one node, or three in this process.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use concord_kv::table::Table;
+use concord_kv::{Concord, Config, Doc, PeerConfig, Secret};
+
+use crate::workload::{Outcome, Row, Store, User, free_addresses};
+
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(crate) struct Users {
+    db: Concord,
+    table: Table<User>,
+}
+
+/// Starts the nodes.
+pub(crate) async fn start(directory: &Path, count: usize) -> Outcome<Vec<Concord>> {
+    if count == 1 {
+        return Ok(vec![Concord::open(Config::at(directory)).await?]);
+    }
+    let addresses = free_addresses(count)?;
+    let open = |(id, address): (u64, &String)| {
+        let secret = Secret::new("a benchmark has no secrets to keep");
+        let peers = PeerConfig::new(address.clone(), secret).seeds(addresses.clone());
+        let config = Config::at(directory.join(id.to_string()));
+        tokio::spawn(Concord::open(config.node_id(id).peers(peers)))
+    };
+    let mut nodes = Vec::new();
+    for opening in (1..).zip(&addresses).map(open).collect::<Vec<_>>() {
+        nodes.push(opening.await??);
+    }
+    Ok(nodes)
+}
+
+impl Users {
+    /// Returns the table at the leader, as soon as all nodes vote.
+    pub(crate) async fn at_leader(nodes: &[Concord]) -> Outcome<Self> {
+        let end = Instant::now() + START_TIMEOUT;
+        while Instant::now() < end {
+            for db in nodes {
+                db.wait_until_ready(START_TIMEOUT).await?;
+                let (id, members) = (db.node_id(), db.members().await?);
+                let voters = members.iter().filter(|member| member.voter).count();
+                let leads = members.iter().any(|member| member.leader && member.node_id == id);
+                if leads && voters == nodes.len() {
+                    let (db, table) = (db.clone(), db.table("user:"));
+                    return Ok(Self { db, table });
+                }
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        Err("the nodes have not formed a cluster".into())
+    }
+}
+
+impl Store for Users {
+    const BLOCKS: bool = false;
+
+    async fn get(&self, id: &str) -> Outcome<Option<User>> {
+        Ok(self.table.get(id).await?.map(|row| row.value))
+    }
+
+    async fn list(&self) -> Outcome<Vec<Row>> {
+        let rows = self.table.list().await?;
+        Ok(rows.into_iter().map(|row| (row.id, row.value)).collect())
+    }
+
+    async fn put(&self, (id, user): &Row) -> Outcome<()> {
+        self.table.put(id, user).await?;
+        Ok(())
+    }
+
+    async fn put_many(&self, rows: &[Row]) -> Outcome<()> {
+        let write = self
+            .db
+            .put_many(rows.iter().map(|(id, user)| (self.table.key(id), Doc(user))));
+        write.await?;
+        Ok(())
+    }
+
+    async fn update(&self, id: &str) -> Outcome<u64> {
+        let row = self.table.update(id, |user| user.visits += 1).await?;
+        Ok(row.ok_or("the row is missing")?.visits)
+    }
+}

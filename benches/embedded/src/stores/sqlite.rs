@@ -1,0 +1,84 @@
+//! SQLite with a write-ahead log that it syncs at each commit. All callers share one connection and its prepared
+//! statements.
+
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use rusqlite::{Connection, TransactionBehavior};
+
+use crate::workload::{Outcome, Row, Store, User};
+
+pub(crate) struct Users(Mutex<Connection>);
+
+impl Users {
+    pub(crate) fn open(directory: &Path) -> Outcome<Self> {
+        let connection = Connection::open(directory.join("sqlite"))?;
+        connection.pragma_update(None, "journal_mode", "WAL")?;
+        connection.pragma_update(None, "synchronous", "FULL")?;
+        connection.execute_batch("CREATE TABLE users (id TEXT PRIMARY KEY, json TEXT) WITHOUT ROWID")?;
+        Ok(Self(Mutex::new(connection)))
+    }
+
+    fn connection(&self) -> MutexGuard<'_, Connection> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn read(connection: &Connection, id: &str) -> Outcome<Option<User>> {
+    let mut statement = connection.prepare_cached("SELECT json FROM users WHERE id = ?")?;
+    match statement.query([id])?.next()? {
+        Some(row) => Ok(serde_json::from_str(row.get_ref(0)?.as_str()?)?),
+        None => Ok(None),
+    }
+}
+
+fn write(connection: &Connection, rows: &[Row]) -> Outcome<()> {
+    let sql = "INSERT INTO users VALUES (?, ?) ON CONFLICT (id) DO UPDATE SET json = excluded.json";
+    let mut statement = connection.prepare_cached(sql)?;
+    for (id, user) in rows {
+        if statement.execute((id, serde_json::to_string(user)?))? != 1 {
+            return Err(format!("the row {id} was not written").into());
+        }
+    }
+    Ok(())
+}
+
+impl Store for Users {
+    const BLOCKS: bool = true;
+
+    async fn get(&self, id: &str) -> Outcome<Option<User>> {
+        read(&self.connection(), id)
+    }
+
+    async fn list(&self) -> Outcome<Vec<Row>> {
+        let connection = self.connection();
+        let mut statement = connection.prepare_cached("SELECT id, json FROM users ORDER BY id")?;
+        let (mut found, mut rows) = (statement.query([])?, Vec::new());
+        while let Some(row) = found.next()? {
+            rows.push((row.get(0)?, serde_json::from_str(row.get_ref(1)?.as_str()?)?));
+        }
+        Ok(rows)
+    }
+
+    async fn put(&self, row: &Row) -> Outcome<()> {
+        write(&self.connection(), std::slice::from_ref(row))
+    }
+
+    async fn put_many(&self, rows: &[Row]) -> Outcome<()> {
+        let mut connection = self.connection();
+        let transaction = connection.transaction()?;
+        write(&transaction, rows)?;
+        Ok(transaction.commit()?)
+    }
+
+    async fn update(&self, id: &str) -> Outcome<u64> {
+        let mut connection = self.connection();
+        let transaction = connection.transaction_with_behavior(TransactionBehavior::Immediate)?;
+        let mut user = read(&transaction, id)?.ok_or("the row is missing")?;
+        user.visits += 1;
+        let visits = user.visits;
+        write(&transaction, &[(id.to_owned(), user)])?;
+        transaction.commit()?;
+        Ok(visits)
+    }
+}
