@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""Checks that three nodes with full stores survive the largest requests, a catch-up and 500 large readers:
+"""Checks that three nodes with full stores survive the largest requests, overwrites, a catch-up and 500 large readers:
 
     system-tests/memory_test.py PROGRAM [MIB ...]
 
 Each node runs in a cgroup with that much memory: 256, 512 and 2048 MiB by default. The test makes these cgroups below
 its own, or below `--parent`, and removes them. With `--data-limit`, it uses RLIMIT_DATA and needs no rights.
+
+A wait lasts as long as the nodes make progress, so a slow program or a busy machine only makes the test longer.
 """
 
 import argparse
@@ -17,26 +19,28 @@ import os
 import pathlib
 import resource
 import secrets
+import select
 import shutil
 import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
-
-from checked_load import wait
 
 MIB = 1 << 20
 READERS = 500
 # 500 values of this size are the largest request body.
 VALUE_BYTES = 128 << 10
-TIMEOUT_S = 600
+# A wait fails after this time without progress.
+STALL_S = 300
+# It also fails if the nodes have read and written this multiple of their memory, because they then work in a circle.
+WORK_MAX = 50
 TEXT = ("A line that compresses well. " * 7_000)[:200_000].encode()
 SETTINGS = {
     "CONCORD_PEERS_SECRET": secrets.token_hex(),
-    "CONCORD_REQUEST_TIMEOUT": "120s",
+    "CONCORD_REQUEST_TIMEOUT": "240s",
     # A build without optimization is busy for seconds with one large request.
     "CONCORD_TIMING_ELECTION_MIN": "5s",
     "CONCORD_TIMING_ELECTION_MAX": "10s",
@@ -72,11 +76,41 @@ def cgroup(parent: pathlib.Path, limit: int) -> Iterator[pathlib.Path]:
         path.rmdir()
 
 
+class Progress:
+    """Follows what the nodes do. Work on the store reads or writes files, or changes the size of a process."""
+
+    def __init__(self, memory: int) -> None:
+        self.memory = memory
+        self.nodes: list[Node] = []
+
+    def look(self) -> tuple[int, int]:
+        """Returns the MiB that the nodes have read and written, and their size in steps of 8 MiB."""
+        moved = size = 0
+        for node in self.nodes:
+            # A node that has ended makes no progress.
+            with contextlib.suppress(OSError, StopIteration):
+                moved += node.figure("rchar", "io") + node.figure("wchar", "io")
+                size += node.figure("RssAnon")
+        return moved // MIB, size >> 13
+
+    def wait(self, what: str, condition: Callable[[], Any]) -> Any:
+        """Returns the first true result of a condition."""
+        seen: dict[tuple[int, int], float] = {}
+        while not (result := condition()):
+            seen.setdefault(figures := self.look(), time.monotonic())
+            assert time.monotonic() - max(seen.values()) < STALL_S, f"no progress for {STALL_S} s: {what}"
+            assert (figures[0] - min(seen)[0]) * MIB < WORK_MAX * self.memory, f"endless work: {what}"
+            time.sleep(0.5)
+        return result
+
+
 class Node:
     """A process, which `limit` restricts before it runs the program."""
 
-    def __init__(self, program: str, directory: pathlib.Path, ports: list[int], limit: pathlib.Path | int) -> None:
-        self.program, self.directory, self.limit = program, directory, limit
+    def __init__(
+        self, program: str, directory: pathlib.Path, ports: list[int], limit: pathlib.Path | int, progress: Progress
+    ) -> None:
+        self.program, self.directory, self.limit, self.progress = program, directory, limit, progress
         self.http, self.etcd, self.peer = ports
         self.log = directory.with_suffix(".log")
 
@@ -93,18 +127,22 @@ class Node:
         words = [*limited, self.program, "start", "--data-dir", str(self.directory), "--http", f"127.0.0.1:{self.http}"]
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(words, env=env | {"PATH": os.environ["PATH"]}, stdout=log, stderr=log)
+        self.progress.nodes.append(self)
 
     def kill(self) -> None:
         self.process.kill()
+        if self in self.progress.nodes:
+            self.progress.nodes.remove(self)
         self.process.wait()
 
     def send(self, method: str, path: str, body: bytes | dict[str, Any] | None = None) -> dict[str, Any]:
         """Returns the data of an answer, or its error. A large answer is only read."""
         kind = "application/json" if isinstance(body, dict) else "text/plain"
-        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.http, timeout=TIMEOUT_S)) as connection:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.http, timeout=STALL_S)) as connection:
             connection.request(
                 method, "/api/v1" + path, json.dumps(body) if isinstance(body, dict) else body, {"content-type": kind}
             )
+            self.progress.wait(f"{method} {path}", lambda: select.select([connection.sock], [], [], 1)[0])
             text = connection.getresponse().read()
         answer = json.loads(text) if len(text) < 4 * MIB else {"data": {}}
         return answer["data"] if "data" in answer else answer.get("error", answer)
@@ -120,14 +158,14 @@ class Node:
         """Returns the most memory so far, without the pages of the program, which the system can reclaim."""
         return (self.figure("VmHWM") - self.figure("RssFile")) >> 10
 
-    def figure(self, name: str) -> int:
-        lines = pathlib.Path(f"/proc/{self.process.pid}/status").read_text().splitlines()
+    def figure(self, name: str, file: str = "status") -> int:
+        lines = pathlib.Path(f"/proc/{self.process.pid}/{file}").read_text().splitlines()
         return next(int(line.split()[1]) for line in lines if line.startswith(name + ":"))
 
 
 class Trial:
-    def __init__(self, nodes: list[Node], memory: int) -> None:
-        self.nodes, self.memory, self.keys = nodes, memory, 0
+    def __init__(self, nodes: list[Node], progress: Progress) -> None:
+        self.nodes, self.memory, self.wait, self.keys = nodes, progress.memory, progress.wait, 0
         self.seeds = [node.peer for node in nodes]
 
     def leader(self) -> Node:
@@ -137,7 +175,7 @@ class Trial:
                 None,
             )
 
-        return wait("a leader", leading)
+        return self.wait("a leader", leading)
 
     def size(self) -> dict[str, Any]:
         return self.leader().status()["storage"]["size"]
@@ -167,7 +205,7 @@ class Trial:
     def begin(self) -> str:
         for node in self.nodes:
             node.start(self.seeds)
-        limit = wait("the limit", lambda: self.size().get("limit_bytes"))
+        limit = self.wait("the limit", lambda: self.size().get("limit_bytes"))
         assert limit // MIB == (self.memory // MIB - 128) // 3 * 3 // 2, limit
         assert "code" not in self.leader().send("PUT", "/kv/text", TEXT)
         self.largest_write()
@@ -205,6 +243,19 @@ class Trial:
         assert refused.get("code") == "quota_exceeded" and "--data-dir" in refused["message"], refused
         return "a backup is made, and its restore is refused"
 
+    def overwrites(self) -> str:
+        """Snapshots and backups read the keys in order. So they keep most if the last keys are replaced first."""
+        keys = sorted((f"data:{number}" for number in range(self.keys)), reverse=True)
+        leader = self.leader()
+        with ThreadPoolExecutor(8) as pool:
+            snapshots = [pool.submit(node.send, "POST", "/cluster/snapshot") for node in self.nodes]
+            backup = pool.submit(leader.send, "POST", "/backups")
+            for answer in pool.map(lambda key: self.put(leader, key, VALUE_BYTES - 2), keys):
+                assert "code" not in answer, answer
+        assert not any("code" in snapshot.result() for snapshot in snapshots), [it.result() for it in snapshots]
+        assert (outcome := backup.result().get("code", "ok")) in {"ok", "overloaded"}, backup.result()
+        return f"all values are replaced during snapshots and a backup, whose result is {outcome}"
+
     def catch_up(self) -> str:
         leader = self.leader()
         follower = next(node for node in self.nodes if node is not leader)
@@ -214,14 +265,10 @@ class Trial:
         for node in self.nodes:
             if node is not follower:
                 assert "code" not in (answer := node.send("POST", "/cluster/snapshot")), answer
-                wait(
-                    "a purged log",
-                    lambda node=node: (log := node.status()["log"])["purged"] == log["snapshot"],
-                    TIMEOUT_S,
-                )
+                self.wait("a purged log", lambda node=node: (log := node.status()["log"])["purged"] == log["snapshot"])
         revision = leader.status()["revision"]
         follower.start(self.seeds)
-        wait("the catch-up", lambda: follower.status().get("revision", 0) >= revision, 10 * TIMEOUT_S)
+        self.wait("the catch-up", lambda: follower.status().get("revision", 0) >= revision)
         assert "receiving a snapshot" in follower.log.read_text()
         return "a follower has installed a snapshot"
 
@@ -250,7 +297,7 @@ class Trial:
         with contextlib.ExitStack() as stack:
             for port, text in kinds * (READERS // 2):
                 paused = stack.enter_context(slow_socket())
-                paused.settimeout(TIMEOUT_S)
+                paused.settimeout(STALL_S)
                 paused.connect(("127.0.0.1", port))
                 paused.sendall(text)
                 assert paused.recv(12).endswith(b"200")
@@ -264,11 +311,12 @@ class Trial:
                 seen.extend(event["mod_revision"] for event in answer.get("events", []))
                 return seen == written
 
-            wait("all changes", has_all, TIMEOUT_S)
+            self.wait("all changes", has_all)
         return f"{READERS} paused watchers"
 
     def run(self) -> None:
-        for step in (self.begin, self.largest_requests, self.restore, self.catch_up, self.readers, self.watchers):
+        writes = (self.begin, self.largest_requests, self.restore, self.overwrites, self.catch_up)
+        for step in (*writes, self.readers, self.watchers):
             began, outcome = time.monotonic(), step()
             assert "code" not in (answer := self.put(self.leader(), "data:0", VALUE_BYTES - 2)), answer
             for node in self.nodes:
@@ -304,8 +352,11 @@ async def read_at_once(port: int, text: bytes) -> collections.Counter[int]:
         return int((await loop.sock_recv(connection, 12))[9:] or 0)
 
     with contextlib.ExitStack() as stack:
-        answers = asyncio.gather(*(status(stack.enter_context(slow_socket())) for _ in range(READERS)))
-        return collections.Counter(await asyncio.wait_for(answers, TIMEOUT_S))
+        pending = answers = [asyncio.create_task(status(stack.enter_context(slow_socket()))) for _ in range(READERS)]
+        while pending:
+            done, pending = await asyncio.wait(pending, timeout=STALL_S)
+            assert done, f"no progress for {STALL_S} s: {len(pending)} readers wait"
+        return collections.Counter(answer.result() for answer in answers)
 
 
 def free_ports(count: int) -> list[int]:
@@ -315,14 +366,16 @@ def free_ports(count: int) -> list[int]:
 
 def try_size(options: argparse.Namespace, memory: int) -> None:
     work, ports, nodes = pathlib.Path(tempfile.mkdtemp(prefix="concord-memory-")), free_ports(9), []
+    progress = Progress(memory)
     with contextlib.ExitStack() as stack:
         for number in range(3):
             limit = (
                 memory if options.data_limit else stack.enter_context(cgroup(options.parent or own_cgroup(), memory))
             )
-            nodes.append(Node(options.program, work / f"node-{number}", ports[3 * number : 3 * number + 3], limit))
+            own_ports = ports[3 * number : 3 * number + 3]
+            nodes.append(Node(options.program, work / f"node-{number}", own_ports, limit, progress))
         try:
-            Trial(nodes, memory).run()
+            Trial(nodes, progress).run()
         except BaseException:
             print(f"exit codes: {[node.process.poll() for node in nodes]}; the logs are in {work}")
             raise

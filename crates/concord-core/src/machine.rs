@@ -10,6 +10,7 @@
 //!                                              └──> Machine::view() ──> readers, snapshots
 //! ```
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -29,6 +30,10 @@ pub struct Meta {
     /// The term in which the entry was proposed.
     pub term: Term,
 }
+
+/// Gets each later view, and the size of the entries since the one before. Returns the memory that only the old view keeps.
+#[doc(hidden)]
+pub type CountOldView<V> = Box<dyn FnMut(&V, u64) -> u64 + Send>;
 
 /// A deterministic state machine that can be replicated, read and saved as a snapshot.
 ///
@@ -112,6 +117,14 @@ pub trait Machine: Send + 'static {
     /// Returns about how many bytes of memory the state of a view needs, or `None` if the machine does not count
     /// them. A node takes a snapshot when the state has shrunk much. Called for every published view, so O(1).
     fn size_of(view: &Self::View) -> Option<u64> {
+        let _ = view;
+        None
+    }
+
+    /// Begins to count the memory that a view keeps while the machine moves on. The result must not keep the view. With
+    /// `None`, a node does not bound that memory.
+    #[doc(hidden)]
+    fn count_old_view(view: &Self::View) -> Option<CountOldView<Self::View>> {
         let _ = view;
         None
     }

@@ -20,6 +20,12 @@ const RESERVE_BYTES: u64 = 128 * MIB;
 /// Marks a reported capacity as half of the memory. Releases that report a third report whole MiB.
 const HALF_MARK_BYTES: u64 = KIB;
 
+/// Returns the memory of a node: what its settings state, or what the system allows if that is less.
+#[must_use]
+pub fn node_memory_bytes(stated: Option<u64>, system: Option<u64>) -> Option<u64> {
+    stated.into_iter().chain(system).min()
+}
+
 /// The budgets of a node, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -91,6 +97,19 @@ impl MemoryPlan {
             returns_large_blocks: memory_bytes <= 2 * GIB,
             arena_bytes: (memory_bytes >= 384 * MIB).then_some(usable / (32 * MIB) * 5 / 12 * (32 * MIB)),
         }
+    }
+
+    /// Returns the memory that snapshots, checksums and backups may keep of replaced data, beside a store of this size.
+    /// They borrow half of the part for writes, so that they also advance beside a restore.
+    #[must_use]
+    pub const fn old_views_bytes(&self, store_bytes: u64) -> u64 {
+        self.stores_bytes.saturating_sub(store_bytes) + self.writes_bytes / 2
+    }
+
+    /// Returns the part of [`Self::old_views_bytes`] that only snapshots and checksums get.
+    #[must_use]
+    pub const fn local_views_bytes(&self) -> u64 {
+        self.writes_bytes / 4
     }
 
     /// Returns the size of a store that fits twice into the voter that has reported this capacity.

@@ -468,8 +468,11 @@ impl Machine for Store {
     }
 
     fn size_of(view: &ReadView) -> Option<u64> {
-        let size = view.size();
-        Some(size.data_bytes + size.history_bytes + view.state().staged_bytes())
+        Some(view.whole_bytes())
+    }
+
+    fn count_old_view(view: &ReadView) -> Option<crate::machine::CountOldView<ReadView>> {
+        Some(crate::view::OldViewCounter::of(view).boxed())
     }
 
     fn without_data(view: &ReadView) -> Option<ReadView> {

@@ -1,7 +1,7 @@
 //! Views: immutable pictures of the state, and the only way to read it.
 //!
 //! The node publishes one view after each batch, and all readers share it: point reads, scans, history,
-//! watches and snapshots. No reader makes apply wait. A view never changes (I15). Reads at an older revision
+//! watches and snapshots. No reader holds a lock that apply needs. A view never changes (I15). Reads at an older revision
 //! use the history that the view holds (I11).
 
 mod changes;
@@ -9,6 +9,7 @@ mod filter;
 mod history;
 mod index;
 mod leases;
+mod old_view;
 pub(crate) mod past;
 mod policy;
 mod recent;
@@ -38,6 +39,8 @@ pub use filter::{KeyFilter, pieces};
 pub use history::{HistoryPage, HistoryRequest, Version};
 pub use index::{IndexPage, IndexPosition, IndexRequest};
 pub(crate) use index::{key_of as key_of_entry, walk as walk_entries};
+#[doc(hidden)]
+pub use old_view::OldViewCounter;
 pub(crate) use past::Step;
 pub use recent::{Author, RemovedKey, RemovedPage, RevisionSummary, RevisionsPage};
 pub use scan::{Direction, Records, ScanOutput, ScanPage, ScanPosition, ScanRequest};

@@ -25,7 +25,7 @@ pub use concord_node::{
     not_found::key_not_found,
     room,
     service::{AuthorizedView, Service, batch_too_large, random, store_capacity},
-    threads::{computing, searching},
+    threads::{Search, computing, searching},
 };
 
 #[cfg(feature = "embedded")]

@@ -10,9 +10,12 @@ use concord_kv::{Concord, Config, ErrorKind};
 const MIB: u64 = 1 << 20;
 
 async fn open(memory_mib: u64) -> Concord {
-    let db = Concord::open(Config::temporary().memory_bytes(memory_mib * MIB))
-        .await
-        .unwrap();
+    opened(Config::temporary().memory_bytes(memory_mib * MIB)).await
+}
+
+/// Opens a node, and waits for the limit of its store.
+pub(crate) async fn opened(config: Config) -> Concord {
+    let db = Concord::open(config).await.unwrap();
     until(&db, |size| size.limit_bytes.is_some()).await;
     db
 }
@@ -25,7 +28,7 @@ async fn until(db: &Concord, holds: impl Fn(concord_core::view::StoreSize) -> bo
     }
 }
 
-async fn put(db: &Concord, number: usize, bytes: usize) -> Result<(), concord_kv::Error> {
+pub(crate) async fn put(db: &Concord, number: usize, bytes: usize) -> Result<(), concord_kv::Error> {
     let value = vec![7_u8; bytes];
     db.put(format!("k{number}"), value)
         .compress(false)
@@ -34,7 +37,7 @@ async fn put(db: &Concord, number: usize, bytes: usize) -> Result<(), concord_kv
 }
 
 /// Returns the number of keys.
-async fn fill(db: &Concord) -> usize {
+pub(crate) async fn fill(db: &Concord) -> usize {
     for number in 0.. {
         if let Err(error) = put(db, number, 500_000).await {
             assert!(error.is_store_full(), "{error}");

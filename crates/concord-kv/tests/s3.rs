@@ -27,6 +27,7 @@ use concord_raft::backup::{BackupHeader, BackupName, BackupRepository};
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::memory;
 use server::{Bucket, bucket, plain, serve};
 
 /// Returns a store with so many values of 512 KiB that cannot be compressed.
@@ -272,4 +273,40 @@ async fn a_requested_backup_ends_when_its_node_stops() {
     node.shutdown().await.unwrap();
     let error = backup.await.unwrap().unwrap_err().to_string();
     assert!(error.ends_with("the node is stopping"), "{error}");
+}
+
+/// With 128 MiB, the store holds 24 MiB, and has no room for a second copy.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_silent_bucket_keeps_no_copy_of_a_full_store() {
+    let (asked, mut requests) = mpsc::unbounded_channel();
+    let silence = Arc::new(tokio::sync::Mutex::new(()));
+    let (gate, mut objects) = (Arc::clone(&silence), Bucket::default());
+    let server = serve(move |request| {
+        if gate.try_lock().is_err() {
+            asked.send(()).ok()?;
+            drop(gate.blocking_lock());
+        }
+        Some(objects.answer(request))
+    });
+    let mut config = Config::temporary().memory_bytes(128 << 20);
+    config.backup.s3 = Some(bucket("http", server));
+    let db = memory::opened(config).await;
+    let keys = memory::fill(&db).await;
+
+    let silent = silence.lock().await;
+    let requested = db.clone();
+    let backup = tokio::spawn(async move { requested.backups().create().await });
+    requests.recv().await.unwrap();
+    let (kept, mut most) = (db.service().node().old_views_bytes(), 0);
+    for number in 0..keys {
+        memory::put(&db, number, 500_000).await.unwrap();
+        most = most.max(*kept.borrow());
+    }
+    assert!((8 << 20..14 << 20).contains(&most), "{most}");
+    assert_eq!(*kept.borrow(), 0);
+    drop(silent);
+    let refused = backup.await.unwrap().unwrap_err();
+    assert_eq!(refused.kind(), concord_kv::ErrorKind::Overloaded, "{refused}");
+    db.backups().create().await.unwrap();
+    db.shutdown().await.unwrap();
 }

@@ -47,4 +47,6 @@ pub use node::Node;
 pub use observe::{AppliedEntry, Observer, SnapshotTaken, Standing};
 pub use status::{EpochStatus, MemberStatus, NodeStatus, OtherCluster, Role, TakeoverStatus};
 pub use storage::identity::{DataDirectory, Identity};
+#[doc(hidden)]
+pub use storage::old_views::OldChunks;
 pub use storage::storage_error::StorageError;

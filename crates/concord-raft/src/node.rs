@@ -21,6 +21,7 @@ mod full_disk;
 mod inquire;
 mod lost_files;
 mod member_lifecycle;
+mod old_views;
 mod readiness;
 pub(crate) mod report;
 mod rollout;

@@ -8,6 +8,7 @@ pub mod identity;
 pub(crate) mod key_id;
 pub mod log;
 pub mod offline;
+pub(crate) mod old_views;
 pub mod repair;
 #[cfg(any(test, feature = "test-util"))]
 pub mod sim_disk;

@@ -6,8 +6,8 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use concord_kv::interface::computing;
-use concord_kv::interface::room::{self, Seat};
-use concord_kv::limits::{ANSWER_SMALL_BYTES, PACK_INLINE_BYTES};
+use concord_kv::interface::room;
+use concord_kv::limits::PACK_INLINE_BYTES;
 use futures::{Stream, stream};
 use serde::Serialize;
 use tonic::{Code, Status};
@@ -84,7 +84,7 @@ fn stream_of(
             let line = match next {
                 Ok(None) => return None,
                 // The line is counted before the message releases its memory.
-                Ok(Some(message)) => written(&method, message.clone(), LINE).await.map(counted),
+                Ok(Some(message)) => written(&method, message.clone(), LINE).await.map(room::counted),
                 Err(status) => Err(status),
             };
             Some(match line {
@@ -93,14 +93,6 @@ fn stream_of(
             })
         }
     })
-}
-
-/// Counts a large line against the memory for answers until it is sent.
-fn counted(line: Vec<u8>) -> Bytes {
-    match (line.len() > ANSWER_SMALL_BYTES).then(|| Seat::fit(None, line.len())) {
-        Some(Some(seat)) => seat.hold(line.into()),
-        Some(None) | None => line.into(),
-    }
 }
 
 /// The texts around a message of a stream.

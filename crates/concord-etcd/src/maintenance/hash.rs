@@ -9,7 +9,7 @@ use concord_core::ids::Revision;
 use concord_core::key::KeyRange;
 use concord_core::record::Record;
 use concord_core::view::{ReadView, ScanRequest};
-use concord_kv::interface::searching;
+use concord_kv::interface::{Search, searching};
 use concord_kv::limits::REQUEST_TIMEOUT_MAX;
 use concord_kv::{Concord, Error, ErrorKind};
 use concord_raft::ReadConsistency;
@@ -39,7 +39,8 @@ pub(super) async fn at(concord: &Concord, revision: Option<Revision>) -> Result<
     // Dropped with this future, if the client does not wait for the answer.
     let waiting = Arc::new(());
     let is_needed = Arc::downgrade(&waiting);
-    let hashed = searching(move || {
+    let search = Search::new(None, Instant::now() + concord.request_timeout());
+    let hashed = searching(search, move || {
         let hashed = hash(&view, revision.unwrap_or(view.revision()), &is_needed);
         drop(turn);
         hashed

@@ -10,8 +10,7 @@ use std::task::{Context, Poll, ready};
 use axum::body::HttpBody;
 use axum::http::HeaderMap;
 use bytes::{Bytes, BytesMut};
-use concord_kv::interface::room::Seat;
-use concord_kv::limits::ANSWER_SMALL_BYTES;
+use concord_kv::interface::room;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use hyper::body::Frame;
@@ -60,8 +59,5 @@ fn encoded(response: &WatchResponse) -> Bytes {
     response
         .encode(&mut frame)
         .expect("the buffer has room for the message");
-    match (frame.len() > ANSWER_SMALL_BYTES).then(|| Seat::fit(None, frame.len())) {
-        Some(Some(seat)) => seat.hold(frame.freeze()),
-        Some(None) | None => frame.freeze(),
-    }
+    room::counted(frame)
 }

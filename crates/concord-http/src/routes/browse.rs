@@ -121,6 +121,7 @@ pub(crate) async fn browse(app: App, Query(params, common, _): Query<BrowseParam
     let cursor = cursor.transpose().map_err(Error::from)?;
     let mut request = request_of(params)?;
     let (range, plan) = (KeyRange::prefix(request.prefix.clone()), app.plan(&common)?);
+    let deadline = tokio::time::Instant::now() + plan.timeout;
     let seen = app.concord.view(&range, |range| Read::Scan(range), &plan).await?;
     room::enter(PAGE_ROOM_BYTES).await?;
     if let Some(mut cursor) = cursor {
@@ -131,8 +132,9 @@ pub(crate) async fn browse(app: App, Query(params, common, _): Query<BrowseParam
         let position = position.ok_or_else(|| invalid("cursor", "belongs to another prefix"))?;
         request.from = Some(position.key().clone());
     }
+    let search = seen.search(deadline);
     let run = move || (request.run(seen.view(), seen.filter()), seen);
-    let (listing, seen) = app.concord.running().searching(run).await?;
+    let (listing, seen) = app.concord.running().searching(search, run).await?;
     let Listing { items, next, scanned } = listing.map_err(Error::from)?;
     let revision = seen.view().revision();
     let next = next.map(|key| Cursor::new(&range, Direction::Ascending, ScanPosition::new(key, revision)));

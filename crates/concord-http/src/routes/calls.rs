@@ -18,7 +18,6 @@ use concord_api::header::CLUSTER;
 use concord_core::wire::Wire as _;
 use concord_kv::interface::room::{self, Seat};
 use concord_kv::interface::{Answered, LocalNode, answer_call};
-use concord_kv::limits::ANSWER_SMALL_BYTES;
 use concord_kv::{Concord, Error, ErrorKind};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::sync::Semaphore;
@@ -137,7 +136,7 @@ impl Batch {
             Some((answer, more))
         });
         let frames = stream::iter([first]).chain(more.map(move |answer| self.frame(id, answer, None)));
-        Body::from_stream(frames.map(|frame| Ok::<_, Infallible>(counted(frame.to_vec()))))
+        Body::from_stream(frames.map(|frame| Ok::<_, Infallible>(room::counted(frame.to_vec()))))
     }
 
     /// Runs a call with its own share of the memory for answers, and counts it as a request.
@@ -214,13 +213,5 @@ impl Frame {
         let mut out = Vec::new();
         self.write(&mut out);
         out
-    }
-}
-
-/// Counts a large chunk against the memory for answers until it is sent.
-fn counted(chunk: Vec<u8>) -> Bytes {
-    match (chunk.len() > ANSWER_SMALL_BYTES).then(|| Seat::fit(None, chunk.len())) {
-        Some(Some(seat)) => seat.hold(chunk.into()),
-        Some(None) | None => chunk.into(),
     }
 }

@@ -9,6 +9,7 @@
 //!
 //! No write waits for any of this. Not here: the files (`concord_raft::archive`), and authorization.
 
+mod cut;
 mod durable;
 mod index;
 mod maintenance;

@@ -6,8 +6,6 @@ mod schedule;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
 use concord_auth::AdminAction;
@@ -189,25 +187,15 @@ impl<'a> Backups<'a> {
         let (header, view) = self.cut("create").await?;
         let backups = self.repository()?;
         let service = self.node()?.service();
-        let memory = service.old_view("the backup", &view);
-        let is_wanted = Arc::new(AtomicBool::new(true));
-        let create = async {
-            // Only one backup runs at a time, because each first removes the incomplete file of an interrupted one.
-            let (turn, is_wanted) = (service.backup_turn().await, Arc::clone(&is_wanted));
-            blocking(move || {
-                let _turn = turn;
-                backups.create_while::<Store>(&header, &view, &|| is_wanted.load(Relaxed))
-            })
-            .await
+        let chunks = service.node().old_chunks("the backup", &view);
+        drop(view);
+        // Only one backup runs at a time, because each first removes the incomplete file of an interrupted one.
+        let turn = service.backup_turn().await;
+        let create = move || {
+            let _turn = turn;
+            backups.create_from(&header, chunks)
         };
-        let (name, file) = tokio::select! {
-            biased;
-            created = create => created??,
-            refused = memory.outgrown() => {
-                is_wanted.store(false, Relaxed);
-                return Err(refused);
-            }
-        };
+        let (name, file) = blocking(create).await??;
         Ok(BackupInfo::new(name.as_str(), &file))
     }
 

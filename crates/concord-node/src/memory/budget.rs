@@ -50,6 +50,8 @@ struct Shared {
     /// The reserved bytes of each [`Part`].
     long: AtomicU64,
     writes: AtomicU64,
+    /// What snapshots, checksums and backups keep of replaced data. They take it without a reservation.
+    old_views: AtomicU64,
     /// Writes get their memory in order, so that a large one is not passed for ever.
     line: Mutex<()>,
     undos: Undos,
@@ -77,6 +79,7 @@ impl Budget {
             members: AtomicU64::new(1),
             long: AtomicU64::new(0),
             writes: AtomicU64::new(0),
+            old_views: AtomicU64::new(0),
             line: Mutex::new(()),
             undos: Undos::default(),
             waiting: AtomicU64::new(0),
@@ -91,6 +94,12 @@ impl Budget {
 
     pub(crate) fn set_members(&self, count: usize) {
         self.0.members.store(count as u64, SeqCst);
+    }
+
+    pub(crate) fn set_old_views(&self, bytes: u64) {
+        if self.0.old_views.swap(bytes, SeqCst) > bytes {
+            self.0.freed.notify_waiters();
+        }
     }
 
     /// Returns the memory of this node: what its settings state, or what the system allows if that is less.
@@ -121,7 +130,16 @@ impl Budget {
 
     /// Returns the size of the budget, with the part that only writes get.
     pub fn total_bytes(&self) -> u64 {
-        self.sizes(Part::Writes).0
+        self.bytes_max().saturating_add(self.writes_bytes())
+    }
+
+    fn writes_bytes(&self) -> u64 {
+        self.plan().map_or(0, |plan| plan.writes_bytes)
+    }
+
+    /// Returns the memory for replays, which is what old views leave.
+    fn replay_bytes(&self) -> u64 {
+        self.bytes_max().saturating_sub(self.0.old_views.load(SeqCst))
     }
 
     /// Returns the undos that have more batches to write.
@@ -131,10 +149,10 @@ impl Budget {
 
     /// Returns the bytes that are reserved.
     pub fn used_bytes(&self) -> u64 {
-        self.0
-            .long
-            .load(SeqCst)
-            .saturating_add(self.0.writes.load(SeqCst))
+        let parts = [&self.0.long, &self.0.writes, &self.0.old_views];
+        parts
+            .iter()
+            .fold(0, |sum, part| sum.saturating_add(part.load(SeqCst)))
     }
 
     /// Returns how often work was refused for lack of memory.
@@ -142,9 +160,11 @@ impl Budget {
         self.0.refused.load(SeqCst)
     }
 
-    /// Whether work waits for memory. Caches and work in the background should then release theirs.
+    /// Whether work waits for memory, or old views have taken what is reserved. Caches and work in the background should
+    /// then release theirs.
     pub fn is_wanted(&self) -> bool {
         self.0.waiting.load(SeqCst) > 0
+            || (self.0.old_views.load(SeqCst) > 0 && self.0.long.load(SeqCst) > self.replay_bytes())
     }
 
     /// Reserves memory if it is free now. `work` is the subject of the error's sentence, such as "the replay".
@@ -195,18 +215,23 @@ impl Budget {
 
     /// Returns the size of a part if it is alone, and beside what the other one has now.
     fn sizes(&self, part: Part) -> (u64, u64) {
-        let (shared, own) = (self.bytes_max(), self.plan().map_or(0, |plan| plan.writes_bytes));
+        let (shared, own) = (self.bytes_max(), self.writes_bytes());
         match part {
             Part::Long => (
                 shared,
                 shared.saturating_sub(self.0.writes.load(SeqCst).saturating_sub(own)),
             ),
-            Part::Writes => (
-                shared.saturating_add(own),
-                shared
+            Part::Writes => {
+                // Old views borrow up to half of the part for writes. A write that runs alone does not wait for so few.
+                let old_views = self.0.old_views.load(SeqCst);
+                let free = shared
                     .saturating_sub(self.0.long.load(SeqCst))
-                    .saturating_add(own),
-            ),
+                    .saturating_add(own);
+                (
+                    shared.saturating_add(own) - old_views.min(own / 2),
+                    free.saturating_sub(old_views).max(own / 2),
+                )
+            }
         }
     }
 
@@ -278,7 +303,7 @@ impl Reserved {
             self.shrink(bytes);
             return Ok(());
         }
-        let grown = self.grow(bytes, self.budget.bytes_max());
+        let grown = self.grow(bytes, self.budget.replay_bytes());
         grown.map_err(|free| self.budget.refuse(self.work, self.part, bytes, free))
     }
 

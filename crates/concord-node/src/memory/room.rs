@@ -141,6 +141,16 @@ pub fn count_answer(bytes: usize) {
     }
 }
 
+/// Counts a large part of an endless answer until its last reference is dropped. Never waits, because the bytes are
+/// already in memory.
+pub fn counted(part: impl Into<Bytes>) -> Bytes {
+    let part = part.into();
+    if part.len() <= ANSWER_SMALL_BYTES {
+        return part;
+    }
+    ANSWERS.count(with_copies(part.len())).hold(part)
+}
+
 fn with_copies(bytes: usize) -> usize {
     let copies = REQUEST.try_with(|request| request.borrow().answer_copies);
     bytes.saturating_mul(copies.map_or(1, usize::from))

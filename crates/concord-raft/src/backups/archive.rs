@@ -29,6 +29,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use bytes::Bytes;
 use concord_core::error::{Error, ErrorKind};
 use concord_core::ids::{LogIndex, NodeId};
 use concord_core::machine::Machine;
@@ -39,7 +40,7 @@ pub use self::part::PART_BYTES;
 pub use self::proof::Verified;
 pub use self::replay::{Point, Replay};
 #[doc(hidden)]
-pub use self::{chain::Link, lineage::OwnLog, proof::Witness, retention::Usage};
+pub use self::{chain::Link, lineage::OwnLog, proof::LiveState, proof::Witness, retention::Usage};
 use crate::backups::backup::{self, BackupFile, BackupHeader, BackupName, BackupRepository, BackupTarget};
 use crate::backups::backup::{ARCHIVE_FOLDER, cluster_of_folder};
 use crate::storage::storage_error::StorageError;
@@ -148,6 +149,17 @@ impl Archive {
         header: &BackupHeader,
         view: &M::View,
     ) -> Result<(), StorageError> {
+        self.write_base_from(series, header, M::snapshot(view).map(Ok))
+    }
+
+    /// Like [`Self::write_base`], from the chunks of a snapshot. An error in place of a chunk ends it without a base.
+    #[doc(hidden)]
+    pub fn write_base_from<E: From<StorageError>>(
+        &self,
+        series: SeriesId,
+        header: &BackupHeader,
+        chunks: impl Iterator<Item = Result<Bytes, E>>,
+    ) -> Result<(), E> {
         let mark = Mark {
             index: header.applied,
             revision: header.revision,
@@ -155,14 +167,8 @@ impl Archive {
         };
         let name = self.file(&Base { series, mark });
         let mut draft = self.target.draft_in_folder(&name, header.node_id)?;
-        backup::write::<M>(
-            &mut *draft,
-            self.target.source(&name).location(),
-            header,
-            view,
-            &|| true,
-        )?;
-        draft.land()
+        backup::write(&mut *draft, self.target.source(&name).location(), header, chunks)?;
+        Ok(draft.land()?)
     }
 
     /// Opens a base and reads its header.

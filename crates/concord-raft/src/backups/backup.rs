@@ -81,26 +81,21 @@ impl BackupEncoder {
     }
 }
 
-/// Writes the backup of a view to a draft. The draft becomes a backup when it is finished.
-pub(crate) fn write<M: Machine>(
+/// Writes the backup of a state to a draft. The draft becomes a backup when it is finished.
+pub(crate) fn write<E: From<StorageError>>(
     draft: &mut dyn BackupDraft,
     path: &Path,
     header: &BackupHeader,
-    view: &M::View,
-    is_wanted: &dyn Fn() -> bool,
-) -> Result<(), StorageError> {
+    chunks: impl Iterator<Item = Result<Bytes, E>>,
+) -> Result<(), E> {
     let (mut encoder, mut buffer) = BackupEncoder::start_at(header, path.to_path_buf())?;
-    for chunk in M::snapshot(view) {
-        if !is_wanted() {
-            let cancelled = std::io::Error::other("the backup was cancelled");
-            return Err(StorageError::io("write", path, 0, cancelled));
-        }
-        encoder.chunk(&chunk, &mut buffer)?;
+    for chunk in chunks {
+        encoder.chunk(&chunk?, &mut buffer)?;
         draft.append(&buffer)?;
         buffer.clear();
     }
     encoder.finish(&mut buffer);
-    draft.append(&buffer)
+    Ok(draft.append(&buffer)?)
 }
 
 /// A file, or an object in a bucket, with a valid backup header. [`BackupFile::verify`] checks the rest.

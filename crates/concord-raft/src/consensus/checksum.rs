@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_core::batch::Batch;
+use concord_core::error::Error;
 use concord_core::ids::{LogIndex, Timestamp};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -53,11 +54,12 @@ impl Checksums {
         self.latest.subscribe()
     }
 
-    /// Starts to compute the checksum of a snapshot. An earlier computation ends at its next chunk.
+    /// Starts to compute the checksum of a snapshot. An earlier computation ends at its next chunk. After an
+    /// error in place of a chunk, the node has no checksum at this entry.
     pub(crate) fn begin(
         &self,
         index: LogIndex,
-        chunks: Box<dyn Iterator<Item = Bytes> + Send>,
+        chunks: Box<dyn Iterator<Item = Result<Bytes, Error>> + Send>,
         blocking: Blocking,
     ) {
         let mut result = StateChecksum {
@@ -70,11 +72,15 @@ impl Checksums {
         self.latest.send_replace(pending);
         let (latest, wanted, running) = (self.latest.clone(), self.subscribe(), self.running.subscribe());
         tokio::spawn(async move {
-            let compute = move || checksum(chunks.take_while(|_| *wanted.borrow() == pending));
-            result.value = Some(blocking.run_standing_back(compute).await);
+            let compute = move || {
+                let mut wanted = chunks.take_while(|_| *wanted.borrow() == pending);
+                wanted.try_fold(Checksum::default(), |sum, chunk| Some(sum.with(&chunk.ok()?)))
+            };
+            result.value = blocking.run_standing_back(compute).await.map(Checksum::value);
             result.took = result.began.elapsed();
             drop(running);
-            latest.send_if_modified(|latest| *latest == pending && latest.replace(result).is_some());
+            let done = result.value.and(Some(result));
+            latest.send_if_modified(|latest| *latest == pending && std::mem::replace(latest, done).is_some());
         });
     }
 
@@ -95,15 +101,32 @@ impl Checksums {
     }
 }
 
-/// Returns the low 32 bits of the length, followed by the CRC-32C. Members of different releases compare this value.
+/// The checksum of the chunks so far.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Checksum {
+    length: u64,
+    crc: u32,
+}
+
+impl Checksum {
+    pub(crate) fn with(self, chunk: &[u8]) -> Self {
+        Self {
+            length: self.length.wrapping_add(chunk.len() as u64),
+            crc: crc32c::crc32c_append(self.crc, chunk),
+        }
+    }
+
+    /// Returns the low 32 bits of the length, followed by the CRC-32C. Members of different releases compare this value.
+    pub(crate) fn value(self) -> u64 {
+        self.length << 32 | u64::from(self.crc)
+    }
+}
+
+/// Returns the [`Checksum::value`] of all chunks.
 pub(crate) fn checksum(chunks: impl Iterator<Item = Bytes>) -> u64 {
-    let (length, crc) = chunks.fold((0_u64, 0), |(length, crc), chunk| {
-        (
-            length.wrapping_add(chunk.len() as u64),
-            crc32c::crc32c_append(crc, &chunk),
-        )
-    });
-    length << 32 | u64::from(crc)
+    chunks
+        .fold(Checksum::default(), |sum, chunk| sum.with(&chunk))
+        .value()
 }
 
 #[cfg(test)]
@@ -114,12 +137,26 @@ mod tests {
     #[tokio::test]
     async fn a_later_marker_ends_the_earlier_computation() {
         let (checksums, blocking) = (Checksums::default(), Blocking::new(Host::Thread));
-        let endless = std::iter::repeat(Bytes::from("x"));
+        let endless = std::iter::repeat(Bytes::from("x")).map(Ok);
         checksums.begin(LogIndex::new(1), Box::new(endless), blocking);
-        let digits = ["1234", "56789"].into_iter().map(Bytes::from);
+        let digits = ["1234", "56789"].into_iter().map(Bytes::from).map(Ok);
         checksums.begin(LogIndex::new(2), Box::new(digits), blocking);
         checksums.running.closed().await;
         let latest = checksums.subscribe().borrow().unwrap();
         assert_eq!((latest.index.get(), latest.value), (2, Some(0x9_e306_9283)));
+    }
+
+    /// A checksum of a part would differ from that of the others, and stop the node.
+    #[tokio::test]
+    async fn a_view_that_was_taken_away_gives_no_checksum() {
+        let checksums = Checksums::default();
+        let chunks = [Ok(Bytes::from("1234")), Err(Error::invalid_request("taken away"))];
+        checksums.begin(
+            LogIndex::new(1),
+            Box::new(chunks.into_iter()),
+            Blocking::new(Host::Task),
+        );
+        checksums.ended().await;
+        assert_eq!(*checksums.subscribe().borrow(), None);
     }
 }

@@ -58,6 +58,7 @@ use crate::stats::NodeStats;
 use crate::stop::Stop;
 use crate::storage::identity::Identity;
 use crate::storage::log::LogHandle;
+use crate::storage::old_views::OldViews;
 use crate::storage::snapshot_store::SnapshotStore;
 
 /// A running Raft node, shared by all parts that use it.
@@ -81,6 +82,7 @@ pub(crate) struct Engine<M: Machine> {
     pub(crate) history: Arc<CopyDetector>,
     pub(crate) checksums: Checksums,
     pub(crate) snapshots: SnapshotStore,
+    pub(crate) old_views: Arc<OldViews<M::View>>,
     confirmer: Arc<Confirmer<M>>,
     views: Views<M::View>,
     deadline: Arc<Deadline>,

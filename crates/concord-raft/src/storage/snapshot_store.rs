@@ -118,6 +118,12 @@ impl SnapshotStore {
         announced.or_else(usable_memory_bytes).map(MemoryPlan::of)
     }
 
+    /// Returns the plan that bounds an old view of this size. `None`: the view needs no bound.
+    pub(crate) fn plan_for(&self, view_bytes: Option<u64>) -> Option<MemoryPlan> {
+        view_bytes.filter(|bytes| *bytes >= STATE_SMALL_BYTES)?;
+        self.plan()
+    }
+
     /// Returns whether a snapshot can be loaded while the current state is still in memory.
     pub(crate) fn has_memory_for_two(&self) -> bool {
         let bytes = self.state_bytes.load(Ordering::Relaxed);

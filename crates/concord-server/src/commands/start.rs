@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use concord_cli::{CliError, StartArgs};
-use concord_core::memory::MemoryPlan;
+use concord_core::memory::{MemoryPlan, node_memory_bytes};
 use concord_raft::StopReason;
 use concord_raft::os::{raise_open_files_max, usable_memory_bytes};
 use concord_raft::tasks::spawn_alone;
@@ -89,7 +89,7 @@ pub(super) fn run_with(
 /// Returns a runtime with a thread for each processor, unless the memory is too small for so many.
 fn runtime_builder(stated_memory: Option<u64>) -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    let memory = usable_memory_bytes().into_iter().chain(stated_memory).min();
+    let memory = node_memory_bytes(stated_memory, usable_memory_bytes());
     let threads = memory.map_or(usize::MAX, |bytes| MemoryPlan::of(bytes).threads);
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     if threads < processors && std::env::var_os("TOKIO_WORKER_THREADS").is_none() {

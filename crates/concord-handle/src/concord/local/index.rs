@@ -60,6 +60,7 @@ impl Local {
             return Operation::ready(seen.and_then(|seen| page(&seen, &request, keys_only)));
         }
         Operation::waiting(async move {
+            let deadline = tokio::time::Instant::now() + plan.timeout;
             let seen = self.view(&request.name, |name| of_index(name), &plan).await?;
             if !keys_only {
                 room::enter(limits::PAGE_ROOM_BYTES).await?;
@@ -69,7 +70,7 @@ impl Local {
             }
             let request = continued(request, cursor, &seen)?;
             self.running()
-                .searching(move || page(&seen, &request, keys_only))
+                .searching(seen.search(deadline), move || page(&seen, &request, keys_only))
                 .await?
         })
     }

@@ -166,7 +166,7 @@ impl Local {
             room::enter(PAGE_ROOM_BYTES).await?;
             let entries = self
                 .running()
-                .searching(move || entries(&then, &keys, revision))
+                .searching(seen.search(deadline), move || entries(&then, &keys, revision))
                 .await??;
             Ok(Answer::new(answer(entries), revision, seen.view().now()))
         })
@@ -185,7 +185,10 @@ impl Local {
         room::enter(PAGE_ROOM_BYTES).await?;
         let (view, asked) = (seen.view().clone(), request.clone());
         // Any of the versions may be compressed.
-        let page = self.running().searching(move || view.history(&asked)).await?;
+        let page = self
+            .running()
+            .searching(seen.search(began + plan.timeout), move || view.history(&asked))
+            .await?;
         let view = seen.view();
         let page = page.map_err(|error| Error::from(error).at_revision(view.revision()))?;
         let times: Vec<_> = page
@@ -305,7 +308,10 @@ impl Local {
         }
         let sight = seen.clone();
         let listing = move || view.revisions(&range, sight.filter(), upto, limit);
-        Ok(continued(self.running().searching(listing).await??, archive))
+        Ok(continued(
+            self.running().searching(seen.search(deadline), listing).await??,
+            archive,
+        ))
     }
 
     pub(in crate::concord) async fn removed(
@@ -315,12 +321,14 @@ impl Local {
         after: Option<Key>,
         limit: usize,
     ) -> Result<Answer<RemovedPage>, Error> {
+        let deadline = Instant::now() + plan.timeout;
         let seen = self.view(&range, |range| Read::Scan(range), &plan).await?;
         let (revision, now) = (seen.view().revision(), seen.view().now());
         room::enter(PAGE_ROOM_BYTES).await?;
+        let search = seen.search(deadline);
         let listing = move || seen.view().removed(&range, seen.filter(), after.as_ref(), limit);
         Ok(Answer::new(
-            self.running().searching(listing).await??,
+            self.running().searching(search, listing).await??,
             revision,
             now,
         ))

@@ -59,7 +59,7 @@ impl Local {
             room::enter(limits::PAGE_ROOM_BYTES * fields.clamp(1, 8)).await?;
         }
         // The query may take long enough to delay other tasks of the runtime.
-        let found = self.running().searching(move || {
+        let found = self.running().searching(seen.search(deadline), move || {
             // A large table keeps using an index of release 0.3.0. Later pages follow the choice of the first one.
             let of_documents = of_documents.filter(|query| match &start {
                 Start::Behind(cursor) => cursor.position_in(&asked).is_none(),
@@ -90,7 +90,9 @@ impl Local {
         // The query may have to read records to find its plan.
         let found = self
             .running()
-            .searching(move || asked.explain_until(seen.view(), || Instant::now() >= deadline))
+            .searching(seen.search(deadline), move || {
+                asked.explain_until(seen.view(), || Instant::now() >= deadline)
+            })
             .await?;
         Ok(Answer::new(found.map_err(refusal)?, revision, now))
     }

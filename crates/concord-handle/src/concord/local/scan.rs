@@ -67,7 +67,7 @@ impl Local {
                 .await?;
             return self
                 .running()
-                .searching(move || page(&seen, &then, &request))
+                .searching(seen.search(deadline), move || page(&seen, &then, &request))
                 .await?;
         }
         let unpacks = request.output == ScanOutput::Records && seen.view().statistics().packed.values > 0;
@@ -75,7 +75,7 @@ impl Local {
             return page(&seen, seen.view(), &request);
         }
         self.running()
-            .searching(move || page(&seen, seen.view(), &request))
+            .searching(seen.search(deadline), move || page(&seen, seen.view(), &request))
             .await?
     }
 }

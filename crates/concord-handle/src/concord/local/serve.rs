@@ -9,7 +9,6 @@ use concord_core::options::{CompressionMode, ReadConsistency, ReadPlan};
 use concord_core::reply::Rejection;
 use concord_core::request::Request;
 use concord_core::wire::{DecodeError, Input, Wire};
-use concord_node::limits::ANSWER_SMALL_BYTES;
 use concord_node::{LocalNode, room};
 use concord_query::watch::{Filter, WatchBatch};
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
@@ -103,7 +102,7 @@ impl Local {
             more: Some(
                 watcher
                     .map(move |batch| self.confirm(batch?, plan.consistency))
-                    .map_ok(|batch| encode(&batch))
+                    .map_ok(|batch| room::counted(batch.to_wire()))
                     .boxed(),
             ),
         })
@@ -118,15 +117,6 @@ impl Local {
             return Err(Error::new(ErrorKind::NotReady, reason));
         }
         Ok(batch)
-    }
-}
-
-/// Encodes a batch, and counts a large one against the node's budget for answers.
-fn encode(batch: &WatchBatch) -> Bytes {
-    let bytes = batch.to_wire();
-    match (bytes.len() > ANSWER_SMALL_BYTES).then(|| room::Seat::fit(None, bytes.len())) {
-        Some(Some(seat)) => seat.hold(bytes),
-        Some(None) | None => bytes,
     }
 }
 

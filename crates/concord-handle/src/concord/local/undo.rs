@@ -68,7 +68,7 @@ impl Local {
                 seen = self.view_for(&request, is_whole, &plan).await?;
             }
             let (Planned { mut report, command }, extent) =
-                self.plan_undo(&seen, &then, target, &request).await?;
+                self.plan_undo(&seen, &then, target, &request, deadline).await?;
             check(&report, &extent, seen.view(), &request, writes)?;
             let Some(mut undo) = command.filter(|_| writes) else {
                 return Ok(report);
@@ -76,7 +76,8 @@ impl Local {
             undo.includes_later =
                 !request.reverts && request.confirmed.is_none() && may_write_all(&seen, &undo);
             if report.next.is_some() {
-                self.begin_batches(&seen, &then, &request, &undo).await?;
+                self.begin_batches(&seen, &then, &request, &undo, deadline)
+                    .await?;
             }
             match self.write_undo(undo, name.clone(), deadline).await {
                 Ok(written) => {
@@ -137,6 +138,7 @@ impl Local {
         then: &Then,
         request: &UndoRequest,
         batch: &Undo,
+        deadline: Instant,
     ) -> Result<(), Error> {
         let has_begun = self.service().budget().undos().find(&then.name).is_some();
         // The write reports a refusal.
@@ -148,7 +150,7 @@ impl Local {
             listed_max: 0,
             ..request.clone()
         };
-        let (_, extent) = self.plan_undo(seen, then, batch.target, &whole).await?;
+        let (_, extent) = self.plan_undo(seen, then, batch.target, &whole, deadline).await?;
         fit::check_room(&extent, seen.view())?;
         self.keep_view(&then.name, (!then.is_archived).then_some(&*then.view))
     }
@@ -200,8 +202,9 @@ impl Local {
         then: &Then,
         target: Target,
         request: &UndoRequest,
+        deadline: Instant,
     ) -> Result<(Planned, Extent), Error> {
-        let range = &request.range;
+        let (range, search) = (&request.range, seen.search(deadline));
         let bytes_max = self.undo_bytes_max(seen.view(), request, then.is_archived);
         let after = then.after.clone();
         let (seen, then, request) = (seen.clone(), then.view.clone(), request.clone());
@@ -224,7 +227,7 @@ impl Local {
                 None => planner.plan_within(bytes_max),
             }
         };
-        let planned = self.running().searching(planning).await?;
+        let planned = self.running().searching(search, planning).await?;
         planned.inspect_err(|error| {
             self.service()
                 .record_refusal(self.caller(), &Read::Scan(range), error)

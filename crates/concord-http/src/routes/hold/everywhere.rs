@@ -8,7 +8,7 @@ use concord_auth::Read;
 use concord_core::key::KeyRange;
 use concord_core::record::Record;
 use concord_kv::interface::recipes::{Kind, Place};
-use concord_kv::interface::{AuthorizedView, room};
+use concord_kv::interface::{AuthorizedView, Search, room};
 use concord_kv::lease::LeaseId;
 use concord_kv::limits::PAGE_ROOM_BYTES;
 use concord_kv::recipes::Holder;
@@ -54,14 +54,16 @@ fn each_client(seen: &AuthorizedView, kind: Kind, visit: &mut dyn FnMut(String, 
     }
 }
 
-async fn view(app: &App, common: &ReadParams) -> ApiResult<AuthorizedView> {
+async fn view(app: &App, common: &ReadParams) -> ApiResult<(AuthorizedView, Search)> {
     let plan = app.plan(common)?;
+    let deadline = tokio::time::Instant::now() + plan.timeout;
     let seen = app
         .concord
         .view(KeyRange::all(), |all| Read::Scan(all), &plan)
         .await?;
     room::enter(PAGE_ROOM_BYTES).await?;
-    Ok(seen)
+    let search = seen.search(deadline);
+    Ok((seen, search))
 }
 
 /// Lists the names of a kind that are held. A lock of etcd follows a lock of the same name on the same page.
@@ -72,7 +74,7 @@ pub(super) async fn names(
     limit: usize,
     common: &ReadParams,
 ) -> ApiResult {
-    let seen = view(app, common).await?;
+    let (seen, search) = view(app, common).await?;
     let revision = seen.view().revision();
     let list = move || {
         let (mut found, mut has_more) = (BTreeMap::<String, [Option<NameBody>; 2]>::new(), false);
@@ -100,12 +102,12 @@ pub(super) async fn names(
             names: found.into_values().flatten().flatten().collect(),
         }
     };
-    ok(app.concord.running().searching(list).await?, revision)
+    ok(app.concord.running().searching(search, list).await?, revision)
 }
 
 /// Returns the holder of a lock of etcd and the first of its waiting clients, without their values.
 pub(crate) async fn show_of_etcd(app: &App, name: String, common: &ReadParams) -> ApiResult {
-    let (seen, wanted) = (view(app, common).await?, Some((name.clone(), true)));
+    let ((seen, search), wanted) = (view(app, common).await?, Some((name.clone(), true)));
     let (revision, range) = (
         seen.view().revision(),
         KeyRange::prefix(format!("{name}/").into_bytes()),
@@ -129,7 +131,7 @@ pub(crate) async fn show_of_etcd(app: &App, name: String, common: &ReadParams) -
         }
         queue
     };
-    let queue = app.concord.running().searching(queue).await?;
+    let queue = app.concord.running().searching(search, queue).await?;
     let mut line = queue.values().map(HolderBody::new);
     ok(
         LineBody {

@@ -5,18 +5,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_core::Store;
 use concord_core::ids::{Millis, Timestamp};
-use concord_core::machine::Machine as _;
-use concord_core::view::ReadView;
-use concord_raft::archive::{Archive, Base, Catalog, Mark, Part, Replay, Series, SeriesId, Witness};
-use concord_raft::{Published, StorageError};
+use concord_raft::StorageError;
+use concord_raft::archive::{Archive, Base, Catalog, Mark, Part, Series, SeriesId};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::Past;
-use crate::backups::header::header_of;
+use super::cut::Cut;
 use crate::error::{Error, ErrorKind};
 
 /// The ticks between two runs.
@@ -78,8 +75,10 @@ impl Maintenance {
     }
 
     /// Starts a run if one is due.
-    pub(super) fn offer(&mut self, series: SeriesId, mark: Mark, state: Arc<Published<ReadView>>) {
-        if self.last.as_ref().is_some_and(|(task, ..)| !task.is_finished()) || mark.index < series.origin {
+    pub(super) fn offer(&mut self, series: SeriesId, state: Cut) {
+        if self.last.as_ref().is_some_and(|(task, ..)| !task.is_finished())
+            || state.mark.index < series.origin
+        {
             return;
         }
         let pause = self.pause();
@@ -88,7 +87,7 @@ impl Maintenance {
             .as_ref()
             .is_none_or(|(_, began, last)| *last != series || began.elapsed() >= pause)
         {
-            self.start(series, mark, state);
+            self.start(series, state);
         }
     }
 
@@ -136,12 +135,12 @@ impl Maintenance {
     }
 
     /// Starts a run. None may be in progress.
-    pub(super) fn start(&mut self, series: SeriesId, mark: Mark, state: Arc<Published<ReadView>>) {
+    pub(super) fn start(&mut self, series: SeriesId, state: Cut) {
         let (past, known) = (self.past.clone(), Arc::clone(&self.known));
         let run = Run {
             past: past.clone(),
             series,
-            mark,
+            mark: state.mark,
         };
         let task = tokio::spawn(async move {
             let done = past
@@ -154,12 +153,7 @@ impl Maintenance {
 }
 
 impl Run {
-    fn perform(
-        self,
-        archive: &Archive,
-        state: Arc<Published<ReadView>>,
-        known: &mut Known,
-    ) -> Result<(), Error> {
+    fn perform(self, archive: &Archive, mut state: Cut, known: &mut Known) -> Result<(), Error> {
         let (past, (mut catalog, mut series)) = (&self.past, self.list(archive)?);
         if archive.fork(&series)?.is_some() {
             past.update(|progress| (progress.is_forked, progress.proof) = (true, None));
@@ -169,9 +163,9 @@ impl Run {
         past.make_room(archive, self.series.history)?;
         let is_damaged = past.read(|progress| progress.damage.is_some());
         let mut based = Ok(());
-        if is_damaged || self.needs_base(&series, &state.view) {
+        if is_damaged || self.needs_base(&series, state.bytes) {
             // Without a new base, the files that exist must still be checked and expire.
-            based = self.write_base(archive, &state);
+            based = self.write_base(archive, &mut state);
             known.repairs += u32::from(is_damaged && based.is_ok());
             (catalog, series) = self.list(archive)?;
         }
@@ -184,10 +178,12 @@ impl Run {
                 .checked
                 .is_none_or(|(last, at)| last != base || at.elapsed() >= past.check_pause());
         let is_due = is_due && base.mark.index <= self.mark.index;
-        let witness = is_due.then(|| Witness::of::<Store>(self.mark, &state.view));
-        drop(state);
+        // Either way, the state is freed here.
+        let witness = Some(state.chunks)
+            .filter(|_| is_due)
+            .map(|chunks| chunks.witness(self.mark));
         let tidied = self.tidy(archive, &catalog, &series, known);
-        if let Some(witness) = witness {
+        if let Some(witness) = witness.transpose()? {
             let (catalog, series) = self.list(archive)?;
             past.prove(archive, &catalog, (&series, base), witness)?;
             past.update(|progress| progress.is_suspect = false);
@@ -266,19 +262,11 @@ impl Run {
         }
     }
 
-    fn write_base(&self, archive: &Archive, state: &Published<ReadView>) -> Result<(), Error> {
+    fn write_base(&self, archive: &Archive, state: &mut Cut) -> Result<(), Error> {
         self.past.check_base_room(archive)?;
-        let mut header = header_of(
-            archive.cluster_id(),
-            &self.past.0.node.status(),
-            state,
-            self.mark.at,
-        );
-        let bytes = Store::size_of(&state.view).unwrap_or_default();
-        header
-            .counts
-            .push((Replay::<Store>::STATE_BYTES.to_owned(), bytes));
-        archive.write_base::<Store>(self.series, &header, &state.view)?;
+        state.header.cluster_id = archive.cluster_id();
+        state.header.term = self.past.0.node.status().term;
+        archive.write_base_from(self.series, &state.header, &mut state.chunks)?;
         self.past.make_room(archive, self.series.history)
     }
 
@@ -302,7 +290,7 @@ impl Run {
         Ok(())
     }
 
-    fn needs_base(&self, series: &Series, view: &ReadView) -> bool {
+    fn needs_base(&self, series: &Series, state_bytes: u64) -> bool {
         let Some(base) = series.bases.last() else {
             return true;
         };
@@ -311,7 +299,6 @@ impl Run {
         }
         let parts = series.parts_after(base.mark.index).iter();
         let bytes = parts.fold(0_u64, |sum, part| sum.saturating_add(part.bytes));
-        let state_bytes = Store::size_of(view).unwrap_or_default();
         let (usage, limit) = self.past.read(|progress| (progress.usage, progress.bytes_max));
         limit.is_some_and(|limit| usage.tail_bytes >= limit / 4)
             || bytes >= BASE_AFTER_BYTES.max(state_bytes.saturating_mul(BASE_AFTER_STATES))

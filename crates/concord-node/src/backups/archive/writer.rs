@@ -8,19 +8,18 @@
 //! At each look, a node compares the parts of others with its log. If they differ, a copy of the cluster has written
 //! them, and the node continues in a history of its own (ADR 80).
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use concord_core::Store;
 use concord_core::ids::{LogIndex, NodeId, Timestamp};
 use concord_core::machine::Machine as _;
 use concord_core::version::MachineVersion;
-use concord_core::view::ReadView;
 use concord_raft::archive::{Archive, Mark, OwnLog, PART_BYTES, Part, SeriesId};
-use concord_raft::{NodeStatus, Published, ReadConsistency, StorageError};
+use concord_raft::{NodeStatus, ReadConsistency, StorageError};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::Past;
+use super::cut::Cut;
 use super::maintenance::Maintenance;
 use crate::error::{Error, ErrorKind};
 use crate::limits::REQUEST_TIMEOUT;
@@ -31,8 +30,6 @@ const LOOK_TICKS: u32 = 5;
 /// How many ticks a leader that cannot continue the archive waits for a follower that can. A follower needs two looks.
 /// A follower waits twice as long.
 const GRACE_TICKS: u32 = 3 * LOOK_TICKS;
-
-type State = Arc<Published<ReadView>>;
 
 /// Why a node cannot continue the archive.
 #[derive(Clone, Copy)]
@@ -53,7 +50,7 @@ pub(super) struct Writer {
     /// The wall clock at the start. It stands in for the replicated clock before the first write.
     started_at: Timestamp,
     /// The state at the start, until the archive is known. A new archive begins with it, and so lacks no early write.
-    first: Option<State>,
+    first: Option<Cut>,
     /// The end of the archive. `None` until it is known to be of the history of this cluster.
     end: Option<(SeriesId, Mark)>,
     /// When the node last compared the archive with its state, and what it had applied then.
@@ -74,12 +71,12 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(past: Past, around: &dyn Surroundings) -> Self {
-        let tick = past.0.plan.tick;
+        let (tick, node, started_at) = (past.0.plan.tick, &past.0.node, around.clock().now());
         Self {
             upkeep: Maintenance::new(past.clone()),
             tick,
-            started_at: around.clock().now(),
-            first: Some(past.0.node.published()),
+            started_at,
+            first: Some(Cut::of(node, &node.status(), &node.published(), started_at)),
             end: None,
             looked: None,
             is_current: false,
@@ -114,19 +111,15 @@ impl Writer {
                 () = self.past.0.hurry.notified() => true,
                 _ = ticks.tick() => false,
             };
-            let (status, state) = (self.past.0.node.status(), self.past.0.node.published());
-            if status.cluster_id.is_none()
-                || !self.past.0.node.may_archive()
-                || state.applied.get() == 0
-                || !Store::has_data(&state.view)
-            {
+            let status = self.past.0.node.status();
+            let Some(state) = self.cut(&status) else {
                 if is_hurried {
                     // The request stays until the node has a state.
                     tokio::time::sleep(self.tick / 50).await;
                     self.past.0.hurry.notify_one();
                 }
                 continue;
-            }
+            };
             let done = self.round(&status, state, is_hurried).await;
             if done.is_err() {
                 (self.first, self.stuck_since, self.is_current) = (None, None, false);
@@ -138,8 +131,17 @@ impl Writer {
         }
     }
 
+    /// Returns the present state, if the node has one that it may archive.
+    fn cut(&self, status: &NodeStatus) -> Option<Cut> {
+        let node = &self.past.0.node;
+        let state = node.published();
+        let has_state = state.applied.get() > 0 && Store::has_data(&state.view);
+        (has_state && status.cluster_id.is_some() && node.may_archive())
+            .then(|| Cut::of(node, status, &state, self.started_at))
+    }
+
     /// Returns whether it has found out that the archive works.
-    async fn round(&mut self, status: &NodeStatus, state: State, is_hurried: bool) -> Result<bool, Error> {
+    async fn round(&mut self, status: &NodeStatus, state: Cut, is_hurried: bool) -> Result<bool, Error> {
         let (began, leads) = (Instant::now(), status.leader == Some(status.node_id));
         let must_look =
             self.past.0.index.take_wish_to_look() || self.past.read(|progress| progress.is_forked);
@@ -147,14 +149,14 @@ impl Writer {
             || self
                 .looked
                 .is_none_or(|(at, _)| at.elapsed() >= self.tick * LOOK_TICKS);
-        let (mut obstacle, mut writes, mark) = (None, leads || is_hurried, self.mark(&state));
+        let (mut obstacle, mut writes, mark) = (None, leads || is_hurried, state.mark);
         self.is_current &= leads;
-        let is_idle = self.has(state.applied);
+        let is_idle = self.has(state.mark.index);
         if is_idle && !must_look && !self.keeps(leads) {
-            self.looked = Some((began, state.applied));
+            self.looked = Some((began, state.mark.index));
         } else if is_due || (writes && !is_idle && !self.is_current) {
             obstacle = self.look(status.node_id, mark, leads).await?;
-            let previous = self.looked.replace((began, state.applied));
+            let previous = self.looked.replace((began, state.mark.index));
             match previous.filter(|(_, applied)| self.has(*applied)) {
                 Some((at, _)) => self.complete(at),
                 None => writes |= previous.is_some(),
@@ -167,7 +169,7 @@ impl Writer {
             return Ok(false);
         }
         let mut wrote = false;
-        if obstacle.is_none() && !self.has(state.applied) {
+        if obstacle.is_none() && !self.has(state.mark.index) {
             obstacle = self.append(status.node_id, &state).await?;
             wrote = true;
             // A follower that writes only because a reader waits leaves the upkeep to the leader.
@@ -191,8 +193,8 @@ impl Writer {
         leads || self.keeps_from.is_some_and(|from| from <= Instant::now())
     }
 
-    fn offer_upkeep(&mut self, state: State, leads: bool) {
-        let (keeps, is_complete) = (self.keeps(leads), self.has(state.applied));
+    fn offer_upkeep(&mut self, state: Cut, leads: bool) {
+        let (keeps, is_complete) = (self.keeps(leads), self.has(state.mark.index));
         if !keeps
             && self
                 .past
@@ -200,7 +202,7 @@ impl Writer {
         {
             self.upkeep.retire();
         } else if let Some((series, _)) = self.end.filter(|_| is_complete) {
-            self.upkeep.offer(series, self.mark(&state), state);
+            self.upkeep.offer(series, state);
         } else if !keeps {
             // A follower that has seen damage needs an archive with its own state to check it.
             self.past.0.hurry.notify_one();
@@ -209,16 +211,6 @@ impl Writer {
 
     fn has(&self, index: LogIndex) -> bool {
         self.end.is_some_and(|(_, end)| end.index >= index)
-    }
-
-    fn mark(&self, state: &State) -> Mark {
-        let mark = Mark::of::<Store>(state);
-        let at = if mark.at.get() == 0 {
-            self.started_at
-        } else {
-            mark.at
-        };
-        Mark { at, ..mark }
     }
 
     fn complete(&self, at: Instant) {
@@ -351,10 +343,10 @@ impl Writer {
     }
 
     /// Writes the entries up to a state.
-    async fn append(&mut self, writer: NodeId, state: &State) -> Result<Option<Obstacle>, Error> {
+    async fn append(&mut self, writer: NodeId, state: &Cut) -> Result<Option<Obstacle>, Error> {
         // Members of release 0.3 cannot read a part with a link.
-        let links = Store::version_of(&state.view).version >= MachineVersion::FIFTH;
-        let (upto, mut is_current) = (self.mark(state), self.is_current);
+        let links = state.version >= MachineVersion::FIFTH;
+        let (upto, mut is_current) = (state.mark, self.is_current);
         while let Some((series, end)) = self.end.filter(|(_, end)| end.index < upto.index) {
             let (past, is_busy) = (self.past.clone(), self.upkeep.is_busy());
             let write = move |archive: &Archive| {
@@ -413,19 +405,19 @@ impl Writer {
     }
 
     /// Begins a series with an empty part, which tells other nodes of it while its base is written.
-    async fn begin(&mut self, writer: NodeId, obstacle: Obstacle, state: State) -> Result<(), Error> {
+    async fn begin(&mut self, writer: NodeId, obstacle: Obstacle, state: Cut) -> Result<(), Error> {
         self.upkeep.reset().await;
         let node = self.past.0.node.clone();
         let first = self
             .first
             .take()
-            .filter(|first| first.applied >= node.status().purged_index);
+            .filter(|first| first.mark.index >= node.status().purged_index);
         let (history, state) = match obstacle {
             Obstacle::Empty => (1, first.unwrap_or(state)),
             Obstacle::OtherHistory(last) => (last + 1, first.unwrap_or(state)),
             Obstacle::Purged(series, _) | Obstacle::Full(series, _) => (series.history, state),
         };
-        let (mark, origin) = (self.mark(&state), state.applied);
+        let (mark, origin) = (state.mark, state.mark.index);
         let write = move |archive: &Archive| {
             if matches!(obstacle, Obstacle::OtherHistory(_)) {
                 return Ok(match archive.branch_off(writer, history, &OwnLog::of(&node))? {
@@ -447,7 +439,7 @@ impl Writer {
         self.advance(series, end);
         // A history that branches off earlier gets its base when it has caught up.
         if end == mark {
-            self.upkeep.start(series, mark, state);
+            self.upkeep.start(series, state);
         }
         self.past.0.hurry.notify_one();
         Ok(())

@@ -145,14 +145,15 @@ impl Running {
     ///
     /// # Errors
     ///
-    /// `shutting_down` if the runtime ends first.
+    /// `overloaded` if no thread is free before the deadline; `shutting_down` if the runtime ends first.
     pub async fn searching<T: Send + 'static>(
         &self,
+        search: crate::memory::threads::Search,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
         match self.host {
             Host::Task => Ok(work()),
-            Host::Thread => crate::memory::threads::searching(work).await,
+            Host::Thread => crate::memory::threads::searching(search, work).await,
         }
     }
 

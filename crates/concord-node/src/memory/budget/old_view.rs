@@ -1,12 +1,13 @@
 //! Reserves the memory of views that are kept while the store moves on: for a download, or between the batches of an
 //! undo. Such a view costs nothing at first, and a second store when all data has been replaced.
+//!
+//! Not here: the views of snapshots, checksums and backups, which apply bounds (`concord_raft::OldChunks`).
 
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Weak};
 
 use concord_core::ids::Revision;
-use concord_core::view::ReadView;
-use concord_core::{Machine as _, Store};
+use concord_core::view::{OldViewCounter, ReadView};
 use concord_raft::Views;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -15,19 +16,12 @@ use super::{Budget, MIB, Part, Reserved};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{OLD_VIEW_LOOK, REQUEST_TIMEOUT, UNDO_PAUSE_MAX, UNDOS_UNDERWAY_MAX};
 
-/// What a change leaves to an old view beside the replaced value: a leaf of the tree.
-const LEAF_BYTES: usize = 4 << 10;
-
 /// The memory that only an old view keeps.
 #[derive(Debug)]
 pub struct OldView {
     views: Views<ReadView>,
     reserved: Reserved,
-    /// The changes up to this revision are counted.
-    counted: Revision,
-    /// The revision of the view.
-    revision: Revision,
-    store_bytes: u64,
+    counter: OldViewCounter,
     /// Whether the node has the memory to keep all of the view.
     fits_whole: bool,
 }
@@ -38,10 +32,8 @@ impl OldView {
         Self {
             views,
             reserved: budget.nothing(work, Part::Long),
-            counted: view.revision(),
-            revision: view.revision(),
+            counter: OldViewCounter::of(view),
             fits_whole: budget.excess_bytes(view) == 0,
-            store_bytes: Store::size_of(view).unwrap_or(0),
         }
     }
 
@@ -51,9 +43,7 @@ impl OldView {
     ///
     /// `overloaded` if other work keeps the memory, or if too much was replaced. The caller must then drop the view.
     pub async fn settle(&mut self) -> Result<(), Error> {
-        let (revision, bytes) = self
-            .views
-            .peek(|latest| (latest.view.revision(), self.kept_bytes(&latest.view)));
+        let bytes = self.counter.count(&self.views.load().view, u64::MAX);
         let Reserved { budget, work, .. } = &self.reserved;
         if !self.fits_whole && bytes > budget.bytes_max() {
             budget.0.refused.fetch_add(1, SeqCst);
@@ -65,39 +55,7 @@ impl OldView {
             );
             return Err(Error::new(ErrorKind::Overloaded, message));
         }
-        self.reserved
-            .wait(bytes, Instant::now() + REQUEST_TIMEOUT)
-            .await?;
-        self.counted = revision;
-        Ok(())
-    }
-
-    /// Completes if the view needs more memory than the node has. That never happens while the store fits twice.
-    pub(crate) async fn outgrown(mut self) -> Error {
-        if self.fits_whole {
-            return std::future::pending().await;
-        }
-        loop {
-            if let Err(error) = self.settle().await {
-                return error;
-            }
-            sleep(OLD_VIEW_LOOK).await;
-        }
-    }
-
-    fn kept_bytes(&self, latest: &ReadView) -> u64 {
-        let sum = latest.changes(self.counted).ok().and_then(|mut changes| {
-            changes.try_fold(self.reserved.bytes(), |sum, change| {
-                let kept = match change.previous() {
-                    // New keys mostly come in order, so that many share a leaf.
-                    None => LEAF_BYTES / 16,
-                    Some(record) if record.mod_revision() > self.revision => 0,
-                    Some(record) => LEAF_BYTES + record.stored().bytes().len(),
-                };
-                Some(sum + kept as u64).filter(|sum| *sum < self.store_bytes)
-            })
-        });
-        sum.unwrap_or(self.store_bytes)
+        self.reserved.wait(bytes, Instant::now() + REQUEST_TIMEOUT).await
     }
 }
 

@@ -59,6 +59,22 @@ async fn a_replay_delays_only_the_largest_writes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn old_views_take_the_memory_of_replays_and_of_the_largest_writes() {
+    let budget = full();
+    let replay = budget.try_reserve("the replay", 100 * MIB).unwrap();
+    budget.set_old_views(100 * MIB);
+    assert!(budget.is_wanted() && budget.used_bytes() == 200 * MIB);
+    drop(replay);
+    assert!(!budget.is_wanted() && budget.try_reserve("the replay", 45 * MIB).is_err());
+    drop(put(&budget, 6 << 20).unwrap().reserve(soon()).await.unwrap());
+    let large = put(&budget, 30 << 20).unwrap();
+    let mut waiting = large.reserve(soon()).boxed();
+    assert!((&mut waiting).now_or_never().is_none());
+    budget.set_old_views(MIB);
+    assert!(waiting.now_or_never().unwrap().is_ok());
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_limit_of_a_write_applies_after_compression() {
     let budget = full();
     assert_eq!(budget.write_bytes_max(&Store::empty().view(), 0), 20 * MIB);

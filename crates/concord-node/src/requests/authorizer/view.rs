@@ -12,6 +12,7 @@ use concord_raft::Published;
 
 use super::{KeyVisibility, keys_of};
 use crate::error::Error;
+use crate::memory::threads::Search;
 
 /// A view that a caller may read for one request, with the keys that the caller may see. Only the service creates it,
 /// after it has authorized the request by the policy of the same view.
@@ -73,6 +74,12 @@ impl AuthorizedView {
     /// Returns the principal of the request.
     pub const fn principal(&self) -> &Arc<Principal> {
         self.sight.principal()
+    }
+
+    /// Describes a long read of this caller, which waits for a thread until `deadline`.
+    #[doc(hidden)]
+    pub fn search(&self, deadline: tokio::time::Instant) -> Search {
+        Search::new(self.principal().tenant(), deadline)
     }
 
     /// Authorizes a command of the same caller by the policy of this view: for interfaces that decide from a view which

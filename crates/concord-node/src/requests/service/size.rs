@@ -13,7 +13,7 @@ use concord_audit::{Audited, Facts};
 use concord_auth::{Action, Permissions, Place, Request};
 use concord_core::ids::NodeId;
 use concord_core::limits::STORE_BYTES_MIN;
-use concord_core::memory::MemoryPlan;
+use concord_core::memory::{MemoryPlan, node_memory_bytes};
 use concord_core::settings::{LimitChange, Settings};
 use concord_core::view::{ReadView, StoreSize};
 use concord_core::{Command, Machine as _, MachineVersion, Store};
@@ -57,7 +57,7 @@ pub(crate) fn budget_of(node: &Node<Store>, config: &ServiceConfig) -> Budget {
 
 /// Gives the node's memory to all that follow it: the stated one, or that of the system if it is less.
 fn measure(node: &Node<Store>, budget: &Budget, around: &dyn Surroundings, stated: Option<u64>) {
-    let bytes = around.memory_bytes().into_iter().chain(stated).min();
+    let bytes = node_memory_bytes(stated, around.memory_bytes());
     budget.set_memory(bytes);
     node.announce_memory(bytes);
     node.announce_capacity(budget.capacity());
@@ -76,6 +76,18 @@ pub(super) async fn report(
         _ = stopped.wait_for(Option::is_some) => {}
         () = keep_reporting(&node, &budget, &*around, stated) => {}
         () = keep_history_small(&node) => {}
+        () = count_old_views(&node, &budget) => {}
+    }
+}
+
+/// Tells the budget what snapshots, checksums and backups keep.
+async fn count_old_views(node: &Node<Store>, budget: &Budget) {
+    let mut bytes = node.old_views_bytes();
+    loop {
+        budget.set_old_views(*bytes.borrow_and_update());
+        if bytes.changed().await.is_err() {
+            return;
+        }
     }
 }
 

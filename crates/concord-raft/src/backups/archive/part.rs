@@ -94,7 +94,9 @@ impl Archive {
             chunk.extend_from_slice(&entry.batch);
             if chunk.len() >= CHUNK_BYTES {
                 blocks.chunk(&chunk, &mut out)?;
+                draft.append(&out)?;
                 chunk.clear();
+                out.clear();
             }
         }
         if !chunk.is_empty() {

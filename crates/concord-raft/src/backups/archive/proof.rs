@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use concord_core::error::{Error, ErrorKind};
 use concord_core::ids::{LogIndex, NodeId};
 use concord_core::machine::Machine;
@@ -9,7 +10,8 @@ use concord_core::machine::Machine;
 use super::chain::UNLINKED;
 use super::name::{Fact, Note};
 use super::{ATTEMPTS, Archive, Base, Catalog, Link, Mark, Part, Replay, Series, SeriesId, is_gone};
-use crate::consensus::checksum::checksum;
+use crate::consensus::checksum::{Checksum, checksum};
+use crate::storage::old_views::OldChunks;
 use crate::storage::storage_error::StorageError;
 
 /// The result of reading all files of an archive.
@@ -41,6 +43,47 @@ impl Witness {
             checksum: checksum(M::snapshot(view)),
             is_proven: false,
         }
+    }
+}
+
+/// The chunks of a live state. One pass gives both a base and a witness, so it can free what it has read.
+#[derive(Debug)]
+pub struct LiveState {
+    chunks: OldChunks,
+    read: Checksum,
+}
+
+impl LiveState {
+    /// Takes chunks of which none was read.
+    pub fn new(chunks: OldChunks) -> Self {
+        let read = Checksum::default();
+        Self { chunks, read }
+    }
+
+    /// Reads the remaining chunks, and returns the checksum of all.
+    ///
+    /// # Errors
+    ///
+    /// `overloaded`: see [`OldChunks`].
+    pub fn witness(mut self, mark: Mark) -> Result<Witness, Error> {
+        self.try_for_each(|chunk| chunk.map(drop))?;
+        Ok(Witness {
+            mark,
+            checksum: self.read.value(),
+            is_proven: false,
+        })
+    }
+}
+
+impl Iterator for LiveState {
+    type Item = Result<Bytes, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        Some(
+            self.chunks
+                .next()?
+                .inspect(|chunk| self.read = self.read.with(chunk)),
+        )
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use concord_core::ids::Timestamp;
 use concord_core::machine::Machine;
 use parking_lot::Mutex;
@@ -165,22 +166,21 @@ impl BackupRepository {
         header: &BackupHeader,
         view: &M::View,
     ) -> Result<(BackupName, BackupFile), StorageError> {
-        self.create_while::<M>(header, view, &|| true)
+        self.create_from(header, M::snapshot(view).map(Ok))
     }
 
-    /// Like [`Self::create`], but fails as soon as `is_wanted` returns false.
+    /// Like [`Self::create`], from the chunks of a snapshot. An error in place of a chunk ends it without a backup.
     #[doc(hidden)]
-    pub fn create_while<M: Machine>(
+    pub fn create_from<E: From<StorageError> + Send>(
         &self,
         header: &BackupHeader,
-        view: &M::View,
-        is_wanted: &(dyn Fn() -> bool + Sync),
-    ) -> Result<(BackupName, BackupFile), StorageError> {
+        chunks: impl Iterator<Item = Result<Bytes, E>> + Send,
+    ) -> Result<(BackupName, BackupFile), E> {
         let (name, header) = self.vacant(header)?;
         let source = self.target.source(&name);
         let mut draft = self.target.draft_of(header.cluster_id, &name, header.node_id)?;
         // A backup is not urgent, but many callers wait for the log. It therefore runs at low priority.
-        standing_back(|| super::write::<M>(&mut *draft, source.location(), &header, view, is_wanted))?;
+        standing_back(|| super::write(&mut *draft, source.location(), &header, chunks))?;
         draft.land()?;
         let file = BackupFile::of(source)?;
         self.checked.note(&name, &file, None);

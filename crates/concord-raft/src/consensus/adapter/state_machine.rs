@@ -46,6 +46,7 @@ use crate::observe::{AppliedEntry, SnapshotTaken, Watching};
 use crate::stats::NodeStats;
 use crate::stop::Stop;
 use crate::storage::identity::Identity;
+use crate::storage::old_views::{OldChunks, OldViews, Yields};
 use crate::storage::snapshot_store::{SnapshotFile, SnapshotStore};
 use crate::storage::storage_error::StorageError;
 
@@ -102,6 +103,16 @@ pub(crate) struct Files {
 impl Files {
     fn cluster_id(&self) -> u128 {
         self.identity.current().cluster_id.unwrap_or_default()
+    }
+
+    /// Returns the chunks of a view, for a reader that apply waits for if the view keeps too much memory.
+    fn chunks<M: Machine>(
+        &self,
+        all: &Arc<OldViews<M::View>>,
+        work: &'static str,
+        view: &M::View,
+    ) -> OldChunks {
+        all.read::<M>(work, view, Yields::Apply, self.store.plan_for(M::size_of(view)))
     }
 
     /// Runs disk work whose failure openraft treats as fatal. Temporary failures are retried.
@@ -199,6 +210,7 @@ pub(crate) struct StateMachine<M: Machine> {
     sole_voter: Arc<SoleVoter>,
     backlog: Arc<Backlog>,
     builders: Builders<M::View>,
+    old_views: Arc<OldViews<M::View>>,
     files: Files,
 }
 
@@ -288,8 +300,13 @@ impl<M: Machine> StateMachine<M> {
             sole_voter,
             backlog,
             builders: Builders::new(),
+            old_views: OldViews::new(),
             files,
         }
+    }
+
+    pub(crate) fn old_views(&self) -> Arc<OldViews<M::View>> {
+        Arc::clone(&self.old_views)
     }
 
     fn read_entry(&self, entry: Entry, is_own: bool, burst: &mut Burst<M>) -> Result<Decoded, io::Error> {
@@ -406,6 +423,7 @@ impl<M: Machine> StateMachine<M> {
         let Some(bare) = M::without_data(&published.view) else {
             return;
         };
+        self.old_views.end_all(Yields::Reader, self.files.blocking).await;
         self.builders.release().await;
         self.files.checksums.release().await;
         tracing::info!(
@@ -444,6 +462,8 @@ impl<M: Machine> StateMachine<M> {
         let clock = M::clock_of(&view);
         let size_bytes = M::size_of(&view);
         self.files.store.note_state_bytes(size_bytes);
+        self.old_views
+            .count(&view, size_bytes.unwrap_or(0), burst.bytes as u64);
         self.publisher.publish(view, applied, clock);
         self.sole_voter.published(self.applied, &self.membership);
         for (responder, replies) in burst.waiting.drain(..) {
@@ -482,7 +502,8 @@ impl<M: Machine> StateMachine<M> {
 
     fn builder(&mut self) -> SnapshotBuilder<M> {
         let (cut, backlog) = (self.cut(), Arc::clone(&self.backlog));
-        SnapshotBuilder::new(cut, &mut self.builders, backlog, self.files.clone())
+        let old_views = self.old_views();
+        SnapshotBuilder::new(cut, &mut self.builders, old_views, backlog, self.files.clone())
     }
 }
 
@@ -508,6 +529,9 @@ impl<M: Machine> RaftStateMachine<TypeConfig<M>> for StateMachine<M> {
             if self.files.store.is_large_for_memory(bytes) {
                 self.let_old_views_end(&mut burst).await;
             }
+            if burst.entries == 0 && self.old_views.lack_room() {
+                self.old_views.make_room(self.files.blocking).await;
+            }
             burst.began.get_or_insert_with(Instant::now);
             burst.entries += 1;
             burst.bytes = burst.bytes.saturating_add(bytes);
@@ -524,7 +548,8 @@ impl<M: Machine> RaftStateMachine<TypeConfig<M>> for StateMachine<M> {
                 }
             };
             if is_marker {
-                let chunks = Box::new(M::snapshot(&self.machine.get_mut().view()));
+                let view = self.machine.get_mut().view();
+                let chunks = Box::new(self.files.chunks::<M>(&self.old_views, "the checksum", &view));
                 self.files
                     .checksums
                     .begin(LogIndex::new(log_id.index), chunks, self.files.blocking);

@@ -94,7 +94,7 @@ pub(crate) async fn start<M: Machine>(
     );
     let (log, log_handle, machine) = read_back(config, directory, ports, machine, stop).await?;
     let (book, news) = (Arc::new(AddressBook::default()), Arc::new(News::default()));
-    let tasks = TaskGroup::new(draw_seed(ports));
+    let (tasks, old_views) = (TaskGroup::new(draw_seed(ports)), machine.old_views());
     let log = GatedLog::new(log, &sole_voter, watching.clone(), &opened.history, &news, &tasks);
     let network = Network::<M>::new(&ports.transport, &book, &news, backlog.retention(), config);
     let raft = build(config, node_id, &tasks, (network, log, machine), stop).await?;
@@ -123,6 +123,7 @@ pub(crate) async fn start<M: Machine>(
         history: Arc::clone(&opened.history),
         checksums,
         snapshots: opened.snapshots.clone(),
+        old_views,
         views,
         deadline,
         stats,

@@ -6,7 +6,7 @@ mod source;
 use std::path::Path;
 
 use concord_cli::{CliError, Out, Output};
-use concord_core::memory::MemoryPlan;
+use concord_core::memory::{MemoryPlan, node_memory_bytes};
 use concord_etcd::adopt::{self, Source, Survey};
 use concord_kv::interface::store_capacity;
 use concord_raft::limits::VOTERS_MAX;
@@ -192,10 +192,7 @@ impl Findings {
             ));
         }
         let limits = Limits {
-            memory_bytes: usable_memory_bytes()
-                .into_iter()
-                .chain(settings.memory_bytes)
-                .min(),
+            memory_bytes: node_memory_bytes(settings.memory_bytes, usable_memory_bytes()),
             disk_bytes: OsDisk.free_bytes(data_dir),
             ..settings
         };

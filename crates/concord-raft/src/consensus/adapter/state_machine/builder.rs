@@ -4,6 +4,7 @@ use std::io;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use concord_core::error::Error;
 use concord_core::machine::Machine;
 use openraft::RaftSnapshotBuilder;
 use parking_lot::Mutex;
@@ -14,6 +15,7 @@ use super::{Built, Files, RETRY, with_meta};
 use crate::consensus::adapter::backlog::Backlog;
 use crate::consensus::types::{LogId, SnapshotMeta, TypeConfig};
 use crate::limits;
+use crate::storage::old_views::{OldChunks, OldViews};
 use crate::storage::snapshot_store::{SnapshotFile, SnapshotHeader, SnapshotStore};
 use crate::storage::storage_error::StorageError;
 
@@ -80,6 +82,7 @@ pub(crate) struct SnapshotBuilder<M: Machine> {
     /// becomes available.
     newest: Arc<Newest<M::View>>,
     attempts: watch::Sender<()>,
+    old_views: Arc<OldViews<M::View>>,
     backlog: Arc<Backlog>,
     files: Files,
 }
@@ -97,20 +100,23 @@ impl<M: Machine> RaftSnapshotBuilder<TypeConfig<M>> for SnapshotBuilder<M> {
                 membership: meta.last_membership,
             };
             let store = self.files.store.clone();
-            let work = move || build::<M>(&store, header, view);
+            let chunks = self.files.chunks::<M>(&self.old_views, "the snapshot", &view);
+            drop(view);
+            let work = move || build(&store, header, chunks);
             let built = self.files.blocking.run_standing_back(work).await;
             drop(attempt);
             match built {
-                Ok(file) => {
+                Ok(Ok(file)) => {
                     self.note(&file, meta.last_log_id, covers, began.elapsed());
                     return Ok(with_meta(file));
                 }
+                Ok(Err(outgrown)) => self.wait(outgrown.message().to_owned(), began.elapsed()).await,
                 // openraft treats any failure here as fatal. A full disk is not fatal: reads continue, and space may
                 // become available. Nor is a lost directory: the memory may have the only copy of the state.
                 Err(error)
                     if (error.passes() || is_missing(&error)) && self.files.stop.reason().is_none() =>
                 {
-                    self.wait(&error, began.elapsed()).await;
+                    self.wait(error.with_cause(), began.elapsed()).await;
                 }
                 Err(error) => return Err(self.files.failed(error)),
             }
@@ -122,6 +128,7 @@ impl<M: Machine> SnapshotBuilder<M> {
     pub(super) fn new(
         cut: Cut<M::View>,
         builders: &mut Builders<M::View>,
+        old_views: Arc<OldViews<M::View>>,
         backlog: Arc<Backlog>,
         files: Files,
     ) -> Self {
@@ -132,6 +139,7 @@ impl<M: Machine> SnapshotBuilder<M> {
             first: Some((cut, builders.attempts.subscribe())),
             newest,
             attempts: builders.attempts.clone(),
+            old_views,
             backlog,
             files,
         }
@@ -163,8 +171,7 @@ impl<M: Machine> SnapshotBuilder<M> {
     }
 
     /// Waits before the next attempt.
-    async fn wait(&mut self, error: &StorageError, took: Duration) {
-        let reason = error.with_cause();
+    async fn wait(&mut self, reason: String, took: Duration) {
         tracing::warn!(error = reason, "cannot write a snapshot: retrying");
         self.backlog.note_obstacle(reason);
         tokio::select! {
@@ -180,20 +187,22 @@ fn is_missing(error: &StorageError) -> bool {
     matches!(error, StorageError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
 }
 
-fn build<M: Machine>(
+/// The inner error says that the view was taken away.
+fn build(
     store: &SnapshotStore,
     header: SnapshotHeader,
-    view: M::View,
-) -> Result<SnapshotFile, StorageError> {
-    let chunks = M::snapshot(&view);
-    drop(view);
+    chunks: OldChunks,
+) -> Result<Result<SnapshotFile, Error>, StorageError> {
     let mut writer = store.create(header)?;
     for chunk in chunks {
-        writer.write(&chunk)?;
+        match chunk {
+            Ok(chunk) => writer.write(&chunk)?,
+            Err(outgrown) => return Ok(Err(outgrown)),
+        }
     }
     let file = writer.finish()?;
     // Verify the file before openraft purges the log entries that it replaces.
     file.verify()?;
     store.keep_newest(limits::SNAPSHOTS_KEPT)?;
-    Ok(file)
+    Ok(Ok(file))
 }

@@ -1,5 +1,7 @@
 //! Tests of apply without a cluster: order, publication, and the errors that must stop the node.
 
+mod old_views;
+
 use std::path::Path;
 
 use bytes::Bytes;
