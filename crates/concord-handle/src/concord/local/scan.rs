@@ -64,7 +64,7 @@ impl Local {
                 .await?;
             return self
                 .running()
-                .searching(move || page(&seen, &then, &request))
+                .searching(seen.search(deadline), move || page(&seen, &then, &request))
                 .await?;
         }
         // These scans may take long enough to delay other tasks of the runtime.
@@ -76,7 +76,7 @@ impl Local {
             return page(&seen, seen.view(), &request);
         }
         self.running()
-            .searching(move || page(&seen, seen.view(), &request))
+            .searching(seen.search(deadline), move || page(&seen, seen.view(), &request))
             .await?
     }
 }
