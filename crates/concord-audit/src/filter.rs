@@ -42,7 +42,7 @@ pub struct Filter {
 
 /// Whether a filter selects a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Verdict {
+pub(super) enum Match {
     No,
     Maybe(Doubt),
     Yes,
@@ -61,7 +61,7 @@ pub(super) enum Doubt {
     Counted,
 }
 
-impl From<bool> for Verdict {
+impl From<bool> for Match {
     fn from(is_selected: bool) -> Self {
         if is_selected { Self::Yes } else { Self::No }
     }
@@ -190,35 +190,35 @@ impl Filter {
 
     /// Returns whether the filter selects a line. A line that cannot be parsed is always selected, so that
     /// the result shows the damage. `keys` belong to the secret of the line's file.
-    pub(super) fn judge(&self, line: &[u8], keys: Option<&Keys>) -> Verdict {
+    pub(super) fn matches(&self, line: &[u8], keys: Option<&Keys>) -> Match {
         if self.is_all() {
-            return Verdict::Yes;
+            return Match::Yes;
         }
         let Ok(seen) = serde_json::from_slice::<Seen>(line) else {
-            return Verdict::Yes;
+            return Match::Yes;
         };
         let Some(time) = Moment::parse(&seen.time) else {
-            return Verdict::Yes;
+            return Match::Yes;
         };
         let is_later = |time: Moment| self.upto.is_some_and(|upto| time.first > upto);
         let since = seen.since.as_deref().and_then(Moment::parse).unwrap_or(time);
         if self.from.is_some_and(|from| time.last < from) || is_later(since) {
-            return Verdict::No;
+            return Match::No;
         }
         if !self.is_about_requests() && !is_later(time) {
-            return Verdict::Yes;
+            return Match::Yes;
         }
         let has_result = self
             .result
             .as_deref()
             .is_none_or(|wanted| is_result(wanted, &seen.result));
         match seen.kind.as_str() {
-            kind if kind == Kind::Lost.name() => Verdict::Maybe(Doubt::Lost),
-            kind if kind == Kind::Refused.name() && has_result => Verdict::Maybe(Doubt::Counted),
+            kind if kind == Kind::Lost.name() => Match::Maybe(Doubt::Lost),
+            kind if kind == Kind::Refused.name() && has_result => Match::Maybe(Doubt::Counted),
             kind if kind == Kind::Event.name() && has_result && self.is_request(&seen) => {
                 self.is_about(&seen, keys)
             }
-            _ => Verdict::No,
+            _ => Match::No,
         }
     }
 
@@ -233,9 +233,9 @@ impl Filter {
                 .is_none_or(|wanted| is_principal(wanted, seen.principal.as_ref()))
     }
 
-    fn is_about(&self, seen: &Seen, keys: Option<&Keys>) -> Verdict {
+    fn is_about(&self, seen: &Seen, keys: Option<&Keys>) -> Match {
         let (wanted, hash) = match (&self.key, &self.prefix) {
-            (None, None) => return Verdict::Yes,
+            (None, None) => return Match::Yes,
             (Some(key), None) => (only(key.clone()), keys.map(|keys| hidden(key, keys))),
             (_, Some(prefix)) => (KeyRange::prefix(prefix.clone()), None),
         };
@@ -244,8 +244,8 @@ impl Filter {
         let named = places.map(|place| place.is_in(&wanted, hash.as_ref().map(Hash::as_str)));
         let unlisted = seen
             .may_have_unlisted(&wanted)
-            .then_some(Verdict::Maybe(Doubt::Unlisted));
-        named.chain(unlisted).max().unwrap_or(Verdict::No)
+            .then_some(Match::Maybe(Doubt::Unlisted));
+        named.chain(unlisted).max().unwrap_or(Match::No)
     }
 }
 
@@ -283,16 +283,16 @@ impl SeenPlace {
     }
 
     /// Returns whether this place has a wanted key. `hash` is that of the only wanted key.
-    fn is_in(&self, wanted: &KeyRange, hash: Option<&str>) -> Verdict {
+    fn is_in(&self, wanted: &KeyRange, hash: Option<&str>) -> Match {
         if let Some(found) = &self.key_hash {
-            return hash.map_or(Verdict::Maybe(Doubt::Hashed), |hash| (hash == found).into());
+            return hash.map_or(Match::Maybe(Doubt::Hashed), |hash| (hash == found).into());
         }
         match (self.key(), &self.range) {
             (Some(key), _) if self.key_bytes.is_some() => overlap(wanted, &KeyRange::prefix(key)).into(),
             (Some(key), _) => wanted.contains(&key).into(),
-            (None, Some(range)) if range.start_hash.is_some() => Verdict::Maybe(Doubt::Hashed),
+            (None, Some(range)) if range.start_hash.is_some() => Match::Maybe(Doubt::Hashed),
             (None, Some(range)) => overlap(wanted, &range.keys()).into(),
-            (None, None) => Verdict::No,
+            (None, None) => Match::No,
         }
     }
 }

@@ -5,6 +5,8 @@
 use std::io;
 use std::path::Path;
 
+use concord_core::plural::counted;
+
 use super::chain::Hash;
 use super::files;
 use super::filter::Filter;
@@ -55,7 +57,8 @@ pub(super) fn warnings(dir: &Path, filter: &Filter, now: u64) -> io::Result<Vec<
     if found.len() > GAPS_NAMED_MAX {
         let more = found.split_off(GAPS_NAMED_MAX).len();
         found.push(format!(
-            "the log has {more} more gaps, which a verification lists"
+            "the log has {}, which a verification lists",
+            counted(more, "more gap")
         ));
     }
     Ok(found)

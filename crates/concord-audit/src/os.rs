@@ -1,6 +1,6 @@
 //! What differs between operating systems. On Windows, new files inherit the access list of their directory.
 
-use std::fs::{DirBuilder, File, Metadata, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
 use std::path::Path;
 
@@ -33,17 +33,4 @@ pub(crate) fn open_dir(path: &Path) -> io::Result<File> {
         std::os::windows::fs::OpenOptionsExt::custom_flags(options.write(true), FILE_FLAG_BACKUP_SEMANTICS);
     }
     options.read(true).open(path)
-}
-
-/// Returns the numbers that distinguish a file from all others that exist.
-#[cfg(unix)]
-pub(crate) fn identity(file: &Metadata) -> Option<(u64, u64)> {
-    use std::os::unix::fs::MetadataExt as _;
-    Some((file.dev(), file.ino()))
-}
-
-/// Returns `None`, because the standard library has no such numbers here. The length then reveals a replaced file.
-#[cfg(not(unix))]
-pub(crate) const fn identity(_: &Metadata) -> Option<(u64, u64)> {
-    None
 }

@@ -8,20 +8,22 @@ use std::fs::{self, File, Metadata};
 use std::io;
 use std::path::Path;
 
-use super::{files, os};
+use concord_input::path::FileId;
 
-/// The identity of a file that this process keeps open.
+use super::files;
+
+/// The identity of a file that this process keeps open. On Windows, only the length reveals a replaced file.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Identity(Option<(u64, u64)>);
+pub(super) struct Identity(FileId);
 
 impl Identity {
     pub(super) fn of(path: &Path) -> io::Result<Self> {
-        Ok(Self(os::identity(&fs::metadata(path)?)))
+        Ok(Self(FileId::of(&fs::metadata(path)?)))
     }
 
     /// Returns the length of the file. `None` if the path no longer leads to it.
     pub(super) fn len_at(self, path: &Path) -> io::Result<Option<u64>> {
-        let same = metadata(path)?.filter(|found| os::identity(found) == self.0);
+        let same = metadata(path)?.filter(|found| FileId::of(found) == self.0);
         Ok(same.map(|found| found.len()))
     }
 }

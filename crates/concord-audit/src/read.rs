@@ -7,7 +7,7 @@ use std::path::Path;
 use super::chain::Keys;
 use super::doubts::Doubts;
 use super::files;
-use super::filter::{Filter, Verdict};
+use super::filter::{Filter, Match};
 use super::verify::{AuditHead, AuditReport, HeadFile, Verifier};
 use crate::limits::{AUDIT_EXPORT_CHUNK_BYTES, AUDIT_LINE_BYTES_MAX, AUDIT_SCAN_LINES_MAX};
 
@@ -85,16 +85,16 @@ impl Paging<'_> {
     /// Returns `true` when the page is complete. `place` is where the reading of this line began.
     fn visit(&mut self, line: &[u8], place: Place) -> bool {
         self.visits += 1;
-        match self.filter.judge(line, self.keys) {
-            Verdict::Yes => {
+        match self.filter.matches(line, self.keys) {
+            Match::Yes => {
                 self.found.lines.push(String::from_utf8_lossy(line).into_owned());
                 self.found.places.push(place);
             }
-            Verdict::Maybe(doubt) => {
+            Match::Maybe(doubt) => {
                 let line = String::from_utf8_lossy(line);
                 self.doubts.add(doubt, Lines::time_of(&line).unwrap_or_default());
             }
-            Verdict::No => {}
+            Match::No => {}
         }
         let is_complete = self.found.lines.len() >= self.limit || self.visits >= AUDIT_SCAN_LINES_MAX;
         if is_complete {
@@ -285,7 +285,7 @@ pub(super) fn export(
         let mut reader = BufReader::with_capacity(1 << 18, file);
         let mut line = Vec::new();
         while let Some(whole) = next_line(&mut reader, &mut line)? {
-            if filter.judge(whole, keys) != Verdict::No {
+            if filter.matches(whole, keys) != Match::No {
                 chunk.extend_from_slice(whole);
                 chunk.push(b'\n');
             }

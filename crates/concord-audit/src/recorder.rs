@@ -19,6 +19,7 @@ use std::time::{Duration, Instant};
 use concord_auth::{Principal, Read};
 use concord_core::error::ErrorKind;
 use concord_core::ids::{NodeId, Revision};
+use concord_core::plural::counted;
 use concord_core::reply::Reply;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -342,7 +343,8 @@ impl Recorder {
             (Some(failure), _) => Some(format!("the audit log cannot be written: {failure}")),
             (None, 0) => status.missing.map(|missing| format!("the audit file {missing}")),
             (None, lost) => Some(format!(
-                "{lost} lines of the audit log were lost since this node started"
+                "the audit log has lost {} since this node started",
+                counted(lost, "line")
             )),
         }
     }

@@ -107,6 +107,8 @@ pub mod opaque;
 pub mod options;
 mod packing;
 pub mod pattern;
+#[doc(hidden)]
+pub mod plural;
 pub mod policy;
 pub mod record;
 pub mod reply;

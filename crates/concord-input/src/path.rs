@@ -5,6 +5,7 @@
 
 use std::path::{Path, PathBuf, is_separator};
 
+pub use crate::os::FileId;
 use crate::os::HOME;
 use crate::value::{Origin, clean, is_invisible, is_quote, name_of};
 

@@ -18,6 +18,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use concord_core::ids::Timestamp;
+use concord_input::path::FileId;
 
 pub use self::backup_disk::BackupDisk;
 pub use self::memory::usable_memory_bytes;
@@ -177,7 +178,7 @@ impl DiskFile for OsFile {
 
     fn is_at(&self, path: &Path) -> io::Result<bool> {
         match fs::metadata(path) {
-            Ok(named) => Ok(system::file_id(&named) == system::file_id(&self.0.metadata()?)),
+            Ok(named) => Ok(FileId::of(&named) == FileId::of(&self.0.metadata()?)),
             Err(error)
                 if matches!(
                     error.kind(),

@@ -28,6 +28,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use concord_core::plural::counted;
 use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
@@ -310,7 +311,7 @@ impl TlsStatus {
             if left < 0 {
                 warnings.push(format!("the {what} has expired"));
             } else if left < CERTIFICATE_WARNING_DAYS {
-                warnings.push(format!("the {what} expires in {left} days"));
+                warnings.push(format!("the {what} expires in {}", counted(left, "day")));
             }
         }
         warnings

@@ -12,12 +12,15 @@ const OURS: [(&str, &[&str]); 27] = [
     ("concord-core", &[]),
     ("concord-auth", &["concord-core"]),
     ("concord-query", &["concord-core"]),
-    ("concord-raft", &["concord-core"]),
+    ("concord-raft", &["concord-core", "concord-input"]),
     (
         "concord-net",
         &["concord-dns", "concord-tls", "concord-core", "concord-raft"],
     ),
-    ("concord-audit", &["concord-core", "concord-auth"]),
+    (
+        "concord-audit",
+        &["concord-core", "concord-auth", "concord-input"],
+    ),
     (
         "concord-remote",
         &["concord-api", "concord-core", "concord-dns", "concord-tls"],

@@ -11,7 +11,7 @@ use crate::body::{Answered, Body};
 use crate::chain::{Hash, Keys, Seal};
 use crate::config::AuditKeyMode;
 use crate::event::{Audited, Facts, put_target};
-use crate::filter::{Filter, Verdict};
+use crate::filter::{Filter, Match};
 use crate::line::{Chain, Sealed};
 use crate::time::Stamp;
 use concord_core::error::{Detail, ErrorKind};
@@ -98,7 +98,7 @@ proptest! {
         let parsed: serde_json::Value = serde_json::from_str(&line).unwrap();
         prop_assert_eq!(parsed["metadata"]["note"].as_str(), Some(text.as_str()));
         let filter = Filter { key: Some(key), ..Filter::default() };
-        prop_assert!(filter.judge(line.trim_end().as_bytes(), None) == Verdict::Yes);
+        prop_assert!(filter.matches(line.trim_end().as_bytes(), None) == Match::Yes);
     }
 }
 
@@ -146,7 +146,7 @@ fn lines_contain_no_values_and_hide_keys_if_configured() {
             key: Some(key.into()),
             ..Filter::default()
         };
-        filter.judge(hidden.trim_end().as_bytes(), Some(keys)) == Verdict::Yes
+        filter.matches(hidden.trim_end().as_bytes(), Some(keys)) == Match::Yes
     };
     assert!(wants("user:7", &keys), "the secret finds the key");
     assert!(!wants("user:8", &keys));
@@ -289,7 +289,7 @@ fn filters_accept_both_names_of_an_operation() {
             operation: Some(operation.to_owned()),
             ..Filter::default()
         };
-        filter.judge(line.trim_end().as_bytes(), None) == Verdict::Yes
+        filter.matches(line.trim_end().as_bytes(), None) == Match::Yes
     };
     assert!(finds("reindex") && finds("index_reindex"));
     assert!(!finds("index_create") && !finds("authenticate"));

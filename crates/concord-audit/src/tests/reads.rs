@@ -193,7 +193,7 @@ async fn lines_name_the_tenant_the_source_and_the_trace() {
     };
     let wanted = lines(dir.path())
         .into_iter()
-        .filter(|line| filter.judge(line.as_bytes(), None) == crate::filter::Verdict::Yes);
+        .filter(|line| filter.matches(line.as_bytes(), None) == crate::filter::Match::Yes);
     assert_eq!(wanted.count(), 1);
 }
 

@@ -2,9 +2,9 @@
 //!
 //! On macOS, the syncs of the standard library use `F_FULLFSYNC`. A plain `fsync` would leave data in the drive's cache.
 
-use std::fs::{DirBuilder, File, Metadata, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
@@ -40,10 +40,6 @@ pub(super) fn or_fsync(synced: io::Result<()>, file: &File) -> io::Result<()> {
         }
         Some(_) | None => synced,
     }
-}
-
-pub(super) fn file_id(metadata: &Metadata) -> Option<(u64, u64)> {
-    Some((metadata.dev(), metadata.ino()))
 }
 
 pub(super) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {

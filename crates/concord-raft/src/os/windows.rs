@@ -3,7 +3,7 @@
 //! New files and directories inherit the access list of their parent. The standard library opens files so that they can
 //! be renamed and removed while they are open. A directory with an open file cannot be renamed.
 
-use std::fs::{self, File, Metadata, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::windows::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
@@ -27,11 +27,6 @@ pub(super) fn open_dir(path: &Path) -> io::Result<File> {
         .write(true)
         .custom_flags(FILE_FLAG_BACKUP_SEMANTICS)
         .open(path)
-}
-
-/// The standard library has no stable access to the id of a file.
-pub(super) const fn file_id(_: &Metadata) -> Option<(u64, u64)> {
-    None
 }
 
 /// Also moves the position of the file, which no caller uses.

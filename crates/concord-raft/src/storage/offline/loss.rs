@@ -14,6 +14,7 @@ use std::sync::Arc;
 
 use concord_core::ids::{LogIndex, NodeId, Revision, Timestamp};
 use concord_core::machine::Machine;
+use concord_core::plural::counted;
 
 use super::OfflineError;
 use super::readonly::ReadOnly;
@@ -75,7 +76,7 @@ impl Loss {
         }
         match self.unreadable.len().saturating_sub(RANGES_IN_TEXT) {
             0 => Ok(()),
-            more => write!(f, ", and {more} more ranges"),
+            more => write!(f, ", and {}", counted(more, "more range")),
         }
     }
 }
@@ -105,10 +106,10 @@ impl fmt::Display for Loss {
         }
         let last = self.last.unwrap_or(entry);
         if self.stranded_entries > 0 {
-            let (entries, requests) = (self.stranded_entries, self.stranded_requests);
+            let (entries, requests) = (self.stranded_entries, counted(self.stranded_requests, "request"));
             write!(
                 f,
-                "; readable entries that depend on them: {entries} up to entry {last}, with {requests} requests"
+                "; readable entries that depend on them: {entries} up to entry {last}, with {requests}"
             )?;
         }
         if self.is_end_lost {
