@@ -84,6 +84,13 @@ impl Dialer {
             address: peer.address.clone(),
             reason,
         };
+        // A cluster that began as a single node has recorded that member without an address.
+        if peer.address.is_empty() {
+            return Err(TransportError::Unreachable {
+                address: peer.node_id.map(|id| id.to_string()).unwrap_or_default(),
+                reason: "this node does not know its address yet".to_owned(),
+            });
+        }
         let stream = connect(&self.resolver, &peer.address, self.config.connect_timeout)
             .await
             .map_err(|error| unreachable(error.to_string()))?;

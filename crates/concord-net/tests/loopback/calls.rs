@@ -218,6 +218,21 @@ async fn another_node_at_the_address_is_noticed() {
 }
 
 #[tokio::test]
+async fn a_member_without_an_address_is_not_blamed_on_dns() {
+    let peer = PeerAddress {
+        node_id: Some(identity(2).node_id),
+        address: String::new(),
+    };
+    let transport = transport(1, 1);
+    let called = transport.call(&peer, Lane::Forward, Bytes::from("x"), PATIENCE);
+    let error = called.await.unwrap_err().to_string();
+    assert_eq!(
+        error,
+        "peer 2 is unreachable: this node does not know its address yet"
+    );
+}
+
+#[tokio::test]
 async fn call_to_a_closed_port_is_unreachable() {
     let peer = support::closed_port().await;
     let error = transport(1, 1)

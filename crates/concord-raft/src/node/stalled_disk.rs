@@ -47,6 +47,7 @@ pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
         }
         let pause = match inner.log.busy_for() {
             busy if busy < STALLED_AFTER => LOOK,
+            _ if inner.log.loss().is_some() => full_disk::transfer(&inner, "the log is lost").await,
             _ => full_disk::transfer(&inner, "the disk does not complete a write").await,
         };
         tokio::select! {

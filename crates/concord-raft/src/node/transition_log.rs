@@ -31,8 +31,11 @@ const RESTART: Duration = Duration::from_secs(5);
 pub(super) async fn run<M: Machine>(inner: Arc<Inner<M>>) {
     let mut log = TransitionLog::new(Instant::now());
     while inner.engine.stop.reason().is_none() {
-        for line in log.go_on(&inner.report(), Instant::now()) {
-            line.log();
+        // The writer also waits for a lost log, but then the disk is not the cause. `lost_files` logs that.
+        if inner.log.loss().is_none() {
+            for line in log.go_on(&inner.report(), Instant::now()) {
+                line.log();
+            }
         }
         inner.pause(LOOK_INTERVAL).await;
     }
