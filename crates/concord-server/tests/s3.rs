@@ -6,6 +6,7 @@ mod commands;
 mod encryption;
 mod faults;
 mod from_archive;
+mod health;
 mod past;
 mod renewal;
 mod server;

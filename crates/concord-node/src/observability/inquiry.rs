@@ -64,7 +64,7 @@ async fn answer(node: &LocalNode, question: &Bytes) -> Result<Bytes, String> {
         Question::Vitals => Ok(health::vitals(node).await.to_wire()),
         Question::AuditLines(wanted) => Ok(audit::own_lines(node, wanted).await?.to_wire()),
         Question::Recovery => Ok(health::recovery(node).to_wire()),
-        Question::OtherClusters => Ok(health::sightings(node).to_wire()),
+        Question::OtherClusters => Ok(health::other_clusters(node).to_wire()),
         Question::Trials(occasion) => Ok(health::trials(node, occasion).boxed().await.to_wire()),
         Question::StartComparison => Ok(comparison::start(node).await.to_wire()),
         Question::Checksum(index) => Ok(comparison::own(node, index).to_wire()),

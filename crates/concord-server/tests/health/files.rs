@@ -86,7 +86,7 @@ async fn nodes_without_their_directories_acknowledge_nothing_and_let_an_operator
     assert!(!scene.writes(1, FAILS_FOR).await);
     assert!(!scene.run(&["cluster", "snapshot"]).status.success());
     let health = scene.run(&["health"]);
-    let advice = "concord backup create --consistency eventual --to FILE";
+    let advice = "--consistency eventual --to FILE`. Then stop all nodes, run `concord backup restore FILE --data-dir DIR`";
     assert!(
         health.status.code() == Some(7) && format!("{health:?}").contains(advice),
         "{health:?}"
@@ -98,6 +98,14 @@ async fn nodes_without_their_directories_acknowledge_nothing_and_let_an_operator
         .await
         .unwrap();
     assert!(String::from_utf8_lossy(&metrics.body).contains("concord_log_lost 1"));
+
+    let blames_disk = |id| {
+        scene
+            .node(id)
+            .log()
+            .contains("disk of this node has not completed")
+    };
+    assert!(!blames_disk(1) && !blames_disk(2));
 
     let saved = scene.path("saved.backup");
     scene.ok(&["backup", "create", "--consistency", "eventual", "--to", &saved]);
@@ -257,6 +265,32 @@ pub(super) async fn epoch(line: Line) -> Verified {
         },
     };
     line.verify(&mut scene, row).await
+}
+
+#[tokio::test]
+async fn the_preview_of_a_continuation_says_whether_members_still_run() {
+    let mut scene = Scene::of(2)
+        .start(|scene, _| in_place(scene, "[cluster]\nfrom_archive = true"))
+        .await;
+    let place = scene.path("place");
+    let preview = || {
+        let output = concord().args(["backup", "continue", &place]).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    let runs = format!("{} accepts connections", scene.node(1).peer);
+    assert!(
+        within(PATIENCE, async || preview().contains(&runs)).await,
+        "{}",
+        preview()
+    );
+    assert!(preview().contains("the cluster may still run"));
+    scene.cluster.node(1).kill();
+    scene.cluster.node(2).kill();
+    let shown = preview();
+    assert!(
+        shown.contains("does not answer") && !shown.contains("may still run"),
+        "{shown}"
+    );
 }
 
 pub(super) async fn audit(line: Line) -> Verified {

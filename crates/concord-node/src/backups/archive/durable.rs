@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use concord_core::error::COMPACT_REVISION;
 use concord_core::ids::{LogIndex, Revision};
-use concord_raft::archive::{Archive, Point};
+use concord_raft::archive::Archive;
 use futures::future::{BoxFuture, FutureExt as _};
 
 use super::Past;
+use super::trial::complete_base;
 use crate::error::{Error, ErrorKind};
 
 /// The pause between two listings while a base is written.
@@ -91,10 +92,7 @@ impl Past {
             let past = self.clone();
             let list = move |archive: &Archive| {
                 let catalog = past.own_catalog(archive)?;
-                let start = catalog.start_for(Point::End).ok();
-                let is_whole = start.is_some_and(|(series, base)| {
-                    series.end.index >= index && series.holes_after(&base).is_empty()
-                });
+                let is_whole = complete_base(&catalog, index).is_some();
                 let oldest = catalog.oldest().filter(|_| is_whole && !past.is_damaged());
                 Ok(oldest.map(|oldest| (catalog.history(), oldest.revision)))
             };

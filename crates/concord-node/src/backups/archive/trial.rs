@@ -1,11 +1,25 @@
 //! Checks between two proofs that the files of the last one are still there, and can be read.
 
-use concord_raft::archive::{Archive, Point};
+use std::time::Duration;
+
+use concord_core::ids::LogIndex;
+use concord_raft::archive::{Archive, Base, Catalog, Point};
 
 use super::Past;
 use crate::error::{Error, ErrorKind};
 
+/// Returns the base with which a restore begins, if the listing has all parts from it up to this entry.
+pub(super) fn complete_base(catalog: &Catalog, upto: LogIndex) -> Option<Base> {
+    let (series, base) = catalog.start_for(Point::End).ok()?;
+    (series.end.index >= upto && series.holes_after(&base).is_empty()).then_some(base)
+}
+
 impl Past {
+    /// Returns the time between two writes. The number of requests to the place follows from it.
+    pub(crate) fn tick(&self) -> Duration {
+        self.0.plan.tick
+    }
+
     /// Lists the archive and opens its newest base, if this node has a proof. A failure ends the proof.
     pub(crate) async fn confirm_proof(&self) {
         let Some(end) = self.read(|progress| progress.proof.and(progress.end)) else {
@@ -13,12 +27,7 @@ impl Past {
         };
         let past = self.clone();
         let look = move |archive: &Archive| {
-            let catalog = past.own_catalog(archive)?;
-            let start = catalog.start_for(Point::End).ok();
-            let whole = |(series, base): &(&concord_raft::archive::Series, _)| {
-                series.end.index >= end.index && series.holes_after(base).is_empty()
-            };
-            let Some((_, base)) = start.filter(whole) else {
+            let Some(base) = complete_base(&past.own_catalog(archive)?, end.index) else {
                 let message = format!("{} lacks files for {end}", archive.location().display());
                 return Err(Error::new(ErrorKind::BackupFailed, message));
             };

@@ -33,8 +33,8 @@ use tokio::time::Instant;
 use self::recovery::Recovery;
 pub(super) use self::recovery::recovery;
 pub(super) use self::routine::spawn;
-use self::topology::Sighting;
-pub(super) use self::topology::sightings;
+use self::topology::OtherCluster;
+pub(super) use self::topology::other_clusters;
 pub(super) use self::trials::{Occasion, trials};
 use self::trials::{TRIALS_TIMEOUT, Trials};
 use super::{Question, ask, comparison, with_own};
@@ -171,11 +171,11 @@ struct Answers {
     trials: Result<Trials, InquiryError>,
     vitals: Result<Vitals, InquiryError>,
     recovery: Option<Recovery>,
-    sightings: Vec<Sighting>,
+    other_clusters: Option<Vec<OtherCluster>>,
 }
 
 /// Asks for the trials first, so that the figures include what they have found.
-async fn interview(node: &LocalNode, member: &MemberStatus, occasion: Occasion) -> Answers {
+async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion) -> Answers {
     let began = Instant::now();
     let trials = ask(
         node,
@@ -185,7 +185,7 @@ async fn interview(node: &LocalNode, member: &MemberStatus, occasion: Occasion) 
     )
     .await;
     let left = ANSWER_TIMEOUT.saturating_sub(began.elapsed()).max(TRAVEL_TIMEOUT);
-    let (vitals, recovery, sightings) = futures::join!(
+    let (vitals, recovery, other_clusters) = futures::join!(
         ask(node, member, &Question::Vitals, left),
         ask(node, member, &Question::Recovery, left),
         ask(node, member, &Question::OtherClusters, left),
@@ -198,16 +198,16 @@ async fn interview(node: &LocalNode, member: &MemberStatus, occasion: Occasion) 
         },
         trials,
         recovery: recovery.ok(),
-        sightings: sightings.unwrap_or_default(),
+        other_clusters: other_clusters.ok(),
     }
 }
 
 async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> Health {
     let (service, status) = (node.service(), node.service().node().status());
     let members = with_own(status.members, status.node_id);
-    let mut interviews = Vec::new();
+    let mut asked = Vec::new();
     for member in &members {
-        interviews.push(interview(node, member, occasion).boxed());
+        asked.push(ask_member(node, member, occasion).boxed());
     }
     let comparison = async {
         match occasion {
@@ -215,7 +215,7 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
             Occasion::Routine => node.running().comparisons.latest.borrow().clone(),
         }
     };
-    let (answers, comparison) = futures::join!(join_all(interviews), comparison);
+    let (answers, comparison) = futures::join!(join_all(asked), comparison);
     let state = service.node().published();
     let size = state.view.size();
     let mut cluster = checks::Cluster {
@@ -233,10 +233,12 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         members: Vec::new(),
         trials: Vec::new(),
         recoveries: Vec::new(),
-        sightings: Vec::new(),
+        other_clusters: Vec::new(),
     };
     for (member, answers) in members.into_iter().zip(answers) {
-        cluster.sightings.extend(answers.sightings);
+        cluster
+            .other_clusters
+            .extend(answers.other_clusters.map(|others| (member.node_id, others)));
         cluster
             .recoveries
             .extend(answers.recovery.map(|recovery| (member.clone(), recovery)));

@@ -44,13 +44,13 @@ impl Cluster {
             check.add(
                 Warning,
                 message.clone(),
-                "wait for the first one; if this lasts, read the log of the leader",
+                "the leader now makes one: ask again, and read its log if this lasts",
             );
         }
         check.or_ok(message);
     }
 
-    /// Judges the directory or bucket of each member. Returns whether all trials have ended.
+    /// Checks the directory or bucket of each member. Returns whether all trials have ended.
     fn backup_places(&self, check: &mut Check, has_schedule: bool) -> bool {
         for (member, trials) in self.tried() {
             match check.finished(member, trials.backups.as_ref()) {

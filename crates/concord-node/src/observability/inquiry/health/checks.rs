@@ -1,6 +1,6 @@
-//! The table of all checks, and the rule that they share: a check that could not run is never `ok`.
+//! The table of all checks, and the rule that they share: a check that could not run is neither `ok` nor absent.
 //!
-//! The modules beside this one judge the answers. Their thresholds are those of the alerts in `deploy`.
+//! The modules beside this one evaluate the answers. Their thresholds are those of the alerts in `deploy`.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use concord_raft::MemberStatus;
 use concord_raft::inquiry::InquiryError;
 
 use super::HealthLevel::{self, Warning};
-use super::{HealthFinding, Recovery, Sighting, Trials, Vitals};
+use super::{HealthFinding, OtherCluster, Recovery, Trials, Vitals};
 use crate::lifecycle::local::comparisons::Comparison;
 
 /// How many members a finding names as not checked.
@@ -22,7 +22,8 @@ const UNCHECKED_NAMED_MAX: usize = 8;
 pub(super) struct Cluster {
     pub(super) comparison: Option<Comparison>,
     pub(super) recoveries: Vec<(MemberStatus, Recovery)>,
-    pub(super) sightings: Vec<Sighting>,
+    /// The members that have answered this question, each with the clusters that it has found.
+    pub(super) other_clusters: Vec<(NodeId, Vec<OtherCluster>)>,
     pub(super) cluster_id: Option<u128>,
     /// Whether the node that asks serves no client because of another cluster.
     pub(super) is_held: bool,
@@ -47,6 +48,7 @@ pub(super) struct Cluster {
 pub(super) struct Check {
     name: &'static str,
     pub(super) found: Vec<HealthFinding>,
+    is_omitted: bool,
 }
 
 impl Check {
@@ -54,6 +56,7 @@ impl Check {
         Self {
             name,
             found: Vec::new(),
+            is_omitted: false,
         }
     }
 
@@ -93,6 +96,28 @@ impl Check {
         result
     }
 
+    /// Says that the cluster does not have the subject of this check, whatever its members would answer.
+    pub(super) const fn omit(&mut self) {
+        self.is_omitted = true;
+    }
+
+    /// Records that the check could not run on these members. One of them may also have a subject that the others lack.
+    fn mark_unchecked(&mut self, members: &str) {
+        let advice = "see the check members; an older release needs an upgrade";
+        for found in self
+            .found
+            .iter_mut()
+            .filter(|found| found.level == HealthLevel::Ok)
+        {
+            found.level = Warning;
+            found.message = format!("{}; not checked on {members}", found.message);
+            found.advice = Some(advice.to_owned());
+        }
+        if self.found.is_empty() && !self.is_omitted {
+            self.add(Warning, format!("not checked on {members}"), advice);
+        }
+    }
+
     /// Says that all is well, unless a problem was found.
     pub(super) fn or_ok(&mut self, message: String) {
         if self.found.is_empty() {
@@ -101,39 +126,56 @@ impl Check {
     }
 }
 
-/// What a check needs from every member.
+/// An answer that a check needs from every member.
 #[derive(Clone, Copy)]
-enum Needs {
-    Nothing,
-    Figures,
+enum Answer {
+    Vitals,
     Trials,
+    Recovery,
+    OtherClusters,
 }
 
-type Judge = fn(&Cluster, &mut Check);
+type Evaluate = fn(&Cluster, &mut Check);
 
 /// Each check has a sabotage in the test `health` of `concord-server`, and a row in `docs/operations/health.md`.
-const CHECKS: [(&str, Needs, Judge); 21] = [
-    ("quorum", Needs::Nothing, Cluster::quorum),
-    ("clusters", Needs::Trials, Cluster::other_clusters),
-    ("members", Needs::Nothing, Cluster::members),
-    ("connections", Needs::Trials, Cluster::connections),
-    ("zones", Needs::Figures, Cluster::zones),
-    ("epoch", Needs::Trials, Cluster::epoch),
-    ("lag", Needs::Figures, Cluster::lag),
-    ("state", Needs::Nothing, Cluster::state),
-    ("memory", Needs::Figures, Cluster::memory),
-    ("store", Needs::Nothing, Cluster::store),
-    ("indexes", Needs::Nothing, Cluster::indexes),
-    ("alarms", Needs::Nothing, Cluster::alarms),
-    ("disk", Needs::Figures, Cluster::disk),
-    ("files", Needs::Trials, Cluster::files),
-    ("certificates", Needs::Trials, Cluster::certificates),
-    ("backups", Needs::Trials, Cluster::backups),
-    ("archive", Needs::Trials, Cluster::archive),
-    ("clock", Needs::Figures, Cluster::clock),
-    ("audit", Needs::Trials, Cluster::audit),
-    ("secret", Needs::Figures, Cluster::secret),
-    ("encryption", Needs::Trials, Cluster::encryption),
+const CHECKS: [(&str, &[Answer], Evaluate); 21] = [
+    ("quorum", &[], Cluster::quorum),
+    ("clusters", &[Answer::OtherClusters], Cluster::clusters),
+    ("members", &[], Cluster::members),
+    (
+        "connections",
+        &[Answer::Vitals, Answer::Trials],
+        Cluster::connections,
+    ),
+    ("zones", &[Answer::Vitals], Cluster::zones),
+    ("epoch", &[Answer::Vitals, Answer::Trials], Cluster::epoch),
+    ("lag", &[Answer::Vitals], Cluster::lag),
+    ("state", &[], Cluster::state),
+    ("memory", &[Answer::Vitals], Cluster::memory),
+    ("store", &[], Cluster::store),
+    ("indexes", &[], Cluster::indexes),
+    ("alarms", &[], Cluster::alarms),
+    ("disk", &[Answer::Vitals], Cluster::disk),
+    ("files", &[Answer::Vitals, Answer::Trials], Cluster::files),
+    (
+        "certificates",
+        &[Answer::Vitals, Answer::Trials],
+        Cluster::certificates,
+    ),
+    ("backups", &[Answer::Vitals, Answer::Trials], Cluster::backups),
+    (
+        "archive",
+        &[Answer::Vitals, Answer::Trials, Answer::Recovery],
+        Cluster::archive,
+    ),
+    ("clock", &[Answer::Recovery], Cluster::clock),
+    ("audit", &[Answer::Vitals, Answer::Trials], Cluster::audit),
+    ("secret", &[Answer::Vitals], Cluster::secret),
+    (
+        "encryption",
+        &[Answer::Vitals, Answer::Trials],
+        Cluster::encryption,
+    ),
 ];
 
 impl HealthFinding {
@@ -144,22 +186,13 @@ impl HealthFinding {
 }
 
 impl Cluster {
-    /// Runs all checks. Only one whose subject the cluster does not have has no finding.
+    /// Runs all checks. A check has no finding only if the cluster is known not to have its subject.
     pub(super) fn findings(&self) -> Vec<HealthFinding> {
-        let run = |(name, needs, judge): (&'static str, Needs, Judge)| {
+        let run = |(name, needs, evaluate): (&'static str, &[Answer], Evaluate)| {
             let mut check = Check::new(name);
-            judge(self, &mut check);
-            if let Some(unchecked) = self.unchecked(needs) {
-                for found in check
-                    .found
-                    .iter_mut()
-                    .filter(|found| found.level == HealthLevel::Ok)
-                {
-                    found.level = Warning;
-                    found.message = format!("{}; not checked on {unchecked}", found.message);
-                    found.advice =
-                        Some("see the check members; an older release needs an upgrade".to_owned());
-                }
+            evaluate(self, &mut check);
+            if let Some(members) = self.unchecked(needs) {
+                check.mark_unchecked(&members);
             }
             check.found
         };
@@ -167,12 +200,15 @@ impl Cluster {
     }
 
     /// Names the members that have not given what a check needs.
-    fn unchecked(&self, needs: Needs) -> Option<String> {
-        let lacks = |(member, vitals): &&(MemberStatus, Result<Vitals, InquiryError>)| match needs {
-            Needs::Nothing => false,
-            Needs::Figures => vitals.is_err(),
-            Needs::Trials => vitals.is_err() || self.trials_of(member.node_id).is_none(),
+    fn unchecked(&self, needs: &[Answer]) -> Option<String> {
+        let has = |id: NodeId, answer: &Answer| match answer {
+            Answer::Vitals => self.answered().any(|(member, _)| member.node_id == id),
+            Answer::Trials => self.trials_of(id).is_some(),
+            Answer::Recovery => self.recoveries.iter().any(|(member, _)| member.node_id == id),
+            Answer::OtherClusters => self.other_clusters.iter().any(|(member, _)| *member == id),
         };
+        let lacks =
+            |(member, _): &&(MemberStatus, _)| !needs.iter().all(|answer| has(member.node_id, answer));
         let ids = self.members.iter().filter(lacks);
         let ids: Vec<String> = ids.map(|(member, _)| member.node_id.to_string()).collect();
         match ids.as_slice() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use concord_core::plural::counted;
 use concord_core::wire_structs;
 use concord_raft::inquiry::InquiryError;
 use concord_raft::{MemberStatus, StorageError};
@@ -54,7 +55,7 @@ impl Encryption {
     pub(super) fn of(node: &LocalNode, examined: Tried<Option<String>>) -> Self {
         let repository = &node.service().backups().repository;
         let (keys, usage) = (repository.keys().ids(), repository.key_usage());
-        let examined = examined.unwrap_or_else(|| Err("it still reads their headers".to_owned()));
+        let examined = examined.unwrap_or_else(|| Err("it still reads its directory or bucket".to_owned()));
         let location = |name: &String| repository.location().join(name).display().to_string();
         let used = usage.encrypted_files.iter();
         Self {
@@ -72,12 +73,12 @@ impl Encryption {
 
 impl Cluster {
     pub(super) fn encryption(&self, check: &mut Check) {
-        judge(&self.trials, check);
+        check_members(&self.trials, check);
     }
 }
 
-/// Adds no finding for a cluster that does not use encryption.
-fn judge(members: &[(MemberStatus, Result<Trials, InquiryError>)], check: &mut Check) {
+/// Adds no finding if the members that answer do not use encryption.
+fn check_members(members: &[(MemberStatus, Result<Trials, InquiryError>)], check: &mut Check) {
     let answers = || {
         members
             .iter()
@@ -85,11 +86,22 @@ fn judge(members: &[(MemberStatus, Result<Trials, InquiryError>)], check: &mut C
     };
     let writing: BTreeSet<&String> = answers().filter_map(|answer| answer.keys.first()).collect();
     if writing.is_empty() && answers().all(|answer| answer.refusal.is_none()) {
+        // Another node may have marked the place as encrypted.
+        for (member, answer) in members {
+            if let Some(doubt) = answer
+                .as_ref()
+                .ok()
+                .and_then(|answer| answer.encryption.doubt.as_ref())
+            {
+                let message = format!("does not know whether its backups need a key: {doubt}");
+                check.add_of(member, Warning, &message, "see the check backups");
+            }
+        }
         return;
     }
     for (member, answer) in members {
         match answer {
-            Ok(answer) => judge_member(check, member, &answer.encryption, &writing),
+            Ok(answer) => check_member(check, member, &answer.encryption, &writing),
             Err(error) if is_older(error) => check.add_of(
                 member,
                 Degraded,
@@ -103,7 +115,7 @@ fn judge(members: &[(MemberStatus, Result<Trials, InquiryError>)], check: &mut C
     let most = answers().map(|answer| &answer.used).max_by_key(|used| used.len());
     let used = most.into_iter().flatten();
     let used: Vec<String> = used
-        .map(|(id, count)| format!("{} with the key {id}", files(*count)))
+        .map(|(id, count)| format!("{} with the key {id}", counted(count, "file")))
         .collect();
     check.or_ok(match used.is_empty() {
         true => "backups will be encrypted; there is no file yet".to_owned(),
@@ -111,7 +123,7 @@ fn judge(members: &[(MemberStatus, Result<Trials, InquiryError>)], check: &mut C
     });
 }
 
-fn judge_member(check: &mut Check, member: &MemberStatus, answer: &Encryption, writing: &BTreeSet<&String>) {
+fn check_member(check: &mut Check, member: &MemberStatus, answer: &Encryption, writing: &BTreeSet<&String>) {
     if let Some(refusal) = &answer.refusal {
         return check.add_of(
             member,
@@ -129,7 +141,7 @@ fn judge_member(check: &mut Check, member: &MemberStatus, answer: &Encryption, w
         check.add_of(member, Warning, &message, SAME_FILE);
     }
     for (id, count) in answer.used.iter().filter(|(id, _)| !answer.keys.contains(id)) {
-        let message = format!("cannot read {} with the key {id}", files(*count));
+        let message = format!("cannot read {} with the key {id}", counted(count, "file"));
         check.add_of(
             member,
             Warning,
@@ -138,7 +150,10 @@ fn judge_member(check: &mut Check, member: &MemberStatus, answer: &Encryption, w
         );
     }
     if let Some((count, example)) = &answer.plain {
-        let message = format!("finds {} without encryption, such as {example}", files(*count));
+        let message = format!(
+            "finds {} without encryption, such as {example}",
+            counted(count, "file")
+        );
         let advice =
             "wait until they expire, or delete the plain backups and former archives that you do not need";
         check.add_of(member, Warning, &message, advice);
@@ -154,10 +169,6 @@ fn is_older(error: &InquiryError) -> bool {
         InquiryError::Refused(reason) => reason.contains(UNKNOWN_QUESTION),
         InquiryError::Silent(_) => false,
     }
-}
-
-fn files(count: u64) -> String {
-    format!("{count} {}", if count == 1 { "file" } else { "files" })
 }
 
 #[cfg(test)]
@@ -180,7 +191,7 @@ mod tests {
     fn said(answers: Vec<Result<Trials, InquiryError>>) -> Vec<String> {
         let members = (1..).map(|id| MemberStatus::seat(NodeId::new(id), true, None));
         let mut check = Check::new("encryption");
-        judge(&members.zip(answers).collect::<Vec<_>>(), &mut check);
+        check_members(&members.zip(answers).collect::<Vec<_>>(), &mut check);
         check
             .found
             .into_iter()

@@ -10,7 +10,9 @@ const TAKEOVER_WARNS_MS: u64 = 24 * 3_600_000;
 
 impl Cluster {
     pub(super) fn epoch(&self, check: &mut Check) {
-        let Some((status, now)) = &self.epoch else { return };
+        let Some((status, now)) = &self.epoch else {
+            return check.omit();
+        };
         for (member, trials) in self.tried() {
             if let Some(Err(error)) = check.finished(member, trials.record.as_ref()) {
                 let advice = "repair the directory or bucket before the last instance stops";

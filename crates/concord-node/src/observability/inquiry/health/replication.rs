@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use concord_core::ids::NodeId;
+use concord_core::plural::counted;
 use concord_raft::MemberStatus;
 use concord_raft::inquiry::InquiryError;
 
@@ -76,7 +77,7 @@ impl Cluster {
         }
     }
 
-    /// Judges a cluster whose voters answer, and have a leader.
+    /// Checks a cluster whose voters answer, and have a leader.
     fn commits(&self, check: &mut Check, leader: NodeId, count: &str) {
         let (all, _) = self.voters();
         let is_full = self
@@ -258,19 +259,23 @@ impl Cluster {
                 advice,
             );
         }
-        if self.leader.is_some_and(|id| {
-            self.trials_of(id)
-                .is_some_and(|own| matches!(own.commit, Some(Err(_))))
-        }) {
+        let commit = self.leader.and_then(|id| self.trials_of(id)?.commit.as_ref());
+        let obstacle = match commit {
+            Some(Ok(Some(_))) => None,
+            Some(Err(_)) => Some("the leader commits nothing"),
+            Some(Ok(None)) | None => Some("no commit was tried"),
+        };
+        if let Some(obstacle) = obstacle {
             check.add(
                 Warning,
-                "not checked: the leader commits nothing".to_owned(),
+                format!("not checked: {obstacle}"),
                 "see the check quorum",
             );
         }
         let most = lags.map(|(_, lag)| lag).max().unwrap_or(0);
         check.or_ok(format!(
-            "the members that answer are at most {most} log entries behind"
+            "the members that answer are at most {} behind",
+            counted(most, "log entry")
         ));
     }
 

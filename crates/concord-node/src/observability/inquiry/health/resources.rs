@@ -40,6 +40,9 @@ impl Cluster {
     }
 
     pub(super) fn store(&self, check: &mut Check) {
+        if self.indexes.is_none() {
+            return self.report_no_data(check);
+        }
         let Some(used @ (bytes, limit)) = self.store else {
             return check.or_ok("the store has no limit".to_owned());
         };
@@ -58,6 +61,11 @@ impl Cluster {
             );
         }
         check.or_ok(format!("the store has {}", share(used)));
+    }
+
+    fn report_no_data(&self, check: &mut Check) {
+        let message = format!("not checked: node {} loads a snapshot", self.own);
+        check.add(Warning, message, "ask another node");
     }
 
     pub(super) fn disk(&self, check: &mut Check) {
@@ -99,12 +107,13 @@ impl Cluster {
             let (message, advice) = match (trials.has_lost_log, self.lacks_logs()) {
                 (true, true) => (
                     "has lost its log, and acknowledges no writes",
-                    "do not stop it: its memory may have the only copy. Move the files back. If they are gone, run \
-                     `concord backup create --consistency eventual --to FILE`, and restore that backup",
+                    "do not stop it yet: its memory may have the only copy. Move the files back. If they are gone, run \
+                     `concord backup create --consistency eventual --to FILE`. Then stop all nodes, run \
+                     `concord backup restore FILE --data-dir DIR` with an empty directory, and start one node on it",
                 ),
                 (true, false) => (
                     "has lost its log, and acknowledges no writes",
-                    "move the files back, or start it with an empty data directory: the other voters have the data",
+                    "move the files back, or stop it and start it with an empty data directory: the other voters have the data",
                 ),
                 (false, _) => ("may fail at its next start", "if this lasts, read its log"),
             };
@@ -118,8 +127,7 @@ impl Cluster {
     /// Never names the record at which an index has failed: the caller may have no right to its key.
     pub(super) fn indexes(&self, check: &mut Check) {
         let Some(indexes) = &self.indexes else {
-            let message = format!("not checked: node {} loads a snapshot", self.own);
-            return check.add(Warning, message, "ask another node");
+            return self.report_no_data(check);
         };
         let has_failed = |index: &&IndexStatus| matches!(index.progress, IndexProgress::Failed { .. });
         let mut failed = indexes.iter().filter(has_failed);

@@ -90,3 +90,29 @@ fn log_changes(health: &Health, logged: &mut Vec<&'static str>) {
         tracing::info!(check, "this check of the cluster no longer fails");
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::configuration::config::Config;
+
+    #[tokio::test]
+    async fn a_regular_check_tries_the_archive_and_the_cluster_record() {
+        let root = tempfile::tempdir().unwrap();
+        let [data, place, away] = ["data", "place", "away"].map(|name| root.path().join(name));
+        let mut config = Config::at(data);
+        config.log.segment_bytes = 1 << 20;
+        (config.from_archive, config.backup.dir) = (true, Some(place.clone()));
+        let node = crate::lifecycle::compose::open(config).await.unwrap();
+        let are_ok = async || {
+            super::super::examine(&node, Occasion::Routine, true).await;
+            let levels = node.running().health_levels();
+            ["archive", "epoch"].map(|check| levels.contains(&(check, 0)))
+        };
+        // Each check waits for the shortest pause between two trials.
+        let is_proven = async { while are_ok().await != [true; 2] {} };
+        tokio::time::timeout(INTERVAL, is_proven).await.unwrap();
+        std::fs::rename(place, away).unwrap();
+        assert_eq!(are_ok().await, [false; 2]);
+    }
+}

@@ -1,5 +1,7 @@
 //! The checks `certificates`, `audit` and `secret`.
 
+use concord_core::plural::counted;
+
 use super::HealthLevel::{Degraded, Warning};
 use super::checks::{Check, Cluster};
 
@@ -38,7 +40,7 @@ impl Cluster {
                 .filter_map(|(_, vitals)| vitals.certificate_days)
                 .min()
             {
-                Some(days) => format!("the first one expires in {days} days"),
+                Some(days) => format!("the first one expires in {}", counted(days, "day")),
                 None => "no listener uses TLS".to_owned(),
             },
         );
@@ -55,6 +57,20 @@ impl Cluster {
             .tried()
             .filter_map(|(member, trials)| Some((member, trials.audit.as_ref()?)));
         for (member, audit) in logs.clone() {
+            // A writer that hangs has no error, so only the trial shows it.
+            let is_reported = check
+                .found
+                .iter()
+                .any(|found| found.node_id == Some(member.node_id));
+            if let Some(failure) = audit.failure.as_ref().filter(|_| !is_reported) {
+                let message = format!("has not confirmed that it can write its audit log: {failure}");
+                check.add_of(
+                    member,
+                    Warning,
+                    &message,
+                    "ask again; if this lasts, check the disk of audit.dir",
+                );
+            }
             if let Some(missing) = &audit.missing {
                 let advice =
                     "put the file back, and keep logrotate away from audit.dir; a restart ends this warning";
@@ -66,7 +82,10 @@ impl Cluster {
                 );
             }
             if audit.lost_lines > 0 {
-                let message = format!("has dropped {} audit lines since its start", audit.lost_lines);
+                let message = format!(
+                    "has dropped {} since its start",
+                    counted(audit.lost_lines, "audit line")
+                );
                 let advice =
                     "give audit.dir a faster disk, or raise audit.queue_lines; a restart ends this warning";
                 check.add_of(member, Warning, &message, advice);

@@ -41,8 +41,8 @@ fn healthy() -> Cluster {
         indexes: Some(Vec::new()),
         names_indexes: true,
         comparison: Some(compared([7; 4])),
-        recoveries: Vec::new(),
-        sightings: Vec::new(),
+        recoveries: (1..=4).map(|id| (member(id).0, Recovery::default())).collect(),
+        other_clusters: (1..=4).map(|id| (NodeId::new(id), Vec::new())).collect(),
         cluster_id: Some(7),
         is_held: false,
         quorum_lost: false,
@@ -259,7 +259,7 @@ fn an_archive_stands_in_for_backups_only_while_it_is_proven() {
                 risks: Vec::new(),
                 clock_ahead_ms,
             };
-            cluster.recoveries = vec![(cluster.members[0].0.clone(), recovery)];
+            cluster.recoveries[0].1 = recovery;
         });
         assert_eq!(found, expected);
     }
@@ -284,14 +284,14 @@ fn a_node_that_is_behind_in_a_change_of_the_secret_is_named() {
 
 #[test]
 fn a_second_cluster_is_named_once_and_ends_the_service_of_the_one_that_yields() {
-    let other = |address: &str| Sighting {
+    let other = |address: &str| OtherCluster {
         cluster_id: "ab".to_owned(),
         address: address.to_owned(),
         serves: true,
     };
     for (is_held, level) in [(false, Degraded), (true, Unavailable)] {
         let found = problems(|cluster| {
-            (cluster.sightings, cluster.is_held) = (vec![other("a:1"), other("b:1")], is_held);
+            (cluster.other_clusters[0].1, cluster.is_held) = (vec![other("a:1"), other("b:1")], is_held);
         });
         assert_eq!(found, [("clusters", level, 0)]);
     }
@@ -337,19 +337,91 @@ fn a_check_that_could_not_run_is_neither_ok_nor_absent() {
     let silent = || InquiryError::Silent("timeout".to_owned());
     let without_leader = approved(|cluster| {
         (cluster.members[0].1, cluster.trials[0].1) = (Err(silent()), Err(silent()));
+        cluster.recoveries.remove(0);
+        cluster.other_clusters.remove(0);
         cluster.comparison = Some(compared([0, 7, 7, 7]));
     });
     assert_eq!(without_leader, ["store", "indexes"]);
     let of_figures = [
-        "members", "lag", "state", "memory", "store", "indexes", "disk", "clock", "secret",
+        "clusters", "members", "state", "memory", "store", "indexes", "disk", "clock", "secret",
     ];
     assert_eq!(
         approved(|cluster| cluster.trials[0].1 = Err(InquiryError::Older)),
         of_figures
     );
-    let mut unfinished = approved(|cluster| *trials_of(cluster, 1) = Trials::default());
-    unfinished.retain(|check| *check != "clusters");
-    assert_eq!(unfinished, of_figures);
+    assert_eq!(
+        approved(|cluster| *trials_of(cluster, 1) = Trials::default()),
+        of_figures
+    );
+    assert!(!approved(|cluster| cluster.recoveries.clear()).contains(&"clock"));
+    assert!(!approved(|cluster| cluster.other_clusters.clear()).contains(&"clusters"));
+    assert!(!approved(|cluster| (cluster.indexes, cluster.store) = (None, None)).contains(&"store"));
+}
+
+#[test]
+fn a_silent_member_may_have_the_subject_of_any_check() {
+    for silent in [0..4, 2..3] {
+        let mut cluster = healthy();
+        for at in silent {
+            let error = InquiryError::Silent("timeout".to_owned());
+            (cluster.members[at].1, cluster.trials[at].1) = (Err(error.clone()), Err(error));
+        }
+        let findings = cluster.findings();
+        let absent =
+            HealthFinding::checks().filter(|check| findings.iter().all(|found| found.check != *check));
+        // The node that asks knows the subjects of these two.
+        assert_eq!(absent.collect::<Vec<_>>(), ["zones", "epoch"]);
+        for check in ["alarms", "archive", "audit", "encryption"] {
+            let found = findings.iter().find(|found| found.check == check).unwrap();
+            assert!(
+                found.level == Warning && found.message.starts_with("not checked on"),
+                "{found:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_audit_log_whose_trial_hangs_is_not_ok() {
+    let hanging = trials::Audit {
+        failure: Some(String::new()),
+        ..trials::Audit::default()
+    };
+    assert_eq!(
+        problems(|cluster| trials_of(cluster, 2).audit = Some(hanging)),
+        [("audit", Warning, 2)]
+    );
+}
+
+#[test]
+fn the_advice_fits_deleted_backups_too() {
+    let mut cluster = healthy();
+    for (_, vitals) in &mut cluster.members {
+        vitals.as_mut().unwrap().backup_age_ms = None;
+    }
+    let found = cluster
+        .findings()
+        .into_iter()
+        .find(|found| found.check == "backups");
+    assert!(
+        found
+            .unwrap()
+            .advice
+            .unwrap()
+            .starts_with("the leader now makes one")
+    );
+}
+
+#[test]
+fn a_cluster_of_any_size_tries_its_bucket_twice_in_900_intervals_of_its_archive() {
+    for (tick, period_s) in [(None, 900), (Some(Duration::from_secs(10)), 9_000)] {
+        let seconds = |leads, members| trials::bucket_interval(tick, leads, members).as_secs();
+        assert_eq!([seconds(true, 20), seconds(false, 1)], [period_s; 2]);
+        assert_eq!(
+            [seconds(false, 3), seconds(false, 20)],
+            [2 * period_s, 19 * period_s]
+        );
+    }
 }
 
 #[test]

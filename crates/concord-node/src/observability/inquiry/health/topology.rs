@@ -11,7 +11,7 @@ use crate::lifecycle::local::LocalNode;
 
 /// Another cluster that a member has found. Release 0.4 does not know the question for these.
 #[derive(Clone, Debug)]
-pub(in crate::observability::inquiry) struct Sighting {
+pub(in crate::observability::inquiry) struct OtherCluster {
     /// In hexadecimal digits.
     pub(super) cluster_id: String,
     pub(super) address: String,
@@ -19,25 +19,26 @@ pub(in crate::observability::inquiry) struct Sighting {
 }
 
 wire_structs! {
-    Sighting { cluster_id, address, serves }
+    OtherCluster { cluster_id, address, serves }
 }
 
-pub(in crate::observability::inquiry) fn sightings(node: &LocalNode) -> Vec<Sighting> {
+pub(in crate::observability::inquiry) fn other_clusters(node: &LocalNode) -> Vec<OtherCluster> {
     let others = node.service().node().status().other_clusters.into_iter();
-    let sightings = others.map(|other| Sighting {
+    let others = others.map(|other| OtherCluster {
         cluster_id: format!("{:032x}", other.cluster_id),
         address: other.address,
         serves: other.serves,
     });
-    sightings.collect()
+    others.collect()
 }
 
 impl Cluster {
-    pub(super) fn other_clusters(&self, check: &mut Check) {
+    pub(super) fn clusters(&self, check: &mut Check) {
         let own = self.cluster_id.unwrap_or_default();
-        let others: BTreeMap<&str, &Sighting> = self
-            .sightings
+        let others: BTreeMap<&str, &OtherCluster> = self
+            .other_clusters
             .iter()
+            .flat_map(|(_, others)| others)
             .map(|other| (other.cluster_id.as_str(), other))
             .collect();
         let (level, own_state) = match self.is_held {
@@ -74,9 +75,11 @@ impl Cluster {
         let places: BTreeSet<String> = members.filter_map(place).collect();
         // People who place each node themselves often give all of them one network.
         if voters.clone().count() < 3 || (places.len() < 2 && !has_zones && self.voters_wanted.is_none()) {
-            return;
+            return check.omit();
         }
-        let is_placed = !places.is_empty();
+        if places.is_empty() {
+            return check.omit();
+        }
         for crowded in places {
             let all = voters.clone().count();
             let there = voters
@@ -97,8 +100,6 @@ impl Cluster {
                 check.add(Warning, message, advice);
             }
         }
-        if is_placed {
-            check.or_ok("no zone or network has most of the votes".to_owned());
-        }
+        check.or_ok("no zone or network has most of the votes".to_owned());
     }
 }

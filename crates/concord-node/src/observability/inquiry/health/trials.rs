@@ -11,6 +11,7 @@ use futures::FutureExt as _;
 use futures::future::join_all;
 
 use super::encryption::Encryption;
+use crate::backups::archive::Past;
 use crate::lifecycle::local::LocalNode;
 
 /// How long the leader may commit nothing, and a member store nothing.
@@ -19,8 +20,11 @@ const COMMIT_TIMEOUT: Duration = Duration::from_millis(2_500);
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a member waits for its trials.
 pub(super) const TRIALS_TIMEOUT: Duration = Duration::from_millis(2_750);
-/// The time between two regular trials of a bucket, because its requests cost money.
-const BUCKET_INTERVAL: Duration = Duration::from_secs(15 * 60);
+/// The time between two regular trials of a bucket on the leader, in intervals of the archive. An idle archive sends over
+/// 240 requests in that time, so the trials stay below a tenth.
+const BUCKET_TICKS: u32 = 900;
+/// That interval without an archive.
+const TICK_DEFAULT: Duration = Duration::from_secs(1);
 const ALWAYS: (Duration, Duration) = (Duration::ZERO, TRIALS_TIMEOUT);
 
 /// Why the cluster is checked.
@@ -28,8 +32,8 @@ const ALWAYS: (Duration, Duration) = (Duration::ZERO, TRIALS_TIMEOUT);
 pub(in crate::observability::inquiry) enum Occasion {
     /// A caller has asked.
     Request,
-    /// The regular check for metrics and the log. It appends no entry, and leaves the archive and the cluster record to
-    /// the tasks that read them anyway.
+    /// The regular check for metrics and the log. It appends no entry, and repeats a passed trial of a bucket only
+    /// after [`bucket_interval`].
     Routine,
 }
 
@@ -65,6 +69,8 @@ pub(in crate::observability::inquiry) struct Trials {
 pub(super) struct Audit {
     pub(super) missing: Option<String>,
     pub(super) lost_lines: u64,
+    /// Why the trial has not succeeded.
+    pub(super) failure: Option<String>,
 }
 
 wire_enums! {
@@ -76,7 +82,7 @@ wire_structs! {
         commit, connections, files, has_lost_log, certificates, backups, has_backups_inside, encryption, archive,
         has_archive_error, record, audit, alarms,
     }
-    Audit { missing, lost_lines }
+    Audit { missing, lost_lines, failure }
 }
 
 /// Runs the trials of this node, all at the same time.
@@ -84,7 +90,11 @@ pub(in crate::observability::inquiry) async fn trials(node: &LocalNode, occasion
     let (service, runs) = (node.service(), &node.running().trials);
     let place = service.backups();
     let of_place = match occasion == Occasion::Routine && place.is_bucket {
-        true => (BUCKET_INTERVAL, TRIALS_TIMEOUT),
+        true => {
+            let (status, tick) = (service.node().status(), place.archive().map(Past::tick));
+            let leads = status.leader == Some(status.node_id);
+            (bucket_interval(tick, leads, status.members.len()), TRIALS_TIMEOUT)
+        }
         false => ALWAYS,
     };
     let (commit, connections, files, certificates, backups, keys, archive, record, audit) = futures::join!(
@@ -94,10 +104,11 @@ pub(in crate::observability::inquiry) async fn trials(node: &LocalNode, occasion
         runs.certificates.run(ALWAYS, certificates(node)).boxed(),
         runs.backups.run(of_place, backups(node)).boxed(),
         runs.keys.run(of_place, super::encryption::examine(node)).boxed(),
-        runs.archive.run(ALWAYS, archive(node, occasion)).boxed(),
-        runs.record.run(ALWAYS, record(node, occasion)).boxed(),
+        runs.archive.run(of_place, archive(node)).boxed(),
+        runs.record.run(of_place, record(node)).boxed(),
         audit(node).boxed(),
     );
+    let epoch_error = service.node().status().epoch.and_then(|epoch| epoch.error);
     Trials {
         commit,
         connections,
@@ -109,10 +120,23 @@ pub(in crate::observability::inquiry) async fn trials(node: &LocalNode, occasion
         encryption: Encryption::of(node, keys),
         archive,
         has_archive_error: place.archive().is_some_and(|archive| archive.has_error()),
-        record,
+        // The task that keeps the record may have failed since the trial.
+        record: record.map(|tried| tried.and(epoch_error.map_or(Ok(()), Err))),
         audit,
         alarms: node.running().alarms(),
     }
+}
+
+/// Returns the time between two regular trials of a bucket, whose requests cost money. The followers together try as
+/// often as the leader, so the number of requests does not grow with the cluster.
+pub(super) fn bucket_interval(archive_tick: Option<Duration>, leads: bool, members: usize) -> Duration {
+    let turns = if leads {
+        1
+    } else {
+        members.saturating_sub(1).max(1)
+    };
+    let ticks = BUCKET_TICKS.saturating_mul(u32::try_from(turns).unwrap_or(u32::MAX));
+    archive_tick.unwrap_or(TICK_DEFAULT).saturating_mul(ticks)
 }
 
 // A trial may outlast its caller. So each keeps only the parts that it needs, and not the node.
@@ -170,8 +194,8 @@ fn backups(node: &LocalNode) -> impl Future<Output = Result<Option<String>, Stri
     }
 }
 
-fn archive(node: &LocalNode, occasion: Occasion) -> impl Future<Output = Result<(), String>> + use<> {
-    let archive = node.past().filter(|_| occasion == Occasion::Request);
+fn archive(node: &LocalNode) -> impl Future<Output = Result<(), String>> + use<> {
+    let archive = node.past();
     async move {
         if let Some(archive) = archive {
             archive.confirm_proof().await;
@@ -180,17 +204,9 @@ fn archive(node: &LocalNode, occasion: Occasion) -> impl Future<Output = Result<
     }
 }
 
-fn record(node: &LocalNode, occasion: Occasion) -> impl Future<Output = Result<(), String>> + use<> {
+fn record(node: &LocalNode) -> impl Future<Output = Result<(), String>> + use<> {
     let raft = node.service().node().clone();
-    async move {
-        if occasion == Occasion::Request {
-            raft.try_record().boxed().await?;
-        }
-        raft.status()
-            .epoch
-            .and_then(|epoch| epoch.error)
-            .map_or(Ok(()), Err)
-    }
+    async move { raft.try_record().boxed().await }
 }
 
 async fn audit(node: &LocalNode) -> Option<Audit> {
@@ -198,6 +214,7 @@ async fn audit(node: &LocalNode) -> Option<Audit> {
     status.enabled.then_some(Audit {
         missing: status.missing,
         lost_lines: status.lost,
+        failure: status.failure,
     })
 }
 
