@@ -26,6 +26,7 @@ mod hold;
 mod index;
 mod key;
 mod lease;
+mod output_format;
 mod params;
 mod query;
 mod start;
@@ -63,11 +64,12 @@ pub(crate) use self::key::{
     ScanArgs, TouchArgs, TxnArgs,
 };
 pub(crate) use self::lease::{LeaseCommand, PageArgs};
+pub(crate) use self::output_format::asks_for_json;
 pub(crate) use self::params::ParamArgs;
 pub(crate) use self::query::QueryArgs;
 pub use self::start::{ConfigArgs, ConfigCommand, StartArgs};
 pub(crate) use self::subscription::{ConsumeArgs, SubscriptionCommand};
-pub(crate) use self::suggest::suggest_command;
+pub(crate) use self::suggest::{suggest_command, suggest_separator};
 pub(crate) use self::tenant::{CreateTenantArgs, ExportFormat, QuotaName, TenantCommand};
 pub(crate) use self::tls::{TlsArgs, TlsBeforeArgs};
 pub(crate) use self::top::TopArgs;

@@ -30,7 +30,7 @@ pub fn main(node: NodeCommands) -> ExitCode {
     let mut shape = args::fitted(shape, output::window_columns());
     let matches = shape
         .try_get_matches_from_mut(std::env::args_os())
-        .unwrap_or_else(|error| exit(&args::suggest_command(error, &shape)));
+        .unwrap_or_else(|error| exit(&args::suggest_separator(args::suggest_command(error, &shape))));
     args::check_values(&mut shape, &matches, std::env::args_os()).unwrap_or_else(|error| exit(&error));
     let Cli { before, command } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit(&error));
     // For `diff`, the code 1 means that there are differences.
@@ -42,11 +42,16 @@ pub fn main(node: NodeCommands) -> ExitCode {
     };
     let client = match client_args(&before, &command, &matches) {
         Ok(client) => client,
-        Err(error) => return print_error(&error, false),
+        Err(error) => return print_error(&error, asks_for_json()),
     };
-    let as_json = client
-        .as_ref()
-        .is_some_and(|client| client.output == Output::Json);
+    let local_output = || {
+        leaf_of(&matches)
+            .try_get_one::<Output>("output")
+            .ok()
+            .flatten()
+            .copied()
+    };
+    let as_json = client.as_ref().map(|client| client.output).or_else(local_output) == Some(Output::Json);
     match run(command, client) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => print_error(&error, as_json),
@@ -56,11 +61,41 @@ pub fn main(node: NodeCommands) -> ExitCode {
 /// Prints an error of the command line, or the help, and ends the process. A misplaced secret is not repeated.
 fn exit(error: &clap::Error) -> ! {
     let text = error.render().to_string();
+    if error.use_stderr()
+        && error.kind() != ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+        && asks_for_json()
+    {
+        // The paragraphs from the usage on are for people.
+        let is_help = |part: &&str| part.starts_with("Usage:") || part.starts_with("For more information");
+        let parts = text
+            .trim_start_matches("error: ")
+            .split("\n\n")
+            .take_while(|part| !is_help(part));
+        let words: Vec<&str> = parts.flat_map(str::split_whitespace).collect();
+        print_error(&CliError::Usage(words.join(" ")), true);
+        std::process::exit(error.exit_code());
+    }
     let shown = without_secrets(&text);
     if shown == text || !error.use_stderr() {
         error.exit();
     }
     clap::Error::raw(error.kind(), shown.trim_start_matches("error: ")).exit()
+}
+
+/// Returns whether errors must be JSON, if the command line has not given the options of a command.
+fn asks_for_json() -> bool {
+    args::asks_for_json(
+        std::env::args_os(),
+        std::env::var("CONCORD_OUTPUT").ok().as_deref(),
+    )
+}
+
+/// Returns the arguments of the last subcommand.
+fn leaf_of(mut matches: &ArgMatches) -> &ArgMatches {
+    while let Some((_, deeper)) = matches.subcommand() {
+        matches = deeper;
+    }
+    matches
 }
 
 /// Prints an error and returns its exit code.
@@ -96,15 +131,12 @@ fn client_args(
         return match given.into_iter().find(|(_, given)| *given) {
             Some((flag, _)) => {
                 let message = format!("`{flag}` is for commands that ask a running cluster");
-                Cli::command().error(ErrorKind::UnknownArgument, message).exit()
+                exit(&Cli::command().error(ErrorKind::UnknownArgument, message))
             }
             None => Ok(None),
         };
     };
-    let mut leaf = matches;
-    while let Some((_, deeper)) = leaf.subcommand() {
-        leaf = deeper;
-    }
+    let leaf = leaf_of(matches);
     let is_own = |name: &str| leaf.value_source(name) == Some(ValueSource::CommandLine);
     let mut client = own.clone();
     if let Some(endpoints) = before.endpoints.as_ref().filter(|_| !is_own("endpoints")) {

@@ -25,7 +25,7 @@ pub(crate) struct LockArgs {
     /// With `list`: only locks whose names start with this prefix. ID# selects those of a tenant.
     #[arg(long, conflicts_with = "command")]
     pub(crate) prefix: Option<String>,
-    /// A text about the holder that others can read.
+    /// A text about the holder that others can read. Without it, the id of this process and the name of this machine.
     #[arg(long)]
     pub(crate) owner: Option<String>,
     #[command(flatten)]

@@ -1,6 +1,6 @@
-//! Suggests a command for a name that users know from another store. `clap` only finds similar spellings.
+//! Suggests a command for a name that users know from another store, and a missing `--`. `clap` only finds similar spellings.
 
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, Error};
 
 /// The familiar names, and the command that does their work.
@@ -27,6 +27,20 @@ pub(crate) fn suggest_command(mut error: Error, program: &Command) -> Error {
     error
 }
 
+/// Adds a tip to the error about a command to run that lacks `--` before it.
+pub(crate) fn suggest_separator(mut error: Error) -> Error {
+    let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let given = text(ContextKind::InvalidArg);
+    if error.kind() == ErrorKind::UnknownArgument
+        && !given.starts_with('-')
+        && text(ContextKind::Usage).contains("-- <COMMAND>")
+    {
+        let tip = format!("to run it as the command, put '--' before it: '-- {given} ...'");
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
+}
+
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory as _;
@@ -38,7 +52,7 @@ mod tests {
         let error = program
             .try_get_matches_from_mut(format!("concord {arguments}").split(' '))
             .unwrap_err();
-        suggest_command(error, &program).to_string()
+        suggest_separator(suggest_command(error, &program)).to_string()
     }
 
     #[test]
@@ -50,5 +64,17 @@ mod tests {
             }
         }
         assert!(!message("cert list").contains("scan"));
+    }
+
+    #[test]
+    fn a_command_to_run_needs_the_separator() {
+        for line in [
+            "lock L echo hi",
+            "lock --ttl 5s L echo -n",
+            "election campaign E me echo",
+        ] {
+            assert!(message(line).contains("'-- echo ...'"), "{}", message(line));
+        }
+        assert!(!message("ttl a b").contains("as the command"));
     }
 }

@@ -3,12 +3,13 @@
 mod descendants;
 mod job;
 
-use std::fs::{File, Metadata};
+use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
 
+use concord_input::path::FileId;
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
@@ -41,9 +42,8 @@ pub(crate) fn is_regular(file: &File) -> io::Result<bool> {
 
 /// Returns whether a path leads to an open file.
 pub(crate) fn is_path_of(path: &Path, file: &File) -> bool {
-    let identity = |facts: Metadata| (facts.dev(), facts.ino());
     let both = path.metadata().ok().zip(file.metadata().ok());
-    both.is_some_and(|(named, open)| identity(named) == identity(open))
+    both.is_some_and(|(named, open)| FileId::of(&named) == FileId::of(&open))
 }
 
 /// Returns whether a path is in a place where nothing can be replaced by a rename.
@@ -128,4 +128,9 @@ impl Signals {
             hangup: signal(SignalKind::hangup())?,
         })
     }
+}
+
+/// Returns the name of this machine.
+pub(crate) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }

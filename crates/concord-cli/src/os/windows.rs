@@ -121,3 +121,7 @@ impl Signals {
         })
     }
 }
+
+pub(crate) fn host_name() -> String {
+    std::env::var("COMPUTERNAME").unwrap_or_default()
+}

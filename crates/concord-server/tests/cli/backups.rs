@@ -161,7 +161,7 @@ async fn a_person_confirms_a_restore_and_a_program_does_not() {
     let words = ["backup", "restore", text(&file)];
     let (exit, seen) = on_terminal(node, &words, "\n");
     assert!(exit == Some(2) && seen.contains("nothing was changed"), "{seen}");
-    assert!(seen.contains("revision 2, 1 keys, created at"), "{seen}");
+    assert!(seen.contains("revision 2, 1 key, created at"), "{seen}");
     assert_eq!(ok(node, &["get", "k"]), "new\n");
     let (exit, seen) = on_terminal(node, &words, "yes\n");
     assert!(
@@ -267,7 +267,7 @@ async fn damage_without_another_copy_is_listed_and_the_rest_can_be_recovered() {
         text(&segment),
         " at byte ",
         lost,
-        "with 1 requests",
+        "with 1 request",
         "--up-to-damage",
     ];
     assert!(

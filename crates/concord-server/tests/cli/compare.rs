@@ -119,7 +119,7 @@ async fn an_import_does_what_its_dry_run_lists() {
 
     let plan = import("--prefix a/ --prune --dry-run");
     assert!(plan.contains("change a/k7\ncreate a/k70\n") && plan.contains("delete a/surplus0\n"));
-    assert!(plan.ends_with("would create 298, change 1 and delete 300 keys; 1 stay as they are\n"));
+    assert!(plan.ends_with("would create 298, change 1 and delete 300 keys; 1 stays as it is\n"));
     assert!(
         import("--if-absent --dry-run")
             .ends_with("create 298, change 0 and delete 0 keys; 2 stay as they are\n")

@@ -61,6 +61,17 @@ async fn a_context_has_endpoints_and_flags_and_variables_override_it() {
         "an option that names the context goes before a variable"
     );
 
+    let missing = here.path().join("missing.toml");
+    let without = |words: &[&str]| {
+        run(
+            &missing,
+            &[&["get", "k", "--endpoints", &endpoints][..], words].concat(),
+            &[],
+        )
+    };
+    assert_eq!(stdout(&without(&[])), "v\n");
+    assert!(stderr(&without(&["--context", "on"])).contains("missing.toml"));
+
     let changed = run(&file, &["context", "use", "on"], &[]);
     assert!(changed.status.success(), "{}", stderr(&changed));
     assert_eq!(stdout(&run(&file, &["get", "k"], &[])), "v\n");

@@ -35,6 +35,18 @@ async fn a_file_is_read_in_the_format_of_its_name() {
     assert!(stderr(&refused).contains("--format env"), "{refused:?}");
     run_with_input(node, &["import", "-", "--format", "env"], b"PORT=80 # web\n");
     assert_eq!(ok(node, &["get", "PORT"]), "80\n");
+    for (format, text) in [
+        ("json", r#"{"key":"a","value":1}"#),
+        ("csv", "key,value\na,1\n"),
+        ("env", "a=1\n"),
+    ] {
+        let words = ["import", "-", "--format", format, "--from-line", "9"];
+        let done = run_with_input(node, &words, text.as_bytes());
+        assert!(
+            done.status.success() && stderr(&done).contains("no record in line 9 or later"),
+            "{done:?}"
+        );
+    }
 }
 
 #[tokio::test]
@@ -44,8 +56,8 @@ async fn keys_that_expire_are_not_taken_for_permanent() {
     let records = br#"{"key":"old","value":"v","expires_at":1700000000000}
         {"key":"new","value":"v","expires_at":"2060-01-01T00:00:00Z"}"#;
     let done = run_with_input(node, &["import", "-"], records);
-    assert_eq!(stdout(&done), "wrote 1 records\n", "{done:?}");
-    assert!(stderr(&done).contains("left out 1 records"), "{done:?}");
+    assert_eq!(stdout(&done), "wrote 1 record\n", "{done:?}");
+    assert!(stderr(&done).contains("left out 1 record"), "{done:?}");
     fails(node, &["get", "old"], 3, "not_found");
     let json = |words: &[&str]| {
         serde_json::from_str::<Value>(&ok(node, &[words, &["-o", "json"]].concat())).unwrap()

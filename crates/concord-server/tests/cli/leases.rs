@@ -17,7 +17,7 @@ async fn leases_carry_keys_until_they_are_revoked() {
     );
     assert!(ok(node, &["lease", "keep-alive", &lease]).contains(&lease));
     assert!(ok(node, &["lease", "list"]).contains(&lease));
-    assert!(ok(node, &["lease", "revoke", &lease]).contains("1 keys deleted"));
+    assert!(ok(node, &["lease", "revoke", &lease]).contains("1 key deleted"));
     fails(node, &["get", "k"], 3, "not_found");
     for words in [
         &["lease", "info", &lease][..],

@@ -86,6 +86,23 @@ async fn a_background_process_holds_the_lock_and_a_daemon_does_not() {
     assert!(exists(&daemon));
 }
 
+#[tokio::test]
+async fn a_waiting_process_names_the_process_that_holds_the_lock() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let mut held = start(node, "0s", "echo $PPID; cat");
+    let holder = format!("`process {} on ", held.line());
+    fails(node, &TRY_LOCK, 5, &format!("the holder is {holder}"));
+    let mut waiting = start(node, "0s", "true");
+    let note = waiting.error_line();
+    assert!(
+        note.contains("waiting for job") && note.contains(&holder),
+        "{note}"
+    );
+    held.end_input();
+    assert_eq!(waiting.exit_code().await, Some(0));
+}
+
 /// An interactive shell on a terminal of its own.
 struct Shell {
     child: Child,

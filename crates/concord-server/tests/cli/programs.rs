@@ -93,7 +93,7 @@ async fn an_export_of_any_size_is_imported_as_it_was() {
     let exported = run(node, &["export", "n:"]);
     assert_eq!(stdout(&exported).lines().count(), 1_204);
     assert!(
-        stderr(&exported).contains("left out 1 keys that are attached to leases"),
+        stderr(&exported).contains("left out 1 key with a lease"),
         "{}",
         stderr(&exported)
     );
@@ -131,14 +131,14 @@ async fn everything_is_deleted_only_when_that_is_said() {
     }
     ok(node, &["query", "--delete", "--prefix", "b"]);
     assert_eq!(ok(node, &["get", "a"]), "1\n");
-    assert!(ok(node, &["query", "--delete", "--all"]).contains("1 keys deleted"));
+    assert!(ok(node, &["query", "--delete", "--all"]).contains("1 key deleted"));
     fails(node, &["get", "a"], 3, "not_found");
     // Empty filters are those of unset variables.
     ok(node, &["put", "a", "1"]);
     let words = [
         "query", "--delete", "--all", "--prefix", "", "--glob", "", "--limit", "9",
     ];
-    assert!(ok(node, &words).contains("1 keys deleted"));
+    assert!(ok(node, &words).contains("1 key deleted"));
 }
 
 #[tokio::test]

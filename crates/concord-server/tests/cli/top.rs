@@ -31,7 +31,7 @@ async fn the_display_shows_every_node_also_without_an_answer() {
     let line = |part: &str| text.lines().find(|line| line.contains(part)).unwrap_or_default();
     assert!(line(&node.http.to_string()).contains("leader"), "{text}");
     assert!(line(&silent.to_string()).contains("unreachable"), "{text}");
-    assert!(line("revision").contains("1 keys"), "{text}");
+    assert!(line("revision").contains("1 key"), "{text}");
 }
 
 #[tokio::test]

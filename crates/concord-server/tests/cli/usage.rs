@@ -43,6 +43,35 @@ fn wrong_usage_exits_with_2_and_an_unreachable_node_with_7() {
 }
 
 #[test]
+fn errors_before_the_first_request_are_json_too() {
+    let dir = tempfile::tempdir().unwrap();
+    for (line, exit, text) in [
+        ("get k --colour -o json", 2, "unexpected argument '--colour'"),
+        ("-o json get", 2, "required arguments"),
+        ("incr k --by x --output=json", 2, "invalid value 'x'"),
+        ("put k --tll -o json", 2, "there is no option"),
+        ("-o json man", 2, "is for commands that ask"),
+        ("get k --context none -o json", 2, "there is no context"),
+        ("doctor absent -o json", 3, "absent"),
+    ] {
+        let output = concord()
+            .current_dir(&dir)
+            .args(line.split(' '))
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(exit), "{line}: {output:?}");
+        let answer: serde_json::Value = serde_json::from_str(stderr(&output)).unwrap_or_default();
+        let message = answer["error"]["message"].as_str().unwrap_or_default();
+        assert!(
+            message.contains(text) && !message.contains("Usage:"),
+            "{line}: {output:?}"
+        );
+    }
+    let help = concord().args(["get", "-o", "json", "--help"]).output().unwrap();
+    assert!(help.status.success() && stdout(&help).contains("Usage:"));
+}
+
+#[test]
 fn configuration_errors_name_the_place_and_exit_with_2() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("c.toml");

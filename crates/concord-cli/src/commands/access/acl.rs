@@ -1,6 +1,7 @@
 //! `concord acl`: narrows roles to some keys.
 
 use concord_auth::Name;
+use concord_core::plural::counted;
 use concord_http::json::{AclBody, RoleBody, permissions};
 use concord_kv::Concord;
 use serde_json::json;
@@ -57,8 +58,7 @@ pub(crate) async fn acls(
                 .narrow_role(role, pattern, permissions(given.names())?)
                 .await?
                 .tokens;
-            let tokens = if count == 1 { "token" } else { "tokens" };
-            let effect = format!("the ACL narrows {count} {tokens} with the role {role}");
+            let effect = format!("the ACL narrows {} with the role {role}", counted(count, "token"));
             if out.is_json() || matches!(command, AclCommand::Create { .. }) {
                 out.answer(
                     &json!({ "changed": true, "tokens_narrowed": count }),

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use concord_core::calendar;
+use concord_core::plural::counted;
 use concord_query::when;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
@@ -200,8 +201,8 @@ fn about(line: &Value) -> String {
     if let Some(keys) = line.get("keys") {
         let first = keys.get("first").and_then(|first| first.get(0)).and_then(one);
         return format!(
-            "{} keys, first {}",
-            plain(keys.get("count")),
+            "{}, first {}",
+            counted(plain(keys.get("count")), "key"),
             first.unwrap_or_default()
         );
     }
@@ -322,10 +323,10 @@ async fn verify(session: &mut Session, args: &AuditVerifyArgs) -> Result<(), Cli
     if is_intact {
         return Ok(());
     }
-    let found = plain(report.get("findings_total"));
+    let found = counted(plain(report.get("findings_total")), "finding");
     Err(CliError::Request {
         code: "corrupt",
-        message: format!("the audit log was changed or damaged: {found} findings"),
+        message: format!("the audit log was changed or damaged: {found}"),
     })
 }
 

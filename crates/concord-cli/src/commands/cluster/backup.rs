@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use concord_core::Store;
 use concord_core::ids::NodeId;
+use concord_core::plural::counted;
 use concord_raft::StorageError;
 use concord_raft::backup::{BackupFile, BackupHeader, EncryptionKeys};
 use concord_raft::offline::{self, OfflineError};
@@ -371,10 +372,7 @@ fn state_of(backup: &Value) -> String {
         plain(backup.pointer("/counts/keys")),
     );
     let at = moment(backup.get("created_at").and_then(Value::as_u64));
-    format!(
-        "revision {revision} of {at}, with {keys} {}",
-        if keys == "1" { "key" } else { "keys" }
-    )
+    format!("revision {revision} of {at}, with {}", counted(keys, "key"))
 }
 
 fn described(file: &BackupFile) -> Value {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use concord_core::plural::counted;
 use concord_query::duration;
 use serde_json::{Value, json};
 
@@ -45,7 +46,7 @@ pub(crate) async fn run(session: &mut Session, command: &ClusterCommand) -> Resu
         ClusterCommand::Voters { number, .. } => match number.as_deref() {
             None => return session.out.facts(voters(&answer)),
             Some("all") => "every member gets a vote".to_owned(),
-            Some(number) => format!("the cluster keeps {number} voters"),
+            Some(number) => format!("the cluster keeps {}", counted(number, "voter")),
         },
         ClusterCommand::Leave(_) => format!("node {} has left the cluster", plain(answer.get("node_id"))),
         ClusterCommand::Add { .. } => format!("node {} is a learner", plain(answer.get("node_id"))),

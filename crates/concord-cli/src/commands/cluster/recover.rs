@@ -1,6 +1,7 @@
 //! `concord cluster recover`: recovers a cluster without a quorum on its running nodes.
 
 use concord_core::options::CHANGE_TIMEOUT;
+use concord_core::plural::counted;
 use concord_remote::http::Request;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -72,10 +73,8 @@ fn print(out: &mut Out, recovery: &Recovery) -> Result<(), CliError> {
         "kept: all entries of node {survivor}, which has the newest log"
     ))?;
     if recovery.lost_entries > 0 {
-        let count = recovery.lost_entries;
-        out.line(format!(
-            "lost: {count} committed entries, which node {survivor} lacks"
-        ))?;
+        let entries = counted(recovery.lost_entries, "committed entry");
+        out.line(format!("lost: {entries}, which node {survivor} lacks"))?;
     }
     out.line("may be lost: writes that reached only the missing voters. Their number is unknown")?;
     out.line(match recovery.done {

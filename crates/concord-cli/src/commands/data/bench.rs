@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use concord_core::plural::counted;
 use concord_kv::lease::LeaseId;
 use concord_kv::write::Written;
 use concord_kv::{Concord, Error};
@@ -340,10 +341,10 @@ fn print(session: &mut Session, args: &BenchArgs, found: &Found) -> Result<(), C
         }));
     }
     session.out.line(format!(
-        "{} callers, {} keys of {} bytes, {:.1} s",
-        args.callers,
-        args.keys,
-        args.value_bytes,
+        "{}, {} of {}, {:.1} s",
+        counted(args.callers, "caller"),
+        counted(args.keys, "key"),
+        counted(args.value_bytes, "byte"),
         took.as_secs_f64()
     ))?;
     let head = [

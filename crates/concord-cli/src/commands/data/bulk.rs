@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use concord_core::Timestamp;
 use concord_core::limits::BATCH_ITEMS_MAX;
+use concord_core::plural::counted;
 use concord_http::json::in_page;
 use concord_kv::Concord;
 use concord_kv::read::GetMany;
@@ -96,7 +97,7 @@ async fn delete_prefix(db: &Concord, out: &mut Out, prefix: &str, args: &DeleteA
     if args.dry_run {
         let found = db.scan().prefix(prefix).count().await?;
         let answer = json!({ "dry_run": true, "revision": found.revision.get(), "count": found.count });
-        return out.answer(&answer, format!("would delete {} keys", found.count));
+        return out.answer(&answer, format!("would delete {}", counted(found.count, "key")));
     }
     let done = args
         .idempotency

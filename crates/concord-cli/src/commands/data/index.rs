@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use concord_core::plural::counted;
 use concord_http::json::IndexBody;
 use concord_kv::index::{CreateIndex, IndexProgress, IndexStatus, IndexValue, Lookup};
 use concord_kv::limits::SCAN_PAGE_DEFAULT;
@@ -141,7 +142,7 @@ fn print(out: &mut Out, answer: &Value, indexes: &[IndexStatus]) -> Result<(), C
 /// Describes the build progress of an index.
 fn state_of(index: &IndexBody) -> String {
     match (index.keys_visited, index.since_revision, &index.duplicate) {
-        (Some(keys), ..) => format!("filling, {keys} keys"),
+        (Some(keys), ..) => format!("filling, {}", counted(keys, "key")),
         (_, Some(revision), _) => format!("since revision {revision}"),
         (.., Some(key)) => cell(&format!("failed at {key}")),
         _ if index.failure.is_some() => "failed: the store is full".to_owned(),

@@ -16,6 +16,7 @@ mod tests;
 use std::fmt::{self, Write as _};
 use std::io::{self, BufReader, Read};
 
+use concord_core::plural::counted;
 use concord_input::text::TextReader;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
@@ -181,8 +182,8 @@ impl Lines {
     pub(crate) fn note_expired(&self) {
         if self.expired > 0 {
             crate::output::note(&format!(
-                "left out {} records whose `expires_at` has passed",
-                self.expired
+                "left out {} whose `expires_at` has passed",
+                counted(self.expired, "record")
             ));
         }
     }

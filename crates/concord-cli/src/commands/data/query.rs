@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use concord_core::limits::DELETE_WHERE_KEYS_MAX;
+use concord_core::plural::counted;
 use concord_http::json::{PlanBody, QueryAnswer};
 use concord_kv::query::Query;
 use concord_kv::{Concord, Error};
@@ -82,7 +83,7 @@ async fn delete(db: &Concord, out: &mut Out, args: &QueryArgs) -> Result<(), Cli
             let answer = json!({ "count": count, "more": done.more, "revision": revision });
             return out.answer(
                 &answer,
-                format!("revision {revision}, {count} keys deleted{more}"),
+                format!("revision {revision}, {} deleted{more}", counted(count, "key")),
             );
         }
     }
@@ -136,7 +137,10 @@ fn narrowed<'a>(query: Query<'a>, args: &QueryArgs) -> Query<'a> {
 /// Adds to the error of a delete how to go on.
 fn with_advice(error: CliError, args: &QueryArgs, deleted: u64) -> CliError {
     let hint = if deleted > 0 {
-        format!("earlier requests deleted {deleted} keys; run the same command again to delete the rest")
+        format!(
+            "earlier requests deleted {}; run the same command again to delete the rest",
+            counted(deleted, "key")
+        )
     } else if error.code() == "batch_too_large" && !args.repeat {
         "nothing was deleted: add --repeat to delete all in several requests, or --limit N for the first N"
             .to_owned()

@@ -14,6 +14,7 @@ mod revisions;
 use std::path::Path;
 
 use concord_core::limits::{BATCH_ITEMS_MAX, TXN_OPERATIONS_MAX};
+use concord_core::plural::counted;
 use concord_http::json::details_of;
 use concord_kv::txn::{StepResult, Transaction, key};
 use serde_json::json;
@@ -60,18 +61,22 @@ pub(crate) async fn import(session: &mut Session, args: &ImportArgs) -> Result<(
     )
     .await?;
     let Done { written, existing } = done;
-    let mut line = format!("wrote {written} records");
+    let mut line = format!("wrote {}", counted(written, "record"));
     if args.if_absent {
-        line += &format!(", skipped {existing} that exist");
+        line += &format!(
+            ", skipped {existing} that {}",
+            if existing == 1 { "exists" } else { "exist" }
+        );
     }
     let deleted = match prune {
         Some(prune) => prune.finish(session, &line).await?,
         None if args.if_absent => 0,
-        // Release 0.2 prints this line in every output format.
+        // Release 0.2 prints this line also in place of JSON, so programs may parse it.
+        None if session.out.is_json() => return session.out.line(format!("wrote {written} records")),
         None => return session.out.line(line),
     };
     if args.prune {
-        line += &format!(", deleted {deleted} keys");
+        line += &format!(", deleted {}", counted(deleted, "key"));
     }
     session.out.answer(
         &json!({ "written": written, "skipped": existing, "deleted": deleted }),
@@ -144,9 +149,10 @@ async fn write_all(
 
 /// Adds to an error what is already written, and how to continue.
 fn interrupted(error: CliError, written: usize, line: usize, args: &ImportArgs) -> CliError {
+    let written = counted(written, "record");
     let mut hint = match args.prune {
-        true => format!("wrote {written} records and deleted none; run the whole import again"),
-        false => format!("wrote {written} records; continue with --from-line {line}"),
+        true => format!("wrote {written} and deleted none; run the whole import again"),
+        false => format!("wrote {written}; continue with --from-line {line}"),
     };
     if error.code() == "lease_not_found" {
         hint += ", and add --skip-leased to leave out the records that have a lease";

@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use concord_core::calendar::text_ms;
 use concord_core::limits::UNDO_LISTED_MAX;
+use concord_core::plural::counted;
 use concord_http::json::UndoAnswer;
 use concord_kv::undo::{Counts, Point, Report, Skip, Undo};
 use concord_kv::{ErrorKind, Revision};
@@ -102,7 +103,12 @@ async fn batches(out: &mut Out, undo: Undo<'_>, stage: Stage) -> Result<(), CliE
     let (mut from, mut written) = (None, 0);
     loop {
         let batch = undo.clone().batch(from).await;
-        let hint = || format!("wrote {written} keys; run the command again for the rest");
+        let hint = || {
+            format!(
+                "wrote {}; run the command again for the rest",
+                counted(written, "key")
+            )
+        };
         let report = batch.map_err(|error| stopped(error, &hint()))?;
         print(out, &report, stage)?;
         out.flush()?;

@@ -68,7 +68,7 @@ pub(crate) fn fill(
     wanted: Option<&str>,
     is_said: impl Fn(&str) -> bool,
 ) -> Result<(), CliError> {
-    let Some(file) = File::find()? else {
+    let Some(mut file) = File::find()? else {
         return match wanted {
             Some(name) => Err(CliError::Usage(format!(
                 "there is no context `{name}`, because there is no contexts file: set {FILE_VARIABLE}"
@@ -76,6 +76,8 @@ pub(crate) fn fill(
             None => Ok(()),
         };
     };
+    // Without endpoints, the command would go to the default one in place of the intended cluster.
+    file.is_required &= wanted.is_some() || !is_said("endpoints");
     let mut contexts = file.read()?;
     let Some(name) = wanted
         .map(str::to_owned)
@@ -156,10 +158,10 @@ fn list(file: Option<&File>, output: Output) -> Result<(), CliError> {
     out.flush()
 }
 
-/// The contexts file. It may be missing, unless the user has set its path.
+/// The contexts file. It may be missing, unless the user has set its path and the command needs it.
 struct File {
     path: PathBuf,
-    is_named: bool,
+    is_required: bool,
 }
 
 impl File {
@@ -172,7 +174,10 @@ impl File {
                 None => PathBuf::from(named),
             };
             let is_none = path.as_os_str().is_empty();
-            return Ok((!is_none).then_some(Self { path, is_named: true }));
+            return Ok((!is_none).then_some(Self {
+                path,
+                is_required: true,
+            }));
         }
         let absolute = |path: PathBuf| path.is_absolute().then_some(path);
         let settings = of("XDG_CONFIG_HOME").map(PathBuf::from).and_then(absolute);
@@ -180,7 +185,7 @@ impl File {
         let directory = settings.or_else(|| home().map(|home| home.join(".config")));
         Ok(directory.map(|directory| Self {
             path: directory.join("concord/contexts.toml"),
-            is_named: false,
+            is_required: false,
         }))
     }
 
@@ -193,7 +198,7 @@ impl File {
     fn text(&self) -> Result<(String, Encoding), CliError> {
         match TextFile::read(&self.path) {
             Ok(file) => Ok((file.text.to_string(), file.encoding)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound && !self.is_named => {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound && !self.is_required => {
                 Ok((String::new(), Encoding::of(&[])))
             }
             Err(error) if error.kind() == std::io::ErrorKind::FileTooLarge => Err(self.wrong(error)),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use concord_core::Store;
+use concord_core::plural::counted;
 use concord_raft::offline::{self, Examination, LogFacts, Loss, Severity, examine_with_keys};
 use concord_raft::os::OsDisk;
 use serde_json::{Value, json};
@@ -118,7 +119,7 @@ fn print_log(out: &mut Out, log: &LogFacts) -> Result<(), CliError> {
         ("last entry", position(log.last)),
         (
             "entries",
-            format!("{} with {} requests", log.entries, log.requests),
+            format!("{} with {}", log.entries, counted(log.requests, "request")),
         ),
     ])?;
     for segment in &log.segments {

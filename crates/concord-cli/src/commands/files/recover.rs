@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use concord_core::Store;
 use concord_core::ids::{Millis, Revision};
+use concord_core::plural::counted;
 use concord_raft::StorageError;
 use concord_raft::offline::{Forced, Loss, OfflineError, Survivor, SurvivorFacts, resume_recovery};
 use concord_raft::os::{OsClock, OsDisk, OsEntropy};
@@ -146,9 +147,10 @@ fn losses(facts: &SurvivorFacts) -> Vec<String> {
     let mut lines = Vec::new();
     if facts.unconfirmed_entries > 0 {
         lines.push(format!(
-            "kept: {} entries with {} requests after the last known committed entry. Each may or may not \
+            "kept: {} with {} after the last known committed entry. Each may or may not \
              have been acknowledged; none was rejected",
-            facts.unconfirmed_entries, facts.unconfirmed_requests
+            counted(facts.unconfirmed_entries, "entry"),
+            counted(facts.unconfirmed_requests, "request")
         ));
     }
     lines.push(format!(

@@ -4,6 +4,7 @@
 //! The queue and the renewal are those of the handle. The lease belongs to this module, which revokes it before the
 //! process exits. So an interrupted wait leaves no place in the queue.
 
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::pin::pin;
 use std::process::Command;
@@ -13,16 +14,17 @@ use concord_http::json::ttl_text;
 use concord_kv::interface::recipes::{Application, Kind, Place};
 use concord_kv::lease::HeldLease;
 use concord_kv::recipes::Guard;
-use concord_kv::{Concord, Value};
+use concord_kv::{Concord, Error, ErrorKind, Value};
 use tokio::time::{sleep, timeout};
 
 use crate::args::{HoldArgs, LockArgs};
 use crate::error::CliError;
-use crate::os::{Job, Signal, Signals};
+use crate::os::{Job, Signal, Signals, host_name};
 use crate::output::note;
+use crate::output::records::value_cell;
 use crate::session::Session;
 
-/// How long the rest of a job may outlast its command before a note says why the name is still held.
+/// How long a wait for the name, or for the rest of a job, may take before a note says why.
 const NOTE_DELAY: Duration = Duration::from_secs(1);
 /// How often a job is killed, and how long it gets to end each time.
 const KILLS_MAX: usize = 50;
@@ -39,9 +41,10 @@ pub(crate) async fn lock(session: &mut Session, args: &LockArgs) -> Result<(), C
             _ => Err(CliError::Usage(usage.to_owned())),
         };
     }
-    let owner = args.owner.as_deref().unwrap_or_default();
+    let process = || format!("process {} on {}", std::process::id(), host_name());
+    let owner = args.owner.clone().unwrap_or_else(process);
     let run = async |held: Held<'_>| held.run(&args.command, "LOCK", args.hold.grace).await;
-    hold(&session.db, (Kind::Lock, &args.name), owner, &args.hold, run).await
+    hold(&session.db, (Kind::Lock, &args.name), &owner, &args.hold, run).await
 }
 
 /// Waits for a name, and does the work while it is held.
@@ -75,7 +78,11 @@ pub(super) async fn hold(
             kind = signals.next() => {
                 return Err(CliError::Exited(128 + kind as u8));
             }
-            claim = claim => claim?.into(),
+            claim = claim => match claim {
+                Ok(claim) => claim.into(),
+                Err(error) => return Err(with_holder(error, &application).await),
+            },
+            never = note_holder(name, &application) => match never {},
         };
         work(Held {
             guard,
@@ -88,6 +95,35 @@ pub(super) async fn hold(
     // If this fails, the lease expires after its TTL.
     lease.revoke().await.ok();
     outcome
+}
+
+/// Describes the client that holds the name. `None` if that is this process, no client, or unknown.
+async fn other_holder(application: &Application) -> Option<String> {
+    let holder = application.line().await.ok()?.into_first()?;
+    (Some(holder.lease) != application.lease).then(|| match value_cell(&holder.value) {
+        owner if owner.is_empty() => format!("the client with lease {}", holder.lease),
+        owner => format!("`{owner}`, with lease {}", holder.lease),
+    })
+}
+
+/// Says once why this process waits.
+async fn note_holder(name: &str, application: &Application) -> Infallible {
+    sleep(NOTE_DELAY).await;
+    if let Some(holder) = other_holder(application).await {
+        note(&format!("waiting for {name}, which is held by {holder}"));
+    }
+    std::future::pending().await
+}
+
+/// Adds the holder to the error of a wait whose time is up.
+async fn with_holder(error: Error, application: &Application) -> CliError {
+    if error.kind() == ErrorKind::ConditionFailed
+        && let Some(holder) = other_holder(application).await
+    {
+        let (error, hint) = (Box::new(error.into()), format!("the holder is {holder}"));
+        return CliError::Stopped { error, hint };
+    }
+    error.into()
 }
 
 /// A name that this process holds.

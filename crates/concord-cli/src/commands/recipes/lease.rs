@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use concord_core::Timestamp;
+use concord_core::plural::counted;
 use concord_http::json::{LeaseInfoBody, ListAnswer, last_key, lease_body, ttl_text};
 use concord_kv::Concord;
 use concord_kv::lease::{GetLease, LeaseGrant, LeaseId, Leased, ListLeases};
@@ -56,7 +57,7 @@ pub(crate) async fn run(
             let (revision, keys) = (revoked.revision.get(), revoked.keys);
             out.answer(
                 &json!({ "revision": revision, "keys": keys }),
-                format!("revision {revision}, {keys} keys deleted"),
+                format!("revision {revision}, {} deleted", counted(keys, "key")),
             )
         }
         LeaseCommand::Info { id, page, cursor, .. } => {

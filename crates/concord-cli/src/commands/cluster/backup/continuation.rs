@@ -1,7 +1,9 @@
 //! `concord backup continue`: declares that the instances of an open cluster record are lost.
 
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use concord_kv::config::S3Config;
 use concord_raft::Continuation;
@@ -12,6 +14,9 @@ use serde_json::json;
 use crate::args::LocalArgs;
 use crate::error::CliError;
 use crate::output::Out;
+
+/// How long the address of a member may take to accept a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn run(
     place: &Path,
@@ -24,6 +29,10 @@ pub(super) fn run(
         None => BackupRepository::directory(place, Arc::new(BackupDisk::default())).with_keys(keys),
     };
     let found = Continuation::of(&backups)?;
+    let listening = match found.is_awaited {
+        true => listening(&found.members),
+        false => Vec::new(),
+    };
     let is_done = is_confirmed && found.is_awaited;
     if is_done {
         found.confirm(&OsEntropy)?;
@@ -34,13 +43,14 @@ pub(super) fn run(
             "epoch": found.epoch,
             "cluster_id": format!("{:032x}", found.cluster_id),
             "members": found.members,
+            "listening": listening,
             "revision": found.newest.map(|newest| newest.revision.get()),
             "state_at_ms": found.newest.map(|newest| newest.at.get()),
             "needed": found.is_awaited,
             "done": is_done,
         }))?;
     } else {
-        print(&mut out, &found, is_done)?;
+        print(&mut out, &found, &listening, is_done)?;
     }
     out.flush()?;
     match found.is_awaited && !is_done {
@@ -51,7 +61,25 @@ pub(super) fn run(
     }
 }
 
-fn print(out: &mut Out, found: &Continuation, is_done: bool) -> Result<(), CliError> {
+/// Returns the addresses that accept a connection. A new instance may have the address of a former one, and silence does
+/// not prove that a member has ended. So the result only informs the operator.
+fn listening(addresses: &[String]) -> Vec<&str> {
+    let accepts = |address: &str| {
+        let mut targets = address.to_socket_addrs().into_iter().flatten();
+        targets.any(|target| TcpStream::connect_timeout(&target, CONNECT_TIMEOUT).is_ok())
+    };
+    std::thread::scope(|scope| {
+        let attempts = addresses.iter().map(String::as_str);
+        let attempts = attempts.map(|address| scope.spawn(move || accepts(address).then_some(address)));
+        let attempts: Vec<_> = attempts.collect();
+        attempts
+            .into_iter()
+            .filter_map(|attempt| attempt.join().ok()?)
+            .collect()
+    })
+}
+
+fn print(out: &mut Out, found: &Continuation, listening: &[&str], is_done: bool) -> Result<(), CliError> {
     out.facts([
         ("cluster", format!("{:032x}", found.cluster_id)),
         ("epoch", found.epoch.to_string()),
@@ -66,7 +94,14 @@ fn print(out: &mut Out, found: &Continuation, is_done: bool) -> Result<(), CliEr
         return out.line("nothing to do: the next instance continues by itself");
     }
     for address in &found.members {
-        out.line(format!("{:<18} {address}", "last member"))?;
+        let state = match listening.contains(&address.as_str()) {
+            true => "accepts connections",
+            false => "does not answer this machine",
+        };
+        out.line(format!("{:<18} {address} {state}", "last member"))?;
+    }
+    if !listening.is_empty() {
+        out.line("warning: the cluster may still run. Check with `concord status` that these are new instances that wait")?;
     }
     out.line("lost: all later writes, unless an instance with its data directory still runs")?;
     out.line(match is_done {

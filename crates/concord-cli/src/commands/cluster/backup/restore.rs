@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use concord_core::plural::counted;
 use concord_kv::interface::backup_policy;
 use concord_raft::StorageError;
 use concord_raft::backup::{BackupBytes, BackupFile};
@@ -205,18 +206,16 @@ fn question(endpoint: &str, status: &Value, name: &str, backup: &Value) -> Strin
     let mut described = shown(name);
     if !backup.is_null() {
         let made_at = moment(backup.get("created_at").and_then(Value::as_u64));
-        let (revision, keys) = (then("/revision"), then("/counts/keys"));
-        described.push_str(&format!(
-            ": revision {revision}, {keys} keys, created at {made_at}"
-        ));
+        let (revision, keys) = (then("/revision"), counted(then("/counts/keys"), "key"));
+        described.push_str(&format!(": revision {revision}, {keys}, created at {made_at}"));
     }
     format!(
-        "This replaces all data of the cluster at {endpoint}: revision {}, {} keys and their history.\n\
+        "This replaces all data of the cluster at {endpoint}: revision {}, {} and the history.\n\
          The new data is the backup {described}.\n\
          To be able to undo this, create a backup first: concord backup create --to FILE\n\
          Type yes to continue: ",
         now("/revision"),
-        now("/storage/keys"),
+        counted(now("/storage/keys"), "key"),
     )
 }
 
@@ -354,7 +353,7 @@ mod tests {
             question.contains("http://a:4000: revision 9, 7 keys"),
             "{question}"
         );
-        let made = "b\\n.backup: revision 2, 1 keys, created at 1970-01-01T00:00:00Z";
+        let made = "b\\n.backup: revision 2, 1 key, created at 1970-01-01T00:00:00Z";
         assert!(question.contains(made), "{question}");
     }
 }

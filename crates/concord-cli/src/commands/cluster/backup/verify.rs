@@ -1,6 +1,7 @@
 //! `concord backup verify` for a continuous archive.
 
 use concord_core::Store;
+use concord_core::plural::counted;
 use concord_kv::interface::storage_in_words;
 use concord_raft::archive::{Archive, Mark, Point, Series};
 use serde_json::json;
@@ -62,7 +63,11 @@ pub(super) fn archive(archive: &Archive, replays: bool, output: Output) -> Resul
             "damaged": damaged,
         }))?;
     } else {
-        out.line(format!("{} is an archive of {files} files", location.display()))?;
+        out.line(format!(
+            "{} is an archive of {}",
+            location.display(),
+            counted(files, "file")
+        ))?;
         for (history, first, end) in spans {
             out.line(span_line(history, first, end, &affected))?;
         }

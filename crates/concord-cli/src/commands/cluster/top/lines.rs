@@ -1,5 +1,7 @@
 //! Formats a picture as lines of text for the available width.
 
+use concord_core::plural::counted;
+
 use super::frame::{Cluster, Frame, Node, NodeReport, Other};
 
 /// A line of text with its style.
@@ -114,22 +116,23 @@ fn head(cluster: &Cluster, width: usize) -> Vec<Line> {
     };
     let others = |count, kind| match count {
         0 => String::new(),
-        count => format!(" + {count} {kind}"),
+        count => format!(" + {}", counted(count, kind)),
     };
-    let learners = others(cluster.learners, "learners") + &others(cluster.replicas, "replicas");
+    let learners = others(cluster.learners, "learner") + &others(cluster.replicas, "replica");
     let changing = if cluster.changing_members {
         ", changing"
     } else {
         ""
     };
     let who = format!(
-        "concord top   cluster {id}   {leader}   term {}   {} voters{learners}{changing}",
-        cluster.term, cluster.voters,
+        "concord top   cluster {id}   {leader}   term {}   {}{learners}{changing}",
+        cluster.term,
+        counted(cluster.voters, "voter"),
     );
     let what = format!(
-        "revision {}   {} keys   {} stored   {} history   {} writes/s   {} reads/s   {} errors/s",
+        "revision {}   {}   {} stored   {} history   {} writes/s   {} reads/s   {} errors/s",
         cluster.revision,
-        count(cluster.keys),
+        counted(count(cluster.keys), "key"),
         size(Some(float(cluster.stored_bytes))),
         size(Some(float(cluster.history_bytes))),
         rate(cluster.writes_per_second),
@@ -222,10 +225,10 @@ fn absent(other: &Other, width: usize) -> Line {
         (false, false) => "learner",
     };
     let text = format!(
-        "{:>4}  {role}  not among the endpoints that answer; address {}, {} entries behind, silent for {}",
+        "{:>4}  {role}  not among the endpoints that answer; address {}, {} behind, silent for {}",
         other.node_id,
         other.peer_address,
-        maybe(other.lag_entries.map(count)),
+        counted(maybe(other.lag_entries.map(count)), "entry"),
         maybe(other.silent_ms.map(milliseconds)),
     );
     Line::new(text, Style::Faint, width)

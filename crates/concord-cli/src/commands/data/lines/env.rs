@@ -3,6 +3,8 @@
 //! The format has no standard. This reader expands no variable, and rejects what programs read in different ways. The
 //! libraries for the format replace `$word` in a password without an error (ADR 96).
 
+use std::collections::BTreeMap;
+
 use concord_input::value::hidden_in;
 use serde_json::json;
 
@@ -13,6 +15,7 @@ const BLANKS: [char; 2] = [' ', '\t'];
 /// Returns the records of a text whose lines end with a line feed. Errors contain no value, which may be a secret.
 pub(super) fn records(text: &str) -> Result<Vec<Found>, String> {
     let (mut records, mut rest, mut line) = (Vec::new(), text, 1);
+    let mut lines_by_name = BTreeMap::new();
     while !rest.is_empty() {
         // A byte order mark stands inside the text if `cat` has joined files.
         let start = rest.trim_start_matches([' ', '\t', '\u{feff}']);
@@ -20,6 +23,12 @@ pub(super) fn records(text: &str) -> Result<Vec<Found>, String> {
             first_line(start).1
         } else {
             let (key, value, after) = assignment(start).map_err(|reason| format!("line {line}: {reason}"))?;
+            // Some programs take the first value, and others the last.
+            if let Some(first) = lines_by_name.insert(key, line) {
+                return Err(format!(
+                    "line {line}: `{key:.80}` is also set in line {first}: remove one"
+                ));
+            }
             records.push(Found::converted(
                 line,
                 json!({ "key": key, "value": value }).to_string(),

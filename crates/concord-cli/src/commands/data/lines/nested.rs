@@ -1,9 +1,11 @@
 //! Makes records of the settings in a TOML file, or of the fields of one JSON object. Values keep their types.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use concord_input::value::hidden_in;
 use concord_kv::limits::BODY_BYTES_MAX;
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Number, Value, json};
 use toml::Spanned;
@@ -29,15 +31,47 @@ impl LineEnds {
 
 /// Returns a record for each field. Its value keeps its text, so no number is rounded.
 pub(super) fn of_object(text: &str) -> Result<Vec<Found>, String> {
-    let fields: BTreeMap<String, &RawValue> =
+    let Fields(fields) =
         serde_json::from_str(text).map_err(|error| format!("the input is not one JSON object: {error}"))?;
-    let ends = LineEnds::of(text);
+    let (ends, mut lines_by_name) = (LineEnds::of(text), BTreeMap::new());
     let record = |(key, value): (String, &RawValue)| {
         // The value is a part of the text.
         let line = ends.line(value.get().as_ptr().addr() - text.as_ptr().addr());
-        Found::converted(line, format!("{{\"key\":{},\"value\":{value}}}", json!(key)))
+        match lines_by_name.insert(key.clone(), line) {
+            Some(first) => Err(format!(
+                "line {line}: `{key:.80}` is also set in line {first}: remove one"
+            )),
+            None => Ok(Found::converted(
+                line,
+                format!("{{\"key\":{},\"value\":{value}}}", json!(key)),
+            )),
+        }
     };
-    Ok(in_order(fields.into_iter().map(record).collect()))
+    fields.into_iter().map(record).collect()
+}
+
+/// The fields of an object in their order. A map would drop a repeated name.
+struct Fields<'a>(Vec<(String, &'a RawValue)>);
+
+impl<'de> Deserialize<'de> for Fields<'de> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Fields<'de> {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Self, A::Error> {
+        while let Some(field) = fields.next_entry()? {
+            self.0.push(field);
+        }
+        Ok(self)
+    }
 }
 
 /// Returns a record for each value outside of arrays.

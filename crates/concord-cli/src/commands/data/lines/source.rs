@@ -11,6 +11,7 @@ use super::{Text, env, invalid, nested, unreadable};
 use crate::args::InputFormat;
 use crate::error::CliError;
 use crate::input::{self, Binary};
+use crate::output::note;
 
 /// The largest file of a format that is read whole.
 const WHOLE_BYTES_MAX: u64 = 8 << 20;
@@ -21,6 +22,8 @@ const SAMPLE_BYTES: u64 = 1 << 10;
 pub(crate) struct Records {
     reader: Reader,
     from_line: usize,
+    /// Whether a record, or the end, was returned.
+    has_begun: bool,
 }
 
 enum Reader {
@@ -73,16 +76,28 @@ impl Records {
             InputFormat::Toml => whole(source, nested::of_toml)?,
             InputFormat::Object => whole(source, nested::of_object)?,
         };
-        Ok(Self { reader, from_line })
+        Ok(Self {
+            reader,
+            from_line,
+            has_begun: false,
+        })
     }
 
     /// Returns the next record, or `None` at the end.
     pub(crate) fn take(&mut self) -> Result<Option<Found>, CliError> {
-        match &mut self.reader {
-            Reader::Json(split) => split.take(),
-            Reader::Csv(table) => table.take(self.from_line),
-            Reader::Whole(rest, _) => Ok(rest.find(|found| found.place.line >= self.from_line)),
+        let (line, is_first) = (self.from_line, !std::mem::replace(&mut self.has_begun, true));
+        let found = match &mut self.reader {
+            Reader::Json(split) => split.take()?,
+            Reader::Csv(table) => table.take(line)?,
+            Reader::Whole(rest, _) => rest.find(|found| found.place.line >= line),
+        };
+        // This is no error, because a script may import the new lines of a file that has not grown.
+        if is_first && found.is_none() && line > 1 {
+            note(&format!(
+                "the input has no record in line {line} or later: check --from-line"
+            ));
         }
+        Ok(found)
     }
 
     /// Returns a line from which an import can continue, if all earlier records are written.

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use concord_core::plural::counted;
+
 use crate::args::ImportArgs;
 use crate::commands::data::key::check_size;
 use crate::commands::data::lines::{Lines, Records, Selection};
@@ -61,12 +63,13 @@ pub(super) fn note_left_out(session: &mut Session, lines: &Lines) -> Result<(), 
     if let Some(count @ 1..) = lines.leased {
         session
             .out
-            .hint(&format!("left out {count} records that have a lease"))?;
+            .hint(&format!("left out {} with a lease", counted(count, "record")))?;
     }
     match lines.left_out() {
         0 => Ok(()),
         count => session.out.hint(&format!(
-            "left out {count} records whose keys lack --prefix; --to-prefix writes keys under another one"
+            "left out {} outside of --prefix; --to-prefix writes keys under another one",
+            counted(count, "record")
         )),
     }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_core::limits::{KEY_BYTES_MAX, TTL_MS_MAX};
+use concord_core::plural::counted;
 use concord_etcd::adopt::Converted;
 use concord_etcd::snapshot::{SnapshotError, SnapshotFile, SnapshotKey};
 use concord_kv::{Error, ErrorKind};
@@ -112,13 +113,16 @@ fn open(path: &Path, is_whole: bool, args: &ImportArgs) -> Result<(File, Option<
 
 fn report(session: &mut Session, done: &str, keys: u64, leases: usize, invalid: u64) -> Result<(), CliError> {
     if invalid > 0 {
-        session
-            .out
-            .hint(&format!("left out {invalid} keys that HTTP cannot write"))?;
+        session.out.hint(&format!(
+            "left out {} that HTTP cannot write",
+            counted(invalid, "key")
+        ))?;
     }
-    session
-        .out
-        .line(format!("{done} {keys} keys and {leases} leases"))
+    session.out.line(match session.out.is_json() {
+        // Released programs print this line also in place of JSON, so programs may parse it.
+        true => format!("{done} {keys} keys and {leases} leases"),
+        false => format!("{done} {} and {}", counted(keys, "key"), counted(leases, "lease")),
+    })
 }
 
 /// What a snapshot has under a prefix.
@@ -172,8 +176,9 @@ fn invalid(key: &Bytes, count: u64) -> CliError {
     CliError::Request {
         code: "invalid_key",
         message: format!(
-            "HTTP cannot write {count} keys, because they are longer than {KEY_BYTES_MAX} bytes, such as \
-             `{shown}`: leave them out with --skip-invalid. An import of all keys into an empty cluster keeps them"
+            "HTTP cannot write {} of more than {KEY_BYTES_MAX} bytes, such as \
+             `{shown}`: leave them out with --skip-invalid. An import of all keys into an empty cluster keeps them",
+            counted(count, "key")
         ),
     }
 }

@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use concord_api::{Format, KeyBody, TtlBody, ValueBody};
+use concord_core::plural::counted;
 use concord_kv::lease::LeaseId;
 use concord_kv::read::Scan;
 use futures::TryStreamExt as _;
@@ -53,7 +54,8 @@ pub(crate) async fn export(Session { db, out, .. }: &mut Session, args: &ExportA
     }
     if left_out > 0 {
         out.hint(&format!(
-            "left out {left_out} keys that are attached to leases: see --with-leases"
+            "left out {} with a lease: see --with-leases",
+            counted(left_out, "key")
         ))?;
     }
     out.flush()?;

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use concord_api::KeyBody;
+use concord_core::plural::counted;
 use concord_http::json::PutRecord;
 use concord_kv::{Error, Key};
 use futures::{StreamExt as _, stream};
@@ -90,7 +91,13 @@ pub(super) async fn show(
         unchanged,
     } = counts;
     let line = format!(
-        "would create {created}, change {changed} and delete {deleted} keys; {unchanged} stay as they are"
+        "would create {created}, change {changed} and delete {}; {unchanged} {}",
+        counted(deleted, "key"),
+        if unchanged == 1 {
+            "stays as it is"
+        } else {
+            "stay as they are"
+        }
     );
     out.answer(&counts, line)
 }

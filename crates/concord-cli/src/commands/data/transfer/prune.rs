@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use concord_core::limits::{KEY_BYTES_MAX, TXN_OPERATIONS_MAX};
+use concord_core::plural::counted;
 use concord_kv::txn::{StepResult, Transaction, key};
 use concord_kv::{Concord, Revision, Value};
 
@@ -65,13 +66,16 @@ impl Prune {
         outcome.map_err(|error| {
             stopped(
                 error,
-                format!("{done}, deleted {deleted} keys; run the whole import again"),
+                format!(
+                    "{done}, deleted {}; run the whole import again",
+                    counted(deleted, "key")
+                ),
             )
         })?;
         if surplus > deleted {
-            let count = surplus - deleted;
+            let keys = counted(surplus - deleted, "key");
             let hint = format!(
-                "kept {count} keys that have a lease, were written during the import, or are too long"
+                "kept {keys}: a key stays if it has a lease, was written during the import, or is too long"
             );
             session.out.hint(&hint)?;
         }

@@ -86,7 +86,7 @@ fn a_wide_picture_shows_everything() {
     let text = text(&three_nodes(), 200);
     for part in [
         "cluster c0ffee   leader 1",
-        "3 voters + 1 learners + 2 replicas",
+        "3 voters + 1 learner + 2 replicas",
         "1,000,000 keys",
         "12,345",
         "20 s",

@@ -106,6 +106,8 @@ fn ambiguous_input_is_rejected_with_its_line() {
         (Env, "A=“b”", "line 1: `A`: only"),
         (Env, "A=b\u{a0}", "line 1: `A`: the value starts or ends"),
         (Env, "set A=b", "line 1: a name"),
+        (Env, "A=1\nB=2\nexport A=3", "line 3: `A` is also set in line 1"),
+        (Object, "{\"a\":1,\n\"a\":2}", "line 2: `a` is also set in line 1"),
         (Toml, "a = 1\na = 2", "line 2: this is not TOML"),
         (Toml, "a = [inf]", "line 1: `a` has a number"),
         (Toml, "a.b = 1\n\"a/b\" = 2", "line 2: two settings"),
