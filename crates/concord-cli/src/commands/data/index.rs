@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use concord_core::plural::counted;
 use concord_http::json::IndexBody;
 use concord_kv::index::{CreateIndex, IndexProgress, IndexStatus, IndexValue, Lookup};
 use concord_kv::limits::SCAN_PAGE_DEFAULT;
@@ -142,13 +143,13 @@ fn state_of(index: &IndexBody) -> String {
         &index.duplicate,
         &index.large_record,
     ) {
-        (Some(keys), ..) => format!("filling, {keys} keys"),
+        (Some(keys), ..) => format!("filling, {}", counted(keys, "key")),
         (_, Some(revision), ..) => format!("since revision {revision}"),
         (.., Some(key), _) => cell(&format!("failed at {key}{}", of.unwrap_or_default())),
         (.., Some(key)) => cell(&format!("failed at {key}, which is too large")),
         _ if index.failure.is_some() => "failed: the store is full".to_owned(),
         _ => match index.incomplete_records {
-            Some(count) => format!("{}, omits values of {count} records", index.state),
+            Some(count) => format!("{}, omits values of {}", index.state, counted(count, "record")),
             None => index.state.to_owned(),
         },
     }
