@@ -16,6 +16,9 @@ use super::{AsId, Id, KeyedRow, KeyedRows, KeyedTable, Row, Rows, Table};
 use crate::concord::{Concord, Operation, Query, Scan, Write, WriteKind};
 use crate::error::Error;
 
+/// One row or `None` for each id.
+type Found<R> = Result<Vec<Option<R>>, Error>;
+
 impl<T> Table<T> {
     /// Deletes all rows at one revision: every key with the prefix of the table. Indexes remain.
     ///
@@ -39,10 +42,7 @@ impl<T: DeserializeOwned> Table<T> {
     /// Reads any number of rows at one revision, in the order of `ids`. An id that does not exist gives `None`.
     ///
     /// Errors are those of [`Table::get`].
-    pub fn get_many(
-        &self,
-        ids: impl IntoIterator<Item = impl Display>,
-    ) -> Operation<'_, Result<Vec<Option<Row<T>>>, Error>> {
+    pub fn get_many(&self, ids: impl IntoIterator<Item = impl Display>) -> Operation<'_, Found<Row<T>>> {
         self.read_many(ids.into_iter().map(|id| self.key(id)).collect(), |_, row| Ok(row))
     }
 
@@ -50,7 +50,7 @@ impl<T: DeserializeOwned> Table<T> {
         &'a self,
         keys: Vec<String>,
         finish: fn(&str, Row<T>) -> Result<R, Error>,
-    ) -> Operation<'a, Result<Vec<Option<R>>, Error>> {
+    ) -> Operation<'a, Found<R>> {
         Operation::waiting(async move {
             let records = records(&self.concord, self.plan, keys).await?;
             let row = |record: Record| finish(&self.prefix, Row::read(&self.prefix, &record)?);
@@ -61,7 +61,7 @@ impl<T: DeserializeOwned> Table<T> {
 }
 
 /// Reads the keys in batches. Each later batch shows the revision of the first one.
-async fn records(concord: &Concord, plan: ReadPlan, keys: Vec<String>) -> Result<Vec<Option<Record>>, Error> {
+async fn records(concord: &Concord, plan: ReadPlan, keys: Vec<String>) -> Found<Record> {
     let key =
         |(place, key)| Key::new(key).map_err(|error| Error::from(error).in_part(RequestPart::Item, place));
     let keys = keys.into_iter().enumerate().map(key);
@@ -98,7 +98,7 @@ impl<K: Id, T: DeserializeOwned> KeyedTable<K, T> {
     pub fn get_many<M>(
         &self,
         ids: impl IntoIterator<Item = impl AsId<K, M>>,
-    ) -> Operation<'_, Result<Vec<Option<KeyedRow<K, T>>>, Error>> {
+    ) -> Operation<'_, Found<KeyedRow<K, T>>> {
         let keys = ids.into_iter().map(|id| self.key(id)).collect();
         self.table.read_many(keys, KeyedRow::new)
     }

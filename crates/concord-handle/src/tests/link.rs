@@ -14,9 +14,11 @@ use crate::{Concord, Config};
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
+type Delay = dyn Fn(&Attempt) -> BoxFuture<'static, ()> + Send + Sync;
+
 struct Direct {
     db: Concord,
-    on_the_way: Box<dyn Fn(&Attempt) -> BoxFuture<'static, ()> + Send + Sync>,
+    on_the_way: Box<Delay>,
 }
 
 impl fmt::Debug for Direct {

@@ -21,7 +21,7 @@ async fn on_both<F: Future<Output = Result<(), Error>> + Send + 'static>(case: f
 
 #[tokio::test]
 async fn rows_are_counted_read_together_and_cleared() {
-    on_both(async |db| {
+    on_both(|db| async move {
         let (numbers, texts) = (db.table::<u32>("n:").keyed::<u32>(), db.table::<u32>("t:"));
         db.put_many((1..=500).map(|id| (numbers.key(id), id))).await?;
         db.put_many([(texts.key("a"), 1), (texts.key("b"), 2)]).await?;
@@ -55,7 +55,7 @@ async fn rows_are_counted_read_together_and_cleared() {
 
 #[tokio::test]
 async fn concurrent_additions_all_count_and_keep_the_deadline() {
-    on_both(async |db| {
+    on_both(|db| async move {
         let hits = db.table::<u64>("hits:").keyed::<String>();
         hits.add("a", 1).ttl(Duration::from_secs(600)).await?;
         let additions: Vec<_> = (0..20).map(|_| hits.add("a", 2).into_future()).collect();
@@ -71,7 +71,7 @@ async fn concurrent_additions_all_count_and_keep_the_deadline() {
 
 #[tokio::test]
 async fn triples_are_listed_under_one_and_two_leading_parts() {
-    on_both(async |db| {
+    on_both(|db| async move {
         let files = db.table::<u8>("file:").keyed::<(String, u16, [u8; 16])>();
         let ids = [("ada", 9, 255), ("ada", 10, 1), ("ada", 10, 16), ("ada b", 10, 1)];
         for (value, (owner, year, byte)) in (0..).zip(ids) {
@@ -92,7 +92,7 @@ async fn triples_are_listed_under_one_and_two_leading_parts() {
 
 #[tokio::test]
 async fn a_watch_has_typed_events_and_outlasts_records_that_do_not_fit() {
-    on_both(async |db| {
+    on_both(|db| async move {
         let prices = db.table::<u32>("price:").keyed::<u64>();
         let mut watcher = prices.watch().with_previous().await?;
         db.put_many([(prices.key(1), "x"), ("price:x".to_owned(), "1")])
@@ -129,7 +129,7 @@ async fn a_watch_has_typed_events_and_outlasts_records_that_do_not_fit() {
 
 #[tokio::test]
 async fn a_mirror_of_a_keyed_table_has_typed_ids() {
-    on_both(async |db| {
+    on_both(|db| async move {
         let limits = db.table::<u32>("limit:").keyed::<i32>();
         limits.put(10, &1).await?;
         let mut mirror = limits.mirror().await?;
