@@ -3,9 +3,10 @@
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Json, Router};
 use concord_kv::mirror::Status;
+use concord_kv::table::{Migrated, Row};
 use concord_kv::{Concord, Error, ErrorKind, Mirror, Table};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
@@ -23,6 +24,9 @@ struct Order {
     item: String,
     paid: u64,
     shipped_by: Option<String>,
+    /// The first version of the shop did not have this field.
+    #[serde(default)]
+    archived: bool,
 }
 
 #[derive(Clone)]
@@ -35,10 +39,13 @@ struct Shop {
 
 impl Shop {
     async fn open(db: &Concord) -> Result<Self, Error> {
+        let orders = db.table("order:");
+        let index = orders.ensure_index("order-by-account", "($.account, $.archived)");
+        index.await?;
         Ok(Self {
             db: db.clone(),
             accounts: db.table("account:"),
-            orders: db.table("order:"),
+            orders,
             prices: db.mirror("price:").await?,
         })
     }
@@ -46,6 +53,12 @@ impl Shop {
     /// The item of each order that has not been shipped, by the id of the order.
     fn unshipped(&self) -> Table<String> {
         self.db.table("unshipped:")
+    }
+
+    /// Returns up to 100 orders that an account has not archived.
+    async fn orders_of(&self, name: &str) -> Result<Vec<Row<Order>>, Error> {
+        let lookup = self.orders.lookup("order-by-account");
+        lookup.equal((name, false)).limit(100).await
     }
 }
 
@@ -79,6 +92,7 @@ async fn buy(shop: &Shop, id: &str, name: &str, item: &str) -> Result<Order, Sho
             item: item.to_owned(),
             paid,
             shipped_by: None,
+            archived: false,
         };
         tx.put(&shop.accounts, name, &account)?;
         tx.put(&shop.orders, id, &order)?;
@@ -106,8 +120,10 @@ async fn an_order_is_charged_once() -> Result<(), ShopError> {
 fn routes(shop: Shop) -> Router {
     Router::new()
         .route("/accounts/{name}", get(account).put(open_account))
+        .route("/accounts/{name}/orders", get(orders))
         .route("/prices/{item}", get(price).put(set_price))
-        .route("/orders/{id}", get(order).put(place_order))
+        .route("/orders/{id}", get(order).put(place_order).delete(archive))
+        .route("/migrate", post(migrate))
         .route("/ready", get(ready))
         .with_state(shop)
 }
@@ -147,6 +163,15 @@ struct NewOrder {
 
 async fn place_order(shop: State<Shop>, Path(id): Path<String>, new: Json<NewOrder>) -> Reply<Order> {
     buy(&shop, &id, &new.account, &new.item).await.map(Json)
+}
+
+async fn orders(shop: State<Shop>, Path(name): Path<String>) -> Reply<Vec<Row<Order>>> {
+    Ok(Json(shop.orders_of(&name).await?))
+}
+
+async fn archive(shop: State<Shop>, Path(id): Path<String>) -> Reply<Order> {
+    let row = shop.orders.update(&id, |order| order.archived = true).await?;
+    Ok(Json(row.ok_or(ShopError::NotFound("order"))?.value))
 }
 
 async fn ready(shop: State<Shop>) -> StatusCode {
@@ -255,4 +280,49 @@ async fn serve(db: &Concord, address: String) -> Result<(), Box<dyn std::error::
         served = axum::serve(listener, routes(shop)).with_graceful_shutdown(stop) => Ok(served?),
         failed = shipping => Ok(failed??),
     }
+}
+
+/// Stores each order as this version writes it. It is safe to repeat, and to run while customers order.
+async fn migrate(shop: State<Shop>) -> Reply<Migrated> {
+    Ok(Json(shop.orders.migrate(|_, _| {}).await?))
+}
+
+#[tokio::test]
+async fn two_versions_share_the_orders() -> Result<(), ShopError> {
+    #[derive(Serialize, Deserialize)]
+    struct OldOrder {
+        account: String,
+        item: String,
+        paid: u64,
+        shipped_by: Option<String>,
+    }
+    let cluster = concord_kv::testing::Cluster::start(2).await.unwrap();
+    let old = cluster.node(0).table::<OldOrder>("order:");
+    cluster.node(0).put("price:tea", 60).await?;
+    let new = State(Shop::open(cluster.node(1)).await?);
+    new.accounts.insert("ada", &Account { balance: 100 }).await?;
+
+    // Each version takes an order. The old one ships an order while the new one archives it.
+    let order = OldOrder {
+        account: "ada".to_owned(),
+        item: "tea".to_owned(),
+        paid: 60,
+        shipped_by: None,
+    };
+    old.insert("1", &order).await?;
+    buy(&new, "2", "ada", "tea").await?;
+    let ship = |order: &mut OldOrder| order.shipped_by = Some("old".to_owned());
+    let archiving = archive(new.clone(), Path("2".to_owned()));
+    let (archived, shipped) = tokio::join!(archiving, old.update("2", ship));
+    assert!(archived?.archived && shipped?.is_some());
+    let both = new.orders.get("2").await?.unwrap();
+    assert!(both.archived && both.shipped_by.is_some());
+
+    // The migration adds the old order to the list, although the old version ships it meanwhile.
+    assert!(new.orders_of("ada").await?.is_empty());
+    let (migrated, shipped) = tokio::join!(migrate(new.clone()), old.update("1", ship));
+    assert!(migrated?.changed == 1 && shipped?.is_some());
+    let listed = new.orders_of("ada").await?;
+    assert!(listed.len() == 1 && listed[0].id == "1" && listed[0].shipped_by.is_some());
+    Ok(cluster.stop().await?)
 }
