@@ -1,11 +1,12 @@
-//! What the methods of a keyed table accept as an id, and as its leading parts.
+//! What `get_many`, `add` and a mirror accept as an id, and `starting_with` as its leading parts.
 //!
 //! Each trait has a parameter `M`, which the compiler infers. It keeps implementations apart that would otherwise
 //! overlap: the standard library could one day let `&str` borrow as a `String`. ADR 103 gives the reasons.
 
 use std::borrow::Borrow;
 
-use self::sealed::{Borrowed, IsStr, No, One, Sealed, Slice, Two, Yes};
+pub(super) use self::sealed::{Borrowed, One};
+use self::sealed::{Sealed, Slice, Two};
 use super::id::{Id, hex, leading_part};
 
 /// An argument that names an id of the type `K`.
@@ -50,12 +51,6 @@ mod sealed {
         fn leading_text(&self) -> String;
     }
 
-    /// Says whether `S` is `&str`.
-    pub trait IsStr<S> {
-        /// [`Yes`] or [`No`].
-        type Answer;
-    }
-
     /// The argument borrows as the id.
     #[derive(Debug)]
     pub enum Borrowed {}
@@ -71,14 +66,6 @@ mod sealed {
     /// The argument is two leading parts.
     #[derive(Debug)]
     pub struct Two<M, N>(PhantomData<(M, N)>);
-
-    /// The type is `&str`.
-    #[derive(Debug)]
-    pub enum Yes {}
-
-    /// The type is `&String`, or not yet known.
-    #[derive(Debug)]
-    pub enum No {}
 }
 
 impl<K: Id, I: Borrow<K>> Sealed<K, Borrowed> for I {
@@ -87,18 +74,9 @@ impl<K: Id, I: Borrow<K>> Sealed<K, Borrowed> for I {
     }
 }
 
-impl<P: ?Sized> IsStr<&str> for P {
-    type Answer = Yes;
-}
-
-// A plain implementation for `&str` would make `get(&name.into())` ambiguous. For a reference to a type that is not yet
-// known, the compiler prefers the answer of the trait object, so only the implementation for `Borrow` remains.
-impl<S: AsRef<str>> Sealed<String, Slice> for S
-where
-    dyn IsStr<&'static String, Answer = No>: IsStr<S, Answer = Yes>,
-{
+impl Sealed<String, Slice> for &str {
     fn id_text(&self) -> String {
-        self.as_ref().to_owned()
+        (*self).to_owned()
     }
 }
 
@@ -145,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_whose_type_follows_from_the_id_still_compile() {
+    fn an_id_is_a_value_a_reference_or_a_str() {
         fn generic<K: Id>(id: impl Borrow<K>) -> String {
             text::<K, _>(id)
         }
@@ -153,16 +131,12 @@ mod tests {
         for text in [
             text::<String, _>("ada"),
             text::<String, _>(&name),
-            text::<String, _>(&"ada".into()),
-            text::<String, _>(&name.chars().collect()),
-            text::<String, _>(Box::new("ada".into())),
             generic::<String>(&name),
         ] {
             assert_eq!(text, "ada");
         }
-        assert_eq!(text::<u8, _>(&"7".parse().unwrap()), text::<u64, _>(7));
         assert_eq!(text::<(String, String), _>(("a".into(), "b".into())), "a#b");
-        assert_eq!(leading::<(String, u8), _>(&"a b".into()), "a$20b#");
+        assert_eq!(leading::<(String, u8), _>("a b"), "a$20b#");
     }
 
     #[test]

@@ -99,7 +99,7 @@ impl<K: Id, T: DeserializeOwned> KeyedTable<K, T> {
         &self,
         ids: impl IntoIterator<Item = impl AsId<K, M>>,
     ) -> Operation<'_, Found<KeyedRow<K, T>>> {
-        let keys = ids.into_iter().map(|id| self.key(id)).collect();
+        let keys = ids.into_iter().map(|id| self.table.key(id.id_text())).collect();
         self.table.read_many(keys, KeyedRow::new)
     }
 }

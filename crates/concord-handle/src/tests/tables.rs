@@ -61,7 +61,7 @@ async fn concurrent_additions_all_count_and_keep_the_deadline() {
         let additions: Vec<_> = (0..20).map(|_| hits.add("a", 2).into_future()).collect();
         try_join_all(additions).await?;
         assert_eq!(hits.add("a", u64::MAX).await.unwrap_err().code(), "invalid_value");
-        let row = hits.get("a").await?.unwrap();
+        let row = hits.get("a".to_owned()).await?.unwrap();
         assert!(row.value == 41 && row.expires_at.is_some());
         assert_eq!(db.table::<i64>("debt:").add(7, -5).await?.value, -5);
         Ok(())
@@ -81,9 +81,9 @@ async fn triples_are_listed_under_one_and_two_leading_parts() {
             rows.into_iter().map(|row| row.value).collect()
         };
         assert_eq!(values(files.list().await?), [0, 1, 2, 3]);
-        assert_eq!(values(files.under("ada").await?), [0, 1, 2]);
-        assert_eq!(values(files.under(("ada", 10)).await?), [1, 2]);
-        let listed = db.transaction(async |tx| tx.list(&files).under(("ada", 9)).await);
+        assert_eq!(values(files.starting_with("ada").await?), [0, 1, 2]);
+        assert_eq!(values(files.starting_with(("ada", 10)).await?), [1, 2]);
+        let listed = db.transaction(async |tx| tx.list(&files).starting_with(("ada", 9)).await);
         assert_eq!(listed.await?, [(("ada".to_owned(), 9, [255; 16]), 0)]);
         Ok(())
     })

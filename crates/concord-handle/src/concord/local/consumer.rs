@@ -138,8 +138,9 @@ impl Mover {
         let mut next = after.next();
         if acked < after {
             let (filter, start) = (self.filter, Position::behind(acked));
+            let search = seen.search(tokio::time::Instant::now() + node.read_plan().timeout);
             let read = move || watch::read(seen.view(), &filter, false, start, after, HISTORY);
-            let page = node.running().searching(read).await??;
+            let page = node.running().searching(search, read).await??;
             let first = page.batches.first();
             next = first.map_or(page.position.next_revision(), |batch| batch.revision);
         }

@@ -25,6 +25,7 @@ impl Local {
         keys: KeyRange,
         cursor: Option<IndexCursor>,
     ) -> Result<(IndexRules, LookupPage), Error> {
+        let deadline = tokio::time::Instant::now() + plan.timeout;
         let whole = [Keys::Range(keys.clone())];
         let seen = self.view(whole, |whole| Read::Whole(whole), &plan).await?;
         let rules = seen.view().index_rules(&request.name, &keys).ok_or_else(|| {
@@ -40,10 +41,11 @@ impl Local {
                 .revision
                 .is_none_or(|revision| revision == seen.view().revision())
             && seen.filter().is_none();
+        let search = seen.search(deadline);
         let read = move || page(&seen, &request, false);
         let mut page = match is_short {
             true => read()?,
-            false => self.running().searching(read).await??,
+            false => self.running().searching(search, read).await??,
         };
         page.records.retain(|record| keys.contains(record.key.as_bytes()));
         Ok((rules, page))

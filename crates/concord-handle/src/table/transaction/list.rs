@@ -1,5 +1,6 @@
 //! Lists in a transaction: the stored rows of a range, merged with the transaction's own writes.
 
+use std::borrow::Borrow;
 use std::fmt::Display;
 use std::future::IntoFuture;
 use std::marker::PhantomData;
@@ -17,6 +18,7 @@ use crate::error::Error;
 use crate::limits::SCAN_PAGE_DEFAULT;
 use crate::range_set::RangeSet;
 use crate::table::any::id_range;
+use crate::table::as_id::{Borrowed, One};
 use crate::table::{AnyTable, Id, IdPrefix};
 
 impl Tx {
@@ -190,7 +192,7 @@ impl<'a, K: Id, T> TxList<'a, K, T> {
         self
     }
 
-    fn starting_with(mut self, text: impl Display) -> Self {
+    fn with_text(mut self, text: impl Display) -> Self {
         let keys = KeyRange::prefix(format!("{}{text}", self.prefix));
         self.selection.range = self.selection.range.intersection(&keys);
         self
@@ -200,14 +202,21 @@ impl<'a, K: Id, T> TxList<'a, K, T> {
 impl<T> TxList<'_, String, T> {
     /// Returns only the ids that start with this text.
     pub fn prefix(self, start: impl Display) -> Self {
-        self.starting_with(start)
+        self.with_text(start)
     }
 }
 
 impl<K: Id, T> TxList<'_, K, T> {
-    /// Returns only the ids with these leading parts: see [`KeyedTable::under`](crate::KeyedTable::under).
-    pub fn under<M>(self, leading: impl IdPrefix<K, M>) -> Self {
-        self.starting_with(leading.leading_text())
+    /// Returns only the ids with these leading parts: see [`KeyedTable::starting_with`](crate::KeyedTable::starting_with).
+    pub fn starting_with<M>(self, leading: impl IdPrefix<K, M>) -> Self {
+        self.with_text(leading.leading_text())
+    }
+}
+
+impl<A: Id, B: Id, T> TxList<'_, (A, B), T> {
+    /// Reads only the rows whose ids have this first part. [`TxList::starting_with`] also takes a `&str`.
+    pub fn under(self, first: impl Borrow<A>) -> Self {
+        self.starting_with::<One<Borrowed>>(first)
     }
 }
 
