@@ -33,11 +33,10 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
             )
         }
         Some("compare") => {
-            let with_hiqlite = args.flag("--hiqlite");
-            let program = if args.flag("--embedded") || with_hiqlite {
-                embedded::prepare(with_hiqlite)?
+            let program = if args.flag("--embedded") {
+                embedded::prepare()?
             } else {
-                shell::say("Comparing servers. For redb and SQLite, add --embedded; for hiqlite, --hiqlite.");
+                shell::say("Comparing servers. For redb and SQLite, add --embedded.");
                 generator("compare")?
             };
             continue_as(program, args)
