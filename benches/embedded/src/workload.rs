@@ -1,4 +1,4 @@
-//! The rows, the seven operations and their checks. The program for hiqlite uses this file too.
+//! The rows, the seven operations and their checks.
 //!
 //! Every write changes its row, because SQLite neither writes nor syncs a row that stays the same. Every answer is
 //! checked, and after each measurement the whole table is compared with what was written.
