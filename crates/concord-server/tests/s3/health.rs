@@ -1,16 +1,17 @@
 //! The number of requests that the trials of `health` send to a bucket. `docs/operations/health.md` has their intervals.
 
-use concord_kv::Concord;
 use concord_kv::cluster::HealthLevel;
+use concord_kv::{Concord, Config};
 
 use crate::process::{PATIENCE, eventually};
 use crate::s3::server::Server;
-use crate::s3::{URL, bucket, config, keys};
+use crate::s3::{URL, bucket, keys};
 
 /// Returns the requests of one check of a node that has a backup.
 async fn requests_of_a_check(has_archive: bool, has_record: bool) -> usize {
     let (server, dir) = (Server::start().await, tempfile::tempdir().unwrap());
-    let mut config = config(dir.path(), bucket(&server, URL, keys()));
+    let mut config = Config::at(dir.path());
+    (config.log.segment_bytes, config.backup.s3) = (1 << 20, Some(bucket(&server, URL, keys())));
     (config.backup.continuous, config.from_archive) = (has_archive, has_record);
     let db = Concord::open(config).await.unwrap();
     db.wait_until_ready(PATIENCE).await.unwrap();

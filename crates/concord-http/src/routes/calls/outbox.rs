@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::{Frame, counted};
+use super::Frame;
 
 /// The interval between two checks whether the client reads.
 const LOOK: Duration = Duration::from_millis(250);
@@ -96,7 +96,7 @@ impl Outbox {
         self.missing = self.missing.saturating_sub(1);
         frame.write(&mut self.last);
         if self.last.len() > ANSWER_SMALL_BYTES {
-            self.chunks.push_back(counted(mem::take(&mut self.last)));
+            self.chunks.push_back(room::counted(mem::take(&mut self.last)));
         }
     }
 

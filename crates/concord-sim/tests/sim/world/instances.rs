@@ -99,7 +99,7 @@ impl World {
         self.settle()
     }
 
-    fn running(&self) -> Vec<usize> {
+    pub(super) fn running(&self) -> Vec<usize> {
         (0..self.seats.len())
             .filter(|number| self.seats[*number].runtime.is_some())
             .collect()
