@@ -114,7 +114,7 @@ async fn a_full_store_has_the_error_the_alarm_and_the_metric_of_etcd() {
     let put = r#"{"key":"YQ==","value":"YQ=="}"#;
     assert!(post("/v3/kv/put", put).await.contains("database space exceeded"));
     assert!(
-        post("/v3/lease/grant", r#"{"TTL":9}"#)
+        post("/v3/lease/grant", r#"{"TTL":3600}"#)
             .await
             .contains("database space exceeded")
     );

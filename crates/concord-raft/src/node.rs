@@ -184,7 +184,7 @@ impl<M: Machine> Node<M> {
             members: Arc::clone(&members),
             driver: Arc::new(driver),
             inbox: started.inbox,
-            proposer: proposer.in_group(&engine.tasks),
+            proposer,
             reads,
             responder: std::sync::OnceLock::new(),
             is_announced: std::sync::OnceLock::new(),

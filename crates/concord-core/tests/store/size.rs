@@ -387,8 +387,9 @@ fn a_full_store_has_a_bounded_reserve_for_locks() {
 fn a_store_far_above_its_limit_still_grants_a_lock() {
     let mut log = unlimited();
     log.bytes(vec![Store::raise(MachineVersion::SIXTH).unwrap()]);
-    change(&mut log, capacity(1, Some(2 * LIMIT)));
-    fill(&mut log, "k");
+    for n in 0..400 {
+        log.put(&format!("k{n}"), &value()).into_result().unwrap();
+    }
     change(&mut log, capacity(1, Some(LIMIT)));
     take_lock(&mut log, 1, "").into_result().unwrap();
     assert!((2..300).any(|lease| take_lock(&mut log, lease, "") == FULL));

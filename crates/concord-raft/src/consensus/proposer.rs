@@ -43,7 +43,6 @@ use tokio::time::Instant;
 
 use crate::consensus::interface::Consensus;
 use crate::consensus::request_queue;
-use crate::consensus::tasks::{self, TaskGroup};
 use crate::error::ErrorKind;
 use crate::limits;
 use crate::ports::{Duplex, Ports, TransportError};
@@ -175,8 +174,6 @@ pub(crate) struct Proposer<M: Machine> {
     usage: Arc<Usage>,
     reach: Arc<Reach>,
     has_new_stream: Arc<AtomicBool>,
-    /// The group in which the task runs.
-    tasks: Option<TaskGroup>,
 }
 
 impl<M: Machine> Clone for Proposer<M> {
@@ -187,7 +184,6 @@ impl<M: Machine> Clone for Proposer<M> {
             usage: Arc::clone(&self.usage),
             reach: Arc::clone(&self.reach),
             has_new_stream: Arc::clone(&self.has_new_stream),
-            tasks: self.tasks.clone(),
         }
     }
 }
@@ -229,29 +225,9 @@ impl<M: Machine> Proposer<M> {
                 usage: Arc::default(),
                 reach,
                 has_new_stream,
-                tasks: None,
             },
             task.run(),
         )
-    }
-
-    /// Names the group in which the task runs, so that a lone caller can run it.
-    pub(crate) fn in_group(mut self, tasks: &TaskGroup) -> Self {
-        self.tasks = Some(tasks.clone());
-        self
-    }
-
-    /// Hands a request to the task. Returns `false` if the task has ended.
-    ///
-    /// A lone caller outside the workers takes its request to the log itself, which saves a switch between threads.
-    fn send(&self, pending: Pending<M::Reply>) -> bool {
-        let mut is_sent = false;
-        let send = || is_sent = self.requests.send(pending).is_ok();
-        match &self.tasks {
-            Some(group) if self.waiting().0 == 1 && tasks::is_beside_workers() => group.continue_after(send),
-            Some(_) | None => send(),
-        }
-        is_sent
     }
 
     /// Applies a request exactly once, whichever node leads, and returns the reply of the state machine.
@@ -276,7 +252,7 @@ impl<M: Machine> Proposer<M> {
             reply,
             permit,
         };
-        if !self.send(pending) {
+        if self.requests.send(pending).is_err() {
             return Err(ProposeError::ShuttingDown);
         }
         match answer.await {

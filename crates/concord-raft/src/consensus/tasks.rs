@@ -9,10 +9,9 @@
 //! another one only adds it to a list.
 //!
 //! The thread of the log runs the group itself after a sync (`TaskGroup::continue_after`). A follower thus syncs and answers
-//! in one step. A lone caller outside the workers does the same with its request.
+//! in one step.
 //!
-//! The tasks of a group delay each other. A task that may compute for long calls `leave` first, and can
-//! `come_back` afterwards.
+//! The tasks of a group delay each other. A task that may compute for long calls `leave` first.
 
 mod signal;
 #[cfg(test)]
@@ -31,7 +30,7 @@ use futures::future::{BoxFuture, select};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
-use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
@@ -47,8 +46,8 @@ tokio::task_local! {
 }
 
 thread_local! {
-    /// Whether the [`Member`] that is being polled wants to leave its group or to come back. `None` while none is polled.
-    static MOVES: Cell<Option<bool>> = const { Cell::new(None) };
+    /// Whether the task of a group that is being polled wants to leave. `None` while no such task is polled.
+    static LEAVES: Cell<Option<bool>> = const { Cell::new(None) };
 }
 
 /// Spawns a task in the group of the calling task. Outside a group, spawns a task of the runtime.
@@ -75,31 +74,15 @@ fn spawn_boxed(task: BoxFuture<'static, ()>) -> JoinHandle<()> {
 
 /// Continues the calling task as a task of its own, which another thread can run. Has no effect outside a group.
 pub(crate) async fn leave() {
-    be_in_group(false).await;
-}
-
-/// Continues the calling task in the group that it has left. Has no effect on other tasks.
-pub(crate) async fn come_back() {
-    be_in_group(true).await;
-}
-
-async fn be_in_group(is_wanted: bool) {
     poll_fn(|_| {
-        if MOVES.get().is_none() || CURRENT.try_with(|_| ()).is_ok() == is_wanted {
+        if LEAVES.get().is_none() {
             return Poll::Ready(());
         }
-        // No waker is needed: the task begins with a poll in its new place.
-        MOVES.set(Some(true));
+        // No waker is needed: the new task begins with a poll.
+        LEAVES.set(Some(true));
         Poll::Pending
     })
     .await;
-}
-
-/// Returns whether the caller is a thread in `block_on` of a runtime with workers, such as `main` of most programs. Each
-/// task that it wakes runs on another thread. It has no scheduler that could delay a task that yields.
-pub(crate) fn is_beside_workers() -> bool {
-    tokio::task::try_id().is_none()
-        && Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread)
 }
 
 /// A group of tasks. Cheap to clone. Its tasks continue when it is dropped.
@@ -183,16 +166,6 @@ impl TaskGroup {
             has_ended: false,
         };
         tokio::spawn(poll_fn(move |context| driver.poll(context)));
-    }
-
-    /// Runs a task that has left, until it ends or comes back.
-    fn run_outside(&self, task: BoxFuture<'static, ()>) {
-        let group = self.clone();
-        spawn_alone(Runtime::scope(self.next_seed(), async move {
-            if let Some(task) = Member(Some(task)).await {
-                group.add(task);
-            }
-        }));
     }
 
     /// Calls `wake`, and then runs the tasks that it has woken in the calling thread, unless another thread runs the group.
@@ -298,7 +271,7 @@ fn poll_rounds(
         tasks.extend(queue.lock().new.drain(..).map(|task| Member(Some(task))));
         while let Poll::Ready(ended) = tasks.poll_next_unpin(context) {
             match ended {
-                Some(Some(left)) => group.run_outside(left),
+                Some(Some(left)) => drop(tokio::spawn(Runtime::scope(group.next_seed(), left))),
                 Some(None) => {}
                 None => return Poll::Ready(()),
             }
@@ -311,7 +284,7 @@ fn poll_rounds(
     Poll::Pending
 }
 
-/// A task of a group. Its result is the task itself, if it leaves the group or comes back.
+/// A task in a group. Its result is the task itself, if it leaves the group.
 struct Member(Option<BoxFuture<'static, ()>>);
 
 impl Future for Member {
@@ -321,12 +294,12 @@ impl Future for Member {
         let Some(task) = &mut self.0 else {
             return Poll::Ready(None);
         };
-        let outer = MOVES.replace(Some(false));
+        let outer = LEAVES.replace(Some(false));
         // Like a task of the runtime, a task that panics does not end the others.
         let polled = catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context)));
-        let moves = MOVES.replace(outer) == Some(true);
+        let leaves = LEAVES.replace(outer) == Some(true);
         match polled {
-            Ok(Poll::Pending) if moves => Poll::Ready(self.0.take()),
+            Ok(Poll::Pending) if leaves => Poll::Ready(self.0.take()),
             Ok(Poll::Pending) => Poll::Pending,
             Ok(Poll::Ready(())) | Err(_) => Poll::Ready(None),
         }

@@ -110,7 +110,10 @@ async fn an_index_of_several_fields_is_looked_up_within_the_leading_ones() {
     ] {
         assert_eq!(ok(node, &[&lookup[..], more].concat()), keys);
     }
-    fails(node, &create("lower($.mail)"), 5, "u3 repeats a value of u1");
+    let failed = super::run(node, &create("lower($.mail)"));
+    let error = String::from_utf8_lossy(&failed.stderr);
+    assert_eq!(failed.status.code(), Some(5), "{error}");
+    assert!(error.contains("u3 repeats a value of u1"), "{error}");
     fails(
         node,
         &["put", "u4", r#"{"org":7,"mail":"BOB"}"#, "--json"],

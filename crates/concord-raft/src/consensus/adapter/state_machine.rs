@@ -35,7 +35,6 @@ use crate::consensus::adapter::backlog::Backlog;
 use crate::consensus::checksum::{self, Checksums};
 use crate::consensus::interface::Publisher;
 use crate::consensus::sole_voter::SoleVoter;
-use crate::consensus::tasks;
 use crate::consensus::types::{
     CommittedLeaderId, Entry, LogId, Membership, Payload, Replies, SnapshotMeta, StoredMembership, TypeConfig,
 };
@@ -77,10 +76,6 @@ const RETRY: Duration = Duration::from_secs(2);
 const READERS_END_WITHIN: Duration = Duration::from_secs(2);
 /// How often it checks whether they have ended.
 const READERS_LOOK: Duration = Duration::from_millis(5);
-/// A burst of this size is usually applied faster than another thread wakes.
-const SMALL_BURST_BYTES_MAX: usize = 2 << 10;
-/// After this many small bursts in a row, the next one is probably small too.
-const SMALL_BURSTS_MIN: u32 = 16;
 
 type Built = Snapshot<CommittedLeaderId, Membership, SnapshotFile>;
 
@@ -215,8 +210,6 @@ pub(crate) struct StateMachine<M: Machine> {
     sole_voter: Arc<SoleVoter>,
     backlog: Arc<Backlog>,
     builders: Builders<M::View>,
-    /// The number of small bursts in a row.
-    small_bursts: u32,
     old_views: Arc<OldViews<M::View>>,
     files: Files,
 }
@@ -307,27 +300,8 @@ impl<M: Machine> StateMachine<M> {
             sole_voter,
             backlog,
             builders: Builders::new(),
-            small_bursts: 0,
             old_views: OldViews::new(),
             files,
-        }
-    }
-
-    /// Moves to the task in which a burst of this size is applied.
-    ///
-    /// Heartbeats must not wait for an entry, so that is a task of its own. The only voter needs no heartbeats. It applies
-    /// small bursts in the task group, because a switch between threads would take longer than they do.
-    async fn choose_task(&mut self, burst_bytes: usize) {
-        let is_small = burst_bytes <= SMALL_BURST_BYTES_MAX && self.sole_voter.decides();
-        self.small_bursts = if is_small {
-            self.small_bursts.saturating_add(1)
-        } else {
-            0
-        };
-        if self.small_bursts >= SMALL_BURSTS_MIN {
-            tasks::come_back().await;
-        } else {
-            tasks::leave().await;
         }
     }
 
@@ -546,11 +520,12 @@ impl<M: Machine> RaftStateMachine<TypeConfig<M>> for StateMachine<M> {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig<M>>, io::Error>> + Unpin + OptionalSend,
     {
+        // An entry can take long, and heartbeats must not wait for it.
+        crate::consensus::tasks::leave().await;
         let mut burst = Burst::new();
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;
             let bytes = crate::consensus::message::raft::payload_bytes(&entry);
-            self.choose_task(burst.bytes.saturating_add(bytes)).await;
             if self.files.store.is_large_for_memory(bytes) {
                 self.let_old_views_end(&mut burst).await;
             }

@@ -156,32 +156,3 @@ async fn no_wake_from_another_thread_is_lost() {
         assert_eq!(answered.recv().await, Some(number));
     }
 }
-
-#[tokio::test]
-async fn a_task_that_has_left_can_come_back() {
-    let group = TaskGroup::new(1);
-    let (_release, released) = oneshot::channel::<()>();
-    group.spawn(released);
-    let moving = group.spawn(async {
-        let home = id();
-        for _ in 0..3 {
-            come_back().await;
-            assert_eq!(id(), home);
-            leave().await;
-            assert_ne!(id(), home);
-        }
-    });
-    assert_eq!(moving.await, Ok(()));
-    // A task that never had a group stays where it is.
-    come_back().await;
-    assert!(TaskGroup::current().is_none());
-}
-
-#[test]
-fn only_a_thread_without_a_scheduler_is_beside_the_workers() {
-    let workers = Builder::new_multi_thread().worker_threads(1).build().unwrap();
-    let ask = || async { is_beside_workers() };
-    assert!(workers.block_on(ask()));
-    assert!(!workers.block_on(workers.spawn(ask())).unwrap());
-    assert!(!Builder::new_current_thread().build().unwrap().block_on(ask()));
-}

@@ -154,7 +154,7 @@ const CHECKS: [(&str, &[Answer], Evaluate); 21] = [
     ("memory", &[Answer::Vitals], Cluster::memory),
     ("store", &[], Cluster::store),
     ("indexes", &[], Cluster::indexes),
-    ("alarms", &[], Cluster::alarms),
+    ("alarms", &[Answer::Vitals, Answer::Trials], Cluster::alarms),
     ("disk", &[Answer::Vitals], Cluster::disk),
     ("files", &[Answer::Vitals, Answer::Trials], Cluster::files),
     (

@@ -28,7 +28,23 @@ async fn put(machine: &mut StateMachine<Store>, number: u64) {
         Bytes::from(bytes)
     });
     let index = machine.applied.unwrap().index + 1;
-    let entry = with_requests(index, requests.into());
+    let group = |opens, requests| concord_core::batch::Group {
+        session: SessionId::new(u128::from(index)),
+        opens,
+        acked_below: 1,
+        first_sequence: 1,
+        requests,
+    };
+    let mut bytes = Vec::new();
+    Batch {
+        proposed_at: Timestamp::new(index),
+        groups: vec![group(true, Vec::new()), group(false, requests.into())],
+    }
+    .encode(&mut bytes);
+    let entry = Entry {
+        log_id: log_id(1, index),
+        payload: Payload::Normal(EncodedBatch::new(Bytes::from(bytes))),
+    };
     apply(machine, vec![entry]).await.unwrap();
 }
 
