@@ -179,8 +179,11 @@ fn assert_agrees(found: Result<Value, UnfitValue>, value: &impl Serialize) {
         (Err(found), Err((reason, path))) => {
             let found = found.to_string();
             assert!(found.contains(&reason), "{found}: {reason}");
-            // The old path omits a variant with several fields.
-            let bare = |path: &str| path.replace(['V', '.'], "");
+            // The old path omits a variant with several fields, and has the private field of a raw value.
+            let bare = |path: &str| {
+                path.replace("$serde_json::private::RawValue", "")
+                    .replace(['V', '.'], "")
+            };
             assert!(
                 path.as_ref()
                     .is_none_or(|path| bare(&found).starts_with(&bare(path))),
