@@ -15,7 +15,6 @@ use crate::expr::{Expr, Expression};
 use crate::ids::Revision;
 use crate::key::Key;
 use crate::limits::INDEX_ENTRIES_PER_RECORD_MAX;
-use crate::wire::{DecodeError, Input, Wire};
 
 /// The progress of an index.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,30 +140,17 @@ pub(crate) fn too_large() -> String {
     format!("has more than {INDEX_ENTRIES_PER_RECORD_MAX} values, or is too large to be searched for them")
 }
 
-/// The form that clients of release 0.4.0 read. They know no fields, so they get the text of these as a constant.
-impl Wire for IndexStatus {
-    fn write(&self, out: &mut Vec<u8>) {
-        let mut definition = IndexDefinition::clone(&self.definition);
+impl IndexDefinition {
+    /// Returns the definition for clients of release 0.4.0. They know no fields, so they get the text of these as a
+    /// constant.
+    pub(crate) fn without_fields(&self) -> Self {
+        let mut definition = self.clone();
         if definition.has_fields() {
             let text = Expression::new(Expr::string(definition.extractor_text()));
             definition.extractor = text.map_or(Extractor::Path(Vec::new()), Extractor::Expression);
             definition.fields.clear();
         }
-        definition.write(out);
-        self.progress.write(out);
-        (self.entries, self.lacks_room).write(out);
-    }
-
-    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        Ok(Self {
-            definition: Wire::read(input)?,
-            progress: Wire::read(input)?,
-            entries: Wire::read(input)?,
-            lacks_room: Wire::read(input)?,
-            has_large_record: false,
-            duplicate_of: None,
-            incomplete_records: 0,
-        })
+        definition
     }
 }
 
@@ -180,23 +166,5 @@ pub struct WholeStatus {
 impl From<IndexStatus> for WholeStatus {
     fn from(status: IndexStatus) -> Self {
         Self { status }
-    }
-}
-
-impl Wire for WholeStatus {
-    fn write(&self, out: &mut Vec<u8>) {
-        let status = &self.status;
-        status.definition.write(out);
-        status.progress.write(out);
-        (status.entries, status.lacks_room).write(out);
-        (status.has_large_record, status.incomplete_records).write(out);
-        status.duplicate_of.write(out);
-    }
-
-    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        let mut status = IndexStatus::read(input)?;
-        (status.has_large_record, status.incomplete_records) = Wire::read(input)?;
-        status.duplicate_of = Wire::read(input)?;
-        Ok(status.into())
     }
 }
