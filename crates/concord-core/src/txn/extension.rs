@@ -16,10 +16,10 @@ use crate::record::cell::Header;
 use crate::record::{Record, RecordRef};
 use crate::tree::Tree;
 use crate::view::{IndexRequest, ReadView, ViewError};
-use crate::wire::{Input, Wire};
 
 /// The further conditions and writes of a transaction. A condition that does not hold acts like a false compare.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Extension {
     /// The revision at which the lookups have read.
     pub revision: Revision,
@@ -46,6 +46,22 @@ pub struct LookupCheck {
 }
 
 impl Extension {
+    /// Creates an extension from its parts, which the fields describe.
+    #[must_use]
+    pub const fn new(
+        revision: Revision,
+        lookups: Vec<LookupCheck>,
+        counts: Vec<(KeyRange, u64)>,
+        adds: Vec<Key>,
+    ) -> Self {
+        Self {
+            revision,
+            lookups,
+            counts,
+            adds,
+        }
+    }
+
     /// Returns the number of its conditions.
     #[must_use]
     pub fn conditions(&self) -> usize {
@@ -114,6 +130,14 @@ impl Index {
 }
 
 impl IndexRules {
+    pub(crate) fn to_bytes(&self) -> Bytes {
+        self.0.to_bytes()
+    }
+
+    pub(crate) fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
+        Index::decode(bytes).map(Self)
+    }
+
     /// Returns the part of the index that a lookup asks for.
     ///
     /// # Errors
@@ -156,15 +180,5 @@ impl IndexRules {
 impl PartialEq for IndexRules {
     fn eq(&self, other: &Self) -> bool {
         self.0.to_bytes() == other.0.to_bytes()
-    }
-}
-
-impl Wire for IndexRules {
-    fn write(&self, out: &mut Vec<u8>) {
-        self.0.to_bytes().write(out);
-    }
-
-    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
-        Index::decode(&Bytes::read(input)?).map(Self)
     }
 }

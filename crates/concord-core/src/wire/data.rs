@@ -17,6 +17,7 @@ use crate::record::Record;
 use crate::reply::Reply;
 use crate::settings::{Compaction, Settings};
 use crate::subscription::SubscriptionName;
+use crate::txn::extension::IndexRules;
 use crate::value::{Value, ValueFormat};
 use crate::view::{
     ChangeKind, Direction, HistoryRequest, IndexRequest, ScanOutput, ScanRequest, StoreSize, Version,
@@ -153,6 +154,16 @@ impl Wire for Reply {
 
     fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
         Self::decode(&input.whole.slice_ref(input.reader.rest()))
+    }
+}
+
+impl Wire for IndexRules {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.to_bytes().write(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        Self::decode(&Bytes::read(input)?)
     }
 }
 

@@ -46,12 +46,12 @@ fn commit(view: &ReadView) -> Request {
         ..Txn::default()
     }));
     request.keeps_lifetime = true;
-    request.extension = Some(Box::new(Extension {
-        revision: view.revision(),
-        lookups: vec![rules.check(keys, part.unwrap(), 0)],
-        counts: vec![(KeyRange::prefix("c:"), 0)],
-        adds: vec![key("n")],
-    }));
+    request.extension = Some(Box::new(Extension::new(
+        view.revision(),
+        vec![rules.check(keys, part.unwrap(), 0)],
+        vec![(KeyRange::prefix("c:"), 0)],
+        vec![key("n")],
+    )));
     request
 }
 

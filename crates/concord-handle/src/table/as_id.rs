@@ -53,10 +53,12 @@ mod sealed {
 
     /// The argument borrows as the id.
     #[derive(Debug)]
+    #[non_exhaustive]
     pub enum Borrowed {}
 
     /// The argument is a slice of text or bytes.
     #[derive(Debug)]
+    #[non_exhaustive]
     pub enum Slice {}
 
     /// The argument is one leading part.

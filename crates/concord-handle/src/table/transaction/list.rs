@@ -173,7 +173,9 @@ impl<'a, K: Id, T> TxList<'a, K, T> {
         self.tx
             .count_in(self.selection.range, self.selection.limit as u64)
     }
+}
 
+impl<K: Id, T> TxList<'_, K, T> {
     /// Returns at most this many rows. Changes beyond them are no conflict.
     pub fn limit(mut self, limit: usize) -> Self {
         self.selection.limit = limit;

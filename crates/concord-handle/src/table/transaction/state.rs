@@ -205,12 +205,12 @@ impl State {
 
     /// Returns `None` if the commit needs no extension, and so no machine version 6.
     fn extension(&self) -> Option<Box<Extension>> {
-        let extension = Extension {
-            revision: self.revision.unwrap_or(Revision::EMPTY),
-            lookups: self.lookups.clone(),
-            counts: self.counts.clone(),
-            adds: self.unread(|write| write.change.is_add()),
-        };
+        let extension = Extension::new(
+            self.revision.unwrap_or(Revision::EMPTY),
+            self.lookups.clone(),
+            self.counts.clone(),
+            self.unread(|write| write.change.is_add()),
+        );
         (extension.conditions() > 0 || !extension.adds.is_empty()).then(|| Box::new(extension))
     }
 
