@@ -11,18 +11,21 @@ use crate::limits::DOCUMENT_DEPTH_MAX;
 /// Receives the parts of a document and builds a result from them.
 trait Sink {
     type Out;
+    type Text;
     type List;
     type Fields;
     fn null() -> Self::Out;
     fn bool(value: bool) -> Self::Out;
     fn integer(value: Integer) -> Self::Out;
     fn float(value: Finite) -> Self::Out;
-    fn string(text: &str) -> Self::Out;
+    /// Returns `None` if the bytes are not UTF-8.
+    fn text(bytes: &[u8]) -> Option<Self::Text>;
+    fn string(text: Self::Text) -> Self::Out;
     fn list() -> Self::List;
     fn push(list: &mut Self::List, item: Self::Out);
     fn end_list(list: Self::List) -> Self::Out;
     fn fields() -> Self::Fields;
-    fn insert(fields: &mut Self::Fields, name: &str, value: Self::Out);
+    fn insert(fields: &mut Self::Fields, name: Self::Text, value: Self::Out);
     fn end_fields(fields: Self::Fields) -> Self::Out;
 }
 
@@ -90,7 +93,7 @@ impl<'a> Walk<'a> {
             0x00..=0x7f | 0xcc..=0xcf | 0xd0..=0xd3 | 0xe0..=0xff => {
                 Ok(S::integer(Integer(self.integer(marker, start)?)))
             }
-            0xa0..=0xbf | 0xd9..=0xdb => Ok(S::string(self.string(marker, start)?)),
+            0xa0..=0xbf | 0xd9..=0xdb => Ok(S::string(self.string::<S>(marker, start)?.0)),
             0x90..=0x9f | 0xdc | 0xdd => self.list::<S>(marker, start, depth),
             0x80..=0x8f | 0xde | 0xdf => self.fields::<S>(marker, start, depth),
             // nil-like reserved byte, binary, extensions, 32-bit floats
@@ -171,13 +174,15 @@ impl<'a> Walk<'a> {
         usize::try_from(count).map_err(|_| DocumentError::TooLong)
     }
 
-    fn string(&mut self, marker: u8, start: usize) -> Result<&'a str, DocumentError> {
+    #[inline]
+    fn string<S: Sink>(&mut self, marker: u8, start: usize) -> Result<(S::Text, &'a [u8]), DocumentError> {
         let length = self.count(&STRING, marker, start)?;
-        let text = self.take(length)?;
-        core::str::from_utf8(text).map_err(|_| DocumentError::Malformed {
+        let bytes = self.take(length)?;
+        let text = S::text(bytes).ok_or(DocumentError::Malformed {
             what: "string is not utf-8",
             offset: start,
-        })
+        })?;
+        Ok((text, bytes))
     }
 
     fn list<S: Sink>(&mut self, marker: u8, start: usize, depth: usize) -> Result<S::Out, DocumentError> {
@@ -196,11 +201,11 @@ impl<'a> Walk<'a> {
         let depth = depth.checked_sub(1).ok_or(DocumentError::TooDeep)?;
         let count = self.count(&MAP, marker, start)?;
         let mut fields = S::fields();
-        let mut last: Option<&str> = None;
+        let mut last: Option<&[u8]> = None;
         for _ in 0..count {
             let start = self.at;
-            let name = match self.array()? {
-                [marker @ (0xa0..=0xbf | 0xd9..=0xdb)] => self.string(marker, start)?,
+            let (text, name) = match self.array()? {
+                [marker @ (0xa0..=0xbf | 0xd9..=0xdb)] => self.string::<S>(marker, start)?,
                 [_] => {
                     return Err(DocumentError::Malformed {
                         what: "field name is not a string",
@@ -208,7 +213,7 @@ impl<'a> Walk<'a> {
                     });
                 }
             };
-            if last.is_some_and(|last| last.as_bytes() >= name.as_bytes()) {
+            if last.is_some_and(|last| last >= name) {
                 return Err(DocumentError::Malformed {
                     what: "field names not in order",
                     offset: start,
@@ -216,7 +221,7 @@ impl<'a> Walk<'a> {
             }
             last = Some(name);
             let value = self.document::<S>(depth)?;
-            S::insert(&mut fields, name, value);
+            S::insert(&mut fields, text, value);
         }
         Ok(S::end_fields(fields))
     }
@@ -227,18 +232,24 @@ struct Check;
 
 impl Sink for Check {
     type Out = ();
+    type Text = ();
     type List = ();
     type Fields = ();
     fn null() {}
     fn bool(_: bool) {}
     fn integer(_: Integer) {}
     fn float(_: Finite) {}
-    fn string(_: &str) {}
+    #[inline]
+    fn text(bytes: &[u8]) -> Option<()> {
+        // For short strings, the first check is several times faster.
+        (bytes.is_ascii() || core::str::from_utf8(bytes).is_ok()).then_some(())
+    }
+    fn string((): ()) {}
     fn list() {}
     fn push((): &mut (), (): ()) {}
     fn end_list((): ()) {}
     fn fields() {}
-    fn insert((): &mut (), _: &str, (): ()) {}
+    fn insert((): &mut (), (): (), (): ()) {}
     fn end_fields((): ()) {}
 }
 
@@ -247,6 +258,7 @@ struct Build;
 
 impl Sink for Build {
     type Out = Document;
+    type Text = String;
     type List = Vec<Document>;
     type Fields = BTreeMap<String, Document>;
     fn null() -> Document {
@@ -261,8 +273,11 @@ impl Sink for Build {
     fn float(value: Finite) -> Document {
         Document::Float(value)
     }
-    fn string(text: &str) -> Document {
-        Document::String(text.into())
+    fn text(bytes: &[u8]) -> Option<String> {
+        core::str::from_utf8(bytes).ok().map(String::from)
+    }
+    fn string(text: String) -> Document {
+        Document::String(text)
     }
     fn list() -> Self::List {
         Vec::new()
@@ -276,8 +291,8 @@ impl Sink for Build {
     fn fields() -> Self::Fields {
         BTreeMap::new()
     }
-    fn insert(fields: &mut Self::Fields, name: &str, value: Document) {
-        fields.insert(name.into(), value);
+    fn insert(fields: &mut Self::Fields, name: String, value: Document) {
+        fields.insert(name, value);
     }
     fn end_fields(fields: Self::Fields) -> Document {
         Document::Object(fields)

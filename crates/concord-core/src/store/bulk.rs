@@ -16,12 +16,12 @@ impl Store {
         for (index, item) in items.iter().enumerate() {
             if let Err(cause) = self.draft_put(&mut draft, item) {
                 if mutant!("rejected-batch-applies-in-part") {
-                    self.commit(draft)?;
+                    self.commit(&draft)?;
                 }
                 return Err(cause.in_part(RequestPart::Item, index));
             }
         }
-        let revision = self.commit(draft)?;
+        let revision = self.commit(&draft)?;
         Ok(Reply::WrittenMany { revision })
     }
 
@@ -31,7 +31,7 @@ impl Store {
             .iter()
             .map(|key| self.draft_delete(&mut draft, key))
             .collect();
-        let revision = self.commit(draft)?;
+        let revision = self.commit(&draft)?;
         Ok(Reply::DeletedMany { revision, existed })
     }
 
@@ -44,7 +44,7 @@ impl Store {
                 .map_err(|cause| cause.in_part(RequestPart::Item, index))?;
             outcomes.push(outcome);
         }
-        let revision = self.commit(draft)?;
+        let revision = self.commit(&draft)?;
         Ok(Reply::TouchedMany { revision, outcomes })
     }
 }

@@ -25,7 +25,7 @@ impl Store {
         for key in &doomed {
             self.draft_delete(&mut draft, key);
         }
-        let revision = self.commit(draft)?;
+        let revision = self.commit(&draft)?;
         Ok(Reply::DeletedWhere {
             revision,
             count,

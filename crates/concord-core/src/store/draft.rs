@@ -31,9 +31,10 @@ use crate::view::ChangeKind;
 /// The planned content of each key that a request writes.
 #[derive(Debug, Default)]
 pub(super) struct Draft {
-    /// Keys in the order of their first write.
-    order: Vec<Key>,
-    staged: BTreeMap<Key, Staged>,
+    /// The keys in the order of their first write.
+    staged: Vec<(Key, Staged)>,
+    /// The position of each key in `staged`.
+    places: BTreeMap<Key, usize>,
     /// For each lease, the number of keys that the draft attaches minus the number that it detaches.
     attached: BTreeMap<LeaseId, i64>,
 }
@@ -47,6 +48,8 @@ enum Staged {
         made: Made,
     },
     Absent,
+    /// Created and deleted again, which is not a change.
+    Gone,
 }
 
 /// How a drafted record was produced.
@@ -67,32 +70,49 @@ impl Draft {
 
     /// Returns each changed key with the size of its new value, or `None` if the key is deleted.
     pub(super) fn outcome(&self) -> impl Iterator<Item = (&Key, Option<usize>)> {
-        self.order.iter().map(|key| match self.staged.get(key) {
-            Some(Staged::Record { value, .. }) => (key, Some(value.len())),
-            Some(Staged::Absent) | None => (key, None),
+        self.changes().map(|(key, staged)| match staged {
+            Staged::Record { value, .. } => (key, Some(value.len())),
+            Staged::Absent | Staged::Gone => (key, None),
         })
+    }
+
+    /// Returns the keys that change, in the order of their first write.
+    fn changes(&self) -> impl Iterator<Item = &(Key, Staged)> + Clone {
+        self.staged.iter().filter(|(_, staged)| match staged {
+            Staged::Record { made, .. } => *made != Made::Unchanged,
+            Staged::Absent => true,
+            Staged::Gone => false,
+        })
+    }
+
+    fn get(&self, key: &[u8]) -> Option<&Staged> {
+        let (_, staged) = self.staged.get(*self.places.get(key)?)?;
+        Some(staged)
     }
 
     /// Returns each changed key with its new record.
     fn writes(&self) -> impl Iterator<Item = Write<'_>> + Clone {
-        self.staged.iter().map(|(key, staged)| match staged {
+        let sorted = self.places.values().filter_map(|place| self.staged.get(*place));
+        sorted.map(|(key, staged)| match staged {
             Staged::Record { header, value, .. } => (key.as_bytes(), Some((*header, value.as_ref()))),
-            Staged::Absent => (key.as_bytes(), None),
+            Staged::Absent | Staged::Gone => (key.as_bytes(), None),
         })
     }
 
     /// Returns whether the draft contains nothing but touches for this key.
     fn is_touched(&self, key: &Key) -> bool {
-        match self.staged.get(key) {
+        match self.get(key.as_bytes()) {
             Some(Staged::Record { made, .. }) => *made != Made::Written,
-            Some(Staged::Absent) => false,
+            Some(Staged::Absent | Staged::Gone) => false,
             None => true,
         }
     }
 
     fn stage(&mut self, key: &Key, staged: Staged) {
-        if self.staged.insert(key.clone(), staged).is_none() {
-            self.order.push(key.clone());
+        let place = *self.places.entry(key.clone()).or_insert(self.staged.len());
+        match self.staged.get_mut(place) {
+            Some((_, earlier)) => *earlier = staged,
+            None => self.staged.push((key.clone(), staged)),
         }
     }
 }
@@ -100,7 +120,8 @@ impl Draft {
 /// The live and the drafted records of a range, merged. See [`Store::drafted_range`].
 pub(super) struct DraftedRange<'a> {
     live: Peekable<tree::Range<'a>>,
-    staged: Peekable<btree_map::Range<'a, Key, Staged>>,
+    places: Peekable<btree_map::Range<'a, Key, usize>>,
+    staged: &'a [(Key, Staged)],
 }
 
 impl<'a> Iterator for DraftedRange<'a> {
@@ -108,7 +129,7 @@ impl<'a> Iterator for DraftedRange<'a> {
 
     fn next(&mut self) -> Option<RecordRef<'a>> {
         loop {
-            let order = match (self.live.peek(), self.staged.peek()) {
+            let order = match (self.live.peek(), self.places.peek()) {
                 (Some((live, _)), Some((staged, _))) => (*live).cmp(staged.as_bytes()),
                 (Some(_), None) => Ordering::Less,
                 (None, _) => Ordering::Greater,
@@ -120,11 +141,11 @@ impl<'a> Iterator for DraftedRange<'a> {
             if order.is_eq() {
                 self.live.next();
             }
-            match self.staged.next()? {
+            match self.staged.get(*self.places.next()?.1)? {
                 (key, Staged::Record { header, value, .. }) => {
                     return Some(RecordRef::staged(key.as_bytes(), *header, value));
                 }
-                (_, Staged::Absent) => {}
+                (_, Staged::Absent | Staged::Gone) => {}
             }
         }
     }
@@ -133,11 +154,11 @@ impl<'a> Iterator for DraftedRange<'a> {
 impl Store {
     /// Returns the record of a key as the draft leaves it.
     pub(super) fn drafted<'a>(&'a self, draft: &'a Draft, key: &'a Key) -> Option<RecordRef<'a>> {
-        match draft.staged.get(key) {
+        match draft.get(key.as_bytes()) {
             Some(Staged::Record { header, value, .. }) => {
                 Some(RecordRef::staged(key.as_bytes(), *header, value))
             }
-            Some(Staged::Absent) => None,
+            Some(Staged::Absent | Staged::Gone) => None,
             None => self.live(key),
         }
     }
@@ -152,7 +173,8 @@ impl Store {
         };
         DraftedRange {
             live: self.state.live.range(bounds).peekable(),
-            staged: draft.staged.range::<[u8], _>(bounds).peekable(),
+            places: draft.places.range::<[u8], _>(bounds).peekable(),
+            staged: &draft.staged,
         }
     }
 
@@ -242,7 +264,8 @@ impl Store {
             let drafted = draft.attached(lease);
             *drafted = drafted.saturating_sub(1);
         }
-        draft.stage(key, Staged::Absent);
+        let is_live = draft.get(key.as_bytes()).is_none() || self.state.live.contains_key(key.as_bytes());
+        draft.stage(key, if is_live { Staged::Absent } else { Staged::Gone });
         true
     }
 
@@ -297,23 +320,17 @@ impl Store {
     /// Commits a draft at one revision, or at none if it changes nothing. Returns the revision that is then
     /// current. Unique indexes are checked on the final state, so keys of one draft may exchange their
     /// values.
-    pub(super) fn commit(&mut self, mut draft: Draft) -> Result<Revision, Rejection> {
-        // A key that was created and deleted again, or touched back to its old lifetime, is not a change.
-        let state = &self.state;
-        draft.order.retain(|key| match draft.staged.get(key) {
-            Some(Staged::Record { made, .. }) => *made != Made::Unchanged,
-            Some(Staged::Absent) | None => state.live.contains_key(key.as_bytes()),
-        });
-        if draft.order.is_empty() {
+    pub(super) fn commit(&mut self, draft: &Draft) -> Result<Revision, Rejection> {
+        if draft.changes().next().is_none() {
             return Ok(self.state.revision);
         }
-        self.check_quota_draft(&draft)?;
+        self.check_quota_draft(draft)?;
         self.check_size(draft.writes())?;
-        self.check_unique_draft(&draft)?;
+        self.check_unique_draft(draft)?;
         let revision = self.open_revision();
-        for key in &draft.order {
-            match draft.staged.get(key) {
-                Some(Staged::Record { header, value, .. }) => {
+        for (key, staged) in draft.changes() {
+            match staged {
+                Staged::Record { header, value, .. } => {
                     let behind = self.current(key.as_bytes()).map(|current| current.behind());
                     self.mutate(
                         key.as_bytes(),
@@ -324,7 +341,7 @@ impl Store {
                         },
                     );
                 }
-                Some(Staged::Absent) | None => self.mutate(
+                Staged::Absent | Staged::Gone => self.mutate(
                     key.as_bytes(),
                     Mutation::Remove {
                         kind: ChangeKind::Delete,
@@ -336,12 +353,12 @@ impl Store {
     }
 
     fn check_unique_draft(&self, draft: &Draft) -> Result<(), Rejection> {
-        let writes = draft.order.iter().filter_map(|key| match draft.staged.get(key) {
-            Some(Staged::Record { header, value, .. }) => Some((key.as_bytes(), *header, value.as_ref())),
-            Some(Staged::Absent) | None => None,
+        let writes = draft.changes().filter_map(|(key, staged)| match staged {
+            Staged::Record { header, value, .. } => Some((key.as_bytes(), *header, value.as_ref())),
+            Staged::Absent | Staged::Gone => None,
         });
         let is_written = |key: &[u8]| {
-            let staged = draft.staged.get(key);
+            let staged = draft.get(key);
             staged.is_some_and(|staged| {
                 !matches!(
                     staged,

@@ -108,7 +108,7 @@ impl Store {
         };
         let is_unchanged = extension.is_none_or(|extension| self.is_unchanged(extension));
         let outcome = self.run_txn(&mut run, txn, is_unchanged)?;
-        let revision = self.commit(run.draft)?;
+        let revision = self.commit(&run.draft)?;
         Ok(Reply::Txn { revision, outcome })
     }
 

@@ -50,7 +50,7 @@ impl Store {
                 counts.add(action);
             }
         }
-        let revision = self.commit(draft)?;
+        let revision = self.commit(&draft)?;
         Ok(Reply::Undone { revision, counts })
     }
 
