@@ -209,7 +209,9 @@ impl<T: DeserializeOwned> Table<T> {
     /// Reads all rows in the order of their keys. Errors and consistency are those of [`Concord::scan`].
     pub fn list(&self) -> Rows<'_, T, Scan<'_>> {
         let scan = self.concord.scan().prefix(&*self.prefix).plan(self.plan);
-        Rows::new(&self.prefix, scan, Scan::limit, |scan| scan.records().boxed())
+        let mut rows = Rows::new(&self.prefix, scan, Scan::limit, |scan| scan.records().boxed());
+        rows.as_scan = |scan| Some(scan);
+        rows
     }
 
     /// Finds rows by their values, also those that are JSON text. Errors and consistency are those of
@@ -257,8 +259,17 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     pub async fn update(
         &self,
         id: impl Display,
-        mut change: impl FnMut(&mut T),
+        change: impl FnMut(&mut T),
     ) -> Result<Option<Row<T>>, Error> {
+        Ok(self.updated(id, change).await?.map(|(row, _)| row))
+    }
+
+    /// Does [`Table::update`]. Also returns whether the row needed a write.
+    async fn updated(
+        &self,
+        id: impl Display,
+        mut change: impl FnMut(&mut T),
+    ) -> Result<Option<(Row<T>, bool)>, Error> {
         let mut update = Update::new(&self.concord, Key::new(self.key(id))?);
         while let Some(record) = update.next().await? {
             // An error counts only if the row has really had this value.
@@ -266,15 +277,17 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
                 Ok((row, value)) => (Ok(row), value),
                 Err(error) => (Err(error), None),
             };
+            let writes = value.is_some();
             if let Some(stored) = update.commit(record, value).await? {
-                return Ok(Some(Row {
+                let row = Row {
                     create_revision: stored.create_revision,
                     mod_revision: stored.mod_revision,
                     version: stored.version,
                     expires_at: stored.expires_at,
                     lease: stored.lease,
                     ..row?
-                }));
+                };
+                return Ok(Some((row, writes)));
             }
         }
         Ok(None)

@@ -24,6 +24,7 @@ use serde::de::DeserializeOwned;
 use self::node::is_alike;
 use crate::json::{packed_from_json, unchecked_json};
 use crate::pack::{Outline, Rules, outline, pack};
+use crate::typed::without_mark;
 use crate::{ToDoc as _, UnfitValue};
 
 /// Returns the value of a row that replaces the stored one.
@@ -134,9 +135,10 @@ fn content<'a>(stored: &'a Value, before: &[u8]) -> Result<Cow<'a, [u8]>, UnfitV
     let Some(text) = stored.as_text() else {
         return Ok(Cow::Borrowed(stored.bytes()));
     };
-    let (kind, start) = (head(before).map(|(kind, _)| kind), text.trim_start());
+    let json = without_mark(text);
+    let (kind, start) = (head(before).map(|(kind, _)| kind), json.trim_start());
     let is_plain = matches!(kind, Some(Head::String(_))) && !start.starts_with('"');
-    match packed_from_json(text) {
+    match packed_from_json(json) {
         Ok(json) if !is_plain => Ok(Cow::Owned(json)),
         Err(error) if matches!(kind, Some(Head::List(_) | Head::Map(_))) && start.starts_with(['{', '[']) => {
             Err(UnfitValue::new(format!(

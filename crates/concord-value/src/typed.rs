@@ -123,17 +123,23 @@ pub fn read_document<T: DeserializeOwned>(
 ///
 /// If the text matches `T` neither as JSON nor as a string.
 pub fn read_text<T: DeserializeOwned>(text: &str) -> Result<T, UnfitValue> {
-    serde_json::from_str(text).or_else(|as_json| {
+    let json = without_mark(text);
+    serde_json::from_str(json).or_else(|as_json| {
         serde_json::from_value(text.into()).map_err(|as_string| {
-            match serde_json::from_str::<IgnoredAny>(text) {
-                Ok(_) => misfit::<T>(text, &as_json),
-                Err(syntax) if text.trim_start().starts_with(['{', '[']) => {
+            match serde_json::from_str::<IgnoredAny>(json) {
+                Ok(_) => misfit::<T>(json, &as_json),
+                Err(syntax) if json.trim_start().starts_with(['{', '[']) => {
                     invalid(format_args!("the text is not valid JSON: {syntax}"))
                 }
                 Err(_) => invalid(expectation(&as_string)),
             }
         })
     })
+}
+
+/// Removes the byte order mark, which editors of Windows put before a text.
+pub(crate) fn without_mark(text: &str) -> &str {
+    text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
 /// Names the field at which `json` does not fit. It reads the text again, so that a successful read tracks no path.
@@ -201,10 +207,12 @@ mod tests {
             ("\"a\"", "a"),
             ("{", "{"),
             ("", ""),
+            ("\u{feff}alice", "\u{feff}alice"),
         ] {
             assert_eq!(Value::text(text).parse(), Ok(string.to_owned()));
         }
         assert_eq!(Value::text(r#"{"n": 1}"#).parse(), Ok(Inner { n: 1 }));
+        assert_eq!(Value::text("\u{feff}{\"n\": 1}\r\n").parse(), Ok(Inner { n: 1 }));
         assert_eq!(Doc([1]).into_value().unwrap().parse(), Ok(Inner { n: 1 }));
     }
 

@@ -160,6 +160,29 @@ impl<'a> Scan<'a> {
             .try_flatten()
     }
 
+    /// Converts up to `limit` records without copying them. Returns `None`, and reads nothing, unless this is a plain scan
+    /// of the current state of an embedded node, and all its keys have this prefix.
+    #[cfg(feature = "embedded")]
+    pub(crate) async fn convert_in_place<T>(
+        self,
+        prefix: &str,
+        limit: usize,
+        convert: impl Fn(concord_core::record::RecordRef<'_>) -> Result<T, Error>,
+    ) -> Option<Result<Vec<T>, Error>> {
+        let ScanRequest { range, direction, .. } = &self.request;
+        let is_plain = self.request.output == ScanOutput::Records
+            && (1..=concord_core::limits::SCAN_PAGE_RECORDS_MAX).contains(&self.request.limit)
+            && self.request.revision.is_none()
+            && self.cursor.is_none()
+            && range.intersection(&KeyRange::prefix(prefix.to_owned())) == *range;
+        let local = self.concord.local().ok().filter(|_| is_plain)?;
+        Some(
+            local
+                .convert_records(self.plan, (range, *direction), limit, convert)
+                .await,
+        )
+    }
+
     /// Returns the same scan, continued after `cursor`, which contains the revision.
     fn behind(mut self, cursor: Cursor) -> Self {
         self.request.revision = None;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use concord_core::ids::{LeaseId, Revision, Timestamp};
 use concord_core::key::KeyRange;
 use concord_core::options::ReadConsistency;
-use futures::stream::{Stream, StreamExt as _, TryStreamExt as _};
+use futures::stream::{Stream, StreamExt as _};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -233,6 +233,7 @@ impl<'a, K: Id + Send + 'a, T: DeserializeOwned + Send + 'a, R: 'a> IntoFuture f
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Operation::waiting(self.stream().try_collect())
+        let prefix = self.0.prefix;
+        self.0.all(move |row| KeyedRow::new(prefix, row))
     }
 }

@@ -99,8 +99,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
                     continue;
                 }
                 for (record, _) in batch {
-                    let exists = self.update_record(record, &mut change).await;
-                    done.changed += u64::from(exists.map_err(|error| of_row(error, record))?);
+                    let is_written = self.update_record(record, &mut change).await;
+                    done.changed += u64::from(is_written.map_err(|error| of_row(error, record))?);
                 }
             }
         }
@@ -137,7 +137,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         Ok(value.map_err(|error| error.of_key(&record.key))?)
     }
 
-    /// Returns whether the row still exists.
+    /// Returns whether the row still needed a write.
     async fn update_record<K: Id>(
         &self,
         record: &Record,
@@ -145,7 +145,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ) -> Result<bool, Error> {
         let text = id_text(&self.prefix, &record.key)?;
         let id = parse_id(&self.prefix, text)?;
-        Ok(self.update(text, move |row| change(&id, row)).await?.is_some())
+        let updated = self.updated(text, move |row| change(&id, row)).await?;
+        Ok(updated.is_some_and(|(_, is_written)| is_written))
     }
 }
 

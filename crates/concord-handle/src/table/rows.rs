@@ -29,6 +29,12 @@ pub struct Rows<'a, T, R> {
     limit: Option<usize>,
     set_page: fn(R, usize) -> R,
     records: fn(R) -> BoxStream<'a, Result<Record, Error>>,
+    /// Returns the read if it is a scan, whose rows an embedded node can read in place.
+    #[cfg_attr(
+        not(feature = "embedded"),
+        expect(dead_code, reason = "only a node has views")
+    )]
+    pub(super) as_scan: for<'r> fn(&'r R) -> Option<&'r Scan<'a>>,
     row: PhantomData<fn() -> T>,
 }
 
@@ -45,6 +51,7 @@ impl<'a, T: DeserializeOwned, R> Rows<'a, T, R> {
             limit: None,
             set_page,
             records,
+            as_scan: |_| None,
             row: PhantomData,
         }
     }
@@ -80,6 +87,32 @@ impl<'a, T: DeserializeOwned, R> Rows<'a, T, R> {
     }
 }
 
+impl<'a, T: DeserializeOwned + Send + 'a, R: 'a> Rows<'a, T, R> {
+    /// Returns all rows, each converted by `convert`.
+    pub(super) fn all<U: Send + 'a>(
+        self,
+        convert: impl Fn(Row<T>) -> Result<U, Error> + Copy + Send + 'a,
+    ) -> Operation<'a, Result<Vec<U>, Error>> {
+        #[cfg(feature = "embedded")]
+        let (prefix, limit) = (self.prefix, self.limit.unwrap_or(usize::MAX));
+        #[cfg(feature = "embedded")]
+        let scan = (self.as_scan)(&self.read).filter(|_| limit > 0).cloned();
+        let pages = self.stream().map(move |row| convert(row?));
+        Operation::waiting(async move {
+            #[cfg(feature = "embedded")]
+            if let Some(scan) = scan
+                && let reading = scan.convert_in_place(prefix, limit, move |record| {
+                    convert(Row::of_view(prefix, record)?)
+                })
+                && let Some(rows) = reading.await
+            {
+                return rows;
+            }
+            pages.try_collect().await
+        })
+    }
+}
+
 /// Returns the key of a row. For most ids it allocates once.
 pub(super) fn key(prefix: &str, id: impl fmt::Display) -> String {
     let mut key = String::with_capacity(prefix.len() + USUAL_ID_BYTES);
@@ -89,6 +122,29 @@ pub(super) fn key(prefix: &str, id: impl fmt::Display) -> String {
 }
 
 impl<T: DeserializeOwned> Row<T> {
+    /// Reads a record whose key starts with `prefix`. Only text, a compressed value and an error need a copy of it.
+    #[cfg(feature = "embedded")]
+    #[inline]
+    fn of_view(prefix: &str, record: concord_core::record::RecordRef<'_>) -> Result<Self, Error> {
+        let stored = record.stored();
+        if stored.format() == concord_core::value::ValueFormat::Document
+            && !stored.is_packed()
+            && let Some(Ok(id)) = record.key().get(prefix.len()..).map(str::from_utf8)
+            && let Ok(value) = concord_value::read_stored(stored.format(), stored.bytes())
+        {
+            return Ok(Self {
+                id: id.to_owned(),
+                value,
+                create_revision: record.create_revision(),
+                mod_revision: record.mod_revision(),
+                version: record.version(),
+                expires_at: record.expires_at(),
+                lease: record.lease(),
+            });
+        }
+        Self::read(prefix, &record.to_record()?)
+    }
+
     /// Reads the entry of a key that starts with `prefix`, without a copy of its key or value.
     pub(super) fn of_entry(prefix: &str, mut key: String, entry: &Entry) -> Result<Self, Error> {
         let value = match entry.read() {
@@ -139,7 +195,7 @@ impl<'a, T: DeserializeOwned + Send + 'a, R: 'a> IntoFuture for Rows<'a, T, R> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Operation::waiting(self.stream().try_collect())
+        self.all(Ok)
     }
 }
 

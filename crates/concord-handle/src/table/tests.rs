@@ -333,3 +333,58 @@ async fn a_table_that_is_too_large_to_scan_keeps_using_an_index_of_documents() {
     assert_eq!(ids(bounded().descending().limit(2).await), "text39");
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_list_has_the_rows_of_its_stream_and_no_hidden_one() {
+    let config = Config::temporary().request_timeout(Duration::from_secs(60));
+    let db = Concord::open(config.with_auth()).await.unwrap();
+    let rows = (0..3_000).map(|id| (format!("job:{id}"), Doc(job("queued", id))));
+    for batch in Vec::from_iter(rows).chunks(500) {
+        db.put_many(batch.to_vec()).await.unwrap();
+    }
+    let (jobs, before) = (db.table::<Job>("job:"), db.revision());
+    let large = job(&"large".repeat(1_000), 1);
+    jobs.put(11, &large).compress(true).await.unwrap();
+    jobs.put(12, &large)
+        .ttl(Duration::from_secs(3_600))
+        .await
+        .unwrap();
+    db.put(
+        "job:13",
+        "\u{feff}{\"state\": \"text\", \"tries\": 2, \"new\": 1}",
+    )
+    .await
+    .unwrap();
+    db.put_many([("job", 1), ("job;", 1)]).await.unwrap();
+
+    let read = concord_auth::Permissions::of(&[concord_auth::Permission::Read]);
+    db.create_role_at("some", read, &["job:1*", "job:*7"])
+        .await
+        .unwrap();
+    let token = db.create_token().role("some").await.unwrap();
+    let restricted = db.as_principal(token.secret.expose()).table::<Job>("job:");
+    for (table, count) in [(&jobs, 3_000), (&restricted, 1_300)] {
+        assert_eq!(table.list().await.unwrap().len(), count);
+        let reads = || {
+            [
+                table.list(),
+                table.list().descending().limit(1_200),
+                table.list().with(|scan| scan.between("job:12", "job:28")),
+                table.list().with(|scan| scan.prefix("j")),
+                table.list().with(|scan| scan.revision(before)),
+            ]
+        };
+        for (list, streamed) in reads().into_iter().zip(reads()) {
+            let streamed: Vec<_> = streamed.stream().map(Result::unwrap).collect().await;
+            assert!(streamed.len() > 100 && list.await.unwrap() == streamed);
+        }
+    }
+
+    jobs.update(13, |job| job.tries += 1).await.unwrap();
+    let stored = db.get_doc::<serde_json::Value>("job:13").await.unwrap().data;
+    assert_eq!(
+        stored,
+        Some(serde_json::json!({"state": "text", "tries": 3, "new": 1}))
+    );
+    db.shutdown().await.unwrap();
+}

@@ -1,7 +1,9 @@
-//! Reads a page of a scan from a view of the node.
+//! Reads a scan, or one page of it, from a view of the node.
 
 use concord_auth::Read;
+use concord_core::key::KeyRange;
 use concord_core::options::ReadPlan;
+use concord_core::record::RecordRef;
 use concord_core::view::{Direction, ReadView, ScanOutput, ScanPosition, ScanRequest, pieces};
 use concord_node::archive::{Purpose, Scope};
 use concord_node::room;
@@ -13,6 +15,11 @@ use super::Local;
 use crate::concord::Page;
 use crate::error::Error;
 use crate::limits;
+
+/// After this many bytes, a conversion of records lets other tasks run. That is about a millisecond of work.
+const BYTES_IN_A_TURN: usize = 256 << 10;
+/// What a record counts besides its value.
+const RECORD_BYTES: usize = 128;
 
 impl Local {
     pub(in crate::concord) async fn scan(
@@ -78,6 +85,39 @@ impl Local {
         self.running()
             .searching(seen.search(deadline), move || page(&seen, seen.view(), &request))
             .await?
+    }
+
+    /// Converts up to `limit` current records of a range. It reads one view, and copies no record.
+    pub(in crate::concord) async fn convert_records<T>(
+        &self,
+        plan: ReadPlan,
+        (range, direction): (&KeyRange, Direction),
+        limit: usize,
+        convert: impl Fn(RecordRef<'_>) -> Result<T, Error>,
+    ) -> Result<Vec<T>, Error> {
+        let seen = self.view(range, |range| Read::Scan(range), &plan).await?;
+        let (view, filter) = (seen.view(), seen.filter());
+        // The capacity must not reveal the number of hidden keys.
+        let count = view
+            .count_quickly(range, view.revision(), 0)
+            .filter(|_| filter.is_none());
+        let (mut converted, mut bytes) = (Vec::with_capacity(count.unwrap_or(0).min(limit)), 0);
+        for piece in pieces(range, filter, direction) {
+            for record in view.records(&piece, direction) {
+                if converted.len() >= limit {
+                    return Ok(converted);
+                }
+                if filter.is_none_or(|filter| filter.shows(record.key())) {
+                    converted.push(convert(record)?);
+                }
+                bytes += RECORD_BYTES + record.value_len();
+                if bytes >= BYTES_IN_A_TURN {
+                    bytes = 0;
+                    tokio::task::yield_now().await;
+                }
+            }
+        }
+        Ok(converted)
     }
 }
 

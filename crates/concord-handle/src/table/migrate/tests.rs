@@ -83,6 +83,8 @@ fn a_migration_loses_no_write_of_another_client_and_ends_while_rows_are_appended
             let interfere = || {
                 let add = stored.update(1, |row| row["credit"] = json!(101));
                 add.wait().unwrap();
+                let migrated = json!({"credit": 6, "rank": 0});
+                stored.put(0, &migrated).wait().unwrap();
                 stored.delete(2).wait().unwrap();
                 stored.put(3, &old()).ttl(HOUR).wait().unwrap();
                 stored.insert(9, &old()).wait().unwrap();
@@ -90,7 +92,8 @@ fn a_migration_loses_no_write_of_another_client_and_ends_while_rows_are_appended
             std::thread::scope(|scope| scope.spawn(interfere).join().unwrap());
         }
     });
-    assert_eq!(done.wait().unwrap().read, 5);
+    let done = done.wait().unwrap();
+    assert_eq!((done.read, done.changed), (5, 3));
     let rows = owners.list().wait().unwrap();
     let found = rows
         .iter()
