@@ -17,6 +17,8 @@ const GIB: u64 = 1 << 30;
 const BASE_BYTES: u64 = 48 * MIB;
 /// The memory that gives a store no room: the base, and the smallest budgets for requests and writes.
 const RESERVE_BYTES: u64 = 128 * MIB;
+/// The size of an arena of the allocator is a multiple of this.
+const ARENA_STEP_BYTES: u64 = 32 * MIB;
 /// Marks a reported capacity as half of the memory. Releases that report a third report whole MiB.
 const HALF_MARK_BYTES: u64 = KIB;
 
@@ -60,8 +62,8 @@ pub struct MemoryPlan {
     pub threads: usize,
     /// Whether the allocator must return large blocks at once, because one request is a large part of the memory.
     pub returns_large_blocks: bool,
-    /// The size of the allocator's only arena, if unused parts of arenas count. `None`: the memory is too small for one.
-    pub arena_bytes: Option<u64>,
+    /// The size of the allocator's only arena, if unused parts of arenas count.
+    pub arena_bytes: u64,
 }
 
 impl MemoryPlan {
@@ -95,7 +97,8 @@ impl MemoryPlan {
             large_entry_bytes: (memory_bytes / 128).max(2 * MIB),
             threads: usize::try_from(memory_bytes / (128 * MIB)).map_or(usize::MAX, |count| count.max(2)),
             returns_large_blocks: memory_bytes <= 2 * GIB,
-            arena_bytes: (memory_bytes >= 384 * MIB).then_some(usable / (32 * MIB) * 5 / 12 * (32 * MIB)),
+            arena_bytes: ((copyable_bytes / 4 * 5 + ARENA_STEP_BYTES / 2) / ARENA_STEP_BYTES).max(1)
+                * ARENA_STEP_BYTES,
         }
     }
 

@@ -13,8 +13,6 @@ use concord_core::memory::MemoryPlan;
 use concord_raft::os::usable_memory_bytes;
 use rustix::process::{Resource, getrlimit};
 
-const LARGE_BLOCKS_APART: (&str, &str) = ("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4MiB");
-
 /// Whether this process is the program `concord`. Another program that runs its command line has its own allocator.
 static IS_OURS: AtomicBool = AtomicBool::new(false);
 
@@ -36,17 +34,17 @@ pub(crate) fn fit_allocator_to(memory_bytes: Option<u64>) {
     }
     let limits = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
     let limit = limits.into_iter().flatten().min().filter(is_small);
-    let arena = limit.map(|limit| Some(format!("{}MiB", MemoryPlan::of(limit).arena_bytes? >> 20)));
-    let options = match &arena {
-        None => vec![LARGE_BLOCKS_APART],
-        Some(None) => vec![LARGE_BLOCKS_APART, ("MIMALLOC_ARENA_EAGER_COMMIT", "0")],
-        // These limits also count the unused parts of an arena. So there is only one, for the store. Without any, freed
-        // blocks of a few hundred KiB are hardly reused.
-        Some(Some(arena)) => vec![
+    let arena = limit.map(|limit| format!("{}MiB", MemoryPlan::of(limit).arena_bytes >> 20));
+    let mut options = vec![("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4MiB")];
+    if let Some(arena) = &arena {
+        // These limits count each part of an arena that was ever used, and threads spread over an arena that can grow. So
+        // there is one of a fixed size, for the store. Without any, freed blocks are hardly reused.
+        options.extend([
             ("MIMALLOC_ARENA_RESERVE", "0"),
             ("MIMALLOC_RESERVE_OS_MEMORY", arena.as_str()),
-        ],
-    };
+            ("MIMALLOC_PAGE_COMMIT_ON_DEMAND", "1"),
+        ]);
+    }
     let mut arguments = env::args_os();
     if options.iter().all(|(option, _)| env::var_os(option).is_none())
         && let Some(name) = arguments.next()

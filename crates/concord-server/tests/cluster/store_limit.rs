@@ -9,7 +9,7 @@ use concord_server::client::{Client, ClientError, Request};
 use serde_json::{Value, json};
 
 use crate::cluster::alone;
-use crate::process::{Cluster, Node, PATIENCE, eventually, retry, run, status, succeeded};
+use crate::process::{Cluster, Node, PATIENCE, eventually, ready, retry, run, status, succeeded};
 
 const MIB: u64 = 1 << 20;
 const MEMORY: u64 = 224 * MIB;
@@ -112,6 +112,29 @@ async fn a_full_cluster_restarts_makes_a_backup_and_accepts_data_after_deletes()
     delete(&client, &keys[2..52]).await;
     assert!(fill(&client, "b").await.len().abs_diff(52) <= 1);
     assert!(cluster.nodes.iter_mut().all(|node| node.ended().is_none()));
+}
+
+/// The data stays at 2 MB, but many threads allocate and free its history.
+#[tokio::test]
+async fn a_node_with_an_archive_survives_steady_overwrites() {
+    let _alone = alone().await;
+    let mut cluster = Cluster::of(1);
+    let node = cluster.node(1);
+    node.settings("[backup]\ncontinuous = true\n");
+    node.start_as(node.command_limited("ulimit -d 262144"));
+    ready(node).await;
+    let client = patient(node);
+    for batch in 0..200 {
+        let item =
+            |n| json!({ "key": format!("k{}", batch % 4 * 500 + n), "value": format!("{batch:01000}") });
+        let items: Vec<Value> = (0..500).map(item).collect();
+        let request = Request::post("/api/v1/kv/bulk").json(&json!({ "operations": items }));
+        send(&client, request).await;
+    }
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid().as_raw_nonzero())).unwrap();
+    let addresses = status.split("VmData:").nth(1).unwrap().split_whitespace().next();
+    let mib = addresses.unwrap().parse::<u64>().unwrap() >> 10;
+    assert!(mib < 200, "the node has {mib} MiB of addresses");
 }
 
 /// The operator has raised the limit so far that the follower cannot hold the store twice.
