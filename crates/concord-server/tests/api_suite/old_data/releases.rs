@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use super::{answers_as_before, directory, facts, is_raised, open, replays_to_the_byte, testdata};
 use crate::process::{concord, succeeded};
 
-const RELEASES: [&str; 3] = ["release-0.1.0", "release-0.2.0", "release-0.4.0"];
+const RELEASES: [&str; 4] = ["release-0.1.0", "release-0.2.0", "release-0.4.0", "release-0.5.0"];
 
 #[tokio::test]
 async fn i24_the_log_of_each_release_makes_its_snapshot_to_the_byte() {
@@ -62,8 +62,14 @@ async fn the_backup_of_each_release_is_restored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_archive_of_the_last_release_replays_to_the_answers_of_its_node() {
-    let (set, dir) = ("release-0.4.0", TempDir::new().unwrap());
+async fn the_archive_of_each_release_replays_to_the_answers_of_its_node() {
+    for set in RELEASES.into_iter().skip(2) {
+        archive_replays(set).await;
+    }
+}
+
+async fn archive_replays(set: &str) {
+    let dir = TempDir::new().unwrap();
     let (archive, restored) = (testdata(set, "backups"), dir.path().join("data"));
     let verified = concord()
         .args(["backup", "verify", "--replay"])
