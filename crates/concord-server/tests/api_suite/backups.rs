@@ -319,6 +319,10 @@ async fn a_clean_up_keeps_the_requested_number_of_intact_backups() {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
         std::fs::write(&path, bytes).unwrap();
+        // The node recognizes a changed file by its time, which advances only every few milliseconds.
+        let file = std::fs::File::options().write(true).open(&path).unwrap();
+        let later = std::time::SystemTime::now() + std::time::Duration::from_secs(1);
+        file.set_modified(later).unwrap();
     }
     let keep = KeepBackups {
         count: Some(2),
