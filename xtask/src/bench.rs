@@ -33,10 +33,11 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
             )
         }
         Some("compare") => {
-            let program = if args.flag("--embedded") {
-                embedded::prepare()?
+            let with_hiqlite = args.flag("--hiqlite");
+            let program = if args.flag("--embedded") || with_hiqlite {
+                embedded::prepare(with_hiqlite)?
             } else {
-                shell::say("Comparing servers. For redb and SQLite, add --embedded.");
+                shell::say("Comparing servers. For redb and SQLite, add --embedded; for hiqlite, --hiqlite.");
                 generator("compare")?
             };
             continue_as(program, args)

@@ -7,7 +7,7 @@ mod stores;
 mod workload;
 
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode, Stdio};
 
 use crate::options::{HELP, Kind, Options};
 use crate::stores::{concord, redb, sqlite};
@@ -53,6 +53,17 @@ async fn turn(kind: &Kind, directory: &Path, options: &Options) -> Outcome<Vec<f
         }
         Kind::Redb => measure(redb::Users::open(directory)?, only, length).await,
         Kind::Sqlite => measure(sqlite::Users::open(directory)?, only, length).await,
+        Kind::Hiqlite { program } => {
+            let output = Command::new(program)
+                .arg(directory)
+                .args([only, &length.as_secs_f64().to_string()])
+                .stderr(Stdio::inherit())
+                .output()?;
+            if !output.status.success() {
+                return Err(format!("its program failed with {}", output.status).into());
+            }
+            Ok(serde_json::from_slice(&output.stdout)?)
+        }
     }
 }
 

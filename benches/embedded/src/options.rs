@@ -12,6 +12,7 @@ Measures a table of typed rows in Concord, redb and SQLite, in turns. Exits with
   --rounds N         how often each store has its turn; the table shows medians (default: 3)
   --only TEXT        only the operations whose names contain this text, such as \"put, 64\"
   --stores LIST      some of concord,redb,sqlite; or concord-3 for three nodes
+  --hiqlite PROGRAM  compares three nodes of Concord with three of hiqlite; xtask supplies the program
   --dir DIRECTORY    for temporary data, on the disk to measure (default: the directory of this program)";
 
 #[derive(Clone, Debug)]
@@ -19,6 +20,7 @@ pub(crate) enum Kind {
     Concord { nodes: usize },
     Redb,
     Sqlite,
+    Hiqlite { program: PathBuf },
 }
 
 impl Kind {
@@ -38,6 +40,7 @@ impl Kind {
             Self::Concord { .. } => "Concord, three nodes",
             Self::Redb => "redb",
             Self::Sqlite => "SQLite",
+            Self::Hiqlite { .. } => "hiqlite, three nodes",
         }
     }
 }
@@ -80,6 +83,10 @@ impl Options {
                     .ok_or("no operation has this text")?;
             }
             "--stores" => self.stores = value?.split(',').map(Kind::parse).collect::<Outcome<_>>()?,
+            "--hiqlite" => {
+                let program = value?.into();
+                self.stores = vec![Kind::Concord { nodes: 3 }, Kind::Hiqlite { program }];
+            }
             "--dir" => self.directory = value?.into(),
             _ => return Err("unknown option".into()),
         }

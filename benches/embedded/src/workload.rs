@@ -1,4 +1,4 @@
-//! The rows, the seven operations and their checks.
+//! The rows, the seven operations and their checks. The program for hiqlite uses this file too.
 //!
 //! Every write changes its row, because SQLite neither writes nor syncs a row that stays the same. Every answer is
 //! checked, and after each measurement the whole table is compared with what was written.
@@ -27,14 +27,27 @@ pub(crate) struct User {
 /// An id with its row.
 pub(crate) type Row = (String, User);
 
+/// A row in the form that its store returns, so that no store pays for a conversion.
+pub(crate) trait Listed {
+    fn parts(&self) -> (&str, &User);
+}
+
+impl Listed for Row {
+    fn parts(&self) -> (&str, &User) {
+        (&self.0, &self.1)
+    }
+}
+
 /// One table. A write returns when it is on the disk.
 pub(crate) trait Store: Send + Sync + 'static {
     /// Whether its calls block. Concurrent callers are then threads, and otherwise tasks.
     const BLOCKS: bool;
+    /// A row as a list returns it.
+    type Listed: Listed;
 
     fn get(&self, id: &str) -> impl Future<Output = Outcome<Option<User>>> + Send;
     /// Returns all rows in the order of their ids.
-    fn list(&self) -> impl Future<Output = Outcome<Vec<Row>>> + Send;
+    fn list(&self) -> impl Future<Output = Outcome<Vec<Self::Listed>>> + Send;
     fn put(&self, row: &Row) -> impl Future<Output = Outcome<()>> + Send;
     /// Stores all rows atomically.
     fn put_many(&self, rows: &[Row]) -> impl Future<Output = Outcome<()>> + Send;
@@ -95,7 +108,12 @@ pub(crate) async fn measure<S: Store>(store: S, only: &str, length: Duration) ->
 
         sorted.clone_from(&rows);
         sorted.sort_by(|left, right| left.0.cmp(&right.0));
-        if store.list().await? != sorted {
+        let found = store.list().await?;
+        if !found
+            .iter()
+            .map(Listed::parts)
+            .eq(sorted.iter().map(Listed::parts))
+        {
             return Err(format!("{name}: the table differs from what was written").into());
         }
     }
@@ -139,10 +157,11 @@ async fn gets(store: &impl Store, rows: &[Row], end: Instant) -> Outcome<usize> 
 }
 
 async fn lists(store: &impl Store, sorted: &[Row], end: Instant) -> Outcome<usize> {
-    let (visits, mut count) = (|row: &Row| row.1.visits, 0);
+    let mut count = 0;
     while count == 0 || Instant::now() < end {
         let found = store.list().await?;
-        if !found.iter().map(visits).eq(sorted.iter().map(visits)) {
+        let visits = found.iter().map(|row| row.parts().1.visits);
+        if !visits.eq(sorted.iter().map(|row| row.1.visits)) {
             return Err("rows are wrong or missing".into());
         }
         count += found.len();

@@ -1,4 +1,4 @@
-//! `bench compare --embedded`: builds and runs the programs in `benches/embedded`. They are outside the
+//! `bench compare --embedded` and `--hiqlite`: builds and runs the programs in `benches/embedded`. They are outside the
 //! workspace, so they are built as a user's program is, and their dependencies stay out of Concord's build.
 
 use std::path::PathBuf;
@@ -7,13 +7,18 @@ use std::process::Command;
 use crate::{Failure, shell};
 
 const EMBEDDED: &str = "benches/embedded";
+const HIQLITE: &str = "benches/embedded/hiqlite";
 
 /// The directories of the packages.
-pub(crate) const PACKAGES: [&str; 1] = [EMBEDDED];
+pub(crate) const PACKAGES: [&str; 2] = [EMBEDDED, HIQLITE];
 
 /// Builds the programs, and returns the command that compares the stores.
-pub(super) fn prepare() -> Result<Command, Failure> {
-    Ok(Command::new(build(EMBEDDED, "embedded-bench")?))
+pub(super) fn prepare(with_hiqlite: bool) -> Result<Command, Failure> {
+    let mut command = Command::new(build(EMBEDDED, "embedded-bench")?);
+    if with_hiqlite {
+        command.arg("--hiqlite").arg(build(HIQLITE, "hiqlite-bench")?);
+    }
+    Ok(command)
 }
 
 fn build(package: &str, program: &str) -> Result<PathBuf, Failure> {

@@ -3,10 +3,10 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use concord_kv::table::Table;
+use concord_kv::table::{self, Table};
 use concord_kv::{Concord, Config, Doc, PeerConfig, Secret};
 
-use crate::workload::{Outcome, Row, Store, User, free_addresses};
+use crate::workload::{Listed, Outcome, Row, Store, User, free_addresses};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -55,16 +55,22 @@ impl Users {
     }
 }
 
+impl Listed for table::Row<User> {
+    fn parts(&self) -> (&str, &User) {
+        (&self.id, &self.value)
+    }
+}
+
 impl Store for Users {
     const BLOCKS: bool = false;
+    type Listed = table::Row<User>;
 
     async fn get(&self, id: &str) -> Outcome<Option<User>> {
         Ok(self.table.get(id).await?.map(|row| row.value))
     }
 
-    async fn list(&self) -> Outcome<Vec<Row>> {
-        let rows = self.table.list().await?;
-        Ok(rows.into_iter().map(|row| (row.id, row.value)).collect())
+    async fn list(&self) -> Outcome<Vec<Self::Listed>> {
+        Ok(self.table.list().await?)
     }
 
     async fn put(&self, (id, user): &Row) -> Outcome<()> {

@@ -18,6 +18,7 @@ impl Users {
 
 impl Store for Users {
     const BLOCKS: bool = true;
+    type Listed = Row;
 
     async fn get(&self, id: &str) -> Outcome<Option<User>> {
         let found = self.0.begin_read()?.open_table(USERS)?.get(id)?;

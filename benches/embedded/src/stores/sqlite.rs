@@ -45,6 +45,7 @@ fn write(connection: &Connection, rows: &[Row]) -> Outcome<()> {
 
 impl Store for Users {
     const BLOCKS: bool = true;
+    type Listed = Row;
 
     async fn get(&self, id: &str) -> Outcome<Option<User>> {
         read(&self.connection(), id)
