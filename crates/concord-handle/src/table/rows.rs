@@ -30,10 +30,6 @@ pub struct Rows<'a, T, R> {
     set_page: fn(R, usize) -> R,
     records: fn(R) -> BoxStream<'a, Result<Record, Error>>,
     /// Returns the read if it is a scan, whose rows an embedded node can read in place.
-    #[cfg_attr(
-        not(feature = "embedded"),
-        expect(dead_code, reason = "only a node has views")
-    )]
     pub(super) as_scan: for<'r> fn(&'r R) -> Option<&'r Scan<'a>>,
     row: PhantomData<fn() -> T>,
 }
