@@ -62,7 +62,8 @@ pub struct MemoryPlan {
     pub threads: usize,
     /// Whether the allocator must return large blocks at once, because one request is a large part of the memory.
     pub returns_large_blocks: bool,
-    /// The size of the allocator's only arena, if unused parts of arenas count.
+    /// The size of the allocator's only arena, if unused parts of arenas count. It is 0 if even the smallest arena would
+    /// leave too few addresses for the start of a node.
     pub arena_bytes: u64,
 }
 
@@ -81,6 +82,7 @@ impl MemoryPlan {
         let others = BASE_BYTES + stores_bytes + requests_bytes + watch_pages_bytes + index_bytes;
         // Writes get the rest. A node that is too small for any plan must still be able to write.
         let rest = memory_bytes.saturating_sub(others).max(4 * MIB);
+        let arena_steps = ((copyable_bytes / 4 * 5 + ARENA_STEP_BYTES / 2) / ARENA_STEP_BYTES).max(1);
         Self {
             memory_bytes,
             base_bytes: BASE_BYTES,
@@ -97,8 +99,11 @@ impl MemoryPlan {
             large_entry_bytes: (memory_bytes / 128).max(2 * MIB),
             threads: usize::try_from(memory_bytes / (128 * MIB)).map_or(usize::MAX, |count| count.max(2)),
             returns_large_blocks: memory_bytes <= 2 * GIB,
-            arena_bytes: ((copyable_bytes / 4 * 5 + ARENA_STEP_BYTES / 2) / ARENA_STEP_BYTES).max(1)
-                * ARENA_STEP_BYTES,
+            arena_bytes: if memory_bytes < RESERVE_BYTES {
+                0
+            } else {
+                arena_steps * ARENA_STEP_BYTES
+            },
         }
     }
 
@@ -147,6 +152,12 @@ mod tests {
             let sum = plan.base_bytes + plan.stores_bytes + plan.writes_bytes + clients + index;
             assert!(sum <= plan.memory_bytes, "{sum} bytes in {plan:?}");
         }
+    }
+
+    #[test]
+    fn an_arena_is_planned_from_128_mib_on() {
+        assert_eq!(MemoryPlan::of(127 * MIB).arena_bytes, 0);
+        assert!(plans().all(|plan| (1..plan.memory_bytes / 2).contains(&plan.arena_bytes)));
     }
 
     #[test]

@@ -13,9 +13,6 @@ use concord_core::memory::MemoryPlan;
 use concord_raft::os::usable_memory_bytes;
 use rustix::process::{Resource, getrlimit};
 
-/// Below this limit, the smallest arena would leave too few addresses for the start of a node.
-const LIMIT_FOR_ARENA_BYTES: u64 = 128 << 20;
-
 /// Whether this process is the program `concord`. Another program that runs its command line has its own allocator.
 static IS_OURS: AtomicBool = AtomicBool::new(false);
 
@@ -37,9 +34,8 @@ pub(crate) fn fit_allocator_to(memory_bytes: Option<u64>) {
     }
     let limits = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
     let limit = limits.into_iter().flatten().min().filter(is_small);
-    let fits_arena = |limit: &u64| *limit >= LIMIT_FOR_ARENA_BYTES;
-    let arena = limit.filter(fits_arena).map(MemoryPlan::of);
-    let arena = arena.map(|plan| format!("{}MiB", plan.arena_bytes >> 20));
+    let arena = limit.map(|limit| MemoryPlan::of(limit).arena_bytes >> 20);
+    let arena = arena.filter(|mib| *mib > 0).map(|mib| format!("{mib}MiB"));
     let mut options = vec![("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "4MiB")];
     if let Some(arena) = &arena {
         // These limits count each part of an arena that was ever used, and threads spread over an arena that can grow. So
