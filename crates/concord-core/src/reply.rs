@@ -328,7 +328,9 @@ pub enum Rejection {
         limit: u64,
     },
     /// A unique index already has this value for another record. Nothing was written.
-    #[error("another key has this value in index `{index}`, which compares strings by their first 512 bytes")]
+    #[error(
+        "another key has this value in index `{index}` (of a long string, only the first 512 bytes count)"
+    )]
     UniqueViolation {
         /// The unique index.
         index: IndexName,

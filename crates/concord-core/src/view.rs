@@ -95,7 +95,9 @@ pub enum ViewError {
     #[error("index is still being filled and cannot be queried yet")]
     IndexNotReady,
     /// Two records have the same value in an index that is unique. The status of the index names one of them.
-    #[error("index has failed: it is unique, but two records have the same value")]
+    #[error(
+        "index has failed: it is unique, but two records have the same value; correct one, then rebuild the index"
+    )]
     IndexFailed,
     /// The store reached its limit while the index was being filled.
     #[error(

@@ -58,7 +58,7 @@ pub(crate) struct CreateIndexArgs {
     /// Also index text values that contain JSON, as clients of etcd write them.
     #[arg(long)]
     pub(crate) parse_json: bool,
-    /// Only index records that are written from now on.
+    /// Only index records that are written from now on. With --unique, the index accepts duplicates of older records.
     #[arg(long)]
     pub(crate) no_fill: bool,
     /// Wait until the index is complete.
@@ -79,7 +79,7 @@ pub(crate) struct LookupArgs {
     #[arg(allow_hyphen_values = true, conflicts_with_all = ["from", "after", "upto", "before"])]
     pub(crate) value: Option<String>,
     /// Only records with this value in the first field of the index. Repeat it for further leading fields. The value
-    /// and the bounds then apply to the next field.
+    /// and the bounds then apply to the next field. Like them, it counts as a number or a boolean if it looks like one.
     #[arg(long, value_name = "VALUE", allow_hyphen_values = true)]
     pub(crate) within: Vec<String>,
     /// Only values from this one on, included.

@@ -18,9 +18,18 @@ pub fn parse_fields(text: &str) -> Result<Vec<IndexField>, InvalidExtractor> {
     };
     match whole.trimmed().arguments("(")? {
         Some(several) => several.into_iter().map(field).collect(),
+        None if let Some(hint) = lacks_parentheses(whole) => Err(hint),
         None if whole.trimmed().text.starts_with(LOWER) => Ok(vec![field(whole.trimmed())?]),
         None => Err(error),
     }
+}
+
+/// Returns the error for a text that would be several fields if it stood in parentheses.
+fn lacks_parentheses(whole: Part<'_>) -> Option<InvalidExtractor> {
+    let text = &format!("({})", whole.text);
+    let parts = Part { text, offset: 0 }.arguments("(").ok()??;
+    let are_fields = parts.len() > 1 && parts.into_iter().all(|part| field(part).is_ok());
+    are_fields.then(|| whole.fault("several fields need parentheses around them", 0))
 }
 
 const LOWER: &str = "lower(";
@@ -135,6 +144,18 @@ mod tests {
         assert_eq!(printed(" ( $.a,lower( $.b ) ) "), "($.a, lower($.b))");
         assert_eq!(printed("($.a)"), "$.a");
         assert_eq!(printed(r"(value.a + r'\', $.b)"), r#"(value.a + "\\", $.b)"#);
+    }
+
+    #[test]
+    fn several_fields_without_parentheses_get_a_hint() {
+        let has_hint = |text| {
+            parse_fields(text)
+                .unwrap_err()
+                .to_string()
+                .contains("need parentheses")
+        };
+        assert!(has_hint("$.a, $.b") && has_hint("lower($.a),value.b"));
+        assert!(!has_hint("$.a,") && !has_hint("$.a[") && !has_hint("$.a), ($.b"));
     }
 
     #[test]

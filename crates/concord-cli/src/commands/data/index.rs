@@ -15,7 +15,7 @@ use crate::args::{ClientArgs, IndexCommand, LookupArgs};
 use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
 use crate::output::records::Listing;
-use crate::output::{Out, cell, or_empty};
+use crate::output::{Out, cell, note_on_terminal, or_empty};
 use crate::session::Session;
 
 /// The interval for checking the progress of an index build.
@@ -156,6 +156,11 @@ fn state_of(index: &IndexBody) -> String {
 }
 
 async fn lookup(db: &Concord, out: &mut Out, args: &LookupArgs) -> Result<(), CliError> {
+    let single = [&args.value, &args.from, &args.after, &args.upto, &args.before];
+    let mut given = single.into_iter().flatten().chain(&args.within);
+    if !args.text && given.any(|text| looks_like_tuple_or_null(text)) {
+        note_on_terminal("null and JSON arrays are looked up as text. For several fields, use --within");
+    }
     let value = |text: &Option<String>| text.as_deref().map(|text| scalar(text, args.text)).transpose();
     let leading = args.within.iter().map(|text| json_of(text, args.text));
     let leading = leading.collect::<Result<Vec<_>, _>>()?;
@@ -180,6 +185,10 @@ async fn lookup(db: &Concord, out: &mut Out, args: &LookupArgs) -> Result<(), Cl
         listing.page(out, &page.records, next, page.revision, page.now)
     })
     .await
+}
+
+fn looks_like_tuple_or_null(text: &str) -> bool {
+    matches!(serde_json::from_str(text), Ok(Value::Null | Value::Array(_)))
 }
 
 /// Reads a number, a boolean or a quoted string as JSON, unless it must be text. Everything else is text.
@@ -233,5 +242,15 @@ mod tests {
             );
         }
         assert!(scalar("18446744073709551616", false).is_err());
+        assert!(
+            ["null", "[\"acme\", 7]"]
+                .into_iter()
+                .all(looks_like_tuple_or_null)
+        );
+        assert!(
+            !["[draft]", "\"null\"", "7"]
+                .into_iter()
+                .any(looks_like_tuple_or_null)
+        );
     }
 }
