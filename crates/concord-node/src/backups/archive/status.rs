@@ -102,7 +102,7 @@ impl Past {
         let (incident, at) = self.0.progress.borrow().incident.clone()?;
         (at.elapsed() < INCIDENT_SHOWN_FOR).then(|| {
             format!(
-                "the archive is incomplete: {incident}. `concord backup verify` shows what it can restore"
+                "the archive is incomplete: {incident}. `concord backup verify ARCHIVE` shows what it can restore"
             )
         })
     }
@@ -200,7 +200,7 @@ impl Past {
             );
         }
         if let Some(reason) = progress.unreplayed.as_ref().filter(|_| !is_proven) {
-            let advice = "run `concord backup verify --replay` on another machine";
+            let advice = "run `concord backup verify --replay ARCHIVE` on another machine";
             add(
                 &format!("has read the archive, but could not replay it: {reason}"),
                 advice,

@@ -21,7 +21,10 @@ impl Cluster {
         };
         let Some(interval) = interval else {
             if self.proven().is_some() {
-                return check.or_ok(format!("{newest}; the continuous archive is proven"));
+                return check.or_ok(match age {
+                    Some(_) => format!("{newest}; the continuous archive is proven"),
+                    None => "the continuous archive is proven; there is no separate backup".to_owned(),
+                });
             }
             if age.is_none_or(|age| age > UNSCHEDULED_AGE_MS_MAX) {
                 check.add(
@@ -103,7 +106,8 @@ impl Cluster {
                     .is_some_and(|trials| trials.has_archive_error);
                 let is_failing = is_failing || (has_error && self.proven().is_none());
                 let level = if is_failing { Degraded } else { Warning };
-                let advice = "check the directory or bucket of the backups, and run `concord backup verify`";
+                let advice =
+                    "check the directory or bucket of the backups, and run `concord backup verify` on it";
                 check.add_of(member, level, &format!("reports: {warning}"), advice);
             }
         }
@@ -136,7 +140,7 @@ impl Cluster {
             None => check.add(
                 Warning,
                 "no recent replay has proven that the archive can be restored".to_owned(),
-                "wait for the leader's check, or run `concord backup verify --replay`",
+                "wait for the leader's check, or run `concord backup verify --replay ARCHIVE`",
             ),
         }
     }
