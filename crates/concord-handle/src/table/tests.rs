@@ -388,3 +388,36 @@ async fn a_list_has_the_rows_of_its_stream_and_no_hidden_one() {
     );
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_compaction_during_a_list_does_not_fail_it() {
+    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+    static READ: AtomicUsize = AtomicUsize::new(0);
+    #[derive(Serialize)]
+    struct Counted(u32);
+    impl<'de> Deserialize<'de> for Counted {
+        fn deserialize<D: serde::Deserializer<'de>>(source: D) -> Result<Self, D::Error> {
+            READ.fetch_add(1, Relaxed);
+            Job::deserialize(source).map(|job| Self(job.tries))
+        }
+    }
+
+    let (db, jobs) = open().await;
+    let rows = (0..3_000).map(|id| (format!("job:{id}"), Doc(job(&"x".repeat(500), 1))));
+    for batch in Vec::from_iter(rows).chunks(500) {
+        db.put_many(batch.to_vec()).await.unwrap();
+    }
+    let counted = db.table::<Counted>("job:");
+    let mut list = counted.list().into_future();
+    while READ.load(Relaxed) == 0 {
+        assert!(futures::poll!(&mut list).is_pending());
+        tokio::task::yield_now().await;
+    }
+    assert!(READ.load(Relaxed) < 3_000);
+    jobs.put(999, &job("later", 2)).await.unwrap();
+    db.compact(db.revision()).await.unwrap();
+    let tries = Vec::from_iter(list.await.unwrap().iter().map(|row| row.value.0));
+    assert_eq!(tries, [1; 3_000]);
+    db.shutdown().await.unwrap();
+}
