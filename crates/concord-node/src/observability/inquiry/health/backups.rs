@@ -23,7 +23,7 @@ impl Cluster {
             if self.proven().is_some() {
                 return check.or_ok(match age {
                     Some(_) => format!("{newest}; the continuous archive is proven"),
-                    None => "the continuous archive is proven; there is no separate backup".to_owned(),
+                    None => "the continuous archive is proven; no other intact backup was found".to_owned(),
                 });
             }
             if age.is_none_or(|age| age > UNSCHEDULED_AGE_MS_MAX) {
