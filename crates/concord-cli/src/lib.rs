@@ -12,6 +12,7 @@ mod credentials;
 mod input;
 mod node;
 mod os;
+mod temporary_file;
 
 mod error;
 mod escape;

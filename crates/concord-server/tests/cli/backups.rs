@@ -38,7 +38,11 @@ async fn d_ops_3_a_backup_is_made_of_the_cluster_and_checked_and_restored_withou
     assert!(ok(node, &["backup", "list"]).contains("readable"));
     let made = ok(node, &["backup", "create", "--to", text(&file)]);
     assert!(made.contains("revision 2"), "{made}");
-    assert!(!dir.path().join("now.backup.tmp").exists());
+    assert_eq!(
+        std::fs::read_dir(dir.path()).unwrap().count(),
+        1,
+        "no temporary file stays"
+    );
     fails(node, &["backup", "cleanup"], 2, "--keep-count");
     assert!(ok(node, &["backup", "cleanup", "--keep-count", "5", "--dry-run"]).contains("kept"));
     ok(node, &["put", "k", "newer"]);

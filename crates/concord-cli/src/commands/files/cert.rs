@@ -356,20 +356,15 @@ impl Files {
     /// Writes a temporary file and renames it. The file is therefore either complete or absent, and has its
     /// final access mode from the start.
     fn put(&self, path: &Path, text: &str, mode: u32) -> Result<(), CliError> {
-        let beside = path.with_extension("pem.new");
         let failed = |e| CliError::io(format!("cannot write {}", path.display()), e);
-        let _ = fs::remove_file(&beside);
-        let mut file = crate::os::create_new(&beside, mode).map_err(failed)?;
-        file.write_all(text.as_bytes())
-            .and_then(|()| file.sync_all())
-            .map_err(failed)?;
-        if self.force {
-            return fs::rename(&beside, path).map_err(failed);
-        }
-        // Unlike a rename, a hard link never replaces an existing file.
-        let linked = fs::hard_link(&beside, path).map_err(failed);
-        let _ = fs::remove_file(&beside);
-        linked
+        let mut file = crate::temporary_file::beside(path, mode).map_err(failed)?;
+        file.as_file_mut().write_all(text.as_bytes()).map_err(failed)?;
+        file.as_file().sync_all().map_err(failed)?;
+        let named = match self.force {
+            true => file.persist(path),
+            false => file.persist_noclobber(path),
+        };
+        named.map(drop).map_err(|refused| failed(refused.error))
     }
 
     fn report(&self, out: &mut Out, holder: &str) -> Result<(), CliError> {

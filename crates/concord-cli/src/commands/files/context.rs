@@ -256,22 +256,16 @@ impl File {
         let failed = |error| CliError::io(format!("cannot write {}", self.path.display()), error);
         // A symbolic link stays, and its target changes.
         let target = self.path.canonicalize().map_err(failed)?;
-        let name = target.file_name().unwrap_or_default().to_string_lossy();
-        let beside = target.with_file_name(format!(".{name}.{}", std::process::id()));
         let written = std::fs::metadata(&target).and_then(|before| {
             if !before.is_file() {
                 return Err(std::io::Error::other("it is not a regular file"));
             }
-            let mut file = std::fs::File::create_new(&beside)?;
-            file.set_permissions(before.permissions())?;
-            file.write_all(bytes)?;
-            file.sync_all()?;
-            std::fs::rename(&beside, &target)
+            let mut file = crate::temporary_file::beside(&target, 0o600)?;
+            file.as_file().set_permissions(before.permissions())?;
+            file.as_file_mut().write_all(bytes)?;
+            file.as_file().sync_all()?;
+            Ok(file.persist(&target)?)
         });
-        written.map_err(|error| {
-            // The original file stays. The partial file is removed.
-            let _ = std::fs::remove_file(&beside);
-            failed(error)
-        })
+        written.map(drop).map_err(failed)
     }
 }

@@ -86,7 +86,7 @@ impl Archive {
     ///
     /// Returns [`StorageError::Io`].
     pub fn remove_drafts(&self, catalog: &Catalog, writer: NodeId) -> Result<(), StorageError> {
-        let own = format!(".n{writer}{TEMPORARY}");
+        let own = format!("n{writer}{TEMPORARY}");
         let mut drafts = catalog.drafts.iter().filter(|(name, _)| name.ends_with(&own));
         drafts.try_for_each(|(name, _)| self.remove(name))
     }

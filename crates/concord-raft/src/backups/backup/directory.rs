@@ -1,7 +1,10 @@
 //! Stores backups in a directory.
 //!
-//! Each file is written under a temporary name, synced and renamed. The directory is synced afterwards. The temporary
-//! name contains the cluster, because nodes of several clusters may have the same id and use the same directory.
+//! Each file is written under a temporary name, synced and renamed. The directory is synced afterwards.
+//!
+//! Several processes may write the same name at once, even with the same node id and cluster id. So each temporary name
+//! has a random part: no writer can rename the file of another one. The name also has its owner, by which a node finds
+//! the files that it left in a crash.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -9,7 +12,8 @@ use std::sync::{Arc, OnceLock};
 use concord_core::ids::NodeId;
 
 use super::{BackupDraft, BackupName, BackupSource, BackupTarget};
-use crate::ports::{Disk, OpenMode, ReadAt};
+use crate::os::OsEntropy;
+use crate::ports::{Disk, Entropy as _, OpenMode, ReadAt};
 use crate::storage::block_file::Draft;
 use crate::storage::small_file::{TEMPORARY, sync_parent};
 use crate::storage::storage_error::StorageError;
@@ -69,6 +73,15 @@ impl Directory {
         Ok(())
     }
 
+    /// Creates the temporary file `NAME.RANDOM-OWNER.tmp`.
+    fn temporary(&self, name: &BackupName, owner: &str) -> Result<Draft, StorageError> {
+        // The name decides nothing, so a simulation need not repeat it.
+        let mut random = [0; 8];
+        OsEntropy.fill(&mut random);
+        let name = format!("{name}.{:016x}-{owner}{TEMPORARY}", u64::from_le_bytes(random));
+        Draft::new(Arc::clone(&self.disk), self.directory.join(name))
+    }
+
     fn discard(&self, path: &Path) -> Result<(), StorageError> {
         self.disk
             .remove(path)
@@ -109,17 +122,18 @@ impl BackupTarget for Directory {
         self.disk
             .create_dir_all(&self.directory)
             .map_err(|e| StorageError::io("create directory", &self.directory, 0, e))?;
-        let (node, cluster) = (format!("-n{node_id}.backup"), format!(".{cluster_id:032x}"));
+        let (node, cluster) = (format!("-n{node_id}.backup"), format!("{cluster_id:032x}"));
         let is_leftover = |name: &&String| {
-            let name = name.strip_suffix(TEMPORARY).unwrap_or_default();
+            let parts = name
+                .strip_suffix(TEMPORARY)
+                .and_then(|name| name.split_once(&node));
             // Release 0.1 wrote no cluster.
-            name.strip_suffix(&cluster).unwrap_or(name).ends_with(&node)
+            parts.is_some_and(|(_, ending)| ending.is_empty() || ending.ends_with(&cluster))
         };
         for name in self.list()?.iter().filter(is_leftover) {
             self.discard(&self.directory.join(name))?;
         }
-        let temporary = self.directory.join(format!("{name}{cluster}{TEMPORARY}"));
-        let draft = Draft::new(Arc::clone(&self.disk), temporary)?;
+        let draft = self.temporary(name, &cluster)?;
         let path = self.path(name);
         Ok(Box::new(FileDraft { draft, path }))
     }
@@ -143,11 +157,7 @@ impl BackupTarget for Directory {
     ) -> Result<Box<dyn BackupDraft>, StorageError> {
         let path = self.path(name);
         self.make_folder(&path)?;
-        let temporary = self.directory.join(format!("{name}.n{node_id}{TEMPORARY}"));
-        if self.has(&temporary)? {
-            self.discard(&temporary)?;
-        }
-        let draft = Draft::new(Arc::clone(&self.disk), temporary)?;
+        let draft = self.temporary(name, &format!("n{node_id}"))?;
         Ok(Box::new(FileDraft { draft, path }))
     }
 
@@ -156,22 +166,9 @@ impl BackupTarget for Directory {
         self.make_folder(&path)?;
         self.record_folder
             .get_or_init(|| path.parent().unwrap_or(&self.directory).to_owned());
-        // Each writer has other bytes.
-        let writer = crate::consensus::checksum::checksum(std::iter::once(bytes.to_vec().into()));
-        let temporary = self.directory.join(format!("{name}.{writer:016x}{TEMPORARY}"));
-        let created = self.disk.open(&temporary, OpenMode::Create).and_then(|file| {
-            file.write_all_at(bytes, 0)?;
-            file.sync_data()?;
-            self.disk.rename_new(&temporary, &path)
-        });
-        let Err(error) = created else {
-            return sync_parent(&*self.disk, &path).map(|()| true);
-        };
-        drop(self.discard(&temporary));
-        match error.kind() == std::io::ErrorKind::AlreadyExists {
-            true => Ok(false),
-            false => Err(StorageError::io("create", &path, 0, error)),
-        }
+        let mut draft = self.temporary(name, "new")?;
+        draft.append(bytes)?;
+        draft.commit_if_absent(&path)
     }
 
     fn remove(&self, name: &BackupName) -> Result<(), StorageError> {
@@ -223,5 +220,53 @@ impl BackupSource for FileSource {
             .open(&self.path, OpenMode::Read)
             .map_err(|e| StorageError::io("open", &self.path, 0, e))?;
         Ok(Box::new(file))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::sim_disk::SimDisk;
+
+    const NODE: NodeId = NodeId::new(1);
+
+    fn writer(disk: &SimDisk) -> Directory {
+        Directory::new("/shared".into(), Arc::new(disk.clone()))
+    }
+
+    #[test]
+    fn a_conditional_write_leaves_the_unfinished_file_of_another_writer_alone() {
+        let (disk, name) = (SimDisk::new(1), BackupName::in_folder("folder", &"record"));
+        writer(&disk).make_folder(&writer(&disk).path(&name)).unwrap();
+        // The first writer gets no further than its temporary file.
+        disk.stop_after(1);
+        writer(&disk).create_in_folder(&name, b"same").unwrap_err();
+        disk.heal();
+        let [unfinished] = disk.paths().try_into().unwrap();
+
+        assert!(writer(&disk).create_in_folder(&name, b"same").unwrap());
+        assert!(!writer(&disk).create_in_folder(&name, b"same").unwrap());
+        assert_eq!(disk.paths(), [writer(&disk).path(&name), unfinished]);
+    }
+
+    #[test]
+    fn writers_with_the_same_ids_never_publish_the_bytes_of_each_other() {
+        let disk = SimDisk::new(1);
+        let part = BackupName::in_folder("folder", &"part");
+        let [mut first, mut second] = [(); 2].map(|()| writer(&disk).draft_in_folder(&part, NODE).unwrap());
+        first.append(b"whole").unwrap();
+        second.append(b"ha").unwrap();
+        first.land().unwrap();
+        drop(second);
+        assert_eq!(disk.contents(&writer(&disk).path(&part)).unwrap(), b"whole");
+
+        // The second backup takes the first for a leftover, so the first must fail.
+        let backup = BackupName::unchecked("time-r2-n1.backup");
+        let [first, mut second] = [(); 2].map(|()| writer(&disk).draft_of(9, &backup, NODE).unwrap());
+        first.land().unwrap_err();
+        second.append(b"whole").unwrap();
+        second.land().unwrap();
+        assert_eq!(disk.contents(&writer(&disk).path(&backup)).unwrap(), b"whole");
+        assert_eq!(disk.paths().len(), 2);
     }
 }

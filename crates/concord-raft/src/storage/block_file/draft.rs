@@ -87,6 +87,17 @@ impl Draft {
         }
         sync_parent(&*self.disk, path)
     }
+
+    /// Does the same, unless a file has that name. Returns whether this file has got the name.
+    pub(crate) fn commit_if_absent(mut self, path: &Path) -> Result<bool, StorageError> {
+        self.sync()?;
+        match self.disk.rename_new(&self.path, path) {
+            Ok(()) => self.landed = true,
+            Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => return Ok(false),
+            Err(error) => return Err(StorageError::io("create", path, 0, error)),
+        }
+        sync_parent(&*self.disk, path).map(|()| true)
+    }
 }
 
 impl Drop for Draft {

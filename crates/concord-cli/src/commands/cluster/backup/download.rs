@@ -8,12 +8,13 @@ use concord_raft::backup::{BackupFile, EncryptionKeys};
 use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
 use concord_remote::http::Request;
+use tempfile::NamedTempFile;
 
 use super::{described, place, storage};
 use crate::error::CliError;
 use crate::output::progress::Progress;
 use crate::session::Session;
-use crate::{input, os};
+use crate::{input, os, temporary_file};
 
 /// The longest chain of symbolic links that is followed, as in Linux.
 const LINKS_MAX: usize = 40;
@@ -89,16 +90,10 @@ pub(super) async fn to(
     let destination = Destination::of(to).map_err(failed)?;
     let backup = match &destination {
         Destination::File(path) => {
-            let mut arriving = path.clone().into_os_string();
-            arriving.push(".tmp");
-            let file = create(Path::new(&arriving)).map_err(failed)?;
-            let received = store(session, request, (&file, keys), to, failed).await;
-            let landed = received.and_then(|backup| {
-                land(&file, Path::new(&arriving), path)
-                    .map(|()| backup)
-                    .map_err(failed)
-            });
-            landed.inspect_err(|_| drop(fs::remove_file(&arriving)))?
+            let file = temporary_file::beside(path, 0o600).map_err(failed)?;
+            let backup = store(session, request, (file.as_file(), keys), to, failed).await?;
+            land(file, path).map_err(failed)?;
+            backup
         }
         Destination::Stream(stream) | Destination::Output(stream) => {
             let file = input::temporary().map_err(failed)?;
@@ -119,13 +114,6 @@ pub(super) async fn to(
         Destination::Output(_) => session.out.hint(&report),
         Destination::File(_) | Destination::Stream(_) => session.out.line(report),
     }
-}
-
-/// Creates a private file, in the place of one that an interrupted download may have left.
-fn create(path: &Path) -> io::Result<File> {
-    // If it stays, the next step reports that.
-    let _ = fs::remove_file(path);
-    os::create_new(path, 0o600)
 }
 
 /// Downloads the answer into a file, encrypts it if there is a key, and verifies the file.
@@ -173,11 +161,10 @@ async fn receive(
 }
 
 /// Gives the file its final name, durably.
-fn land(file: &File, arriving: &Path, to: &Path) -> io::Result<()> {
-    BackupDisk::sync(file)?;
-    fs::rename(arriving, to)?;
-    let parent = to.parent().filter(|parent| !parent.as_os_str().is_empty());
-    BackupDisk::default().sync_dir(parent.unwrap_or(Path::new(".")))
+fn land(file: NamedTempFile, to: &Path) -> io::Result<()> {
+    BackupDisk::sync(file.as_file())?;
+    file.persist(to)?;
+    BackupDisk::default().sync_dir(temporary_file::directory_of(to))
 }
 
 /// Copies the file into a stream. A reader that ends early is an error, because it has no complete backup.

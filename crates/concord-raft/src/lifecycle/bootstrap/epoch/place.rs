@@ -133,7 +133,14 @@ impl Place {
             newest(&self.names()?).unwrap_or(0),
             &format!("-{random:032x}.probe"),
         );
-        let create = |writer: u8| self.target().create_in_folder(&name, &[b'a' + writer]);
+        // Real records, because a fault of the storage can depend on the bytes.
+        let create = |writer: u8| {
+            let record = ClusterRecord {
+                write_id: random ^ u128::from(writer),
+                ..ClusterRecord::default()
+            };
+            self.target().create_in_folder(&name, &record.encode())
+        };
         let answers: Vec<Result<bool, StorageError>> = match host {
             Host::Task => (0..PROBE_WRITES).map(create).collect(),
             Host::Thread => std::thread::scope(|scope| {
@@ -191,5 +198,23 @@ mod tests {
         assert!(!place.write(&version(3, 2)).unwrap(), "a paused writer");
         assert_eq!(place.read().unwrap(), Some(version(1_000, 1)));
         assert_eq!(place.names().unwrap().len() as u64, KEPT);
+    }
+
+    #[test]
+    fn of_concurrent_writers_in_a_directory_exactly_one_wins() {
+        let directory = tempfile::tempdir().unwrap();
+        let start = std::sync::Barrier::new(4);
+        let write = |number, writer| {
+            let backups = BackupRepository::directory(directory.path(), Arc::new(crate::os::OsDisk));
+            start.wait();
+            Place::new(backups).write(&version(number, writer)).unwrap()
+        };
+        for number in 1..=50 {
+            let won = std::thread::scope(|scope| {
+                let writers = [1, 2, 3, 4].map(|writer| scope.spawn(move || write(number, writer)));
+                writers.map(|writer| writer.join().unwrap())
+            });
+            assert_eq!(won.iter().filter(|won| **won).count(), 1, "version {number}");
+        }
     }
 }
