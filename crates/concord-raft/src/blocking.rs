@@ -1,6 +1,6 @@
 //! Runs blocking work outside the async runtime.
 
-use crate::storage::log::Host;
+use crate::host::Host;
 
 /// Runs long work on a low-priority thread and waits for the result. Threads that serve requests take precedence, as
 /// far as the operating system allows.

@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::consensus::types::{LeaderId, LogId, Membership, Peer, StoredMembership, Vote, log_id};
 use crate::limits;
+use crate::types::{LeaderId, LogId, Membership, Peer, StoredMembership, Vote, log_id};
 
 /// What is wrong with the input, as text.
 pub(crate) type Malformed = &'static str;

@@ -10,10 +10,10 @@ use concord_core::machine::Machine;
 use concord_core::version::MachineVersion;
 
 use crate::error::StartError;
+use crate::host::Host;
 use crate::limits;
 use crate::observe::Observer;
 use crate::ports::Discovery;
-use crate::storage::log::Host;
 
 /// The settings of one node.
 #[derive(Clone, Debug)]

@@ -256,9 +256,9 @@ impl StartError {
     }
 }
 
-impl From<crate::storage::storage_error::StorageError> for StartError {
-    fn from(error: crate::storage::storage_error::StorageError) -> Self {
-        use crate::storage::storage_error::StorageError as E;
+impl From<crate::storage_error::StorageError> for StartError {
+    fn from(error: crate::storage_error::StorageError) -> Self {
+        use crate::storage_error::StorageError as E;
         let reason = match std::error::Error::source(&error) {
             Some(cause) => format!("{error}: {cause}"),
             None => error.to_string(),

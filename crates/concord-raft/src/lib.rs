@@ -7,34 +7,50 @@
 //!
 //! The feature `test-util` adds `sim_disk`, an in-memory disk that can lose all bytes that were not synced.
 
-// One folder for each subject. Its file says what belongs there.
-mod backups;
-mod consensus;
+// The running node. It may use everything below.
+mod conversions;
+pub mod custom;
+pub mod node;
+
+// The layers, from the top. Each uses only those below it, and its file says what belongs there.
 mod lifecycle;
+
+mod backups;
+
+mod consensus;
+
 mod storage;
 
-// The running node, and what all subjects share.
+// What all layers share. It uses none of them.
 pub mod blocking;
+mod cluster_id;
 mod codec;
 pub mod config;
-pub mod custom;
 pub mod error;
+mod generation;
+mod host;
+mod key_id;
 pub mod limits;
 mod mutants;
 mod networks;
-pub mod node;
 pub mod observe;
 pub mod os;
+mod phase;
 pub mod ports;
+mod runtime;
 pub mod stats;
 pub mod status;
 mod stop;
+pub mod storage_error;
+pub mod tasks;
+pub mod types;
 
 pub use backups::{archive, backup};
-pub use consensus::{checksum, inquiry, proposer, read, tasks, types};
+pub use consensus::{checksum, inquiry, proposer, read};
+pub use lifecycle::{offline, repair};
 #[cfg(any(test, feature = "test-util"))]
 pub use storage::sim_disk;
-pub use storage::{identity, log, offline, repair, snapshot_store, storage_error};
+pub use storage::{identity, log, snapshot_store};
 
 pub use config::{LogConfig, NodeConfig, SnapshotConfig, StartMode, Timing};
 pub use consensus::interface::{Published, Views};
@@ -49,4 +65,4 @@ pub use status::{EpochStatus, MemberStatus, NodeStatus, OtherCluster, Role, Take
 pub use storage::identity::{DataDirectory, Identity};
 #[doc(hidden)]
 pub use storage::old_views::OldChunks;
-pub use storage::storage_error::StorageError;
+pub use storage_error::StorageError;

@@ -5,21 +5,17 @@
 //!                                                             └──▶ bootstrap: forms or joins
 //!   membership: the leader changes the members        recovery: replaces a cluster without a quorum
 //!   epoch: the cluster record in the place of the archive
+//!   offline, repair: restore, recover or repair the directory of a stopped node
 //! ```
 //!
-//! A module belongs here if it forms a cluster, or adds, replaces, removes or recognises a member. The rules are in
-//! `docs/operations/life-cycle.md`.
+//! A module belongs here if it forms a cluster, or adds, replaces, removes or recognises a member. It may use
+//! `backups`, `consensus` and `storage`. The rules are in `docs/operations/life-cycle.md`.
 
-pub(crate) mod adopted;
 pub(crate) mod bootstrap;
-pub(crate) mod cluster_id;
 pub(crate) mod decision;
 pub(crate) mod driver;
-pub(crate) mod generation;
-pub(crate) mod lease;
 pub(crate) mod membership;
-pub(crate) mod next_start;
-pub(crate) mod phase;
+pub mod offline;
 pub(crate) mod recovery;
 mod release;
-pub(crate) mod removed_ids;
+pub mod repair;

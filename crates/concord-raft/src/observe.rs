@@ -22,8 +22,8 @@ use concord_core::trace::TraceContext;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::consensus::types::{Entry, LogId};
 use crate::status::Role;
+use crate::types::{Entry, LogId};
 
 /// The number of entries whose times are kept: more than can be between the log and apply.
 const REMEMBERED: usize = 1_024;
@@ -187,7 +187,7 @@ fn place(index: u64) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::types::{Payload, log_id};
+    use crate::types::{Payload, log_id};
 
     #[derive(Debug)]
     struct Unused;

@@ -76,7 +76,7 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// This matters on copy-on-write file systems. It is a hint: the caller does not learn whether it took effect.
     fn overwrite_in_place(&self, _directory: &Path) {}
     /// Returns whether a write would not complete now. Only a simulated disk knows that. It cannot block the runtime of
-    /// [`Host::Task`](crate::storage::log::Host::Task), so the log waits in its place.
+    /// [`Host::Task`](crate::log::Host::Task), so the log waits in its place.
     fn is_stalled(&self) -> bool {
         false
     }
@@ -318,7 +318,7 @@ impl PeerIdentity {
     /// Returns whether the peer belongs to this cluster, or to one that a recovery has put in its place.
     pub fn descends_from(&self, cluster_id: u128) -> bool {
         self.cluster_id
-            .is_some_and(|own| own == cluster_id || crate::lifecycle::cluster_id::replaces(own, cluster_id))
+            .is_some_and(|own| own == cluster_id || crate::cluster_id::replaces(own, cluster_id))
     }
 }
 
@@ -336,7 +336,7 @@ pub trait Inbound: Send + Sync + 'static {
     /// Serves one stream until either half ends.
     fn stream(self: Arc<Self>, peer: PeerIdentity, lane: Lane, duplex: Duplex) -> BoxFuture<'static, ()>;
     /// Returns a future that runs the work for an admitted connection, including its calls or its stream. The node can
-    /// run it with its own [tasks](crate::consensus::tasks), which saves switches between threads.
+    /// run it with its own [tasks](crate::tasks), which saves switches between threads.
     fn host(&self, lane: Lane, connection: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
         let _ = lane;
         connection

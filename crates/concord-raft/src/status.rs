@@ -248,7 +248,7 @@ impl NodeStatus {
 
     /// Whether this node is a read replica. Its Raft role is then [`Role::Learner`].
     pub const fn is_replica(&self) -> bool {
-        crate::lifecycle::generation::is_replica(self.store_id)
+        crate::generation::is_replica(self.store_id)
     }
 
     /// Returns the name of the role, or `replica` for a learner that is one.

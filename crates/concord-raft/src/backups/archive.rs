@@ -43,7 +43,7 @@ pub use self::replay::{Point, Replay};
 pub use self::{chain::Link, lineage::OwnLog, proof::LiveState, proof::Witness, retention::Usage};
 use crate::backups::backup::{self, BackupFile, BackupHeader, BackupName, BackupRepository, BackupTarget};
 use crate::backups::backup::{ARCHIVE_FOLDER, cluster_of_folder};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// How often a listing or a read is repeated because a writer has merged files meanwhile.
 const ATTEMPTS: usize = 5;

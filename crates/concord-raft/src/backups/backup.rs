@@ -40,7 +40,7 @@ pub use target::{BackupDraft, BackupSource, BackupTarget};
 use crate::consensus::versions;
 use crate::ports::{Disk, ReadAt};
 use crate::storage::block_file::{BlockReader, BlockWriter};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 use directory::FileSource;
 
 /// Encodes a backup in pieces, for a file or a connection.

@@ -45,21 +45,21 @@ use crate::consensus::adapter::state_machine::Deadline;
 use crate::consensus::checksum::Checksums;
 use crate::consensus::interface::{AppendError, AppendOutcome, Consensus, Leadership, ReadIndexError, Views};
 use crate::consensus::leader_contact::LeaderContact;
-use crate::consensus::runtime::hide_library_events;
 use crate::consensus::sole_voter::SoleVoter;
-use crate::consensus::tasks::TaskGroup;
-use crate::consensus::types::{CommittedLeaderId, EncodedBatch, StoredMembership, TypeConfig};
 use crate::consensus::versions::Versions;
-use crate::lifecycle::phase::Lifecycle;
-use crate::lifecycle::removed_ids::{Record, RemovedIds};
 use crate::mutants::mutant;
 use crate::observe::Watching;
+use crate::phase::Lifecycle;
+use crate::runtime::hide_library_events;
 use crate::stats::NodeStats;
 use crate::stop::Stop;
 use crate::storage::identity::Identity;
 use crate::storage::log::LogHandle;
 use crate::storage::old_views::OldViews;
+use crate::storage::removed_ids::{Record, RemovedIds};
 use crate::storage::snapshot_store::SnapshotStore;
+use crate::tasks::TaskGroup;
+use crate::types::{CommittedLeaderId, EncodedBatch, StoredMembership, TypeConfig};
 
 /// A running Raft node, shared by all parts that use it.
 pub(crate) struct Engine<M: Machine> {
@@ -280,7 +280,7 @@ impl<M: Machine> Consensus<M> for Engine<M> {
 
     fn inherited(&self, term: Term) -> BoxFuture<'_, Duration> {
         async move {
-            let is_of_term = |applied: crate::consensus::types::LogId| applied.leader_id.term >= term.get();
+            let is_of_term = |applied: crate::types::LogId| applied.leader_id.term >= term.get();
             if !self
                 .until(|metrics| metrics.last_applied.is_some_and(is_of_term))
                 .await

@@ -18,8 +18,8 @@ use concord_core::version::MachineVersion;
 use openraft::raft::TransferLeaderRequest;
 
 use crate::consensus::engine::Engine;
-use crate::consensus::types::Vote;
 use crate::ports::{PeerAddress, Transport};
+use crate::types::Vote;
 
 /// In a cluster of this machine version, no member has release 0.1. Reads on a leader of that release rely on the lease.
 const SINCE: MachineVersion = MachineVersion::new(3);

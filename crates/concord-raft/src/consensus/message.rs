@@ -62,7 +62,7 @@ pub(crate) enum Kind {
     Versions,
     /// [`TermOf`](crate::consensus::adapter::copy_detector::origin::TermOf).
     TermOf,
-    /// [`Addressed`](crate::lifecycle::membership::addressed::Addressed).
+    /// [`Addressed`](crate::consensus::addressed::Addressed).
     Addressed,
     /// [`admin::Return`].
     Return,

@@ -21,8 +21,8 @@ use concord_core::ids::NodeId;
 use openraft::vote::RaftVote;
 use parking_lot::Mutex;
 
-use crate::consensus::types::{Entry, LeaderId, LogId, Payload, StoredMembership};
 use crate::mutants::mutant;
+use crate::types::{Entry, LeaderId, LogId, Payload, StoredMembership};
 
 /// The gate that is open while this node is the only voter and leads.
 #[derive(Debug)]

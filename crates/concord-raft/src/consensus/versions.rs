@@ -20,22 +20,13 @@ use tokio::time::Instant;
 
 use crate::consensus::message::admin::VersionsKnown;
 use crate::consensus::message::{self, Cause, Kind};
-use crate::consensus::types::Peer;
 use crate::ports::{Lane, PeerAddress, Transport};
 use crate::stats::{Histogram, HistogramCounts};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::Peer;
 
 /// How long a node waits for another one to state its version.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// Formats the error for a program that is older than the data it reads. It names the release to use.
-pub(crate) fn too_old(what: &str, needs: ClusterVersion, known: MachineVersion) -> String {
-    format!(
-        "{what} needs machine version {}, but this release supports versions up to {known}: use Concord {} \
-         or newer. Nothing was changed",
-        needs.version, needs.release
-    )
-}
 
 /// Returns the version of a machine if it is newer than `known`.
 // I24: the caller must apply no further entries to such a machine: this replica would then differ from the others.

@@ -36,17 +36,17 @@ use crate::consensus::message::admin::{
     Acquaintance, Describe, Description, Join, Joined, MembershipAnswer, PromiseRequest, Seat,
 };
 use crate::consensus::message::{self, Body, Kind, Refusal};
-use crate::consensus::types::Peer;
 use crate::error::{MembershipError, StartError};
 use crate::lifecycle::bootstrap::epoch::Epochs;
 use crate::lifecycle::decision::admission::{self, Admission, Known};
 use crate::lifecycle::decision::reasons::{self, REPLICA_JOINS};
-use crate::lifecycle::lease::{Lease, Uptime};
-use crate::lifecycle::phase::Phase;
 use crate::limits::SEEDS_MAX;
+use crate::phase::Phase;
+use crate::phase::lease::{Lease, Uptime};
 use crate::ports::{Clock, Entropy, Lane, PeerAddress, PeerIdentity, Transport};
 use crate::storage::identity::{self, DataDirectory, Identity, Stored};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::Peer;
 use promise::PromiseBook;
 pub(super) use steps::rejoin_state;
 pub(crate) use survey::{Scope, ask_profile};
@@ -192,7 +192,7 @@ impl<M: Machine> Formation<M> {
         self.directory().map(|directory| directory.stored())
     }
 
-    /// Returns the only cluster that this node may join: see [`crate::storage::repair`].
+    /// Returns the only cluster that this node may join: see [`crate::lifecycle::repair`].
     fn returns_to(&self) -> Option<u128> {
         self.stored()?.returns_to
     }
@@ -216,7 +216,7 @@ impl<M: Machine> Formation<M> {
 
     /// Returns whether this node is a read replica.
     fn is_replica(&self) -> bool {
-        crate::lifecycle::generation::is_replica(self.identity().store_id)
+        crate::generation::is_replica(self.identity().store_id)
     }
 
     /// Returns whether the node was started to form or join a cluster with other nodes. It then asks for a vote once

@@ -25,9 +25,9 @@ pub(crate) mod voters;
 
 pub(crate) use self::inputs::{Answer, Founding, Inputs, Source};
 pub(crate) use self::joiner::only_cluster;
-pub(crate) use self::member::{after_refusal, after_removal};
+pub(crate) use self::member::after_refusal;
 use crate::consensus::message::admin::Seat;
-pub(crate) use crate::lifecycle::next_start::{NextStart, Place, Restart};
+pub(crate) use crate::phase::next_start::{NextStart, Place, Restart};
 use crate::ports::PeerAddress;
 
 /// What a node does next.

@@ -24,9 +24,9 @@ use crate::lifecycle::bootstrap::{self, ANSWER_TIMEOUT, Formation, Scope, Setbac
 use crate::lifecycle::decision::epoch::{Awaited, EpochStep, Seen};
 use crate::lifecycle::decision::{self, Cause, Decision, Founding, Hold, Inputs, Step};
 use crate::lifecycle::membership::Members;
-use crate::lifecycle::phase::Phase;
 use crate::limits::READY_LAG_MAX;
 use crate::mutants::mutant;
+use crate::phase::Phase;
 
 /// How long a node may have no leader before it searches for the members. Counted in longest election timeouts.
 const LEADERLESS: u32 = 3;

@@ -14,7 +14,6 @@
 //! `decision/voters.rs` decides which changes the leader makes by itself.
 
 mod address_tracker;
-pub(crate) mod addressed;
 mod candidacy;
 mod leader;
 mod plan_inputs;

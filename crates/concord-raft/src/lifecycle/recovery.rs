@@ -25,8 +25,8 @@ use crate::lifecycle::bootstrap::{CALL_TIMEOUT, Formation, Scope, Setback};
 use crate::lifecycle::decision::survivor::{self, HAS_QUORUM, Participant, Participants};
 use crate::lifecycle::decision::{NextStart, Restart};
 use crate::lifecycle::membership::Members;
-use crate::lifecycle::phase::Phase;
 use crate::mutants::mutant;
+use crate::phase::Phase;
 
 /// How a cluster without a quorum is recovered, and what that may lose.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl RecoveryPlan {
 
     /// Returns whether a cluster is the result of this recovery, or of a later one.
     pub const fn leads_to(&self, cluster_id: u128) -> bool {
-        super::cluster_id::replaces(cluster_id, self.cluster_id)
+        crate::cluster_id::replaces(cluster_id, self.cluster_id)
     }
 }
 

@@ -7,12 +7,12 @@ use concord_core::machine::Machine;
 use super::bootstrap::{Formation, markers, rejoin_state};
 use super::decision::epoch::Awaited;
 use super::decision::reasons;
-use super::next_start::{NewEpoch, NextStart, Restart};
-use super::phase::{Phase, Progress};
 use crate::consensus::interface::Consensus as _;
+use crate::lifecycle::offline::{self, OfflineError};
 use crate::mutants::mutant;
+use crate::phase::next_start::{NewEpoch, NextStart, Restart};
+use crate::phase::{Phase, Progress};
 use crate::storage::identity::DataDirectory;
-use crate::storage::offline::{self, OfflineError};
 
 impl<M: Machine> Formation<M> {
     /// Releases the data directory. If the log is closed, it first prepares the restart that the life cycle has decided.

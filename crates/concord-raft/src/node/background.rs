@@ -17,10 +17,10 @@ use super::{
     Inner, Node, election_timer, file_check, freshness, full_disk, lost_files, member_lifecycle, rollout,
     snapshots, stalled_disk, transition_log,
 };
-use crate::consensus::tasks::spawn_alone;
 use crate::error::StopReason;
-use crate::lifecycle::phase::{Progress, State};
+use crate::phase::{Progress, State};
 use crate::storage::log::Host;
+use crate::tasks::spawn_alone;
 
 /// Starts openraft and the background tasks.
 pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {

@@ -23,7 +23,7 @@ impl<M: Machine> Node<M> {
     }
 
     /// Stops the node because its state is wrong, and marks its directory so that no node starts with it. The files
-    /// stay. [`crate::storage::repair::set_aside`] lets the node return with the data of its cluster.
+    /// stay. [`crate::lifecycle::repair::set_aside`] lets the node return with the data of its cluster.
     pub async fn reject_state(&self, reason: String) {
         let engine = &self.inner.engine;
         engine.stop.set(engine.history.mark_outdated(reason).await);

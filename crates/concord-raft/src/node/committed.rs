@@ -9,8 +9,8 @@ use concord_core::machine::Machine;
 use super::{Inner, Node};
 use crate::backups::archive::{OwnLog, PART_BYTES};
 use crate::consensus::committed_entry::CommittedEntry;
-use crate::consensus::types::Payload;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::Payload;
 
 /// The entries that the reader lacks.
 #[derive(Debug)]

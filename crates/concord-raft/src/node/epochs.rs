@@ -8,11 +8,11 @@ use futures::future::{BoxFuture, FutureExt as _};
 
 use super::{Inner, Node};
 use crate::backups::backup::BackupRepository;
-use crate::consensus::tasks::spawn_alone;
 use crate::lifecycle::bootstrap::epoch::record::End;
 use crate::lifecycle::bootstrap::epoch::{self, Place};
-use crate::lifecycle::phase::Phase;
+use crate::phase::Phase;
 use crate::status::{EpochStatus, TakeoverStatus};
+use crate::tasks::spawn_alone;
 
 type Uploaded<'a> = Result<(End, tokio::sync::MutexGuard<'a, ()>), String>;
 

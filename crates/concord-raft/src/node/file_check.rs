@@ -2,7 +2,7 @@
 //!
 //! The node has the whole state in memory, so it needs no other member for that. A new snapshot replaces a damaged one. It
 //! also covers the entries in a damaged part of the log, which is then deleted. Other damage stops the node, and its next start
-//! repairs it ([`crate::storage::repair`]).
+//! repairs it ([`crate::lifecycle::repair`]).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use concord_core::machine::Machine;
 use super::{Inner, Node};
 use crate::blocking::Blocking;
 use crate::error::StopReason;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 const EVERY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -35,7 +35,7 @@ impl<M: Machine> Node<M> {
         self.inner.check_files().await
     }
 
-    /// Returns whether the node has stopped because its data directory is damaged or outdated: see [`crate::storage::repair`].
+    /// Returns whether the node has stopped because its data directory is damaged or outdated: see [`crate::lifecycle::repair`].
     pub fn needs_repair(&self) -> bool {
         let engine = &self.inner.engine;
         engine.history.is_outdated() || matches!(engine.stop.reason(), Some(StopReason::Corrupt { .. }))

@@ -1,6 +1,6 @@
 //! Completes the start of an adopted cluster. A node is not ready until the cluster can lose a minority of its voters.
 //!
-//! After a restore, a majority elects, so a voter with a higher [position](crate::lifecycle::adopted) than the leader can come later.
+//! After a restore, a majority elects, so a voter with a higher [position](crate::consensus::adopted) than the leader can come later.
 //! That voter accepts only a snapshot beyond its position. The leader therefore appends empty entries until its log has
 //! passed all positions, and every member purges its log up to there.
 
@@ -12,8 +12,8 @@ use concord_core::machine::Machine;
 use openraft::ServerState;
 
 use super::Inner;
+use crate::consensus::adopted::{RESTORED, is_position};
 use crate::consensus::interface::Consensus as _;
-use crate::lifecycle::adopted::{RESTORED, is_position};
 use crate::status::NodeStatus;
 
 /// How often a node checks which members it waits for.

@@ -22,9 +22,9 @@ use super::Inner;
 use super::report::committed;
 use crate::consensus::interface::Consensus;
 use crate::consensus::read::{ReadConsistency, ReadError};
-use crate::consensus::types::TypeConfig;
-use crate::lifecycle::phase::Progress;
 use crate::limits::READY_LAG_MAX;
+use crate::phase::Progress;
+use crate::types::TypeConfig;
 
 /// How often an up-to-date node checks that it still is.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

@@ -17,7 +17,7 @@ use crate::blocking::Blocking;
 use crate::storage::identity::DataDirectory;
 use crate::storage::log::LogHandle;
 use crate::storage::snapshot_store::SnapshotStore;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The time between two checks of the log.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -13,8 +13,8 @@ use crate::config::StartMode;
 use crate::error::{MembershipError, StartError};
 use crate::lifecycle::bootstrap;
 use crate::lifecycle::decision::{NextStart, Restart};
-use crate::lifecycle::phase::Progress;
 use crate::lifecycle::recovery::{self, RecoveryPlan};
+use crate::phase::Progress;
 
 /// The longest pause between two calls to a silent member.
 const CALL_PAUSE_MAX: Duration = Duration::from_millis(500);

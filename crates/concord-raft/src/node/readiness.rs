@@ -6,8 +6,8 @@
 use concord_core::machine::Machine;
 
 use super::Inner;
-use crate::lifecycle::phase::Progress;
 use crate::mutants::mutant;
+use crate::phase::Progress;
 use crate::status::{MemberStatus, NodeStatus};
 
 impl<M: Machine> Inner<M> {

@@ -12,14 +12,14 @@ use super::{Inner, stalled_disk};
 use crate::consensus::engine::role_of;
 use crate::consensus::interface::Consensus;
 use crate::consensus::message::admin::VersionsKnown;
-use crate::consensus::types::{LogId, Peer, TypeConfig};
 use crate::lifecycle::decision::reasons;
 use crate::lifecycle::membership::lag_of;
-use crate::lifecycle::phase::Phase;
-use crate::lifecycle::removed_ids::Record;
 use crate::limits::READY_LAG_MAX;
 use crate::mutants::mutant;
+use crate::phase::Phase;
 use crate::status::{MemberStatus, NodeStatus, Role};
+use crate::storage::removed_ids::Record;
+use crate::types::{LogId, Peer, TypeConfig};
 
 /// How long writes may wait for a link or for a majority before the node is not ready. Later writes wait
 /// behind them, and time out.

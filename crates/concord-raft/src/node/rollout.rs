@@ -19,9 +19,9 @@ use super::Inner;
 use crate::consensus::interface::Consensus as _;
 use crate::consensus::message::admin::VersionsKnown;
 use crate::consensus::proposer::ProposeError;
-use crate::consensus::types::{CommittedLeaderId, LogId, Peer};
 use crate::consensus::versions;
 use crate::mutants::mutant;
+use crate::types::{CommittedLeaderId, LogId, Peer};
 
 /// How long a raise may take before the leader starts again with the questions.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(5);

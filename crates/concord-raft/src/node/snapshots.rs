@@ -15,10 +15,10 @@ use tokio::time::Instant;
 use super::{Inner, Node};
 use crate::consensus::adapter::retention::Need;
 use crate::consensus::deadline_timer::DeadlineTimer;
-use crate::consensus::types::TypeConfig;
 use crate::error::StopReason;
 use crate::mutants::mutant;
 use crate::storage::log::LogHealth;
+use crate::types::TypeConfig;
 
 /// How often a node with a full disk tries to free space.
 const MAKE_ROOM: Duration = Duration::from_secs(2);

@@ -10,8 +10,8 @@ use futures::FutureExt as _;
 use futures::future::join_all;
 
 use super::Node;
-use crate::consensus::types::Peer;
 use crate::lifecycle::bootstrap;
+use crate::types::Peer;
 
 impl<M: Machine> Node<M> {
     /// Sets the addresses that [`Inbound::peer_addresses`](crate::ports::Inbound::peer_addresses) returns besides those

@@ -10,9 +10,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Node;
 use super::report::committed;
-use crate::consensus::types::TypeConfig;
 use crate::ports::{Lane, PeerAddress};
 use crate::status::MemberStatus;
+use crate::types::TypeConfig;
 
 /// The result of [`Node::try_commit`].
 #[derive(Clone, Debug, PartialEq, Eq)]

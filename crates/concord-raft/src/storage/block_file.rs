@@ -24,7 +24,7 @@ pub(crate) use write::BlockWriter;
 use crate::codec::{Decoder, Malformed};
 use crate::limits;
 use crate::ports::ReadAt;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// Magic, version, header length, checksum.
 const PREFIX_BYTES: usize = 20;

@@ -14,6 +14,7 @@
 //! store id and is not mistaken for the former member (I13). The cluster id is written once (I14). The formats are in
 //! `docs/internals/log-format.md`.
 
+pub(crate) mod set_aside;
 mod stored;
 
 use std::io;
@@ -25,16 +26,19 @@ use parking_lot::{Mutex, RwLock};
 
 pub(crate) use self::stored::{RejoinState, Stored};
 use crate::config::StartRules;
-use crate::lifecycle::{cluster_id, generation};
 use crate::ports::{Disk, DiskLock, Entropy, OpenMode, PeerIdentity};
-use crate::storage::repair;
 use crate::storage::small_file;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::{cluster_id, generation};
 
 pub(crate) const LOCK: &str = "LOCK";
 pub(crate) const IDENTITY: &str = "identity";
 pub(crate) const LOG: &str = "log";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
+/// The promise of a founder, the terms that this node has seen, and the marker of an outdated copy. Higher layers write them.
+pub(crate) const PROMISE: &str = "promise";
+pub(crate) const TERMS: &str = "terms";
+pub(crate) const OUTDATED: &str = "outdated";
 /// The subdirectory with the data of a damaged member.
 pub(crate) const DAMAGED: &str = "damaged";
 /// How the name of a subdirectory begins whose data is from before a takeover, and is kept for good.
@@ -143,7 +147,7 @@ impl DataDirectory {
                 configured,
             });
         }
-        repair::move_old_files(root, &*disk, &mut stored)?;
+        set_aside::move_old_files(root, &*disk, &mut stored)?;
         for directory in [root.join(LOG), root.join(SNAPSHOTS)] {
             disk.create_dir_all(&directory)
                 .map_err(|e| StorageError::io("create directory", &directory, 0, e))?;
@@ -163,7 +167,7 @@ impl DataDirectory {
     }
 
     /// Sets whether a new directory takes the place of a member that has its node id and has lost its data: see
-    /// [`crate::storage::repair`]. By default, the cluster refuses such a node.
+    /// [`crate::repair`]. By default, the cluster refuses such a node.
     #[must_use]
     pub fn returning(self, may_return: bool) -> Self {
         Self { may_return, ..self }
@@ -270,9 +274,9 @@ impl DataDirectory {
             rejoin_state: Some(next),
         };
         if !has_caught_up && has_files(&*self.disk, &self.root.join(DAMAGED))? {
-            return repair::replace_unused(&self.root, &*self.disk, successor);
+            return set_aside::replace_unused(&self.root, &*self.disk, successor);
         }
-        repair::replace_identity(&self.root, &*self.disk, successor)
+        set_aside::replace_identity(&self.root, &*self.disk, successor)
     }
 
     /// Does the same for a later epoch. If its files have more than that, they are kept for good. Returns where.

@@ -50,11 +50,12 @@ pub(crate) use reader::LogPieces;
 pub use reader::LogReader;
 pub use store::LogStore;
 
-use crate::consensus::message::profile::LogPosition;
+pub use crate::host::Host;
 use crate::limits;
 use crate::ports::{Disk, DiskLock};
 use crate::stats::LogStats;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::LogPosition;
 use preallocator::{Maker, Preallocator};
 use state::Shared;
 use writer::{Request, Writer};
@@ -64,16 +65,6 @@ use writer::{Request, Writer};
 const REST_AFTER: Duration = Duration::from_millis(5);
 /// How often a writer with requests checks whether its lost segments are back.
 const LOST_PAUSE: Duration = Duration::from_millis(50);
-
-/// Where the log's blocking work runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Host {
-    /// On its own threads and the blocking pool. For production.
-    Thread,
-    /// In tasks of the runtime that opens the log. For single-threaded runtimes in which all steps must happen in one
-    /// fixed order.
-    Task,
-}
 
 /// The settings for opening a log.
 #[derive(Clone, Debug)]

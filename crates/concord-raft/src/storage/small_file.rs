@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use crate::codec::Decoder;
 use crate::ports::{Disk, OpenMode};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The suffix of temporary files, which an interrupted write can leave behind.
 pub(crate) const TEMPORARY: &str = ".tmp";

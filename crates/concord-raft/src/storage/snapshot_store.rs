@@ -31,12 +31,12 @@ pub use format::SnapshotHeader;
 pub use read::SnapshotReader;
 pub use write::{SnapshotReceiver, SnapshotWriter};
 
-use crate::consensus::types::LogId;
 use crate::os::usable_memory_bytes;
 use crate::ports::{Disk, OpenMode};
 use crate::storage::block_file::{Draft, Head};
 use crate::storage::small_file::{TEMPORARY, sync_directory, sync_parent};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::LogId;
 
 const EXTENSION: &str = ".snap";
 /// A smaller state always stays. Simulations therefore do not depend on the memory of their machine.

@@ -10,7 +10,7 @@ use concord_core::ids::LogIndex;
 use super::{Archive, Catalog, Part, Series, is_gone};
 use crate::consensus::checksum::checksum;
 use crate::consensus::committed_entry::CommittedEntry;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 pub(super) const UNLINKED: &str =
     "it does not follow the part before it, as when a copy of a node wrote one of them";

@@ -15,7 +15,7 @@ use concord_core::view::rewind::{Position, Row};
 pub use self::file::Opened;
 use super::{Archive, Catalog, is_gone};
 use crate::storage::small_file::TEMPORARY;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The name of a file. It sorts before all bases and parts, so that a listing of the newest ones omits it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,7 +7,7 @@ use concord_core::ids::{LogIndex, NodeId};
 use super::name::{Fact, Note};
 use super::{Archive, Catalog, Link, Mark, Part, Series, SeriesId};
 use crate::consensus::committed_entry::CommittedEntry;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// How many entries without a batch are passed in the search for a link.
 const BLANK_ENTRIES_MAX: usize = 64;

@@ -8,7 +8,7 @@ use concord_core::ids::NodeId;
 use super::part::PART_BYTES;
 use super::{Archive, Catalog, Link, Part, Series, is_gone};
 use crate::storage::small_file::TEMPORARY;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// Larger parts are not merged, so that a merged part stays within [`PART_BYTES`].
 const MERGED_BYTES: u64 = PART_BYTES as u64 / 2;

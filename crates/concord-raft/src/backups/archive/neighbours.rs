@@ -3,8 +3,8 @@
 use concord_core::ids::Timestamp;
 
 use super::{Archive, Mark};
-use crate::lifecycle::cluster_id::{self, Lineage, Origin};
-use crate::storage::storage_error::StorageError;
+use crate::cluster_id::{self, Lineage, Origin};
+use crate::storage_error::StorageError;
 
 impl Archive {
     fn others(&self) -> Result<Vec<Self>, StorageError> {

@@ -8,7 +8,7 @@ use crate::codec::{Decoder, Malformed};
 use crate::consensus::committed_entry::CommittedEntry;
 use crate::limits;
 use crate::storage::block_file::{BlockReader, BlockWriter, Head, Kind};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 const KIND: Kind = Kind {
     magic: *b"CNCRDarc",

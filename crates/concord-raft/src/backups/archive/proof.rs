@@ -12,7 +12,7 @@ use super::name::{Fact, Note};
 use super::{ATTEMPTS, Archive, Base, Catalog, Link, Mark, Part, Replay, Series, SeriesId, is_gone};
 use crate::consensus::checksum::{Checksum, checksum};
 use crate::storage::old_views::OldChunks;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The result of reading all files of an archive.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use super::part::Content;
 use super::{ATTEMPTS, Archive, Base, Catalog, Link, Mark, Part, is_gone};
 use crate::consensus::committed_entry::CommittedEntry;
 use crate::consensus::versions;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// A point in the history of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

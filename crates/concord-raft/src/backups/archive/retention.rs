@@ -4,7 +4,7 @@ use concord_core::ids::Timestamp;
 
 use super::name::{File, INDEX};
 use super::{Archive, Base, Catalog, Series};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The stored size of a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

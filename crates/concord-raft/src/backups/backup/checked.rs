@@ -6,7 +6,7 @@ use concord_core::ids::Timestamp;
 use parking_lot::Mutex;
 
 use super::{BackupFile, BackupName, Verified};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The results for backups that this process has read or made.
 #[derive(Debug, Default)]

@@ -16,7 +16,7 @@ use crate::os::OsEntropy;
 use crate::ports::{Disk, Entropy as _, OpenMode, ReadAt};
 use crate::storage::block_file::Draft;
 use crate::storage::small_file::{TEMPORARY, sync_parent};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// Backups in a directory. It is created when it is needed.
 #[derive(Debug)]

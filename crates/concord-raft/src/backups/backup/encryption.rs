@@ -32,7 +32,7 @@ pub use self::survey::KeyUsage;
 use self::survey::Survey;
 use super::{BackupDraft, BackupFile, BackupName, BackupSource, BackupTarget, FileSource};
 use crate::ports::Disk;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// After this many files of the archive, a node with keys reads the marker again. So a marker that was deleted returns,
 /// and the key of the active writer replaces an older one.

@@ -6,7 +6,7 @@ use concord_core::ids::{LogIndex, NodeId, Revision, Term, Timestamp};
 
 use crate::codec::{Decoder, Malformed};
 use crate::storage::block_file::{Head, Kind};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The container kind of backups.
 pub(super) const KIND: Kind = Kind {

@@ -17,7 +17,7 @@ use super::retention;
 use super::{BackupFile, BackupHeader, BackupName, BackupTarget, Retention, Verified};
 use crate::blocking::standing_back;
 use crate::ports::Disk;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The backups in one place.
 #[derive(Clone, Debug)]

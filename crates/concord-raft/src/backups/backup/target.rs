@@ -15,7 +15,7 @@ use concord_core::ids::NodeId;
 
 use super::BackupName;
 use crate::ports::ReadAt;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// A place that stores backups. Several nodes may share it; the names say which node made each backup.
 pub trait BackupTarget: Debug + Send + Sync + 'static {

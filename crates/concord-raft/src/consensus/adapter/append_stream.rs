@@ -29,10 +29,10 @@ use super::retention::Retention;
 use super::timeouts::{Attempts, travel_time};
 use crate::consensus::deadline_timer::DeadlineTimer;
 use crate::consensus::message::raft::{AppendAnswer, AppendOutcome};
-use crate::consensus::types::{LogId, TypeConfig};
 use crate::limits;
 use crate::mutants::mutant;
 use crate::ports::{Duplex, Lane, PeerAddress, Transport, TransportError};
+use crate::types::{LogId, TypeConfig};
 
 /// A connected peer that does not answer for this long is abandoned, after its requests have had time to travel. The
 /// limit is generous, because the peer may have a slow disk. The transport itself detects dead connections.

@@ -38,17 +38,17 @@ use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
 use openraft::async_runtime::WatchReceiver;
 
-pub(crate) use marker::{FILE as OUTDATED, Marker, read as read_marker};
-pub(crate) use terms::{FILE as TERMS, Terms, check as check_terms};
+pub(crate) use marker::{Marker, read as read_marker};
+pub(crate) use terms::{Terms, check as check_terms};
 
 use super::serve::Raft;
+use crate::consensus::adopted::{differ_by_restore, is_position};
 use crate::consensus::message::Refusal;
 use crate::consensus::message::raft::{AppendOutcome, AppendRequest, SnapshotBegin};
-use crate::consensus::types::{LogId, Vote};
 use crate::error::StopReason;
-use crate::lifecycle::adopted::{differ_by_restore, is_position};
 use crate::mutants::mutant;
 use crate::stop::Stop;
+use crate::types::{LogId, Vote};
 
 /// Compares this node's log with the statements of the leader.
 #[derive(Debug)]
@@ -238,7 +238,7 @@ fn fits(one: LogId, other: LogId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::types::log_id;
+    use crate::types::log_id;
 
     /// I5: applied entries are never silently skipped or replaced.
     #[test]
@@ -250,11 +250,11 @@ mod tests {
         for (term, index) in [(4, 2), (4, 19), (2, 20), (4, 20), (2, 21), (1, 90)] {
             assert!(!fits(own, log_id(term, index)), "{term} {index}");
         }
-        let restored = log_id(2, crate::lifecycle::adopted::RESTORED.end);
+        let restored = log_id(2, crate::consensus::adopted::RESTORED.end);
         assert!(fits(restored, log_id(3, restored.index + 1_000_000)));
         assert!(!fits(
             restored,
-            log_id(3, crate::lifecycle::adopted::position(2, 9, 1).unwrap())
+            log_id(3, crate::consensus::adopted::position(2, 9, 1).unwrap())
         ));
     }
 }

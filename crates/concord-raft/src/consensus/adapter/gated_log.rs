@@ -9,12 +9,12 @@ use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 
 use super::commit_pace::News;
 use super::copy_detector::CopyDetector;
-use crate::consensus::runtime::without_library_events;
 use crate::consensus::sole_voter::SoleVoter;
-use crate::consensus::tasks::TaskGroup;
-use crate::consensus::types::{Entry, LogId, TypeConfig, Vote};
 use crate::observe::Watching;
+use crate::runtime::without_library_events;
 use crate::storage::log::{LogReader, LogStore};
+use crate::tasks::TaskGroup;
+use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 /// Implements openraft's `RaftLogStorage` with [`LogStore`]. It reports votes and entries to [`SoleVoter`] before the
 /// log accepts them, because from then on peers can learn about them.

@@ -41,9 +41,9 @@ use crate::consensus::message::raft::{
     VoteRequest as VoteMessage,
 };
 use crate::consensus::message::{self, Body, Kind};
-use crate::consensus::types::{CommittedLeaderId, Membership, Peer, TypeConfig, Vote};
 use crate::ports::{Lane, PeerAddress, Transport, TransportError};
 use crate::storage::snapshot_store::SnapshotFile;
+use crate::types::{CommittedLeaderId, Membership, Peer, TypeConfig, Vote};
 
 pub(crate) use address_book::AddressBook;
 
@@ -85,7 +85,7 @@ impl<M> Network<M> {
             target,
             known: peer.clone(),
             lane,
-            transport: crate::lifecycle::membership::addressed::towards(&self.transport, peer.store_id),
+            transport: crate::consensus::addressed::towards(&self.transport, peer.store_id),
             book: Arc::clone(&self.book),
             news: Arc::clone(&self.news),
             retention: Arc::clone(&self.retention),
@@ -289,7 +289,7 @@ impl<M: Machine> RaftNetworkV2<TypeConfig<M>> for PeerClient<M> {
         let upto = meta.last_log_id.map_or(0, |last| last.index);
         let transfer = self.retention.begin(self.target, upto, file.file_bytes());
         // Checksums and encryption of a whole snapshot would delay the entries for other peers.
-        crate::consensus::tasks::leave().await;
+        crate::tasks::leave().await;
         let address = self.address();
         let sending = self
             .transfers

@@ -25,13 +25,13 @@ use crate::consensus::message::raft::{
     TransferRequest, VoteAnswer, VoteRequest,
 };
 use crate::consensus::message::{self, Kind, Refusal};
-use crate::consensus::tasks::TaskGroup;
-use crate::consensus::types::{TypeConfig, Vote};
 use crate::limits;
 use crate::mutants::mutant;
 use crate::ports::Duplex;
 use crate::status::SnapshotProgress;
 use crate::storage::snapshot_store::{SnapshotFile, SnapshotReceiver, SnapshotStore};
+use crate::tasks::TaskGroup;
+use crate::types::{TypeConfig, Vote};
 
 /// openraft with the types of a state machine.
 pub(crate) type Raft<M> = openraft::Raft<TypeConfig<M>, StateMachine<M>>;
@@ -408,6 +408,6 @@ fn malformed(error: concord_core::codec::DecodeError) -> Refusal {
 
 // A full or failing disk does not stop the node while it receives a snapshot. The leader retries, and the node's data
 // is unchanged.
-fn storage(error: crate::storage::storage_error::StorageError) -> Refusal {
+fn storage(error: crate::storage_error::StorageError) -> Refusal {
     Refusal::for_now(error.to_string())
 }

@@ -18,11 +18,11 @@ use super::timeouts::{Attempts, travel_time};
 use crate::blocking::Blocking;
 use crate::consensus::message::raft::{SnapshotAnswer, SnapshotBegin, SnapshotChunk};
 use crate::consensus::message::{self, Empty, Kind};
-use crate::consensus::types::{SnapshotMeta, Vote};
 use crate::limits;
 use crate::ports::{Duplex, Lane, PeerAddress, Transport, TransportError};
 use crate::storage::snapshot_store::SnapshotFile;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{SnapshotMeta, Vote};
 
 /// A peer that accepts no chunk for this long is abandoned, after earlier chunks have had time to travel.
 const STALL: Duration = Duration::from_secs(30);

@@ -35,20 +35,20 @@ use crate::consensus::adapter::backlog::Backlog;
 use crate::consensus::checksum::{self, Checksums};
 use crate::consensus::interface::Publisher;
 use crate::consensus::sole_voter::SoleVoter;
-use crate::consensus::types::{
-    CommittedLeaderId, Entry, LogId, Membership, Payload, Replies, SnapshotMeta, StoredMembership, TypeConfig,
-};
 use crate::consensus::versions;
 use crate::error::StopReason;
-use crate::lifecycle::removed_ids::{Record, RemovedIds};
 use crate::limits;
 use crate::observe::{AppliedEntry, SnapshotTaken, Watching};
 use crate::stats::NodeStats;
 use crate::stop::Stop;
 use crate::storage::identity::Identity;
 use crate::storage::old_views::{OldChunks, OldViews, Yields};
+use crate::storage::removed_ids::{Record, RemovedIds};
 use crate::storage::snapshot_store::{SnapshotFile, SnapshotStore};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{
+    CommittedLeaderId, Entry, LogId, Membership, Payload, Replies, SnapshotMeta, StoredMembership, TypeConfig,
+};
 
 /// When the state machine next has something to expire. Written by apply, and read by the proposer.
 #[derive(Debug, Default)]
@@ -183,7 +183,7 @@ impl Files {
     /// state that includes it and takes no snapshot of it, so a newer release can continue before that entry.
     fn too_old(&self, index: u64, needs: ClusterVersion) -> io::Error {
         let entry = format!("the cluster, from log entry {index} on,");
-        let reason = versions::too_old(&entry, needs, self.known);
+        let reason = crate::storage_error::too_old(&entry, needs, self.known);
         self.stop.set(StopReason::TooOld {
             reason: reason.clone(),
         });
@@ -521,7 +521,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig<M>> for StateMachine<M> {
         S: Stream<Item = Result<EntryResponder<TypeConfig<M>>, io::Error>> + Unpin + OptionalSend,
     {
         // An entry can take long, and heartbeats must not wait for it.
-        crate::consensus::tasks::leave().await;
+        crate::tasks::leave().await;
         let mut burst = Burst::new();
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;

@@ -21,15 +21,15 @@ use tokio::sync::Semaphore;
 
 use crate::consensus::adapter::network::AddressBook;
 use crate::consensus::adapter::serve::Raft;
+use crate::consensus::addressed;
 use crate::consensus::interface::ReadIndexError;
 use crate::consensus::message;
 use crate::consensus::message::raft::{AppendAnswer, AppendOutcome, AppendRequest};
-use crate::consensus::tasks::TaskGroup;
-use crate::consensus::types::{LogId, StoredMembership, Vote};
-use crate::lifecycle::membership::addressed;
 use crate::limits;
 use crate::mutants::mutant;
 use crate::ports::{Lane, PeerAddress, Transport};
+use crate::tasks::TaskGroup;
+use crate::types::{LogId, StoredMembership, Vote};
 
 /// Runs the rounds of a leader. Several of them can be in flight.
 pub(crate) struct Confirmer<M: Machine> {

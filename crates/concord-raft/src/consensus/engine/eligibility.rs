@@ -12,10 +12,10 @@ use openraft::ServerState;
 use openraft::metrics::RaftServerMetrics;
 
 use super::Engine;
-use crate::consensus::tasks::spawn_alone;
-use crate::consensus::types::{StoredMembership, TypeConfig};
-use crate::lifecycle::generation;
-use crate::lifecycle::phase::State;
+use crate::generation;
+use crate::phase::State;
+use crate::tasks::spawn_alone;
+use crate::types::{StoredMembership, TypeConfig};
 
 /// The two reasons for which openraft's election timer rests.
 #[derive(Debug, Default)]

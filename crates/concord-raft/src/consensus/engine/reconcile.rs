@@ -8,10 +8,10 @@
 
 use std::path::Path;
 
-use crate::consensus::types::LogId;
 use crate::error::StartError;
 use crate::storage::log::LogStore;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::LogId;
 
 /// What an operator must do about an unusable data directory.
 const REPLACE: &str = "keep the directory, and replace this node: docs/operations/members.md, \"Replace a node whose disk is lost\"";
@@ -85,10 +85,10 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::consensus::types::{Entry, Payload, log_id};
     use crate::ports::Disk;
     use crate::storage::log::{Host, LogOptions, open};
     use crate::storage::sim_disk::SimDisk;
+    use crate::types::{Entry, Payload, log_id};
 
     /// Returns a log with the entries 0 to 9, the first three of term 1 and the others of term 2. Entries up to
     /// `committed` are committed.

@@ -24,19 +24,19 @@ use crate::consensus::checksum::Checksums;
 use crate::consensus::interface::{Leadership, Publisher};
 use crate::consensus::leader_contact::LeaderContact;
 use crate::consensus::sole_voter::SoleVoter;
-use crate::consensus::tasks::TaskGroup;
-use crate::consensus::tasks::spawn_alone;
 use crate::consensus::versions::Versions;
 use crate::error::{StartError, StopReason};
-use crate::lifecycle::phase::Lifecycle;
-use crate::lifecycle::removed_ids::RemovedIds;
 use crate::limits;
 use crate::observe::Watching;
+use crate::phase::Lifecycle;
 use crate::ports::Ports;
 use crate::stop::Stop;
 use crate::storage::identity::DataDirectory;
 use crate::storage::log::{self, Host, LogHandle, LogOptions, LogStore};
+use crate::storage::removed_ids::RemovedIds;
 use crate::storage::snapshot_store::SnapshotStore;
+use crate::tasks::TaskGroup;
+use crate::tasks::spawn_alone;
 
 /// The parts of a started node.
 pub(crate) struct Started<M: Machine> {
@@ -218,7 +218,7 @@ async fn open(
     });
     opened
         .await
-        .map_err(|error: crate::storage::storage_error::StorageError| error.into())
+        .map_err(|error: crate::storage_error::StorageError| error.into())
 }
 
 async fn open_log(

@@ -10,8 +10,8 @@ use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use tokio::sync::watch;
 
-use crate::consensus::tasks::TaskGroup;
-use crate::consensus::types::TypeConfig;
+use crate::tasks::TaskGroup;
+use crate::types::TypeConfig;
 
 /// Returns a channel that signals each change, and closes when openraft has ended.
 pub(super) fn subscribe<M: Machine>(

@@ -16,13 +16,12 @@ use tokio::sync::watch;
 
 use super::Engine;
 use crate::consensus::interface::{LeaderRef, Leadership};
-use crate::consensus::types::{Peer, TypeConfig};
 use crate::error::StopReason;
-use crate::lifecycle::decision;
 use crate::observe::Standing;
 use crate::ports::PeerAddress;
 use crate::status::Role;
 use crate::storage::log::LogHealth;
+use crate::types::{Peer, TypeConfig};
 
 /// Runs until the node stops. If the runtime drops this task before that, the node has stopped too.
 pub(super) fn run<M: Machine>(
@@ -128,7 +127,7 @@ impl<M: Machine> Engine<M> {
             changed
         });
         // The next round of the life cycle may be seconds away.
-        if self.is_removed(now) && decision::after_removal(self.lifecycle.may_rejoin()).is_some() {
+        if self.is_removed(now) && !self.lifecycle.may_rejoin() {
             self.stop.set(StopReason::Removed);
         }
     }

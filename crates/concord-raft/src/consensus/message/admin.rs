@@ -8,9 +8,9 @@ use concord_core::version::MachineVersion;
 use super::Body;
 use super::raft::{read_peer, write_peer};
 use super::wire::{Reader, Writer};
-use crate::consensus::types::Peer;
 use crate::error::MembershipError;
 use crate::limits;
+use crate::types::Peer;
 
 /// The identity of a node: its id, address and data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]

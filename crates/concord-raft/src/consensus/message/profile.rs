@@ -7,8 +7,8 @@ use concord_core::codec::DecodeError;
 use super::Body;
 use super::admin::{Acquaintance, Description, Seat, read_seat, write_seat};
 use super::wire::{Reader, Writer};
-use crate::consensus::types::LogId;
 use crate::limits::{ADDRESS_BYTES_MAX, CLUSTER_NAME_BYTES_MAX, SEEDS_MAX, VOTER_SETS_MAX, VOTERS_MAX};
+use crate::types::LogPosition;
 
 /// The state of a node, and what it knows about the asking node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,22 +72,6 @@ pub(crate) struct Details {
     pub(crate) recovered_from: Option<RecoveredFrom>,
     /// For how long no other instance can take its cluster over. Zero if it has no lease.
     pub(crate) lease_left: Duration,
-}
-
-/// The place of an entry. Of two logs, the one with the greater last place has all committed entries of the other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct LogPosition {
-    pub(crate) term: u64,
-    pub(crate) index: u64,
-}
-
-impl From<LogId> for LogPosition {
-    fn from(id: LogId) -> Self {
-        Self {
-            term: id.leader_id.term,
-            index: id.index,
-        }
-    }
 }
 
 /// The log with which a recovered cluster began.

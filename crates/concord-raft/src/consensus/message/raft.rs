@@ -8,10 +8,10 @@ use concord_core::codec::DecodeError;
 
 use super::Body;
 use super::wire::{Reader, Writer};
-use crate::consensus::types::{
+use crate::limits;
+use crate::types::{
     EncodedBatch, Entry, LogId, Membership, Payload, Peer, SnapshotMeta, StoredMembership, Vote, log_id,
 };
-use crate::limits;
 
 /// Entries from a leader. A heartbeat has none.
 #[derive(Clone, Debug, PartialEq)]

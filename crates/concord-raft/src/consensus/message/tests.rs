@@ -9,10 +9,10 @@ use proptest::prelude::*;
 use super::admin::*;
 use super::raft::*;
 use super::*;
-use crate::consensus::types::{
+use crate::error::MembershipError;
+use crate::types::{
     EncodedBatch, Entry, LogId, Membership, Payload, Peer, SnapshotMeta, StoredMembership, Vote, log_id,
 };
-use crate::error::MembershipError;
 
 fn arb_log_id() -> impl Strategy<Value = LogId> {
     (0..1u64 << 40, 0..1u64 << 40).prop_map(|(term, index)| log_id(term, index))

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use concord_core::ids::NodeId;
 
 use super::SoleVoter;
-use crate::consensus::types::{Entry, LogId, Membership, Payload, Peer, StoredMembership, Vote, log_id};
+use crate::types::{Entry, LogId, Membership, Payload, Peer, StoredMembership, Vote, log_id};
 
 const OWN: u64 = 1;
 const OTHER: u64 = 2;

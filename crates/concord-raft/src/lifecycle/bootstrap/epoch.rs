@@ -30,10 +30,10 @@ pub(crate) use self::place::Place;
 use self::record::ClusterRecord;
 use super::Formation;
 use crate::lifecycle::decision::epoch::{EpochInputs, Seen};
-use crate::lifecycle::lease::{self, Uptime};
-use crate::lifecycle::next_start::Source;
 use crate::mutants::mutant;
-use crate::storage::storage_error::StorageError;
+use crate::phase::lease::{self, Uptime};
+use crate::phase::next_start::Source;
+use crate::storage_error::StorageError;
 
 /// Waits until the archive can restore the state after an entry. Returns the history that has it.
 pub(crate) type Upload = Box<dyn Fn(LogIndex) -> BoxFuture<'static, Result<u64, String>> + Send + Sync>;

@@ -7,14 +7,15 @@ use std::path::{Path, PathBuf};
 use concord_core::machine::Machine;
 
 use super::Formation;
-use crate::consensus::message::profile::{LogPosition, RecoveredFrom};
+use crate::consensus::message::profile::RecoveredFrom;
 use crate::error::StartError;
 use crate::lifecycle::decision::epoch::Awaited;
 use crate::limits;
 use crate::ports::Disk;
 use crate::storage::identity::{DataDirectory, EARLIER_EPOCH};
 use crate::storage::small_file::{self, Kind};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::LogPosition;
 
 const KIND: Kind = Kind {
     magic: *b"CNCRDmrk",

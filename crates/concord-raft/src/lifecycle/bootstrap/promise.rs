@@ -21,17 +21,15 @@ use crate::consensus::message::admin::{PromiseRequest, Seat};
 use crate::consensus::message::{self, Refusal};
 use crate::limits;
 use crate::ports::Disk;
-use crate::storage::identity;
+use crate::storage::identity::{self, PROMISE};
 use crate::storage::small_file::{self, Kind};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 const KIND: Kind = Kind {
     magic: *b"CNCRDprm",
     version: 1,
     bytes_max: limits::SMALL_FILE_BYTES,
 };
-/// The name of the file in the data directory.
-pub(crate) const FILE: &str = "promise";
 
 /// The state of a node when it is asked for a promise.
 #[derive(Clone, Debug)]
@@ -184,7 +182,7 @@ pub(crate) struct PromiseBook {
 impl PromiseBook {
     /// Reads the promise from the data directory. Blocks.
     pub(crate) fn open(root: &Path, disk: Arc<dyn Disk>) -> Result<Self, StorageError> {
-        let path = root.join(FILE);
+        let path = root.join(PROMISE);
         let held = match read(&*disk, &path) {
             Err(error @ StorageError::Corrupt { .. }) if is_kept(&*disk, root) => {
                 tracing::warn!(%error, "the file is not needed any more and can be removed");

@@ -5,7 +5,7 @@ use concord_core::machine::Machine;
 use super::Formation;
 use crate::error::StopReason;
 use crate::lifecycle::decision::{Inputs, NextStart, Restart};
-use crate::lifecycle::phase::Phase;
+use crate::phase::Phase;
 
 impl<M: Machine> Formation<M> {
     /// Enters a phase if `is_from` accepts the present one. Returns whether it has.

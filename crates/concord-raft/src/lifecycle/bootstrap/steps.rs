@@ -8,16 +8,16 @@ use concord_core::machine::Machine;
 use openraft::errors::{InitializeError, RaftError};
 
 use super::{Formation, Setback, promise};
+use crate::cluster_id::{self, Origin};
 use crate::consensus::message::admin::{Join, Joined, PromiseRequest, Return, Seat, VersionsKnown};
 use crate::consensus::message::{self, Cause, Empty, Kind};
-use crate::consensus::types::Peer;
-use crate::lifecycle::cluster_id::{self, Origin};
 use crate::lifecycle::decision::{Inputs, Place, Step, reasons};
 use crate::lifecycle::membership::REPLICAS_SINCE;
-use crate::lifecycle::phase::Phase;
 use crate::limits::SUGGESTIONS_ASKED_MAX;
+use crate::phase::Phase;
 use crate::ports::PeerAddress;
 use crate::storage::identity::RejoinState;
+use crate::types::Peer;
 
 impl<M: Machine> Formation<M> {
     pub(in crate::lifecycle) async fn take(&self, step: Step, inputs: &Inputs) -> Result<(), Setback> {

@@ -19,8 +19,8 @@ use crate::consensus::message::admin::{Acquaintance, Describe, Seat};
 use crate::consensus::message::profile::{Details, Profile};
 use crate::consensus::message::{self, Cause, Kind};
 use crate::lifecycle::decision::{Answer, Founding, Inputs, NextStart, Restart, Source};
-use crate::lifecycle::phase::{Phase, Progress};
 use crate::limits::{ADDRESS_BYTES_MAX, MEMBERS_MAX, SUGGESTIONS_ASKED_MAX, VOTERS_MAX};
+use crate::phase::{Phase, Progress};
 use crate::ports::{Discovery, Suggestion, Transport};
 
 /// The most addresses of members that one survey asks.

@@ -5,9 +5,9 @@
 use super::reasons;
 use crate::consensus::message::Refusal;
 use crate::consensus::message::admin::{Acquaintance, Seat};
-use crate::consensus::types::Peer;
-use crate::lifecycle::generation;
+use crate::generation;
 use crate::ports::PeerIdentity;
+use crate::types::Peer;
 
 /// What this node knows about a peer.
 #[derive(Clone, Debug)]

@@ -10,11 +10,12 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::{Cause, Decision, Founding, Inputs, NextStart, Place, Restart, founder, joiner, member};
-use crate::consensus::message::profile::{LogPosition, Profile};
+use crate::cluster_id::{self, Lineage};
+use crate::consensus::message::profile::Profile;
 use crate::lifecycle::bootstrap::epoch::record::{ClusterRecord, State, log_epoch};
-use crate::lifecycle::cluster_id::{self, Lineage};
 use crate::mutants::mutant;
 use crate::storage::identity::ANY_CLUSTER;
+use crate::types::LogPosition;
 
 /// The time between two reads of the record by a leader, in longest election timeouts.
 pub(crate) const LEADER_READS: u32 = 10;

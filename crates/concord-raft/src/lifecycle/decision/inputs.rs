@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use concord_core::ids::NodeId;
 
+use crate::cluster_id::{Lineage, Origin};
 use crate::config::StartRules;
 use crate::consensus::message::admin::{PromiseRequest, Seat};
 use crate::consensus::message::profile::{Details, Profile};
-use crate::lifecycle::cluster_id::{Lineage, Origin};
 use crate::mutants::mutant;
 use crate::ports::PeerAddress;
 

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use super::inputs::Cluster;
 use super::{Decision, Founding, Inputs, NextStart, Place, Restart, Source, Step, reasons};
 use crate::consensus::message::admin::{Acquaintance, PromiseRequest, Seat};
-use crate::lifecycle::{cluster_id, generation};
 use crate::mutants::mutant;
 use crate::storage::identity;
+use crate::{cluster_id, generation};
 
 /// Returns `None` if the node knows of no cluster.
 pub(super) fn decide(inputs: &Inputs) -> Option<Decision> {

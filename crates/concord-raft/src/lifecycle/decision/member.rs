@@ -4,21 +4,16 @@ use std::time::Duration;
 
 use super::inputs::Cluster;
 use super::{Cause, Decision, Hold, Inputs, NextStart, Place, Restart, rank, reasons};
+use crate::cluster_id::{self, Lineage, Origin};
 use crate::consensus::message::admin::{Acquaintance, Seat};
 use crate::consensus::message::profile::Profile;
 use crate::consensus::message::{self, Refusal};
-use crate::lifecycle::cluster_id::{self, Lineage, Origin};
-use crate::lifecycle::generation;
+use crate::generation;
 use crate::mutants::mutant;
 use crate::storage::identity::ANY_CLUSTER;
 
 /// How long a member stays frozen if no node recovers the cluster. The node that froze it may have ended.
 const FROZEN_MAX: Duration = Duration::from_secs(30);
-
-/// Returns why a member stops that knows of its removal, if it does.
-pub(crate) fn after_removal(may_rejoin: bool) -> Option<Cause> {
-    (!may_rejoin).then_some(Cause::Removed)
-}
 
 /// Returns why a member stops whose new address the leader has refused.
 pub(crate) fn after_refusal(refusal: Refusal) -> Cause {
@@ -56,8 +51,8 @@ pub(super) fn decide(inputs: &Inputs) -> Decision {
     };
     let removing = informed(&|node| node.description.acquaintance == Acquaintance::Removed);
     let was_removed = removing.is_some();
-    if let Some(cause) = after_removal(inputs.may_rejoin).filter(|_| was_removed || inputs.is_removed) {
-        return Decision::Stop(cause);
+    if (was_removed || inputs.is_removed) && !inputs.may_rejoin {
+        return Decision::Stop(Cause::Removed);
     }
     let is_known_later = |node: &Profile| {
         members().any(|later| {

@@ -5,8 +5,8 @@
 
 use super::Inputs;
 use super::inputs::Cluster;
+use crate::cluster_id::{self, Lineage, Origin};
 use crate::consensus::message::profile::Profile;
-use crate::lifecycle::cluster_id::{self, Lineage, Origin};
 use crate::mutants::mutant;
 
 /// Returns whether this member must not serve beside another cluster.

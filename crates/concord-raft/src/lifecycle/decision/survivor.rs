@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::{Inputs, joiner};
+use crate::cluster_id;
 use crate::consensus::message::profile::{Details, Profile};
-use crate::lifecycle::cluster_id;
 use crate::mutants::mutant;
 
 /// A node of the cluster that has answered.

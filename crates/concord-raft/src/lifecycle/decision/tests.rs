@@ -6,12 +6,13 @@ use std::time::Duration;
 use concord_core::ids::{NodeId, Timestamp};
 
 use super::*;
+use crate::cluster_id::{self, Origin};
 use crate::config::StartRules;
 use crate::consensus::message::admin::{Acquaintance, Description, PromiseRequest};
-use crate::consensus::message::profile::{Details, LogPosition, Profile};
+use crate::consensus::message::profile::{Details, Profile};
 use crate::consensus::message::{decode_answer, encode_answer};
-use crate::consensus::types::Peer;
-use crate::lifecycle::cluster_id::{self, Origin};
+use crate::types::LogPosition;
+use crate::types::Peer;
 
 fn seat(id: u64) -> Seat {
     let (address, store_id) = (format!("n{id}:1"), id.into());

@@ -24,11 +24,11 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use super::Members;
 use crate::consensus::message::admin::{Acquaintance, MembershipAnswer, MembershipChange, Seat};
 use crate::consensus::message::{self, Kind, Refusal};
-use crate::consensus::types::Peer;
 use crate::error::MembershipError;
 use crate::lifecycle::bootstrap;
 use crate::lifecycle::decision::Inputs;
 use crate::ports::PeerAddress;
+use crate::types::Peer;
 
 /// A node of this cluster that has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,8 +18,8 @@ use crate::consensus::message::admin::{Candidacy, MembershipChange, VersionsKnow
 use crate::error::MembershipError;
 pub(super) use crate::lifecycle::decision::voters::TAKE_OVER_AFTER;
 use crate::lifecycle::decision::voters::{Step, plan};
-use crate::lifecycle::removed_ids::Record;
 use crate::limits::READY_LAG_MAX;
+use crate::storage::removed_ids::Record;
 
 /// How long a stopping node waits for the next step of the handover. Counted in longest election timeouts.
 const HAND_OVER: u32 = 5;

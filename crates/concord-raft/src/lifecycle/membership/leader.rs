@@ -16,13 +16,13 @@ use openraft::{ChangeMembers, Instant};
 use super::{Members, replica};
 use crate::consensus::message::Cause;
 use crate::consensus::message::admin::{Acquaintance, Joined, MembershipAnswer, MembershipChange, Seat};
-use crate::consensus::types::{LogId, Peer, TypeConfig};
 use crate::consensus::versions;
 use crate::error::MembershipError;
 use crate::lifecycle::bootstrap::{self, ANSWER_TIMEOUT, Formation};
 use crate::lifecycle::decision::reasons;
 use crate::limits;
 use crate::mutants::mutant;
+use crate::types::{LogId, Peer, TypeConfig};
 
 type Change = ChangeMembers<u64, Peer>;
 type Written<M> =
@@ -204,7 +204,11 @@ impl<M: Machine> Members<M> {
             Some(known) if known.machine >= cluster.version => Ok(()),
             Some(known) => {
                 let what = format!("node {node} at {} cannot join: the cluster", seat.peer.address);
-                Err(conflict(versions::too_old(&what, cluster, known.machine)))
+                Err(conflict(crate::storage_error::too_old(
+                    &what,
+                    cluster,
+                    known.machine,
+                )))
             }
             None => Err(MembershipError::Silent { node }),
         }

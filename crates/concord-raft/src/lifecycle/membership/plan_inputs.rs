@@ -12,13 +12,13 @@ use openraft::metrics::RaftMetrics;
 
 use super::{Members, lag_of};
 use crate::consensus::message::admin::{Candidacy, VersionsKnown};
-use crate::consensus::types::{Peer, TypeConfig};
 use crate::consensus::versions;
+use crate::generation;
 use crate::lifecycle::decision::voters::{Cluster, Condition, Kind, Member, Wish};
-use crate::lifecycle::generation;
-use crate::lifecycle::removed_ids::Record;
 use crate::limits::PROMOTE_LAG_MAX;
 use crate::ports::PeerAddress;
+use crate::storage::removed_ids::Record;
+use crate::types::{Peer, TypeConfig};
 
 /// What the members that answer have stated, by node id.
 pub(super) type Answers = BTreeMap<u64, VersionsKnown>;

@@ -24,10 +24,10 @@ use super::plan_inputs::Answers;
 use super::{ATTEMPT_TIMEOUT, Members};
 use crate::consensus::interface::Consensus;
 use crate::consensus::message::admin::MembershipAnswer;
-use crate::consensus::types::{CommittedLeaderId, Peer};
 use crate::error::MembershipError;
 use crate::lifecycle::decision::voters::{Cluster, Condition, Step, awaited_successor, plan};
-use crate::lifecycle::removed_ids::{Listed, Record};
+use crate::storage::removed_ids::{Listed, Record};
+use crate::types::{CommittedLeaderId, Peer};
 
 /// The pause after a change, while a new member catches up. It doubles up to the shortest election timeout.
 const FIRST_PAUSE: Duration = Duration::from_millis(4);

@@ -26,13 +26,13 @@ use super::candidacy::TAKE_OVER_AFTER;
 use super::leader::invalid;
 use super::{Members, replica};
 use crate::consensus::message::admin::{MembershipAnswer, Return};
-use crate::consensus::types::{CommittedLeaderId, Membership, Payload, Peer, StoredMembership, Vote, log_id};
 use crate::consensus::versions;
 use crate::error::MembershipError;
+use crate::generation;
 use crate::lifecycle::bootstrap;
-use crate::lifecycle::generation;
 use crate::limits;
 use crate::mutants::mutant;
+use crate::types::{CommittedLeaderId, Membership, Payload, Peer, StoredMembership, Vote, log_id};
 
 impl<M: Machine> Members<M> {
     /// Returns why the members cannot take this node back yet, if one of them may have an earlier release. Such a member

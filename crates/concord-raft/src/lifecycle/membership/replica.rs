@@ -10,8 +10,8 @@ use concord_core::version::MachineVersion;
 use super::Members;
 use super::leader::invalid;
 use crate::consensus::message::admin::{MembershipAnswer, Seat};
-use crate::consensus::types::Peer;
 use crate::error::MembershipError;
+use crate::types::Peer;
 
 /// The first machine version whose releases never promote a replica.
 pub(crate) const REPLICAS_SINCE: MachineVersion = MachineVersion::FOURTH;

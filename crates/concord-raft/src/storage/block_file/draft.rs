@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::mutants::mutant;
 use crate::ports::{Disk, DiskFile, OpenMode};
 use crate::storage::small_file::sync_parent;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// Dirty pages are flushed after this many bytes. The final sync, and the log's syncs meanwhile, are then short.
 const SYNC_EVERY_BYTES: u64 = 8 << 20;

@@ -9,7 +9,7 @@ use super::{BLOCK_HEADER_BYTES, BlockHeader, BlockKind, Head, Kind, SEAL_BYTES, 
 use crate::codec::Decoder;
 use crate::limits;
 use crate::ports::{Disk, OpenMode, ReadAt};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// Iterates over the chunks of a file in order. It ends after the footer was checked or after an error. After an
 /// error, discard all chunks that it returned.

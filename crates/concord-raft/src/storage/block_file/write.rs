@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use super::{BlockHeader, BlockKind, COMPRESSION, Head, Kind, Totals};
 use crate::limits;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// Encodes a file in pieces: the header, each chunk, and the footer.
 pub(crate) struct BlockWriter {

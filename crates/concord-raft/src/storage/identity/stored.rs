@@ -9,11 +9,11 @@ use concord_core::ids::NodeId;
 
 use super::IDENTITY;
 use crate::codec::{Decoder, Malformed};
-use crate::lifecycle::generation;
+use crate::generation;
 use crate::limits;
 use crate::ports::{Disk, PeerIdentity};
 use crate::storage::small_file::{self, Kind};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 const KIND: Kind = Kind {
     magic: *b"CNCRDidn",
@@ -31,7 +31,7 @@ pub(crate) struct Stored {
     pub(crate) rejoin_state: Option<RejoinState>,
 }
 
-/// The facts about a node that takes the place of its lost directory: see [`crate::storage::repair`].
+/// The facts about a node that takes the place of its lost directory: see [`crate::lifecycle::repair`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RejoinState {
     /// Never 0.

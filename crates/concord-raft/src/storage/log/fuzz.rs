@@ -9,8 +9,8 @@ use concord_checks::fuzz::{Fuzz, Measure};
 use super::record::{ALIGNMENT, RawRecord, Record, Seed, put, put_record};
 use super::tests::{DIRECTORY, append, as_dyn, block_on, entry, options};
 use super::{Inventory, open, recover};
-use crate::consensus::types::{Membership, Payload, Peer, Vote, log_id};
 use crate::storage::sim_disk::SimDisk;
+use crate::types::{Membership, Payload, Peer, Vote, log_id};
 
 const MEASURE: Measure = |attempt| allocation_counter::measure(attempt).bytes_max;
 /// A record is small, and a recovery reads in pieces of 1 MiB.

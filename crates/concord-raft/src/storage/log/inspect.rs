@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::state::Shared;
 use super::{Host, LogOptions, LogReader, recover};
-use crate::consensus::types::{LogId, Vote};
 use crate::ports::Disk;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{LogId, Vote};
 
 /// The content of a log on disk.
 #[derive(Debug)]

@@ -17,10 +17,10 @@ use super::record::{self, FRAME_HEADER_BYTES, RawRecord, Record, Seed};
 use super::recover::decode;
 use super::scan::Scanner;
 use super::segment::{self, HEADER_BYTES, Segment};
-use crate::consensus::types::{Entry, LogId, Membership, Payload, Vote};
 use crate::limits;
 use crate::ports::{Disk, OpenMode};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{Entry, LogId, Membership, Payload, Vote};
 
 /// The largest frame whose records are read without its header.
 const HEADLESS_BYTES_MAX: usize = 32 * limits::LOG_FRAME_BYTES;

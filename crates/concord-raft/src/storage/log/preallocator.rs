@@ -13,7 +13,7 @@ use super::segment::{self, Segment, Share};
 use super::state::Shared;
 use super::{Host, LogOptions};
 use crate::ports::Disk;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// How often the creation of a segment is retried while the disk is full.
 const RETRY: Duration = Duration::from_secs(1);

@@ -9,8 +9,8 @@ use super::record::{FRAME_HEADER_BYTES, RECORD_HEADER_BYTES, RawRecord, Record, 
 use super::scan::Scanner;
 use super::segment::{HEADER_BYTES, Segment};
 use super::state::{Budget, Position, Shared};
-use crate::consensus::types::{Entry, LogId, Vote};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{Entry, LogId, Vote};
 
 /// A reader of the log, which implements openraft's `RaftLogReader`. Clones are independent.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use crate::codec::{self, Decoder, Malformed};
-use crate::consensus::types::{EncodedBatch, Entry, LogId, Vote};
+use crate::types::{EncodedBatch, Entry, LogId, Vote};
 
 /// The version in which each record kind is written, which is also the newest that can be read.
 pub(super) const RECORD_VERSION: u8 = 1;

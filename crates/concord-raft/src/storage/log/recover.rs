@@ -34,7 +34,7 @@ use crate::limits;
 use crate::mutants::mutant;
 use crate::ports::Disk;
 use crate::storage::small_file::{TEMPORARY, sync_directory};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// A log that was read and can be continued.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use super::record::{self, FRAME_HEADER_BYTES, FrameHeader, RawRecord};
 use super::segment::Segment;
 use crate::codec::Malformed;
 use crate::limits;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// Compared block by block with the unwritten parts of a segment.
 static ZEROS: [u8; 4096] = [0; 4096];

@@ -8,7 +8,7 @@ use crate::codec::{Decoder, Malformed};
 use crate::limits::NUMBER_MAX;
 use crate::ports::{Disk, DiskFile, OpenMode};
 use crate::storage::small_file::{TEMPORARY, sync_parent};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The version that is written, which is also the newest that can be read.
 pub(super) const VERSION: u32 = 1;

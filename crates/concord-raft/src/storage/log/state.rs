@@ -13,11 +13,11 @@ use tokio::time::Instant;
 use super::LogHealth;
 use super::record::Carried;
 use super::segment::{Segment, Share};
-use crate::consensus::types::{Entry, LogId};
 use crate::limits;
 use crate::ports::DiskLock;
 use crate::stats::LogStats;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{Entry, LogId};
 
 /// An open log.
 #[derive(Debug)]

@@ -15,11 +15,11 @@ use tokio::sync::{mpsc, oneshot};
 use super::reader::{LogReader, bounds};
 use super::record::entry_bytes;
 use super::writer::{Done, Request};
-use crate::consensus::runtime::without_library_events;
-use crate::consensus::types::{Entry, LeaderId, LogId, TypeConfig, Vote};
 use crate::limits;
 use crate::mutants::mutant;
-use crate::storage::storage_error::StorageError;
+use crate::runtime::without_library_events;
+use crate::storage_error::StorageError;
+use crate::types::{Entry, LeaderId, LogId, TypeConfig, Vote};
 
 /// The write side of the log, which implements openraft's `RaftLogStorage`. There is only one. Dropping it closes the
 /// log, see [`super::LogHandle::closed`].

@@ -12,10 +12,10 @@ use super::record::{FrameHeader, RawRecord, Record, Seed, put_record};
 use super::state::{Shared, State};
 use super::writer::{Request, Writer};
 use super::{Host, LogOptions, LogStore, open, recover};
-use crate::consensus::types::{EncodedBatch, Entry, Payload, Vote, log_id};
 use crate::ports::Disk;
 use crate::storage::sim_disk::{Operation, SimDisk};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{EncodedBatch, Entry, Payload, Vote, log_id};
 
 pub(super) const DIRECTORY: &str = "/log";
 

@@ -3,7 +3,7 @@
 use super::scan::Scanner;
 use super::segment::HEADER_BYTES;
 use super::state::{Kept, Shared};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// A part of the log that cannot be read.
 #[derive(Debug)]

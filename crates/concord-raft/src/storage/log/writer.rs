@@ -17,10 +17,10 @@ use super::record::{self, Carried, FRAME_HEADER_BYTES, FrameHeader, RECORD_HEADE
 use super::recover::Recovered;
 use super::segment::{END_BYTES, HEADER_BYTES, Segment};
 use super::state::{Kept, Mark, Position, Shared, Sparseness};
-use crate::consensus::types::{Entry, LogId, Vote};
 use crate::limits;
 use crate::mutants::mutant;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{Entry, LogId, Vote};
 
 /// Called once with the result of a request: whether it is durable.
 pub(super) type Done = Box<dyn FnOnce(Result<(), io::Error>) + Send>;

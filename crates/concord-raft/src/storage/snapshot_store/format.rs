@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use crate::codec::{self, Decoder, Malformed};
-use crate::consensus::types::{LogId, StoredMembership};
 use crate::storage::block_file::{Head, Kind};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{LogId, StoredMembership};
 
 /// Distinguishes snapshot files from the other files that consist of blocks.
 pub(super) const KIND: Kind = Kind {

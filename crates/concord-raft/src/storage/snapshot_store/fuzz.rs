@@ -8,10 +8,10 @@ use concord_checks::fuzz::{Fuzz, Measure};
 
 use super::format::{self, KIND};
 use super::{SnapshotHeader, SnapshotStore};
-use crate::consensus::types::{Membership, Peer, StoredMembership, log_id};
 use crate::limits;
 use crate::storage::block_file::{BlockWriter, Head};
 use crate::storage::sim_disk::SimDisk;
+use crate::types::{Membership, Peer, StoredMembership, log_id};
 
 const MEASURE: Measure = |attempt| allocation_counter::measure(attempt).bytes_max;
 /// A damaged block can announce the largest size.

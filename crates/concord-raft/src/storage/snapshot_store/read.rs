@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::format::{self, SnapshotHeader};
 use crate::ports::Disk;
 use crate::storage::block_file::BlockReader;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The chunks of a snapshot, in order. The iterator ends after it has verified the footer. It also ends after an
 /// error; discard the chunks that came before it.

@@ -3,7 +3,7 @@
 use super::format::{self, SnapshotHeader};
 use super::{SnapshotFile, SnapshotReader, SnapshotStore};
 use crate::storage::block_file::{BlockWriter, Draft};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// Writes a snapshot chunk by chunk. If it is dropped before [`SnapshotWriter::finish`], no file remains.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use crate::backups::archive::Archive;
 use crate::codec::{Decoder, Malformed};
 use crate::ports::ReadAt;
 use crate::storage::block_file::{Head, Kind};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 const KIND: Kind = Kind {
     magic: *b"CNCRDidx",

@@ -5,7 +5,7 @@ use std::fmt;
 use super::format::{CHUNK_BYTES, Encryptor};
 use super::marker::Marker;
 use crate::backups::backup::BackupDraft;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The most bytes that are encrypted before they go to the target.
 const PIECE_BYTES: usize = 16 * CHUNK_BYTES;

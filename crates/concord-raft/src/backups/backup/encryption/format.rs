@@ -16,7 +16,7 @@ use super::keys::{Key, KeyId};
 use crate::codec::{Decoder, Malformed};
 use crate::ports::ReadAt;
 use crate::storage::block_file::{Head, Kind};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The plain size of each chunk but the last one.
 pub(super) const CHUNK_BYTES: usize = 64 << 10;

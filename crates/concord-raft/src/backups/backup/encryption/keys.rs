@@ -6,8 +6,8 @@ use std::sync::Arc;
 use ring::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, KeyType, Prk, Salt};
 
-use crate::storage::key_id::KEY_ID_BYTES;
-pub use crate::storage::key_id::KeyId;
+use crate::key_id::KEY_ID_BYTES;
+pub use crate::key_id::KeyId;
 
 /// Separates these keys from every other use of the same bytes.
 const PURPOSE: &[u8] = b"concord backup encryption 1";

@@ -11,7 +11,7 @@ use super::format::{Encryptor, Header};
 use super::keys::Key;
 use super::{EncryptionKeys, KeyId, missing_key};
 use crate::backups::backup::{BackupName, BackupTarget};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 const NAME: &str = "encrypted.marker";
 

@@ -12,7 +12,7 @@ use super::format::{CHUNK_BYTES, Header, Piece, TAG_BYTES};
 use super::{EncryptionKeys, missing_key};
 use crate::backups::backup::{BackupName, BackupSource};
 use crate::ports::ReadAt;
-use crate::storage::storage_error::{Damage, StorageError};
+use crate::storage_error::{Damage, StorageError};
 
 const STORED_CHUNK_BYTES: u64 = (CHUNK_BYTES + TAG_BYTES) as u64;
 const CHANGED: &str = "an encrypted chunk was changed or moved, or the file was cut";

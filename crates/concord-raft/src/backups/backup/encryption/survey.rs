@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::KeyId;
 use super::format::Header;
 use crate::backups::backup::{BackupName, BackupTarget, cluster_of_folder};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// How long a survey waits for another one, before it returns what that one has found so far.
 const TURN_TIMEOUT: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use openraft::raft::AppendError;
 use super::*;
 use crate::consensus::message::raft::{AppendOutcome, AppendRequest};
 use crate::consensus::message::{self, decode};
-use crate::consensus::types::{EncodedBatch, Entry, LogId, Payload, Vote, log_id};
+use crate::types::{EncodedBatch, Entry, LogId, Payload, Vote, log_id};
 
 type Request = AppendEntriesRequest<TypeConfig<Store>>;
 type Answer = Result<AppendResult<TypeConfig<Store>>, RPCError<TypeConfig<Store>>>;

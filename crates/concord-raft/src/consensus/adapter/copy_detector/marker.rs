@@ -11,16 +11,15 @@ use crate::consensus::message::wire;
 use crate::error::StartError;
 use crate::limits;
 use crate::ports::Disk;
+use crate::storage::identity::OUTDATED;
 use crate::storage::small_file::{self, Kind};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 const KIND: Kind = Kind {
     magic: *b"CNCRDold",
     version: 1,
     bytes_max: limits::SMALL_FILE_BYTES,
 };
-/// The name of the file in the data directory.
-pub(crate) const FILE: &str = "outdated";
 
 /// The path of the file, which need not exist.
 #[derive(Clone, Debug)]
@@ -56,7 +55,7 @@ impl Marker {
         let marker = self.clone();
         let reason = wire::cut(reason, limits::REASON_BYTES_MAX);
         let body = [&self.store_id.to_le_bytes(), reason.as_bytes()].concat();
-        let write = move || small_file::write(&*marker.disk, &marker.root.join(FILE), KIND, &body);
+        let write = move || small_file::write(&*marker.disk, &marker.root.join(OUTDATED), KIND, &body);
         if let Err(error) = self.blocking.run(write).await {
             tracing::error!(%error, "cannot mark this data directory as outdated: do not start a node with it again");
         }
@@ -65,7 +64,7 @@ impl Marker {
 
 /// Returns why this store's directory must not be used, if the file exists.
 pub(crate) fn read(disk: &dyn Disk, root: &Path, store_id: u128) -> Result<Option<String>, StorageError> {
-    let body = small_file::read(disk, &root.join(FILE), KIND)?;
+    let body = small_file::read(disk, &root.join(OUTDATED), KIND)?;
     let reason = body.and_then(|body| {
         let (owner, reason) = body.split_first_chunk()?;
         (u128::from_le_bytes(*owner) == store_id).then(|| String::from_utf8_lossy(reason).into_owned())

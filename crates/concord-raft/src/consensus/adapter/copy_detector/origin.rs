@@ -13,8 +13,8 @@ use super::CopyDetector;
 use crate::consensus::adapter::serve::Raft;
 use crate::consensus::message::wire::{Reader, Writer};
 use crate::consensus::message::{self, Body, Cause, Kind, Refusal};
-use crate::consensus::types::log_id;
 use crate::ports::{Lane, PeerAddress, Transport};
+use crate::types::log_id;
 
 /// How long the leader may take to answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -66,7 +66,7 @@ impl CopyDetector {
         leader: &PeerAddress,
     ) -> Result<(), Refusal> {
         let committed = raft.metrics().borrow_watched().local_committed;
-        let Some(own) = committed.filter(|own| !crate::lifecycle::adopted::is_position(own)) else {
+        let Some(own) = committed.filter(|own| !crate::consensus::adopted::is_position(own)) else {
             return Ok(());
         };
         let request = message::encode(Kind::TermOf, &TermOf(own.index));

@@ -11,19 +11,18 @@ use parking_lot::Mutex;
 
 use crate::blocking::Blocking;
 use crate::codec::Decoder;
-use crate::consensus::types::LogId;
 use crate::limits;
 use crate::ports::Disk;
+use crate::storage::identity::TERMS;
 use crate::storage::small_file::{self, Kind};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::LogId;
 
 const KIND: Kind = Kind {
     magic: *b"CNCRDtrm",
     version: 1,
     bytes_max: limits::SMALL_FILE_BYTES,
 };
-/// The name of the file in the data directory.
-pub(crate) const FILE: &str = "terms";
 /// The number of terms kept. Older ones are dropped.
 const TERMS_MAX: usize = 4_096;
 
@@ -53,14 +52,14 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Vec<Span>, StorageError> {
 
 /// Checks the file in a data directory.
 pub(crate) fn check(disk: &dyn Disk, root: &Path) -> Result<(), StorageError> {
-    read(disk, &root.join(FILE)).map(drop)
+    read(disk, &root.join(TERMS)).map(drop)
 }
 
 impl Terms {
     /// Reads the terms from the data directory. Blocks. If the file is damaged, its terms are unknown, which proves
     /// nothing.
     pub(crate) fn open(root: &Path, disk: Arc<dyn Disk>, blocking: Blocking) -> Result<Self, StorageError> {
-        let path = root.join(FILE);
+        let path = root.join(TERMS);
         let spans = match read(&*disk, &path) {
             Err(error @ StorageError::Corrupt { .. }) => {
                 tracing::warn!(%error, "this node continues without the terms of earlier entries");
@@ -143,9 +142,9 @@ fn decode(body: &[u8]) -> Result<Vec<Span>, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::types::log_id;
     use crate::storage::log::Host;
     use crate::storage::sim_disk::SimDisk;
+    use crate::types::log_id;
 
     #[tokio::test]
     async fn terms_are_known_between_entries_that_were_seen_and_after_a_restart() {
@@ -175,7 +174,7 @@ mod tests {
         disk.create_dir_all(root).unwrap();
         let open = || Terms::open(root, Arc::new(disk.clone()), Blocking::new(Host::Task)).unwrap();
         open().note(log_id(1, 0)).await;
-        assert!(disk.flip(&root.join(FILE), 20, 1));
+        assert!(disk.flip(&root.join(TERMS), 20, 1));
         assert!(check(&disk, root).is_err());
         let terms = open();
         assert_eq!(terms.of(0), None);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::RwLock;
 
-use crate::consensus::types::Peer;
+use crate::types::Peer;
 
 /// The addresses of members by node id.
 #[derive(Debug, Default)]

@@ -13,11 +13,11 @@ use tokio::time::Instant;
 
 use super::{Built, Files, RETRY, with_meta};
 use crate::consensus::adapter::backlog::Backlog;
-use crate::consensus::types::{LogId, SnapshotMeta, TypeConfig};
 use crate::limits;
 use crate::storage::old_views::{OldChunks, OldViews};
 use crate::storage::snapshot_store::{SnapshotFile, SnapshotHeader, SnapshotStore};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{LogId, SnapshotMeta, TypeConfig};
 
 /// The shortest pause before a snapshot is retried for lack of space, as a multiple of the time that the failed
 /// attempt took.

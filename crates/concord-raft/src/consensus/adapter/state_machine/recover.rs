@@ -24,12 +24,12 @@ use crossbeam_channel::{Receiver, bounded};
 use super::{Decoded, Files, StateMachine};
 use crate::blocking::Blocking;
 use crate::consensus::message::raft::payload_bytes;
-use crate::consensus::types::{Entry, LogId};
 use crate::consensus::versions;
 use crate::mutants::mutant;
 use crate::storage::log::{Host, LogPieces, LogReader};
 use crate::storage::snapshot_store::SnapshotFile;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{Entry, LogId};
 
 /// The number of log pieces or snapshot chunks that are read and decoded in advance.
 const PIECES_AHEAD: usize = 4;

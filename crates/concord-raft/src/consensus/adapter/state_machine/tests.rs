@@ -12,12 +12,12 @@ use concord_core::version::Release;
 use super::*;
 use crate::consensus::interface::Views;
 use crate::consensus::sole_voter::SoleVoter;
-use crate::consensus::types::{EncodedBatch, Membership, log_id};
 use crate::os::OsEntropy;
 use crate::ports::Disk;
 use crate::storage::identity::DataDirectory;
 use crate::storage::log::Host;
 use crate::storage::sim_disk::SimDisk;
+use crate::types::{EncodedBatch, Membership, log_id};
 
 struct Bench {
     machine: StateMachine<Store>,
@@ -63,9 +63,9 @@ fn bench() -> Bench {
 }
 
 fn membership(index: u64, ids: &[u64]) -> Entry {
-    let nodes: std::collections::BTreeMap<u64, crate::consensus::types::Peer> = ids
+    let nodes: std::collections::BTreeMap<u64, crate::types::Peer> = ids
         .iter()
-        .map(|id| (*id, crate::consensus::types::Peer::default()))
+        .map(|id| (*id, crate::types::Peer::default()))
         .collect();
     let membership = Membership::new(vec![ids.iter().copied().collect()], nodes).unwrap();
     Entry {

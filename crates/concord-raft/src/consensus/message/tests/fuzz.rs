@@ -15,7 +15,7 @@ use super::super::raft::{
     TransferRequest, VoteAnswer, VoteRequest,
 };
 use super::super::{Body, Kind, Refusal, decode, decode_answer, encode};
-use crate::consensus::types::{EncodedBatch, Entry, Membership, Payload, Peer, Vote, log_id};
+use crate::types::{EncodedBatch, Entry, Membership, Payload, Peer, Vote, log_id};
 
 /// Messages share the memory of their input.
 const MEMORY_MAX: u64 = 4 << 20;

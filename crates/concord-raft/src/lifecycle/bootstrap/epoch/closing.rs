@@ -17,8 +17,8 @@ use super::record::{ClusterRecord, End, State};
 use crate::consensus::interface::Consensus as _;
 use crate::lifecycle::bootstrap::{Formation, markers};
 use crate::lifecycle::decision::epoch::Awaited;
-use crate::lifecycle::phase::Phase;
 use crate::mutants::mutant;
+use crate::phase::Phase;
 
 /// For how long a failed step is repeated, in longest election timeouts.
 const RETRIES: u32 = 6;

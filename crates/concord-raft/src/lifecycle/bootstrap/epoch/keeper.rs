@@ -16,10 +16,10 @@ use crate::backups::archive::Archive;
 use crate::consensus::interface::Consensus as _;
 use crate::lifecycle::bootstrap::{ANSWER_TIMEOUT, Formation, ask_profile, markers};
 use crate::lifecycle::decision::epoch::{Awaited, LEADER_READS};
-use crate::lifecycle::lease;
-use crate::lifecycle::phase::Phase;
 use crate::limits::READY_LAG_MAX;
 use crate::mutants::mutant;
+use crate::phase::Phase;
+use crate::phase::lease;
 
 /// The leader renews the record this often in the time of a takeover. The other members ask it twice as often.
 const RENEWALS: u32 = 5;

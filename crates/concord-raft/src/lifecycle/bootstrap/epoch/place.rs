@@ -10,7 +10,7 @@ use crate::backups::archive::Archive;
 use crate::backups::backup::{BackupName, BackupRepository, BackupTarget};
 use crate::mutants::mutant;
 use crate::storage::log::Host;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 const FOLDER: &str = "cluster-record";
 const RECORD: &str = ".record";

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::message::profile::LogPosition;
 use crate::limits::TERMS_PER_EPOCH;
 use crate::mutants::mutant;
+use crate::types::LogPosition;
 
 const MAGIC: &[u8; 8] = b"CNCRDrec";
 const VERSION: u32 = 1;

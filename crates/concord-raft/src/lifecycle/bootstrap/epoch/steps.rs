@@ -7,15 +7,15 @@ use concord_core::machine::Machine;
 use super::Place;
 use super::record::{ClusterRecord, State, Takeover, log_epoch};
 use crate::backups::archive::{Archive, Catalog, Mark, Point, Replay};
+use crate::cluster_id::{self, Origin};
 use crate::consensus::interface::Consensus as _;
-use crate::consensus::message::profile::LogPosition;
 use crate::lifecycle::bootstrap::{Formation, Setback, markers};
-use crate::lifecycle::cluster_id::{self, Origin};
 use crate::lifecycle::decision::epoch::EpochStep;
 use crate::lifecycle::decision::{NextStart, Restart};
-use crate::lifecycle::next_start::{NewEpoch, Source};
-use crate::lifecycle::phase::Phase;
 use crate::mutants::mutant;
+use crate::phase::Phase;
+use crate::phase::next_start::{NewEpoch, Source};
+use crate::types::LogPosition;
 
 /// The time before a failed load is repeated, in longest election timeouts.
 const LOAD_PAUSE: u32 = 5;

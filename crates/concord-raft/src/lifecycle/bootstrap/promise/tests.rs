@@ -6,10 +6,10 @@ use concord_core::ids::NodeId;
 use proptest::prelude::*;
 
 use super::*;
-use crate::consensus::types::Peer;
 use crate::os::OsEntropy;
 use crate::storage::identity::DataDirectory;
 use crate::storage::sim_disk::SimDisk;
+use crate::types::Peer;
 
 fn seat(id: u64, address: &str) -> Seat {
     Seat {
@@ -354,7 +354,7 @@ fn a_damaged_promise_matters_only_before_there_is_a_cluster() {
     let shared: Arc<dyn Disk> = Arc::new(disk.clone());
     let id = Some(NodeId::new(2));
     let directory = DataDirectory::open(root, id, Arc::clone(&shared), &OsEntropy).unwrap();
-    disk.set_contents(&root.join(FILE), &[7; 64]);
+    disk.set_contents(&root.join(PROMISE), &[7; 64]);
     let refused = PromiseBook::open(root, Arc::clone(&shared));
     assert!(
         matches!(refused, Err(StorageError::Corrupt { .. })),

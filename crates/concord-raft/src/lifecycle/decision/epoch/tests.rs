@@ -2,9 +2,9 @@
 
 use super::super::tests::{inputs, node};
 use super::*;
+use crate::cluster_id::Origin;
 use crate::consensus::message::profile::Details;
 use crate::lifecycle::bootstrap::epoch::record::{End, Takeover};
-use crate::lifecycle::cluster_id::Origin;
 use crate::lifecycle::decision::Step;
 use crate::limits::TERMS_PER_EPOCH;
 

@@ -4,8 +4,8 @@
 //! vote is known again only at the next record that states it, and only the entries after the last gap are certain. A
 //! single damaged record of a known kind is no gap.
 
-use crate::consensus::types::LogId;
 use crate::storage::log::record::{RECORD_HEADER_BYTES, RECORD_VERSION, RawRecord, Record, Seed};
+use crate::types::LogId;
 
 /// The kinds of records, and the two whose loss can be harmless.
 const KINDS: std::ops::RangeInclusive<u8> = 1..=7;

@@ -7,13 +7,13 @@ use std::ops::Range;
 use std::path::Path;
 
 use super::Inventory;
-use crate::consensus::types::{LogId, Vote};
 use crate::limits;
 use crate::ports::{Disk, DiskFile, OpenMode};
 use crate::storage::log::record::{self, Carried, FRAME_HEADER_BYTES, FrameHeader, Record, Seed};
 use crate::storage::log::segment::{self, HEADER_BYTES};
 use crate::storage::small_file::{sync_directory, temporary_name};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{LogId, Vote};
 
 /// The entries that continue a snapshot, all of them certain.
 #[derive(Clone, Debug)]

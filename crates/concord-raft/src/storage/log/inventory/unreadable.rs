@@ -7,7 +7,7 @@ use std::ops::Range;
 use parking_lot::Mutex;
 
 use crate::ports::DiskFile;
-use crate::storage::storage_error::is_unreadable;
+use crate::storage_error::is_unreadable;
 
 /// The unit in which the system reads a file.
 const BLOCK_BYTES: u64 = 4 << 10;

@@ -8,16 +8,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::*;
-use crate::consensus::types::{
-    EncodedBatch, Entry, Membership, Payload, Peer, StoredMembership, Vote, log_id,
-};
-use crate::lifecycle::generation;
+use crate::generation;
 use crate::os::OsEntropy;
 use crate::ports::{DiskFile, DiskLock, OpenMode, PeerIdentity};
 use crate::storage::identity::{ANY_CLUSTER, DataDirectory};
 use crate::storage::log::{self, Host, LogOptions};
 use crate::storage::sim_disk::SimDisk;
 use crate::storage::snapshot_store::{SnapshotHeader, SnapshotStore};
+use crate::types::{EncodedBatch, Entry, Membership, Payload, Peer, StoredMembership, Vote, log_id};
 
 const ROOT: &str = "/data";
 const SEGMENT: &str = "/data/log/0000000000000001.wal";

@@ -41,7 +41,7 @@ pub use recover::{Forced, Survivor, SurvivorFacts, resume_own_recovery, resume_r
 pub use restore::{RestoreTarget, Restored, restore, restore_to};
 
 pub use crate::storage::identity::node_files;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// I26: skips all revisions that the former cluster, or another one from the same data, can have used until `now`.
 fn skip_lost_revisions<M: Machine>(machine: &mut M, now: Timestamp) {

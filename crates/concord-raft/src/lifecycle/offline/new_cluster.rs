@@ -7,12 +7,12 @@ use std::sync::Arc;
 use concord_core::machine::Machine;
 
 use crate::config::LogConfig;
-use crate::consensus::types::{LogId, Membership, Peer, StoredMembership, Vote};
 use crate::ports::{Disk, Entropy, PeerIdentity};
 use crate::storage::identity::{self, LOG, SNAPSHOTS};
 use crate::storage::log::{self, Host, LogOptions};
 use crate::storage::snapshot_store::{SnapshotHeader, SnapshotStore};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{LogId, Membership, Peer, StoredMembership, Vote};
 
 /// Draws the identity of a new member of a new cluster. `cluster_id` makes the id of the cluster from random bits.
 pub(super) fn draw(

@@ -20,7 +20,7 @@ use futures::future::BoxFuture;
 
 use crate::consensus::message::wire::{Reader, Writer};
 use crate::consensus::message::{self, Body, Kind, Refusal};
-use crate::lifecycle::generation;
+use crate::generation;
 use crate::limits;
 use crate::ports::{Duplex, Lane, PeerAddress, PeerIdentity, Transport, TransportError};
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use concord_core::ids::NodeId;
 
-use crate::consensus::types::Membership;
-use crate::lifecycle::generation;
+use crate::generation;
 use crate::ports::Disk;
 use crate::storage::identity::{self, LOG, SNAPSHOTS, Stored};
 use crate::storage::log::{self, Inventory};
 use crate::storage::snapshot_store::{SnapshotFile, SnapshotStore};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::Membership;
 
 /// The readable parts of a directory.
 pub(super) struct Findings<'a> {

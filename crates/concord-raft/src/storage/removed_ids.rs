@@ -18,12 +18,12 @@ use concord_core::ids::NodeId;
 use parking_lot::{RwLock, RwLockUpgradableReadGuard};
 
 use crate::codec::Decoder;
-use crate::consensus::types::Membership;
 use crate::limits;
 use crate::mutants::mutant;
 use crate::ports::Disk;
 use crate::storage::small_file::{self, Kind};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::Membership;
 
 const KIND: Kind = Kind {
     magic: *b"CNCRDrmv",
@@ -125,8 +125,8 @@ fn decode(body: &[u8]) -> Result<BTreeSet<u64>, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::consensus::types::Peer;
     use crate::storage::sim_disk::SimDisk;
+    use crate::types::Peer;
 
     fn membership(ids: &[u64]) -> Membership {
         let nodes = ids.iter().map(|id| (*id, Peer::default())).collect::<Vec<_>>();

@@ -15,14 +15,14 @@ use super::readonly::ReadOnly;
 use super::rebuilt::Rebuilt;
 use super::replace_state::Exchange;
 use super::{OfflineError, new_cluster};
+use crate::cluster_id::{self, Lineage, Origin};
 use crate::consensus::message::profile::RecoveredFrom;
-use crate::consensus::types::{LogId, Vote, log_id};
 use crate::lifecycle::bootstrap::markers;
-use crate::lifecycle::cluster_id::{self, Lineage, Origin};
 use crate::ports::{Disk, DiskLock, Entropy, PeerIdentity};
 use crate::storage::identity::{self, DataDirectory, IDENTITY, LOG, RECOVERING};
 use crate::storage::log;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{LogId, Vote, log_id};
 
 /// The data that a survivor has, and the facts that show what may be lost.
 #[derive(Clone, Debug, PartialEq, Eq)]

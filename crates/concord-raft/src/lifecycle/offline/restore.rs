@@ -8,11 +8,11 @@ use concord_core::machine::Machine;
 
 use super::{OfflineError, new_cluster};
 use crate::backups::backup::BackupFile;
-use crate::consensus::types::log_id;
-use crate::lifecycle::cluster_id::{self, Origin};
+use crate::cluster_id::{self, Origin};
 use crate::ports::{Disk, Entropy, PeerIdentity};
 use crate::storage::identity::{self, LOCK};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::log_id;
 
 /// The result of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,12 +1,12 @@
 //! The positions at which the members of an adopted cluster begin their logs.
 //!
 //! Each member has converted its own data, so the members can differ. No two positions are equal, and every member
-//! replaces its data by a snapshot of the first leader. [`crate::storage::offline::adopt`] describes the election.
+//! replaces its data by a snapshot of the first leader. [`crate::lifecycle::offline::adopt`] describes the election.
 
 use std::ops::Range;
 
-use crate::consensus::types::LogId;
 use crate::limits::VOTERS_MAX;
+use crate::types::LogId;
 
 /// The bits of a position for the former term, for the former index, and for the rank of the member among the voters.
 const TERM_BITS: u32 = 21;

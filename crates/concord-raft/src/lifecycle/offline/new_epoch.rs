@@ -9,13 +9,13 @@ use concord_core::restore::unused_revision;
 
 use super::replace_state::{Exchange, empty_directory};
 use super::{OfflineError, Survivor, new_cluster};
-use crate::consensus::types::log_id;
-use crate::lifecycle::cluster_id::{self, Origin};
-use crate::lifecycle::next_start::{NewEpoch, Source};
+use crate::cluster_id::{self, Origin};
 use crate::limits::TERMS_PER_EPOCH;
+use crate::phase::next_start::{NewEpoch, Source};
 use crate::ports::Entropy;
 use crate::storage::identity::{DataDirectory, LOG, SNAPSHOTS};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::log_id;
 
 /// The least number of revisions that a takeover skips, whatever the clocks show.
 const SKIPPED_MIN: u64 = 1_000_000_000;

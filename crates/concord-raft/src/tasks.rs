@@ -34,7 +34,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::consensus::runtime::Runtime;
+use crate::runtime::Runtime;
 pub use signal::Signal;
 
 /// How often a group polls its woken tasks before other tasks of the runtime get their turn.

@@ -13,12 +13,10 @@ use std::path::{Path, PathBuf};
 
 use concord_core::ids::Timestamp;
 
-use crate::consensus::adapter::copy_detector::TERMS;
-use crate::lifecycle::bootstrap::promise;
-use crate::lifecycle::removed_ids;
 use crate::ports::{Disk, PeerIdentity};
-use crate::storage::identity::{self, IDENTITY, LOG, RECOVERING, SNAPSHOTS};
-use crate::storage::storage_error::StorageError;
+use crate::storage::identity::{self, IDENTITY, LOG, PROMISE, RECOVERING, SNAPSHOTS, TERMS};
+use crate::storage::removed_ids;
+use crate::storage_error::StorageError;
 
 /// The name of a directory with old files begins with this.
 pub(super) const SAVED_PREFIX: &str = "before-";
@@ -68,7 +66,7 @@ impl Exchange<'_> {
         let new = self.root.join(RECOVERING);
         let old = self.root.join(SAVING);
         // The terms can name entries that were lost. The new cluster uses their log indexes again.
-        let with_snapshots = [IDENTITY, promise::FILE, removed_ids::FILE, TERMS, SNAPSHOTS];
+        let with_snapshots = [IDENTITY, PROMISE, removed_ids::FILE, TERMS, SNAPSHOTS];
         for (name, replaced) in [(SNAPSHOTS, &with_snapshots[..]), (LOG, &[LOG])] {
             if self.exists(&new.join(name))? {
                 self.make_directory(&old)?;

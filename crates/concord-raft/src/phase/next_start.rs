@@ -2,8 +2,8 @@
 
 use concord_core::ids::{LogIndex, NodeId, Revision};
 
-use crate::consensus::message::profile::LogPosition;
 use crate::ports::PeerAddress;
+use crate::types::LogPosition;
 
 /// Why and how a node starts again.
 #[derive(Clone, Debug, PartialEq, Eq)]

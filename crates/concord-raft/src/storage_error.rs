@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use concord_core::version::{ClusterVersion, MachineVersion};
 
+use crate::key_id::KeyId;
 use crate::os::codes::{NO_DESCRIPTOR, UNREADABLE};
-use crate::storage::key_id::KeyId;
 
 /// An error of the data directory, the log or a snapshot.
 ///
@@ -39,7 +39,7 @@ pub enum StorageError {
         supported: u32,
     },
     /// The file needs a newer machine version than this program supports. Nothing was changed.
-    #[error("{}", crate::consensus::versions::too_old(&format!("{} in {}", what, file.display()), *needs, *known))]
+    #[error("{}", too_old(&format!("{} in {}", what, file.display()), *needs, *known))]
     NewerMachine {
         /// The file or directory.
         file: PathBuf,
@@ -281,6 +281,15 @@ impl StorageError {
             | Self::Closed => false,
         }
     }
+}
+
+/// Formats the error for a program that is older than the data it reads. It names the release to use.
+pub(crate) fn too_old(what: &str, needs: ClusterVersion, known: MachineVersion) -> String {
+    format!(
+        "{what} needs machine version {}, but this release supports versions up to {known}: use Concord {} \
+         or newer. Nothing was changed",
+        needs.version, needs.release
+    )
 }
 
 /// Returns whether a read has failed because of a bad sector, or because a checksum of the file system does not match.

@@ -22,7 +22,7 @@ use super::rebuilt::{self, Rebuilt};
 use crate::ports::{Disk, PeerIdentity};
 use crate::storage::identity::{self, LOG};
 use crate::storage::log::{self, Inventory};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// The number of ranges of entries that the text of a loss names.
 const RANGES_IN_TEXT: usize = 10;
@@ -167,8 +167,8 @@ impl<M: Machine> Remains<M> {
         };
         let identity = identity.or_else(|| {
             let mut members = rebuilt.membership.nodes();
-            let (node_id, _) = members
-                .find(|(_, peer)| crate::lifecycle::generation::is_of_directory(peer.store_id, store_id))?;
+            let (node_id, _) =
+                members.find(|(_, peer)| crate::generation::is_of_directory(peer.store_id, store_id))?;
             Some(PeerIdentity {
                 node_id: NodeId::new(*node_id),
                 store_id,

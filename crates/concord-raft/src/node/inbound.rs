@@ -20,6 +20,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 
 use crate::consensus::adapter::serve::{self, SnapshotInbox};
+use crate::consensus::addressed;
 use crate::consensus::engine::Engine;
 use crate::consensus::fast_failover;
 use crate::consensus::inquiry::{self, Responder};
@@ -33,8 +34,8 @@ use crate::lifecycle::bootstrap::{self, Formation};
 use crate::lifecycle::decision::admission::Access;
 use crate::lifecycle::decision::reasons;
 use crate::lifecycle::driver::Driver;
-use crate::lifecycle::membership::{Members, addressed, invitation};
-use crate::lifecycle::phase::{Phase, State};
+use crate::lifecycle::membership::{Members, invitation};
+use crate::phase::{Phase, State};
 use crate::ports::{Duplex, Inbound, Lane, PeerAddress, PeerIdentity};
 
 /// Answers requests from peers.

@@ -23,12 +23,12 @@ use concord_core::ids::{LogIndex, NodeId, Term};
 use concord_core::machine::Machine;
 
 use super::new_cluster::{self, Beginning};
-use crate::consensus::types::{Membership, Peer, log_id};
-use crate::lifecycle::adopted::{self, RESTORED};
+use crate::consensus::adopted::{self, RESTORED};
 use crate::limits::VOTERS_MAX;
 use crate::ports::{Disk, PeerIdentity};
 use crate::storage::identity::{self, LOG, SNAPSHOTS};
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{Membership, Peer, log_id};
 
 /// A member of the former cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

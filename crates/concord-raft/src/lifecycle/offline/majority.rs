@@ -4,9 +4,9 @@ use futures::future::join_all;
 
 use super::SurvivorFacts;
 use crate::consensus::message::admin::Seat;
-use crate::consensus::types::Peer;
 use crate::lifecycle::bootstrap::{self, ANSWER_TIMEOUT};
 use crate::ports::Transport;
+use crate::types::Peer;
 
 impl SurvivorFacts {
     /// Returns the addresses of the other members that answer, if they are most of the members or have a leader.

@@ -8,16 +8,18 @@ use concord_core::batch::Batch;
 use super::readonly::ReadOnly;
 use super::replace_state::SAVED_PREFIX;
 use crate::backups::backup::{BackupHeader, BackupRepository, EncryptionKeys};
-use crate::consensus::adapter::copy_detector::{self, OUTDATED, TERMS};
-use crate::consensus::types::{LogId, Payload};
+use crate::consensus::adapter::copy_detector;
 use crate::lifecycle::bootstrap::markers;
 use crate::lifecycle::bootstrap::promise;
-use crate::lifecycle::removed_ids::RemovedIds;
 use crate::ports::{Disk, PeerIdentity};
-use crate::storage::identity::{self, IDENTITY, LOCK, LOG, RECOVERING, RESTORING, SNAPSHOTS};
+use crate::storage::identity::{
+    self, IDENTITY, LOCK, LOG, OUTDATED, PROMISE, RECOVERING, RESTORING, SNAPSHOTS, TERMS,
+};
 use crate::storage::log::{self, Survey};
+use crate::storage::removed_ids::RemovedIds;
 use crate::storage::snapshot_store::SnapshotStore;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{LogId, Payload};
 
 /// The effect of a finding on the next start of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -196,7 +198,7 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         RESTORING,
         LOG,
         SNAPSHOTS,
-        promise::FILE,
+        PROMISE,
         markers::OTHER_CLUSTER,
         markers::SEEN_CLUSTER,
         markers::RECOVERED_FROM,
@@ -257,7 +259,7 @@ fn look_at_small_files(root: &Path, disk: &Arc<dyn Disk>, found: &mut Examinatio
         let what = format!("{error}; the node starts without this file, and writes it again");
         found.note(Severity::Warning, &root.join(TERMS), None, what);
     }
-    let path = root.join(promise::FILE);
+    let path = root.join(PROMISE);
     match promise::read(&**disk, &path) {
         Ok(_) => {}
         Err(StorageError::Corrupt { offset, what, .. }) if identity.cluster_id.is_some() => {

@@ -1,4 +1,4 @@
-//! The runtime of openraft's tasks: tokio, with [task groups](crate::consensus::tasks), random numbers from a seed, a cheaper
+//! The runtime of openraft's tasks: tokio, with [task groups](crate::tasks), random numbers from a seed, a cheaper
 //! [`watch`] channel, and without openraft's own log events.
 
 mod library_events;
@@ -15,7 +15,7 @@ pub(crate) use self::library_events::{
     hide as hide_library_events, without_events as without_library_events,
 };
 use self::watch::Watch;
-use crate::consensus::tasks::{self, Task, TaskError, TaskGroup};
+use crate::tasks::{self, Task, TaskError, TaskGroup};
 
 /// Tokio, with random numbers from a seed in a task-local scope, so that a simulated cluster is reproducible. In
 /// production the seed comes from `Entropy`.

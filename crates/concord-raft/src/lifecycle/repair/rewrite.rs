@@ -11,15 +11,15 @@ use std::sync::Arc;
 
 use super::findings::{Findings, unless_damaged};
 use crate::consensus::adapter::copy_detector;
-use crate::consensus::types::{LogId, Vote};
+use crate::generation;
 use crate::lifecycle::bootstrap::promise;
-use crate::lifecycle::generation;
-use crate::lifecycle::removed_ids::RemovedIds;
 use crate::ports::PeerIdentity;
-use crate::storage::identity::{IDENTITY, LOG, RejoinState, SNAPSHOTS, Stored};
+use crate::storage::identity::{IDENTITY, LOG, PROMISE, RejoinState, SNAPSHOTS, Stored};
 use crate::storage::log;
+use crate::storage::removed_ids::RemovedIds;
 use crate::storage::small_file::sync_directory;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{LogId, Vote};
 
 /// Checks everything first. Returns `false`, and changes nothing, if something may be lost.
 pub(super) fn run(found: &Findings<'_>) -> Result<bool, StorageError> {
@@ -88,7 +88,7 @@ fn has_entries_of_snapshot(found: &Findings<'_>) -> bool {
     let last = found.snapshots.last().and_then(|path| {
         let (term, index) = path.file_stem()?.to_str()?.split_once('-')?;
         let number = |digits| u64::from_str_radix(digits, 16).ok();
-        Some(crate::consensus::types::log_id(number(term)?, number(index)?))
+        Some(crate::types::log_id(number(term)?, number(index)?))
     });
     last.is_some_and(|last| found.log.log_id(last.index) == Some(last))
 }
@@ -120,7 +120,7 @@ fn identity_of(found: &Findings<'_>) -> Result<Option<Stored>, StorageError> {
     else {
         return Ok(None);
     };
-    let promised = unless_damaged(promise::read(disk, &found.root.join(promise::FILE)))?.flatten();
+    let promised = unless_damaged(promise::read(disk, &found.root.join(PROMISE)))?.flatten();
     let promised =
         promised.filter(|promise| promise.members.iter().any(|seat| seat.peer.store_id == store_id));
     let in_snapshot = found.snapshot.as_ref().map(|file| file.header().cluster_id);

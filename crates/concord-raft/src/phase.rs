@@ -10,14 +10,17 @@
 //! Of the members, only one in the phase `Member` answers clients, and only while it has its lease, if it needs one. Nor do
 //! clients get a read from a directory that has never caught up: it is empty, replays the past, or has entries of another program that were never committed.
 
+pub(crate) mod lease;
+pub(crate) mod next_start;
+
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::lifecycle::lease::{self, Lease};
-use crate::lifecycle::next_start::Restart;
+use self::lease::Lease;
+use self::next_start::Restart;
 use crate::mutants::mutant;
 
 const CLOSING: &str = "the last voter of this cluster stops. The next instance continues from the archive";

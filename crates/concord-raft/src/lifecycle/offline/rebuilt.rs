@@ -8,13 +8,13 @@ use concord_core::ids::{LogIndex, NodeId, Term};
 use concord_core::machine::{Machine, Meta};
 
 use crate::consensus::adapter::state_machine::recover;
-use crate::consensus::types::{Entry, LogId, Membership, Payload};
 use crate::consensus::versions;
 use crate::ports::Disk;
 use crate::storage::identity::{LOG, SNAPSHOTS};
 use crate::storage::log::{Host, Survey};
 use crate::storage::snapshot_store::SnapshotStore;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
+use crate::types::{Entry, LogId, Membership, Payload};
 
 /// A machine that is being rebuilt.
 pub(super) struct Rebuilt<M> {

@@ -25,10 +25,9 @@ use std::sync::Arc;
 use concord_core::ids::NodeId;
 
 use self::findings::Findings;
-pub(crate) use self::quarantine::{move_old_files, replace_identity, replace_unused};
 use crate::ports::{Disk, Entropy};
 use crate::storage::identity;
-use crate::storage::storage_error::StorageError;
+use crate::storage_error::StorageError;
 
 /// Why damaged data was not set aside.
 #[derive(Debug, thiserror::Error)]

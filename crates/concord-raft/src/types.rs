@@ -18,7 +18,7 @@ use openraft::impls::{BoxedErrorSource, InlineBatch, OneshotResponder};
 use openraft::vote::leader_id_std;
 use openraft::{ChangeMembers, EntryPayload, OptionalSend, RaftTypeConfig};
 
-pub use crate::consensus::runtime::Runtime;
+pub use crate::runtime::Runtime;
 
 /// An encoded batch, as a log entry carries it.
 ///
@@ -84,7 +84,7 @@ pub struct Peer {
 impl Peer {
     /// Returns whether the member is a read replica, which never votes.
     pub const fn is_replica(&self) -> bool {
-        crate::lifecycle::generation::is_replica(self.store_id)
+        crate::generation::is_replica(self.store_id)
     }
 }
 
@@ -187,4 +187,20 @@ pub type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 /// Builds a log id.
 pub fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(term), index)
+}
+
+/// The place of an entry. Of two logs, the one with the greater last place has all committed entries of the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LogPosition {
+    pub(crate) term: u64,
+    pub(crate) index: u64,
+}
+
+impl From<LogId> for LogPosition {
+    fn from(id: LogId) -> Self {
+        Self {
+            term: id.leader_id.term,
+            index: id.index,
+        }
+    }
 }
