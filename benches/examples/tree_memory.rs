@@ -1,5 +1,5 @@
 //! Resident bytes a key: a million keys of 32 bytes with cells of 140, in random order and
-//! in key order. Linux only. `cargo run --release -p concord-benches --example tree_memory`.
+//! in key order. Linux only. `cargo run --release --example tree_memory`.
 
 #![expect(clippy::print_stdout, reason = "the figures are what it is run for")]
 

@@ -12,7 +12,7 @@ pub mod load;
 #[cfg(feature = "generator")]
 pub mod local;
 #[cfg(feature = "generator")]
-pub mod million;
-#[cfg(feature = "generator")]
 pub mod past;
 pub mod random;
+#[cfg(feature = "generator")]
+pub mod writers;

@@ -13,8 +13,8 @@ use concord_server::{Concord, Config};
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::fixture::VALUE_BYTES;
-use crate::million::median;
 use crate::random::{Random, key_of};
+use crate::writers::median;
 
 /// Keys in a request of the loader.
 const ITEMS: usize = 500;

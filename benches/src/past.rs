@@ -16,7 +16,7 @@ use concord_server::{Concord, Config, Error};
 use tokio::task::JoinSet;
 
 use crate::load::seconds;
-use crate::million::{Failure, Writers, key, median, value};
+use crate::writers::{Failure, Writers, key, median, value};
 
 /// The keys that the other writes overwrite.
 const KEYS: usize = 100_000;
@@ -283,9 +283,9 @@ async fn rate(length: Duration, has_archive: bool) -> Result<f64, Failure> {
     let db = open(directory.path(), has_archive).await?;
     let first = db.put(OBSERVED, "first").await?.revision;
     db.delete(OBSERVED).await?;
-    let mut writers = Writers::start(&db, KEYS, CALLERS, None);
-    writers.watch(length / 2).await;
-    let rate = writers.watch(length).await.rate();
+    let writers = Writers::start(&db, KEYS, CALLERS);
+    writers.rate(length / 2).await;
+    let rate = writers.rate(length).await;
     writers.end().await?;
     if let Some(past) = db.node()?.past() {
         let found = db.get(OBSERVED).revision(first).timeout(PATIENCE).await?;
