@@ -1,13 +1,13 @@
 //! `dist`: builds a release for Linux: an archive and a Debian package.
 //!
 //! Both contain the program with its completions and manual pages, the systemd unit, example settings, alert rules
-//! and the licences. With `--profile-guided`, the program is [built for a load](crate::guided).
+//! and the licences.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::args::Args;
-use crate::{Failure, guided, shell};
+use crate::{Failure, shell};
 
 const SHELLS: [(&str, &str); 3] = [
     ("bash", "concord.bash"),
@@ -31,17 +31,10 @@ const FILES: [(&str, &str); 8] = [
 ];
 
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
-    let is_guided = args.flag("--profile-guided");
+    args.retired_flag("--profile-guided");
     args.finish()?;
     let dist = target().join("dist");
-    let program = if is_guided {
-        let flags = guided::flags(&dist, |flags| serve_load(&dist.join("counting"), flags))?;
-        let program = build(&dist.join("guided"), Some(&flags))?;
-        guided::check_used(&dist, &program)?;
-        program
-    } else {
-        build(&target(), None)?
-    };
+    let program = build(&target())?;
     let version = env!("CARGO_PKG_VERSION");
     let machine = std::env::consts::ARCH;
     let name = format!("concord-{version}-{machine}-linux");
@@ -68,7 +61,7 @@ fn target() -> PathBuf {
 }
 
 /// Builds the program with support for S3 backups.
-fn build(target: &Path, flags: Option<&str>) -> Result<PathBuf, Failure> {
+fn build(target: &Path) -> Result<PathBuf, Failure> {
     let mut cargo = shell::cargo(&["build", "--profile", "archive", "--locked"]);
     cargo
         .args([
@@ -80,28 +73,8 @@ fn build(target: &Path, flags: Option<&str>) -> Result<PathBuf, Failure> {
             "concord",
         ])
         .env("CARGO_TARGET_DIR", target);
-    if let Some(flags) = flags {
-        cargo.env("RUSTFLAGS", flags);
-    }
     shell::run(&mut cargo)?;
     Ok(target.join("archive/concord"))
-}
-
-/// Builds the program with these flags, and puts it under the load of `bench compare`.
-fn serve_load(target: &Path, flags: &str) -> Result<(), Failure> {
-    // With another profile or other features, its functions would have other names than those of the final program.
-    let program = build(target, Some(flags))?;
-    let mut load = shell::cargo(&[
-        "build",
-        "--release",
-        "--locked",
-        "--bins",
-        crate::bench::GENERATOR,
-    ]);
-    shell::run(load.args(["--package", "concord-server", "--package", "concord-benches"]))?;
-    let mut load = std::process::Command::new(self::target().join("release/concord-bench"));
-    load.args(["compare", "--stores", "concord", "--seconds", "2", "--concord"]);
-    shell::run(load.arg(program))
 }
 
 /// Copies the contents of the archive into a directory.

@@ -16,7 +16,6 @@ mod deps;
 mod dist;
 mod fuzz;
 mod golden;
-mod guided;
 mod packages;
 mod release;
 mod ruff;
@@ -45,7 +44,7 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   api [--release | --complete]
                             rustdoc, and the public API against the last release; --release renews the
                             listing, and --complete also fails if the listing lacks a public item
-  sim [--seed N | --seeds N | --minutes M | --mutants | --mutant NAME | --flips | --traces] [--profile-guided]
+  sim [--seed N | --seeds N | --minutes M | --mutants | --mutant NAME | --flips | --traces]
                             the simulated cluster: fixed seeds, one seed, fresh ones, or planted bugs
   chaos [--minutes M] [--seed N] [--small-disks] [--clocks] [--program PATH]
                             real nodes under faults: one run, or runs for that long
@@ -54,7 +53,7 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   release [--program NEW] [--previous OLD] [--skip PART,...] [--only PART,...]
                             all checks for which CI has no time: docs/internals/releasing.md
   packages                  builds the packaged crates outside the checkout
-  dist [--profile-guided]   a release for Linux: an archive and a Debian package, in target/dist
+  dist                      a release for Linux: an archive and a Debian package, in target/dist
   golden [--update] [--hashes]
                             the hashes of formats in documents, and golden files
   bench [CRITERION ARGS]    the criterion benches

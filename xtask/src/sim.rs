@@ -7,14 +7,11 @@
 //!
 //! Without options, it always runs the same seeds, and the long form of all tests that CI runs in a short one. `--seeds` and
 //! `--minutes` run new seeds.
-//! With `--profile-guided`, the build takes ten minutes longer, and twice as many seeds run in an
-//! hour.
 
-use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::args::Args;
-use crate::{Failure, guided, shell};
+use crate::{Failure, shell};
 
 /// The seeds that a run without options tries after the committed ones.
 const FIXED_SEEDS: &str = "30";
@@ -31,51 +28,36 @@ const TRACES: Option<&str> = Some("tests::the_same_seed_gives_the_same_trace");
 /// The test that searches for planted bugs.
 const MUTANTS: Option<&str> = Some("mutants::known_bugs_are_found");
 
-/// The runs from which the compiler learns what the simulation executes.
-const GUIDING_RUNS: &[(&str, &str)] = &[("CONCORD_SIM_SEEDS", "25")];
-
 /// The `sim` command.
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     if args.flag("--traces") {
-        return args
-            .finish()
-            .and_then(|()| Build::usual().simulate(SIM, TRACES, &[]));
+        return args.finish().and_then(|()| simulate(SIM, TRACES, &[]));
     }
     let seed: Option<String> = args.value("--seed")?;
     let seeds: Option<u64> = args.value("--seeds")?;
     let minutes: Option<u64> = args.value("--minutes")?;
     let mutant: Option<String> = args.value("--mutant")?;
     let mutant = mutant.or_else(|| args.flag("--mutants").then(|| "all".to_owned()));
-    let is_guided = args.flag("--profile-guided");
+    args.retired_flag("--profile-guided");
     let has_flips = args.flag("--flips");
     args.finish()?;
-    let build = || {
-        if is_guided {
-            Build::guided()
-        } else {
-            Ok(Build::usual())
-        }
-    };
     match (seed, seeds, minutes, mutant) {
-        (None, None, None, None) if has_flips && !is_guided => Build::usual().simulate(
+        (None, None, None, None) if has_flips => simulate(
             RAFT,
             Some("crash_images::flips::"),
             &[("CONCORD_SIM_FLIPS", "all")],
         ),
         _ if has_flips => Err("--flips takes no other option".to_owned()),
-        (None, None, None, None) if is_guided => {
-            Err("--profile-guided needs one of --seed, --seeds, --minutes, --mutant and --mutants".to_owned())
-        }
         (None, None, None, None) => fixed(),
         (Some(seed), None, None, None) => {
             let seed = number(&seed)?.to_string();
-            build()?.simulate(SIM, ALL_SEEDS, &[("CONCORD_SIM_SEED", &seed)])
+            simulate(SIM, ALL_SEEDS, &[("CONCORD_SIM_SEED", &seed)])
         }
-        (None, Some(seeds), None, None) => campaign(&build()?, ("CONCORD_SIM_SEEDS", seeds)),
-        (None, None, Some(minutes), None) => campaign(&build()?, ("CONCORD_SIM_MINUTES", minutes)),
+        (None, Some(seeds), None, None) => campaign(("CONCORD_SIM_SEEDS", seeds)),
+        (None, None, Some(minutes), None) => campaign(("CONCORD_SIM_MINUTES", minutes)),
         (None, None, None, Some(mutant)) => {
             check_mutant(&mutant)?;
-            build()?.simulate(SIM, MUTANTS, &[("CONCORD_SIM_MUTANTS", &mutant)])
+            simulate(SIM, MUTANTS, &[("CONCORD_SIM_MUTANTS", &mutant)])
         }
         _ => Err("use one of --seed, --seeds, --minutes, --mutant and --mutants".to_owned()),
     }
@@ -104,81 +86,46 @@ fn number(text: &str) -> Result<u64, Failure> {
 
 /// The committed seeds, then a fixed series, and the log after every crash, of which other test runs try a tenth.
 fn fixed() -> Result<(), Failure> {
-    let simulate =
-        |test, filter| Build::usual().simulate(test, filter, &[("CONCORD_SIM_SEEDS", FIXED_SEEDS)]);
-    simulate(SIM, None).and_then(|()| simulate(RAFT, Some("crash_images::")))
+    let seeds = [("CONCORD_SIM_SEEDS", FIXED_SEEDS)];
+    simulate(SIM, None, &seeds).and_then(|()| simulate(RAFT, Some("crash_images::"), &seeds))
 }
 
 /// Fresh seeds; the base is printed with the command, so the run can be repeated.
-fn campaign(build: &Build, (budget, amount): (&str, u64)) -> Result<(), Failure> {
+fn campaign((budget, amount): (&str, u64)) -> Result<(), Failure> {
     let base = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .map_or(1, |since| since.as_secs());
     let (amount, base) = (amount.to_string(), base.to_string());
-    build.simulate(
+    simulate(
         SIM,
         ALL_SEEDS,
         &[(budget, &amount), ("CONCORD_SIM_BASE_SEED", &base)],
     )
 }
 
-/// How the simulation is built.
-struct Build {
-    target: PathBuf,
-    /// The flags of the developer, and for a guided build the flag that names its counts.
-    flags: String,
-    /// Whether the compiler optimizes across crates. This takes three times as long.
-    is_whole: bool,
-}
-
-impl Build {
-    fn usual() -> Self {
-        Self {
-            target: shell::root().join("target/sim"),
-            flags: std::env::var("RUSTFLAGS").unwrap_or_default(),
-            is_whole: false,
-        }
+/// Builds a test program, and runs its tests whose names contain `filter`, if it is given.
+fn simulate(test: &str, filter: Option<&str>, settings: &[(&str, &str)]) -> Result<(), Failure> {
+    let mut command = shell::cargo(&["test", "--locked", "--profile", "sim", "--quiet"]);
+    command
+        .args(PACKAGES)
+        .arg(test)
+        .args(["--", "--nocapture"])
+        .args(filter);
+    command.envs(settings.iter().copied());
+    // With `tokio_unstable`, tokio's own choices come from the seed. With `concord_mutants`, bugs can be planted. A
+    // directory of its own, so that these builds and all others do not undo each other.
+    let flags = format!(
+        "{} --cfg tokio_unstable --cfg concord_mutants",
+        std::env::var("RUSTFLAGS").unwrap_or_default()
+    );
+    command.env("RUSTFLAGS", flags.trim_start());
+    command.env("CARGO_TARGET_DIR", shell::root().join("target/sim"));
+    shell::run(&mut command)?;
+    // A test program also succeeds if no test has this name.
+    if let Some(filter) = filter
+        && !shell::output(command.arg("--list"))?.contains(": test")
+    {
+        return Err(format!("there is no test `{filter}`"));
     }
-
-    /// Measures the simulation, and uses the result.
-    fn guided() -> Result<Self, Failure> {
-        let target = shell::root().join("target/sim/guided");
-        let with = |flags: &str| Self {
-            target: target.clone(),
-            flags: flags.to_owned(),
-            is_whole: true,
-        };
-        let flags = guided::flags(&target, |flags| {
-            with(flags).simulate(SIM, ALL_SEEDS, GUIDING_RUNS)
-        })?;
-        Ok(with(&flags))
-    }
-
-    /// Builds a test program, and runs its tests whose names contain `filter`, if it is given.
-    fn simulate(&self, test: &str, filter: Option<&str>, settings: &[(&str, &str)]) -> Result<(), Failure> {
-        let mut command = shell::cargo(&["test", "--locked", "--profile", "sim", "--quiet"]);
-        command
-            .args(PACKAGES)
-            .arg(test)
-            .args(["--", "--nocapture"])
-            .args(filter);
-        command.envs(settings.iter().copied());
-        // With `tokio_unstable`, tokio's own choices come from the seed. With `concord_mutants`, bugs can be planted. A
-        // directory of its own, so that these builds and all others do not undo each other.
-        let flags = format!("{} --cfg tokio_unstable --cfg concord_mutants", self.flags);
-        command.env("RUSTFLAGS", flags.trim_start());
-        command.env("CARGO_TARGET_DIR", &self.target);
-        if self.is_whole {
-            command.env("CARGO_PROFILE_SIM_LTO", "fat");
-            command.env("CARGO_PROFILE_SIM_CODEGEN_UNITS", "1");
-        }
-        shell::run(&mut command)?;
-        // A test program also succeeds if no test has this name.
-        if let Some(filter) = filter
-            && !shell::output(command.arg("--list"))?.contains(": test")
-        {
-            return Err(format!("there is no test `{filter}`"));
-        }
-        Ok(())
-    }
+    Ok(())
 }

@@ -156,8 +156,7 @@ impl Cluster {
         }
     }
 
-    /// Lets the nodes stop by themselves, for a limited time. A program that counts for a profile-guided build writes its
-    /// counts only then.
+    /// Lets the nodes stop by themselves, for a limited time.
     pub(super) async fn stop(mut self) {
         for node in &self.nodes {
             node.process.signal(Signal::TERM);
