@@ -13,7 +13,6 @@
 
 mod data;
 mod files;
-mod link;
 mod members;
 mod scene;
 

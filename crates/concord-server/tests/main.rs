@@ -5,6 +5,7 @@ mod cli;
 mod cluster;
 #[cfg(target_os = "linux")]
 mod health;
+mod links;
 mod process;
 mod released_names;
 #[cfg(feature = "s3")]

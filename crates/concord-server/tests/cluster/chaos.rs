@@ -17,7 +17,6 @@ mod clients;
 mod clock;
 mod disk;
 mod faults;
-mod links;
 mod observer;
 mod plan;
 mod requests;

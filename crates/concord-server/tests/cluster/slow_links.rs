@@ -1,7 +1,5 @@
 //! Clusters on slow links, and the snapshots that keep a restart short.
 
-mod link;
-
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -9,18 +7,18 @@ use concord_checks::random::Random;
 use concord_server::client::Request;
 use tokio::time::MissedTickBehavior;
 
-use self::link::Link;
 use crate::cluster::alone;
+use crate::links::Links;
 use crate::process::{self, Cluster, Node, eventually, free_address, retry};
 
 /// A new leader would send everything again, so a pause of a busy machine must not cause an election.
 const TIMING: &str = "[timing]\nelection_min = \"1s\"\nelection_max = \"2s\"\n";
 
 /// Starts three nodes like those of the tutorial, each behind a link.
-async fn start(settings: &str) -> (Cluster, Vec<Link>) {
+async fn start(settings: &str) -> (Cluster, Links) {
     let peers: Vec<SocketAddr> = (0..3).map(|_| free_address()).collect();
-    let links = futures::future::join_all(peers.iter().copied().map(Link::open)).await;
-    let seeds: Vec<SocketAddr> = links.iter().map(|link| link.address).collect();
+    let links = Links::open(&peers, &mut Random::new(1)).await;
+    let seeds = links.addresses();
     let mut cluster = Cluster::with_seeds(&peers, &seeds);
     for (node, seed) in cluster.nodes.iter().zip(seeds) {
         node.settings(&format!("[peers]\nadvertise = \"{seed}\"\n{TIMING}{settings}"));
@@ -79,7 +77,7 @@ async fn a_write_that_travels_for_eleven_seconds_is_committed() {
     let _alone = alone().await;
     let (cluster, links) = start("").await;
     let leader = leader(&cluster).await;
-    links.iter().for_each(|link| link.limit(200_000));
+    (1..=3).for_each(|id| links.limit(id, 200_000));
     let (client, large) = (cluster.nodes[leader].client(), put("large", VALUE_BYTES));
     let (answer, ()) = tokio::join!(client.send(&large), async {
         unready(&cluster.nodes[leader], "has not committed entry").await;
@@ -93,13 +91,13 @@ async fn a_write_that_travels_for_eleven_seconds_is_committed() {
 
     write(&cluster, &put("small", 8)).await;
     cluster.ready().await;
-    for (node, link) in cluster.nodes.iter().zip(&links) {
+    for (node, id) in cluster.nodes.iter().zip(1..) {
         node.client()
             .send(&Request::get("/api/v1/kv/large"))
             .await
             .unwrap();
         assert!(
-            link.carried_bytes() < VALUE_BYTES * 3 / 2,
+            links.carried_bytes(id) < VALUE_BYTES * 3 / 2,
             "the value was sent again"
         );
     }
@@ -125,7 +123,7 @@ async fn a_follower_catches_up_although_the_leader_takes_newer_snapshots() {
     })
     .await;
 
-    links[follower].limit(400_000);
+    links.limit(follower as u64 + 1, 400_000);
     cluster.nodes[follower].start();
     let writes = async {
         let mut pace = tokio::time::interval(Duration::from_millis(25));

@@ -5,22 +5,23 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use concord_checks::random::Random;
 use concord_launch::{SECRET_FILE, Signal};
 use concord_raft::os::OsDisk;
 use concord_raft::snapshot_store::SnapshotStore;
 use concord_server::client::Request;
 use serde_json::Value;
 
-use super::link::Link;
 use super::scene::{Scene, put, unique, within};
 use super::{Checked, FAILS_FOR, Line, Row, Verified};
+use crate::links::Links;
 use crate::process::{Cluster, PATIENCE, concord, free_address, ready, succeeded};
 
 /// Starts nodes behind links. Returns them with the id of the leader, which is also the asked node.
-async fn behind_links(count: usize) -> (Scene, Vec<Link>, u64) {
+async fn behind_links(count: usize) -> (Scene, Links, u64) {
     let peers: Vec<_> = (0..count).map(|_| free_address()).collect();
-    let links = futures::future::join_all(peers.iter().copied().map(Link::open)).await;
-    let seeds: Vec<_> = links.iter().map(|link| link.address).collect();
+    let links = Links::open(&peers, &mut Random::new(1)).await;
+    let seeds = links.addresses();
     let cluster = Cluster::with_seeds(&peers, &seeds);
     let settings = |_: &Scene, id| {
         let seed = seeds[usize::try_from(id).unwrap() - 1];
@@ -37,15 +38,14 @@ async fn behind_links(count: usize) -> (Scene, Vec<Link>, u64) {
 
 pub(super) async fn quorum(line: Line) -> Verified {
     let (mut scene, links, leader) = behind_links(2).await;
-    let carry = |large| links.iter().for_each(|link| _ = link.carries_large.send(large));
     let row = Row {
         sabotage: async |scene: &mut Scene| {
-            carry(false);
+            links.hold_large([1, 2]);
             assert!(!scene.accepts(leader, &put("large", 200_000), FAILS_FOR).await);
         },
         finding: ("unavailable", "completes no write"),
         promise: async |scene: &mut Scene, time| scene.writes(leader, time).await,
-        repair: async |_: &mut Scene| carry(true),
+        repair: async |_: &mut Scene| links.hold_large([]),
     };
     line.verify(&mut scene, row).await
 }
@@ -53,15 +53,14 @@ pub(super) async fn quorum(line: Line) -> Verified {
 pub(super) async fn lag(line: Line) -> Verified {
     let (mut scene, links, leader) = behind_links(3).await;
     let follower = leader % 3 + 1;
-    let link = &links[usize::try_from(follower).unwrap() - 1];
     let row = Row {
         sabotage: async |scene: &mut Scene| {
-            link.carries_large.send_replace(false);
+            links.hold_large([follower]);
             assert!(scene.accepts(leader, &put("large", 200_000), PATIENCE).await);
         },
         finding: ("degraded", "stores no new log entries"),
         promise: async |scene: &mut Scene, time| scene.replicates(leader, follower, time).await,
-        repair: async |_: &mut Scene| _ = link.carries_large.send_replace(true),
+        repair: async |_: &mut Scene| links.hold_large([]),
     };
     line.verify(&mut scene, row).await
 }

@@ -15,9 +15,9 @@ use rustix::process::{Resource, Rlimit, Signal, prlimit};
 use super::clients::Shared;
 use super::clock::WrongClock;
 use super::disk::SmallDisk;
-use super::links::Links;
 use super::observer::Leaders;
 use super::plan::{Equipment, Fault, Plan};
+use crate::links::Links;
 use crate::process::{Cluster, Node, eventually};
 
 /// How often the processes are checked, and due faults begin and end.

@@ -19,11 +19,11 @@ use tokio::task::JoinHandle;
 
 use super::clients::{Client, Shared};
 use super::faults::Victims;
-use super::links::Links;
 use super::observer::Leaders;
 use super::plan::{Equipment, Plan};
 use super::tally::Tally;
 use super::{verdict, watchers};
+use crate::links::Links;
 use crate::process::{Cluster, Node, PATIENCE, eventually, free_address};
 
 /// Choices for the timeout of clients that use one node.
@@ -54,10 +54,9 @@ impl Run {
     /// Forms the cluster of a plan, and starts the clients.
     pub(super) async fn start(plan: Plan, equipment: &Equipment) -> Self {
         let mut random = Random::new(plan.seed);
-        let mut links = Links::open(plan.nodes).await;
         let peers: Vec<SocketAddr> = (0..plan.nodes).map(|_| free_address()).collect();
+        let links = Links::open(&peers, &mut random).await;
         let advertised = links.addresses();
-        links.start(&peers, &mut random);
         let cluster = Cluster::with_seeds(&peers, &advertised);
         for (node, address) in cluster.nodes.iter().zip(advertised) {
             let advertise = format!("[peers]\nadvertise = \"{address}\"\n");
