@@ -5,6 +5,4 @@ mod certificates;
 mod from_archive;
 mod memory;
 mod recovery;
-#[cfg(feature = "s3")]
-mod s3;
 mod testing;

@@ -14,7 +14,7 @@ async fn open(memory_mib: u64) -> Concord {
 }
 
 /// Opens a node, and waits for the limit of its store.
-pub(crate) async fn opened(config: Config) -> Concord {
+async fn opened(config: Config) -> Concord {
     let db = Concord::open(config).await.unwrap();
     until(&db, |size| size.limit_bytes.is_some()).await;
     db
@@ -28,7 +28,7 @@ async fn until(db: &Concord, holds: impl Fn(concord_core::view::StoreSize) -> bo
     }
 }
 
-pub(crate) async fn put(db: &Concord, number: usize, bytes: usize) -> Result<(), concord_kv::Error> {
+async fn put(db: &Concord, number: usize, bytes: usize) -> Result<(), concord_kv::Error> {
     let value = vec![7_u8; bytes];
     db.put(format!("k{number}"), value)
         .compress(false)
@@ -37,7 +37,7 @@ pub(crate) async fn put(db: &Concord, number: usize, bytes: usize) -> Result<(),
 }
 
 /// Returns the number of keys.
-pub(crate) async fn fill(db: &Concord) -> usize {
+async fn fill(db: &Concord) -> usize {
     for number in 0.. {
         if let Err(error) = put(db, number, 500_000).await {
             assert!(error.is_store_full(), "{error}");

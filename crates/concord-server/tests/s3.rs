@@ -7,6 +7,7 @@ mod encryption;
 mod faults;
 mod from_archive;
 mod health;
+mod other_servers;
 mod past;
 mod renewal;
 mod server;

@@ -10,13 +10,14 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, IF_MATCH, LAST_MODIFIED, RANGE};
+use hyper::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, IF_MATCH, LAST_MODIFIED, LOCATION, RANGE};
 use hyper::http::request::Parts;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use sha2::{Digest as _, Sha256};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 
 use crate::s3::signature::fault;
 
@@ -45,6 +46,12 @@ pub(crate) enum Fault {
     IgnoreConditions,
     /// Performs each first write of a name that has this text, and answers with an error.
     LoseAnswer(&'static str),
+    /// Gives this status and body to every request, as a server that is no S3 server does.
+    Answer(u16, &'static str),
+    /// Omits unfinished uploads from a list with a prefix, as MinIO does.
+    HideUploads,
+    /// Takes every request, and performs it when this fault has ended.
+    Pause,
 }
 
 #[derive(Debug, Default)]
@@ -59,6 +66,7 @@ pub(crate) struct State {
     /// The largest body that came.
     pub(crate) body_bytes: usize,
     drawn: u64,
+    fault_changed: watch::Sender<()>,
 }
 
 #[derive(Debug)]
@@ -95,7 +103,9 @@ impl Server {
     }
 
     pub(crate) fn fail(&self, fault: impl Into<Option<Fault>>) {
-        self.state().fault = fault.into();
+        let mut state = self.state();
+        state.fault = fault.into();
+        state.fault_changed.send_replace(());
     }
 
     /// Adds an unfinished upload.
@@ -120,16 +130,16 @@ async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> io::Res
     let body = to_bytes(Body::new(body), BODY_BYTES_MAX)
         .await
         .map_err(io::Error::other)?;
-    let is_silent = {
+    let (fault, mut fault_changed) = {
         let mut state = state.lock().unwrap();
-        let is_silent = state.fault == Some(Fault::Silent);
-        if is_silent {
-            state.asked.push(format!("{} {}", head.method, head.uri));
-        }
-        is_silent
+        state.asked.push(format!("{} {}", head.method, head.uri));
+        (state.fault.clone(), state.fault_changed.subscribe())
     };
-    if is_silent {
+    if fault == Some(Fault::Silent) {
         std::future::pending::<()>().await;
+    }
+    if fault == Some(Fault::Pause) {
+        fault_changed.changed().await.unwrap();
     }
     let (answered, is_half) = state.lock().unwrap().take(&head, body)?;
     Ok(match is_half {
@@ -196,7 +206,6 @@ impl State {
     fn take(&mut self, head: &Parts, body: Bytes) -> io::Result<(Response<Body>, bool)> {
         let line = format!("{} {}", head.method, head.uri);
         self.body_bytes = self.body_bytes.max(body.len());
-        self.asked.push(line.clone());
         let mut is_half = false;
         match self.fault.clone() {
             Some(Fault::Cut(what, times)) if line.contains(what) => {
@@ -211,6 +220,13 @@ impl State {
                 return Ok((refusal(StatusCode::FORBIDDEN, "AccessDenied"), false));
             }
             Some(Fault::Refuse(code)) => return Ok((refusal(StatusCode::SERVICE_UNAVAILABLE, code), false)),
+            Some(Fault::Answer(status, body)) => {
+                let mut answer = Response::builder().status(status);
+                if status / 100 == 3 {
+                    answer = answer.header(LOCATION, "https://elsewhere.invalid/");
+                }
+                return Ok((answer.body(body.into()).unwrap(), false));
+            }
             _ => {}
         }
         if let Some(lent) = lend(head) {
@@ -348,10 +364,11 @@ impl State {
 
     fn list_uploads(&self, query: &BTreeMap<String, String>) -> Response<Body> {
         let prefix = query.get("prefix").map_or("", String::as_str);
+        let is_hidden = self.fault == Some(Fault::HideUploads) && !prefix.is_empty();
         let uploads = self
             .uploads
             .iter()
-            .filter(|(_, (key, _))| key.starts_with(prefix));
+            .filter(|(_, (key, _))| key.starts_with(prefix) && !is_hidden);
         let body: String = uploads
             .map(|(id, (key, _))| format!("<Upload><Key>{key}</Key><UploadId>{id}</UploadId></Upload>"))
             .collect();

@@ -1,13 +1,4 @@
-//! Buckets whose server is no S3 server, restarts or does not answer. `concord-server` tests whole backups with a
-//! stricter server.
-
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "tests fail by panicking"
-)]
-
-mod server;
+//! Buckets whose server is no S3 server, lists as MinIO does, restarts or does not answer.
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
@@ -25,10 +16,26 @@ use concord_net::tls::Tls;
 use concord_raft::StorageError;
 use concord_raft::backup::{BackupHeader, BackupName, BackupRepository};
 use futures::future::{BoxFuture, FutureExt as _};
-use tokio::sync::{mpsc, oneshot};
+use tokio::runtime::Runtime;
+use tokio::sync::oneshot;
 
-use crate::memory;
-use server::{Bucket, bucket, plain, serve};
+use crate::process::eventually;
+use crate::s3::server::{Fault, Server as S3Server};
+use crate::s3::{URL, bucket, keys};
+
+/// Starts a server on threads of its own, because the calls of a repository block.
+fn beside() -> (S3Server, Runtime) {
+    let runtime = Runtime::new().unwrap();
+    (runtime.block_on(S3Server::start()), runtime)
+}
+
+fn backups(server: &S3Server) -> BackupRepository {
+    bucket(server, URL, keys()).backups().unwrap()
+}
+
+async fn until_asked(server: &S3Server) {
+    eventually("a request", async || server.state().asked.pop()).await;
+}
 
 /// Returns a store with so many values of 512 KiB that cannot be compressed.
 fn store(values: u64) -> Store {
@@ -98,52 +105,46 @@ fn back_up(backups: &BackupRepository, store: &Store) -> u64 {
 
 #[test]
 fn an_answer_of_another_server_is_told_with_its_status() {
+    let (server, _runtime) = beside();
     let page = "<html><Code>no</html>";
-    let told = |scheme: &str, answer: Vec<u8>| {
-        let server = serve(move |_| Some(answer.clone()));
-        let listed = bucket(scheme, server).backups().unwrap().list();
-        let told = listed.unwrap_err().with_cause();
+    let told = |backups: BackupRepository| {
+        let told = backups.list().unwrap_err().with_cause();
         assert!(
-            told.contains("s3://bucket/of/us") && told.contains("backup.s3.endpoint"),
+            told.contains(URL) && told.contains("backup.s3.endpoint"),
             "{told}"
         );
         assert!(!told.contains("unreachable") && !told.contains("html"), "{told}");
         told
     };
-    for (status, headers, part) in [
-        ("403 Forbidden", "", "answered 403, not as an S3 server does"),
-        ("400 Bad Request", "", "answered 400, not as an S3 server does"),
-        ("200 OK", "", "answered 200, not as an S3 server does"),
-        (
-            "301 Moved",
-            "location: https://elsewhere/\r\n",
-            "answered 301 and refers to another address",
-        ),
+    for (status, body, part) in [
+        (403, page, "answered 403, not as an S3 server does"),
+        (400, page, "answered 400, not as an S3 server does"),
+        (200, page, "answered 200, not as an S3 server does"),
+        (301, page, "answered 301 and refers to another address"),
+        (500, "", "answered 500 and gave no reason"),
     ] {
-        let told = told("http", plain(status, headers, page));
+        server.fail(Fault::Answer(status, body));
+        let told = told(backups(&server));
         assert!(told.contains(part), "{told}");
     }
-    let empty = told("http", plain("500 Internal Server Error", "", ""));
-    assert!(empty.contains("answered 500 and gave no reason"), "{empty}");
-    let without_tls = told("https", Vec::new());
-    assert!(without_tls.contains("does not use TLS"), "{without_tls}");
+    let mut with_tls = bucket(&server, URL, keys());
+    with_tls.endpoint = Some(server.endpoint().replace("http:", "https:"));
+    let told = told(with_tls.backups().unwrap());
+    assert!(told.contains("does not use TLS"), "{told}");
 }
 
 /// The answer to HEAD has no body, so its status decides.
 #[test]
 fn a_missing_and_a_denied_object_are_told_apart_without_a_body() {
+    let (server, _runtime) = beside();
     let name = BackupName::parse("one.backup").unwrap();
     for (status, kind, part) in [
-        ("404 Not Found", ErrorKind::NotFound, "does not exist"),
-        ("403 Forbidden", ErrorKind::PermissionDenied, "access denied"),
-        (
-            "400 Bad Request",
-            ErrorKind::Other,
-            "answered 400 and gave no reason",
-        ),
+        (404, ErrorKind::NotFound, "does not exist"),
+        (403, ErrorKind::PermissionDenied, "access denied"),
+        (400, ErrorKind::Other, "answered 400 and gave no reason"),
     ] {
-        let server = serve(move |_| Some(plain(status, "", "")));
-        let opened = bucket("http", server).backups().unwrap().open(&name);
+        server.fail(Fault::Answer(status, ""));
+        let opened = backups(&server).open(&name);
         let Err(StorageError::Io { source, .. }) = opened else {
             panic!("{opened:?}");
         };
@@ -156,28 +157,21 @@ fn a_missing_and_a_denied_object_are_told_apart_without_a_body() {
 
 #[test]
 fn a_server_that_restarts_does_not_end_a_long_upload() {
-    let (mut content, mut refused) = (Bucket::default(), 0);
-    let server = serve(move |request| {
-        if request.line.contains("partNumber=2") && refused < 6 {
-            refused += 1;
-            return None;
-        }
-        Some(content.answer(request))
-    });
-    let file_bytes = back_up(&bucket("http", server).backups().unwrap(), &store(40));
+    let (server, _runtime) = beside();
+    server.fail(Fault::Cut("partNumber=2", 6));
+    let file_bytes = back_up(&backups(&server), &store(40));
     assert!(file_bytes > 20 << 20, "{file_bytes}");
+    assert_eq!(server.state().fault, None, "all six connections were closed");
 }
 
 #[test]
 fn abandoned_uploads_go_although_a_list_with_a_prefix_lacks_them() {
-    let content = Arc::new(Mutex::new(Bucket::default()));
-    let shared = Arc::clone(&content);
-    let server = serve(move |request| Some(shared.lock().unwrap().answer(request)));
-    let backups = bucket("http", server).backups().unwrap();
+    let (server, _runtime) = beside();
+    server.fail(Fault::HideUploads);
     let left = |key: &str| {
-        content.lock().unwrap().unfinished = vec![key.to_owned()];
-        back_up(&backups, &store(0));
-        !content.lock().unwrap().unfinished.is_empty()
+        server.leave("left", key);
+        back_up(&backups(&server), &store(0));
+        !server.state().uploads.is_empty()
     };
     assert!(!left("of/us/20260101T000000.000Z-r1-n3.backup"));
     assert!(left("of/20260101T000000.000Z-r1-n3.backup"), "beside the prefix");
@@ -250,17 +244,12 @@ impl Server for Waiting {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_requested_backup_ends_when_its_node_stops() {
-    let (asked, mut requests) = mpsc::unbounded_channel();
-    let server = serve(move |_| {
-        asked.send(()).unwrap();
-        // It never answers.
-        std::thread::park();
-        None
-    });
+    let server = S3Server::start().await;
+    server.fail(Fault::Silent);
     let directory = tempfile::tempdir().unwrap();
     let (end, ended) = oneshot::channel();
     let mut config = Config::at(directory.path());
-    config.backup.s3 = Some(bucket("http", server));
+    config.backup.s3 = Some(bucket(&server, URL, keys()));
     config.interfaces.push(Arc::new(Waits(Mutex::new(Some(ended)))));
     let node = Concord::open(config).await.unwrap();
     let requested = node.clone();
@@ -269,7 +258,7 @@ async fn a_requested_backup_ends_when_its_node_stops() {
         end.send(()).unwrap();
         made
     });
-    requests.recv().await.unwrap();
+    until_asked(&server).await;
     node.shutdown().await.unwrap();
     let error = backup.await.unwrap().unwrap_err().to_string();
     assert!(error.ends_with("the node is stopping"), "{error}");
@@ -278,33 +267,39 @@ async fn a_requested_backup_ends_when_its_node_stops() {
 /// With 128 MiB, the store holds 24 MiB, and has no room for a second copy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_silent_bucket_keeps_no_copy_of_a_full_store() {
-    let (asked, mut requests) = mpsc::unbounded_channel();
-    let silence = Arc::new(tokio::sync::Mutex::new(()));
-    let (gate, mut objects) = (Arc::clone(&silence), Bucket::default());
-    let server = serve(move |request| {
-        if gate.try_lock().is_err() {
-            asked.send(()).ok()?;
-            drop(gate.blocking_lock());
-        }
-        Some(objects.answer(request))
-    });
+    let server = S3Server::start().await;
     let mut config = Config::temporary().memory_bytes(128 << 20);
-    config.backup.s3 = Some(bucket("http", server));
-    let db = memory::opened(config).await;
-    let keys = memory::fill(&db).await;
+    config.backup.s3 = Some(bucket(&server, URL, keys()));
+    let db = Concord::open(config).await.unwrap();
+    let limit = async || db.service().node().published().view.size().limit_bytes;
+    eventually("the limit of the store", limit).await;
+    let put = async |number: usize| {
+        db.put(format!("k{number}"), vec![7_u8; 500_000])
+            .compress(false)
+            .await
+    };
+    let mut count = 0;
+    let full = loop {
+        match put(count).await {
+            Ok(_) => count += 1,
+            Err(error) => break error,
+        }
+    };
+    assert!(full.is_store_full(), "{full}");
 
-    let silent = silence.lock().await;
+    server.fail(Fault::Pause);
+    server.state().asked.clear();
     let requested = db.clone();
     let backup = tokio::spawn(async move { requested.backups().create().await });
-    requests.recv().await.unwrap();
+    until_asked(&server).await;
     let (kept, mut most) = (db.service().node().old_views_bytes(), 0);
-    for number in 0..keys {
-        memory::put(&db, number, 500_000).await.unwrap();
+    for number in 0..count {
+        put(number).await.unwrap();
         most = most.max(*kept.borrow());
     }
     assert!((8 << 20..14 << 20).contains(&most), "{most}");
     assert_eq!(*kept.borrow(), 0);
-    drop(silent);
+    server.fail(None);
     let refused = backup.await.unwrap().unwrap_err();
     assert_eq!(refused.kind(), concord_kv::ErrorKind::Overloaded, "{refused}");
     db.backups().create().await.unwrap();
