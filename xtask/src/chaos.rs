@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::args::Args;
+use crate::crates::Crates;
 use crate::{Failure, cluster, shell};
 
 /// The `chaos` command.
@@ -31,15 +32,8 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
             .map_err(|error| format!("--program {}: {error}", program.display()))?,
         None => cluster::build(true)?,
     };
-    let test = [
-        "test",
-        "--locked",
-        "--package",
-        "concord-server",
-        "--test",
-        "cluster",
-    ];
-    let mut command = shell::cargo(&test);
+    let mut command = shell::cargo(&["test", "--locked", "--test=processes"]);
+    command.args(Crates::one("concord-server").arguments());
     command.args(["chaos::", "--", "--nocapture"]);
     command.env("CONCORD_CHAOS_MINUTES", minutes.to_string());
     command.env("CONCORD_CHAOS_SEED", seed.to_string());

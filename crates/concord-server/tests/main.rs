@@ -1,11 +1,8 @@
-//! The integration tests of this crate. They are one program, because each program takes seconds to compile and link.
+//! The integration tests of this crate whose nodes run in the test's process: every interface, and buckets. The tests of
+//! the program `concord` are in `processes.rs`.
 
 mod api_suite;
-mod cli;
-mod cluster;
-#[cfg(target_os = "linux")]
-mod health;
-mod links;
+#[expect(dead_code, reason = "only a few of these tests start the program")]
 mod process;
 mod released_names;
 #[cfg(feature = "s3")]

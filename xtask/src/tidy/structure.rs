@@ -89,15 +89,21 @@ pub(super) fn no_mod_rs(tree: &Tree) -> Vec<Finding> {
         .collect()
 }
 
-/// Requires that each file beside `tests/main.rs` is a module of it, or a test program in `Cargo.toml`. Cargo does not
+/// Requires that each file beside `tests/main.rs` is a test program in `Cargo.toml`, or a module of one. Cargo does not
 /// search these crates for tests, so any other file would never run.
 pub(super) fn tests_are_declared(tree: &Tree) -> Vec<Finding> {
-    let has = |path: String, text: String| tree.file(&path).map(|file| file.text.contains(&text));
     let undeclared = |file: &Source| {
         let (package, name) = file.path.strip_suffix(".rs")?.split_once("/tests/")?;
-        let is_module = has(format!("{package}/tests/main.rs"), format!("mod {name};"))?;
-        let is_program = has(format!("{package}/Cargo.toml"), format!("name = \"{name}\"")) == Some(true);
-        (name != "main" && !name.contains('/') && !is_module && !is_program)
+        tree.file(&format!("{package}/tests/main.rs"))?;
+        let manifest = &tree.file(&format!("{package}/Cargo.toml"))?.text;
+        let named = manifest
+            .lines()
+            .filter_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'));
+        let declares = |program: &str| {
+            let root = tree.file(&format!("{package}/tests/{program}.rs"));
+            root.is_some_and(|root| program == name || root.text.contains(&format!("mod {name};")))
+        };
+        (!name.contains('/') && !named.chain(["main"]).any(declares))
             .then(|| file.finding(1, format!("never runs: add `mod {name};` to tests/main.rs")))
     };
     tree.rust().filter_map(undeclared).collect()
@@ -114,7 +120,8 @@ mod tests {
             ("a/tests/main.rs", "mod listed;\n"),
             ("a/tests/listed.rs", ""),
             ("a/tests/listed/part.rs", ""),
-            ("a/tests/own.rs", ""),
+            ("a/tests/own.rs", "mod of_own;\n"),
+            ("a/tests/of_own.rs", ""),
             ("a/tests/forgotten.rs", ""),
             ("b/tests/found_by_cargo.rs", ""),
         ]);
