@@ -26,11 +26,15 @@ use concord_auth::without_secrets;
 pub fn main(node: NodeCommands) -> ExitCode {
     node::provide(node);
     crate::os::prepare_terminal();
-    let shape = args::without_empty_variables(Cli::command());
-    let mut shape = args::fitted(shape, output::window_columns());
+    let mut shape = shape();
     let matches = shape
         .try_get_matches_from_mut(std::env::args_os())
-        .unwrap_or_else(|error| exit(&args::suggest_separator(args::suggest_command(error, &shape))));
+        .unwrap_or_else(|error| {
+            exit(&args::suggest_separator(args::suggest_command(
+                fitted_help(error),
+                &shape,
+            )))
+        });
     args::check_values(&mut shape, &matches, std::env::args_os()).unwrap_or_else(|error| exit(&error));
     let Cli { before, command } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit(&error));
     // For `diff`, the code 1 means that there are differences.
@@ -56,6 +60,25 @@ pub fn main(node: NodeCommands) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => print_error(&error, as_json),
     }
+}
+
+fn shape() -> clap::Command {
+    args::without_empty_variables(Cli::command())
+}
+
+/// Breaks the lines of a help for the window, and keeps any other error. Doing so before the first parse would double the
+/// time of every start without optimization.
+fn fitted_help(error: clap::Error) -> clap::Error {
+    if ![
+        ErrorKind::DisplayHelp,
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
+    ]
+    .contains(&error.kind())
+    {
+        return error;
+    }
+    let again = args::fitted(shape(), output::window_columns()).try_get_matches_from(std::env::args_os());
+    again.err().unwrap_or(error)
 }
 
 /// Prints an error of the command line, or the help, and ends the process. A misplaced secret is not repeated.

@@ -136,3 +136,17 @@ fn the_manual_has_a_page_for_each_command() {
         assert!(page.contains(text), "{page}");
     }
 }
+
+#[test]
+fn a_shown_help_has_its_lines_broken() {
+    for words in [&["--help"][..], &["start", "--help"], &["help", "lock"]] {
+        let help = crate::process::succeeded(concord().args(words).output().unwrap()).unwrap();
+        let is_text = |line: &&str| !line.starts_with("Usage:") && !line.trim_start().starts_with(['-', '[']);
+        let longest = help
+            .lines()
+            .filter(is_text)
+            .map(|line| line.chars().count())
+            .max();
+        assert!(matches!(longest, Some(80..=100)), "{help}");
+    }
+}
