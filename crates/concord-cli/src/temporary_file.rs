@@ -4,8 +4,9 @@
 //! unfinished file of another one.
 
 use std::ffi::{OsStr, OsString};
+use std::fs::{self, File, TryLockError};
+use std::io;
 use std::path::Path;
-use std::{fs, io};
 
 use tempfile::NamedTempFile;
 
@@ -14,8 +15,7 @@ const SUFFIX: &str = ".concord.tmp";
 
 /// Creates a temporary file beside `path`, with this access mode. It is removed if it is dropped without `persist`.
 ///
-/// First removes the temporary files that killed commands have left for `path`. A command that still writes one fails
-/// when it renames the file.
+/// First removes the temporary files that killed commands have left for `path`. A running command holds a lock on its file.
 pub(crate) fn beside(path: &Path, mode: u32) -> io::Result<NamedTempFile> {
     let (directory, mut prefix) = (
         directory_of(path),
@@ -23,16 +23,24 @@ pub(crate) fn beside(path: &Path, mode: u32) -> io::Result<NamedTempFile> {
     );
     prefix.push(".");
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        if is_temporary(&entry.file_name(), &prefix) {
+        if is_temporary(&entry.file_name(), &prefix) && !is_locked(&entry.path()) {
             // A file that stays does no harm.
             let _ = fs::remove_file(entry.path());
         }
     }
-    tempfile::Builder::new()
+    let file = tempfile::Builder::new()
         .prefix(&prefix)
         .rand_bytes(RANDOM_LETTERS)
         .suffix(SUFFIX)
-        .make_in(directory, |path| crate::os::create_new(path, mode))
+        .make_in(directory, |path| crate::os::create_new(path, mode))?;
+    // Without the lock, another command may remove the file. Its renaming then fails.
+    let _ = file.as_file().try_lock();
+    Ok(file)
+}
+
+fn is_locked(path: &Path) -> bool {
+    let is_held = |file: File| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
+    path.is_file() && File::open(path).is_ok_and(is_held)
 }
 
 /// Returns the directory that contains `path`.
@@ -54,14 +62,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_never_publishes_the_unfinished_file_of_another() {
+    fn concurrent_commands_each_publish_their_own_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("now");
-        fs::write(&path, "old").unwrap();
-        let first = beside(&path, 0o600).unwrap();
-        let mut second = beside(&path, 0o600).unwrap();
-        first.persist(&path).unwrap_err();
-        assert_eq!(fs::read(&path).unwrap(), b"old");
+        let [mut first, mut second] = [(); 2].map(|()| beside(&path, 0o600).unwrap());
+        first.write_all(b"first").unwrap();
+        first.persist(&path).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"first");
         second.write_all(b"new").unwrap();
         second.persist(&path).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"new");
