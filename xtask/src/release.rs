@@ -3,6 +3,7 @@
 //! A part that cannot run has failed. The other parts still run, because a second attempt takes long.
 
 mod parts;
+mod previous;
 
 use std::cell::OnceCell;
 use std::path::PathBuf;
@@ -17,20 +18,24 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     let programs = Programs {
         // A part may build this program again. Then Linux no longer tells its path.
         xtask: std::env::current_exe().map_err(|error| format!("cannot find xtask: {error}"))?,
-        new: file(&mut args, "--program")?.map_or_else(OnceCell::new, |path| OnceCell::from(Ok(path))),
-        old: file(&mut args, "--previous")?,
+        new: given(file(&mut args, "--program")?),
+        old: given(file(&mut args, "--previous")?),
     };
     let only: Option<String> = args.value("--only")?;
     let skip: Option<String> = args.value("--skip")?;
     args.finish()?;
     let chosen = choose(only.as_deref(), skip.as_deref())?;
     for part in PARTS.iter().filter(|part| chosen.contains(&part.name)) {
-        if let Err(lack) = programs.check_needs(part) {
+        if let Err(lack) = check_needs(part) {
             shell::say(&format!("{} cannot run: {lack}", part.name));
         }
     }
     shell::say(&run_parts(&chosen, |part| programs.run(part))?);
     Ok(())
+}
+
+fn given(path: Option<PathBuf>) -> Program {
+    path.map_or_else(OnceCell::new, |path| OnceCell::from(Ok(path)))
 }
 
 fn file(args: &mut Args, flag: &str) -> Result<Option<PathBuf>, Failure> {
@@ -94,30 +99,20 @@ fn run_parts(chosen: &[&str], run: impl Fn(&Part) -> Result<(), Failure>) -> Res
     }
 }
 
+/// Unless a program is given, the first part that needs it builds it.
+type Program = OnceCell<Result<PathBuf, Failure>>;
+
 /// The programs that the lines of the parts name.
 #[derive(Default)]
 struct Programs {
     xtask: PathBuf,
-    /// Unless it is given, the first part that needs it builds it.
-    new: OnceCell<Result<PathBuf, Failure>>,
-    old: Option<PathBuf>,
+    new: Program,
+    old: Program,
 }
 
 impl Programs {
-    fn check_needs(&self, part: &Part) -> Result<(), Failure> {
-        if part.line.contains(" OLD") {
-            self.resolve("OLD")?;
-        }
-        let tools = part.tools.split_whitespace();
-        let missing: Vec<_> = tools.filter(|tool| directory_of(tool).is_none()).collect();
-        if missing.is_empty() {
-            return Ok(());
-        }
-        Err(format!("the PATH has no {}", missing.join(", ")))
-    }
-
     fn run(&self, part: &Part) -> Result<(), Failure> {
-        self.check_needs(part)?;
+        check_needs(part)?;
         let mut words = part.line.split(' ');
         // `isolated`, because a variable such as CONCORD_SIM_SEED would change what a part checks.
         let mut command = match words.next().unwrap_or_default() {
@@ -136,14 +131,20 @@ impl Programs {
     fn resolve(&self, word: &str) -> Result<PathBuf, Failure> {
         match word {
             "NEW" => self.new.get_or_init(|| cluster::build(true)).clone(),
-            "OLD" => self
-                .old
-                .clone()
-                .ok_or_else(|| "name the program of the last release with --previous".to_owned()),
+            "OLD" => self.old.get_or_init(previous::build).clone(),
             "ETCD_DIRECTORY" => directory_of("etcd").ok_or_else(|| "the PATH has no etcd".to_owned()),
             other => Ok(other.into()),
         }
     }
+}
+
+fn check_needs(part: &Part) -> Result<(), Failure> {
+    let tools = part.tools.split_whitespace();
+    let missing: Vec<_> = tools.filter(|tool| directory_of(tool).is_none()).collect();
+    if missing.is_empty() {
+        return Ok(());
+    }
+    Err(format!("the PATH has no {}", missing.join(", ")))
 }
 
 fn directory_of(tool: &str) -> Option<PathBuf> {
@@ -188,7 +189,6 @@ mod tests {
                 tools,
             })
         };
-        assert!(run("script OLD", "").unwrap_err().contains("--previous"));
         assert_eq!(
             run("script", "absent-tool").unwrap_err(),
             "the PATH has no absent-tool"

@@ -288,11 +288,13 @@ pub(crate) struct Plan {
 }
 
 /// The machine version of the last release.
-const LAST_RELEASED: MachineVersion = MachineVersion::FIFTH;
+const LAST_RELEASED: MachineVersion = MachineVersion::SIXTH;
 
 /// Returns the machine version of an earlier release. The first release has version 2, and each later one the next.
 fn released_version(seed: u64) -> MachineVersion {
-    let offset = seed / 2 % u64::from(LAST_RELEASED.get() - 1);
+    // While the last release has the newest version, its nodes are those of every other run.
+    let latest = LAST_RELEASED.get().min(MachineVersion::NEWEST.get() - 1);
+    let offset = seed / 2 % u64::from(latest - 1);
     MachineVersion::new(2 + u8::try_from(offset).expect("it is below a version"))
 }
 

@@ -1,0 +1,37 @@
+//! Builds the program of the last release, from which the tests of mixed clusters start.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use crate::{Failure, shell};
+
+/// The commit of the last release, 0.5.0.
+const COMMIT: &str = "3d5da57c0612bb227896b32856da812ccbb62a75";
+
+/// Builds that commit without optimization, in a directory of its own, and returns the path of `concord`.
+pub(super) fn build() -> Result<PathBuf, Failure> {
+    let directory = shell::target().join("previous");
+    let (source, archive) = (directory.join("source"), directory.join("source.tar"));
+    shell::remove(&source)?;
+    std::fs::create_dir_all(&source)
+        .map_err(|error| format!("cannot create {}: {error}", source.display()))?;
+    let mut git = Command::new("git");
+    git.args(["archive", COMMIT, "--output"])
+        .arg(&archive)
+        .current_dir(shell::root());
+    shell::output(&mut git).map_err(|failure| {
+        format!("{failure}. Fetch the whole history, or name the program with --previous")
+    })?;
+    // The files get the time of the commit, so a second call compiles nothing.
+    shell::output(
+        Command::new("tar")
+            .arg("-xf")
+            .arg(&archive)
+            .arg("-C")
+            .arg(&source),
+    )?;
+    let mut cargo = shell::cargo(&["build", "--locked", "--bin=concord"]);
+    let target = directory.join(COMMIT);
+    shell::run(cargo.current_dir(&source).env("CARGO_TARGET_DIR", &target))?;
+    Ok(target.join("debug/concord"))
+}
