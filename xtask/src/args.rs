@@ -32,6 +32,12 @@ impl Args {
         is_one.then(|| self.rest.remove(0))
     }
 
+    /// Takes the first word unless it is a flag. Take all flags before.
+    pub(crate) fn word(&mut self) -> Option<String> {
+        let is_word = self.rest.first().is_some_and(|word| !word.starts_with('-'));
+        is_word.then(|| self.rest.remove(0))
+    }
+
     /// Takes `--name` if it is there.
     pub(crate) fn flag(&mut self, name: &str) -> bool {
         let before = self.rest.len();

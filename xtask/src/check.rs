@@ -1,14 +1,19 @@
 //! `check`: the fast half of the gates. Builds no test.
 
+use crate::args::Args;
+use crate::crates::Crates;
 use crate::{Failure, bench, deps, ruff, shell, tidy};
 
-/// Runs the gates that need no build.
-pub(crate) fn run() -> Result<(), Failure> {
+/// The `check` command. Only clippy is limited to the named crate: the other gates take seconds.
+pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
+    let name = args.word();
+    args.finish()?;
+    let crates = Crates::named(name.as_deref())?;
     tidy::run()?;
     deps::run()?;
     fmt()?;
     ruff::run()?;
-    clippy()
+    clippy(&crates)
 }
 
 /// Checks the formatting against `rustfmt.toml`.
@@ -22,20 +27,20 @@ pub(crate) fn fmt() -> Result<(), Failure> {
     })
 }
 
-/// Checks that there are no warnings: in the whole workspace, in the build that is only embedded,
-/// and in the one that is only remote.
+/// Checks that these crates have no warnings. For all crates, it also checks the build that is only embedded, and the one
+/// that is only remote.
 ///
 /// Clippy hands the flag for planted bugs only to the crates of the workspace, so it costs no further build. All runs
 /// have it, because a change of flags would check their shared crates again.
-pub(crate) fn clippy() -> Result<(), Failure> {
+pub(crate) fn clippy(crates: &Crates) -> Result<(), Failure> {
     if !is_available("clippy", "clippy")? {
         return Ok(());
     }
-    let builds: [&[&str]; 3] = [
-        &["--workspace", "--all-targets"],
-        &["--package=concord-server", "--no-default-features"],
-        &["--package=concord-handle"],
-    ];
+    let mut builds = vec![[crates.arguments(), vec!["--all-targets"]].concat()];
+    if *crates == Crates::All {
+        builds.push(vec!["--package=concord-server", "--no-default-features"]);
+        builds.push(vec!["--package=concord-handle"]);
+    }
     builds.into_iter().try_for_each(|build| {
         let mut clippy = shell::cargo(&["clippy", "--locked", "--quiet"]);
         shell::run(

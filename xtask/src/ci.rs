@@ -1,13 +1,12 @@
-//! `test` builds and runs all tests. `ci` runs every gate: the tests first, then what else CI checks. `.ci/run` runs both
-//! parts side by side.
+//! `ci` runs every gate: both tiers of tests first, then what else CI checks. `.ci/run` runs both parts side by side.
 //!
 //! All builds use the same packages and features ([`ALL`]), because any other selection would compile most crates again.
 
-use std::num::NonZero;
-use std::thread::available_parallelism;
 use std::time::Instant;
 
 use crate::args::Args;
+use crate::crates::Crates;
+use crate::test::{self, Tests};
 use crate::{Failure, api, bench, check, deps, fuzz, packages, ruff, shell, tidy};
 
 type Gate = (&'static str, fn() -> Result<(), Failure>);
@@ -15,18 +14,25 @@ type Gate = (&'static str, fn() -> Result<(), Failure>);
 /// All packages, with their default features.
 pub(crate) const ALL: [&str; 1] = ["--workspace"];
 
+const TESTS: [Gate; 2] = [
+    ("tests", || test::run(&Crates::All, &Tests::Quick, false)),
+    ("long tests", || test::run(&Crates::All, &Tests::Long, false)),
+];
+
 /// The gates besides the tests. The first four do not lock the build directory of the tests, so they never delay them.
 const GATES: [Gate; 10] = [
     ("tidy", tidy::run),
     ("deps", deps::run),
     ("fmt", check::fmt),
     ("ruff", ruff::run),
-    ("clippy", check::clippy),
+    ("clippy", || check::clippy(&Crates::All)),
     ("rustdoc and api", || api::check(&ALL, &[])),
     ("package", packages::pack),
     ("fuzz", fuzz::gate),
     ("instructions", bench::check_instructions),
-    ("doctests", doctests),
+    ("doctests", || {
+        test::run(&Crates::All, &Tests::Doc(String::new()), false)
+    }),
 ];
 
 /// Runs all gates, or with `--after-tests` all but the tests. Stops at the first failure.
@@ -35,16 +41,13 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     args.finish()?;
     let started = Instant::now();
     let mut took = Vec::new();
-    if !is_tested {
-        pass("tests", test, &mut took)?;
-    }
-    for (name, gate) in GATES {
+    for (name, gate) in TESTS.into_iter().filter(|_| !is_tested).chain(GATES) {
         pass(name, gate, &mut took)?;
     }
     shell::say(&format!(
-        "\nAll gates passed in {:.0} s: {}",
+        "\nAll gates passed in {:.0} s.\n{}",
         started.elapsed().as_secs_f64(),
-        took.join(", ")
+        took.join("\n")
     ));
     Ok(())
 }
@@ -56,27 +59,20 @@ fn pass(
     took: &mut Vec<String>,
 ) -> Result<(), Failure> {
     shell::say(&format!("\n== {name}"));
-    let at = Instant::now();
+    let (at, before) = (Instant::now(), processor_seconds());
     gate().map_err(|failure| format!("gate `{name}`: {failure}"))?;
-    took.push(format!("{name} {:.0} s", at.elapsed().as_secs_f64()));
+    let (seconds, used) = (at.elapsed().as_secs(), processor_seconds().zip(before));
+    let used = used.map(|(now, before)| format!(", {:5} s of processor time", now - before));
+    took.push(format!("{name:16} {seconds:5} s{}", used.unwrap_or_default()));
     Ok(())
 }
 
-/// The `test` command: builds and runs all tests.
-pub(crate) fn test() -> Result<(), Failure> {
-    let what = ["--locked", "--lib", "--bins", "--tests"];
-    let mut command = if shell::has_cargo_command("nextest") {
-        // Half of the tests wait most of the time, for example for an election.
-        let at_once = 2 * available_parallelism().map_or(1, NonZero::get);
-        let mut nextest = shell::cargo(&["nextest", "run", "--profile", "ci", "--cargo-quiet"]);
-        nextest.arg(format!("--test-threads={at_once}"));
-        nextest
-    } else {
-        shell::cargo(&["test", "--quiet", "--no-fail-fast"])
-    };
-    shell::run(command.args(what).args(ALL))
-}
-
-fn doctests() -> Result<(), Failure> {
-    shell::run(shell::cargo(&["test", "--locked", "--doc", "--quiet"]).args(ALL))
+/// Returns the processor time of this process and of its children that have ended, if the system is Linux.
+fn processor_seconds() -> Option<u64> {
+    const TICKS_PER_SECOND: u64 = 100;
+    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    // The fields 14 to 17. The second field is a name in parentheses.
+    let times = stat.rsplit_once(") ")?.1.split(' ').skip(11).take(4);
+    let ticks: Option<u64> = times.map(|ticks| ticks.parse::<u64>().ok()).sum();
+    Some(ticks? / TICKS_PER_SECOND)
 }

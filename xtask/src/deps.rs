@@ -3,11 +3,14 @@
 //! The rules limit which workspace crates may depend on each other, which of them may use certain external
 //! crates, and which crates the pure crates and the embedded build must not contain. For every package in the
 //! lock file, they also check licence, source, pinned versions and duplicates. No crate may get a new cycle of modules,
-//! and the embedded build may not grow.
+//! no layer may use a higher one, and the embedded build may not grow. All commands must share one build.
 
 mod cycles;
 mod graph;
+mod imports;
+mod layers;
 mod licence;
+mod one_build;
 mod rules;
 
 use graph::Graph;
@@ -20,12 +23,15 @@ const EMBEDDED_CRATES_MAX: usize = 142;
 
 /// The `deps` command.
 pub(crate) fn run() -> Result<(), Failure> {
-    let graph = Graph::load()?;
+    let graph = Graph::load(&[])?;
     let mut findings = rules::findings(&graph);
     findings.extend(licence::findings(&graph));
     findings.extend(trees()?);
     findings.extend(packages::findings()?);
-    findings.extend(cycles::findings(&Tree::load(&shell::root())?));
+    findings.extend(one_build::findings()?);
+    let tree = Tree::load(&shell::root())?;
+    findings.extend(cycles::findings(&tree));
+    findings.extend(layers::findings(&tree));
     for finding in &findings {
         shell::say(&format!("deps: {finding}"));
     }
@@ -34,6 +40,12 @@ pub(crate) fn run() -> Result<(), Failure> {
         return Ok(());
     }
     Err(format!("deps: {} findings", findings.len()))
+}
+
+/// Returns the names of the packages of the workspace.
+pub(crate) fn workspace_packages() -> Result<Vec<String>, Failure> {
+    let graph = Graph::load(&["--no-deps"])?;
+    Ok(graph.packages.into_iter().map(|package| package.name).collect())
 }
 
 /// Checks the direct and indirect dependencies of the pure crates, the embedded build and the Rust client.
@@ -56,11 +68,6 @@ fn trees() -> Result<Vec<String>, Failure> {
     if count > EMBEDDED_CRATES_MAX {
         findings.push(format!(
             "concord-kv compiles {count} crates, the limit is {EMBEDDED_CRATES_MAX}"
-        ));
-    }
-    for package in graph::compiled_twice()? {
-        findings.push(format!(
-            "the tests compile a crate again; add its features to concord-features: {package}"
         ));
     }
     for remote in ["concord-handle", "concord-client"] {

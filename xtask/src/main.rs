@@ -12,6 +12,7 @@ mod check;
 mod ci;
 mod cluster;
 mod console;
+mod crates;
 mod deps;
 mod dist;
 mod fuzz;
@@ -22,6 +23,7 @@ mod ruff;
 mod shell;
 mod sim;
 mod systems;
+mod test;
 mod tidy;
 
 use std::process::ExitCode;
@@ -34,11 +36,16 @@ type Failure = String;
 const HELP: &str = "\
 Developer commands of Concord. Usage: cargo xtask COMMAND
 
-  test                      all tests
+  test [CRATE] [FILTER] [--no-capture]
+                            the quick tests of one crate, such as `raft`, or of `all`; with FILTER, the
+                            quick and long tests whose names contain it
+  test --long [CRATE]       the slow tests, most of which run many processes
+  test --doc [CRATE] [FILTER]
+                            the examples in the documentation and in the manual
   ci [--after-tests]        every gate: the tests, then what else CI checks
-  check                     the fast half: tidy, deps, fmt, ruff, clippy
+  check [CRATE]             the fast half: tidy, deps, fmt, ruff, clippy
   tidy                      style rules that the compiler cannot check
-  deps                      rules for dependencies, licences and sources
+  deps                      rules for dependencies, layers, licences and sources
   systems                   compiles for Windows, macOS and ARM64 Linux, with the toolchain in the
                             directory XTASK_SYSTEMS_TOOLCHAIN if that is set
   api [--release | --complete]
@@ -89,10 +96,14 @@ fn run(mut args: Args) -> Result<(), Failure> {
         shell::say(HELP);
         return Err("no command given".to_owned());
     };
+    if ["test", "check"].contains(&command.as_str()) && args.flag("--help") {
+        shell::say(HELP);
+        return Ok(());
+    }
     match command.as_str() {
-        "test" => args.finish().and_then(|()| ci::test()),
+        "test" => test::command(args),
         "ci" => ci::run(args),
-        "check" => args.finish().and_then(|()| check::run()),
+        "check" => check::run(args),
         "tidy" => args.finish().and_then(|()| tidy::run()),
         "deps" => args.finish().and_then(|()| deps::run()),
         "systems" => args.finish().and_then(|()| systems::run()),

@@ -6,6 +6,10 @@ use std::time::Instant;
 
 use crate::Failure;
 
+/// A command with more arguments than this is printed only up to about this length.
+const ARGUMENTS_MAX: usize = 50;
+const LINE_BYTES_MAX: usize = 160;
+
 /// Prints one message for the developer.
 #[expect(
     clippy::print_stdout,
@@ -46,6 +50,11 @@ pub(crate) fn cargo(arguments: &[&str]) -> Command {
 
 /// Runs a command in the foreground and fails unless it succeeds.
 pub(crate) fn run(command: &mut Command) -> Result<(), Failure> {
+    run_unless(command, None).map(drop)
+}
+
+/// Does the same, but returns `false` if the command exits with the code `expected`.
+pub(crate) fn run_unless(command: &mut Command, expected: Option<i32>) -> Result<bool, Failure> {
     let line = describe(command);
     say(&format!("\n$ {line}"));
     let started = Instant::now();
@@ -53,11 +62,11 @@ pub(crate) fn run(command: &mut Command) -> Result<(), Failure> {
         .stdin(Stdio::null())
         .status()
         .map_err(|e| format!("cannot run `{line}`: {e}"))?;
-    if !status.success() {
+    if !status.success() && (expected.is_none() || status.code() != expected) {
         return Err(format!("`{line}` failed with {status}"));
     }
     say(&format!("({:.1} s)", started.elapsed().as_secs_f64()));
-    Ok(())
+    Ok(status.success())
 }
 
 /// Runs a command and returns what it printed.
@@ -109,7 +118,10 @@ fn describe(command: &Command) -> String {
     }
     let program = Path::new(command.get_program());
     line.push_str(&program.file_name().unwrap_or_default().to_string_lossy());
-    for argument in command.get_args() {
+    for (at, argument) in command.get_args().enumerate() {
+        if line.len() > LINE_BYTES_MAX && command.get_args().len() > ARGUMENTS_MAX {
+            return format!("{line} and {} further arguments", command.get_args().len() - at);
+        }
         line.push(' ');
         line.push_str(&argument.to_string_lossy());
     }

@@ -10,6 +10,7 @@ mod invariants;
 mod lines;
 mod links;
 mod markdown;
+mod names;
 mod paths;
 pub(crate) mod source;
 mod structure;
@@ -22,7 +23,7 @@ use crate::{Failure, shell};
 
 type Rule = (&'static str, fn(&Tree) -> Vec<Finding>);
 
-const RULES: [Rule; 22] = [
+const RULES: [Rule; 24] = [
     ("module header", structure::module_header),
     ("file length", structure::file_length),
     ("no logic in lib.rs", structure::no_logic_in_lib),
@@ -35,8 +36,10 @@ const RULES: [Rule; 22] = [
     ("fixed port", lines::fixed_port),
     ("lint exception", lines::lint_exception),
     ("test name", lines::test_name),
+    ("name", names::standard_terms),
     ("select order", lines::select_order),
     ("machine path", documents::machine_path),
+    ("one build", documents::bare_package),
     ("link", links::link),
     ("index", links::index),
     ("path", paths::in_documents),

@@ -3,7 +3,7 @@
 //! To write the code again after a change of the definitions:
 //!
 //! ```sh
-//! CONCORD_GENERATE=1 cargo test -p concord-etcd --test integration generated::
+//! CONCORD_GENERATE=1 cargo xtask test etcd generated::
 //! ```
 
 use std::fs;

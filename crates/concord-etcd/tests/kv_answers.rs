@@ -5,7 +5,7 @@
 //! example after adding requests:
 //!
 //! ```sh
-//! ETCD_BIN=etcd CONCORD_RECORD=1 cargo test -p concord-etcd --test integration kv_answers::
+//! ETCD_BIN=etcd CONCORD_RECORD=1 cargo xtask test etcd kv_answers::
 //! ```
 
 use std::ffi::OsStr;

@@ -1,6 +1,6 @@
 //! A state machine of your own on three nodes, with only `concord-raft` and `concord-net`.
 //!
-//! `cargo run -p concord-net --example counter`
+//! `cargo run --example counter`
 
 use std::path::Path;
 use std::sync::Arc;

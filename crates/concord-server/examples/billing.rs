@@ -1,5 +1,5 @@
 //! One program with a table, a mirror and a lock. Its variables decide where the data is:
-//! `CONCORD_DATA_DIR=./data cargo run -p concord-server --example billing` embeds a node, `CONCORD_PEERS_*` make that
+//! `CONCORD_DATA_DIR=./data cargo run --example billing` embeds a node, `CONCORD_PEERS_*` make that
 //! node a member of a cluster, and `CONCORD_ENDPOINTS=127.0.0.1:4000` uses servers instead.
 
 use concord_kv::Concord;

@@ -1,6 +1,6 @@
 //! Configuration in the store: a mirror keeps the settings in memory, and reports each change.
 //! Run it, and write to it from elsewhere:
-//! `cargo run -p concord-server --example config_watch -- /tmp/concord-config 127.0.0.1:4000` and
+//! `cargo run --example config_watch -- /tmp/concord-config 127.0.0.1:4000` and
 //! `concord put config:colour blue`.
 
 use std::collections::BTreeMap;

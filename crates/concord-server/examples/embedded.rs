@@ -1,5 +1,5 @@
 //! A durable store inside a program: put, get and scan. The data is still there after a restart.
-//! Run it twice: `cargo run -p concord-server --example embedded -- /tmp/concord-example`.
+//! Run it twice: `cargo run --example embedded -- /tmp/concord-example`.
 
 use concord_kv::{Concord, Config};
 

@@ -1,5 +1,5 @@
 //! Feature flags: each process keeps them in a mirror, where changes arrive within milliseconds.
-//! Run it: `cargo run -p concord-server --example feature_flags`.
+//! Run it: `cargo run --example feature_flags`.
 
 use concord_kv::{Concord, Config, Error, Mirror};
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! Leader election: one of several workers leads, and another one takes over when its lease ends. Fencing tokens reject the
 //! writes of a former leader that has not noticed the change yet.
-//! Run it: `cargo run -p concord-server --example leader_election`.
+//! Run it: `cargo run --example leader_election`.
 
 use concord_kv::recipes::Leadership;
 use concord_kv::{Concord, Config, Error};

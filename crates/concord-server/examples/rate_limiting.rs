@@ -1,5 +1,5 @@
 //! Rate limiting: all processes share one token bucket for each user, which is filled by the clock of the cluster.
-//! Run it: `cargo run -p concord-server --example rate_limiting`.
+//! Run it: `cargo run --example rate_limiting`.
 
 use std::time::Duration;
 

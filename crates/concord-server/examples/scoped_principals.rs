@@ -1,6 +1,6 @@
 //! Handles with limited permissions: each part of a program gets a handle with the permissions of its token, which limits the
 //! effect of a bug.
-//! Run it: `cargo run -p concord-server --example scoped_principals`.
+//! Run it: `cargo run --example scoped_principals`.
 
 use concord_kv::access::{Permission, Permissions};
 use concord_kv::{Concord, Config, Error, ErrorKind};

@@ -1,5 +1,5 @@
 //! Service discovery: instances register themselves, and clients receive every change of the list.
-//! Run it: `cargo run -p concord-server --example service_discovery`.
+//! Run it: `cargo run --example service_discovery`.
 
 use std::pin::pin;
 use std::time::Duration;

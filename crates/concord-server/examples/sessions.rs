@@ -1,6 +1,6 @@
 //! Sessions of a web application: unused ones expire, a user can be signed out of all sessions at once,
 //! and concurrent requests do not overwrite each other's changes.
-//! Run it: `cargo run -p concord-server --example sessions`.
+//! Run it: `cargo run --example sessions`.
 
 use std::time::Duration;
 

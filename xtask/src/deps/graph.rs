@@ -36,14 +36,9 @@ pub(super) struct Dependency {
 }
 
 impl Graph {
-    /// Asks cargo.
-    pub(super) fn load() -> Result<Self, Failure> {
-        let json = shell::output(&mut shell::cargo(&[
-            "metadata",
-            "--format-version",
-            "1",
-            "--locked",
-        ]))?;
+    /// Asks cargo, with these further flags.
+    pub(super) fn load(flags: &[&str]) -> Result<Self, Failure> {
+        let json = shell::output(shell::cargo(&["metadata", "--format-version=1", "--locked"]).args(flags))?;
         serde_json::from_str(&json).map_err(|e| format!("cargo metadata: {e}"))
     }
 
@@ -64,26 +59,6 @@ pub(super) fn tree(selection: &[&str]) -> Result<Vec<String>, Failure> {
 pub(super) fn compiled_count(package: &str) -> Result<usize, Failure> {
     let selection = ["--package", package, "--target", "x86_64-unknown-linux-gnu"];
     Ok(packages("normal,build", &selection)?.len())
-}
-
-/// Returns the crates that `cargo run` compiles with other features than the tests, with the features of the tests.
-pub(super) fn compiled_twice() -> Result<Vec<String>, Failure> {
-    let list = |selection: &[&str]| -> Result<BTreeSet<String>, Failure> {
-        let mut tree = shell::cargo(&["tree", "--locked", "--prefix=none", "--format={p}: {f}"]);
-        let listing = shell::output(tree.args(selection))?;
-        Ok(listing
-            .lines()
-            .map(|line| line.trim_end_matches(" (*)").to_owned())
-            .collect())
-    };
-    let package = |line: &str| line.rsplit_once(": ").map(|(package, _)| package.to_owned());
-    let run = list(&["--edges=normal,no-proc-macro"])?;
-    let tests = list(&["--edges=normal,dev,no-proc-macro", "--workspace"])?;
-    let differing: Vec<_> = run.difference(&tests).map(|line| package(line)).collect();
-    // `cargo run` does not compile the benchmarks.
-    let is_twice =
-        |line: &String| differing.contains(&package(line)) && !line.starts_with("concord-benches ");
-    Ok(tests.into_iter().filter(is_twice).collect())
 }
 
 /// Returns the names and versions in a dependency tree with these kinds of edges.

@@ -152,7 +152,7 @@ const OURS: [(&str, &[&str]); 27] = [
     ("concord-launch", &[]),
     (
         "concord-features",
-        &["concord-handle", "concord-kv", "concord-raft"],
+        &["concord-handle", "concord-kv", "concord-raft", "concord-server"],
     ),
     (
         "concord-sim",

@@ -106,9 +106,54 @@ fn row(text: &str) -> Option<Vec<&str>> {
     (!is_title).then_some(cells)
 }
 
+/// Rejects advice to select a package for a debug build with cargo itself, because that compiles its dependencies again.
+pub(super) fn bare_package(tree: &Tree) -> Vec<Finding> {
+    const COMMANDS: [&str; 6] = ["test", "nextest", "check", "clippy", "run", "build"];
+    let is_bare = |command: &str| {
+        let words: Vec<&str> = command.split('`').next().unwrap_or_default().split(' ').collect();
+        let has = |flags: &[&str]| {
+            words
+                .iter()
+                .any(|word| flags.iter().any(|flag| word.starts_with(flag)))
+        };
+        words.first().is_some_and(|first| COMMANDS.contains(first))
+            && has(&["-p", "--package"])
+            // These have a build of their own in any case.
+            && !has(&["--release", "--target", "--profile", "concord-features"])
+    };
+    let mut findings = Vec::new();
+    for file in tree
+        .documents()
+        .chain(tree.rust().filter(|file| !file.is_tidy_itself()))
+    {
+        for line in file
+            .lines()
+            .iter()
+            .filter(|line| line.text.split("cargo ").skip(1).any(is_bare))
+        {
+            let advice = "this compiles most crates again: use `cargo xtask test CRATE`, or omit the package";
+            findings.push(file.finding(line.number, advice));
+        }
+    }
+    findings
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_debug_build_of_one_package_is_found() {
+        let found = |text| bare_package(&Tree::of(&[("a.md", text)])).len();
+        assert_eq!(
+            found("Run `cargo test -p concord-core`.\ncargo run --package=a"),
+            2
+        );
+        assert_eq!(
+            found("`cargo build --release -p a`, `cargo test` and `mkdir -p a`"),
+            0
+        );
+    }
 
     #[test]
     fn paths_of_one_machine_are_found() {

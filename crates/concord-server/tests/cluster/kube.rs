@@ -9,7 +9,7 @@
 //! Method: the writers record each request with its answer, and the caches record each change. At the end,
 //! [`replay`] applies the changes to a map and compares the map with all answers.
 //!
-//! `CONCORD_KUBE_KILLS=100 cargo test -p concord-server --test integration cluster::kube` kills more leaders.
+//! `CONCORD_KUBE_KILLS=100 cargo xtask test server cluster::kube` kills more leaders.
 
 mod cache;
 mod client;

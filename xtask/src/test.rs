@@ -1,0 +1,144 @@
+//! `test`: builds and runs the tests of all crates or of one, with `cargo nextest` if it is installed.
+//!
+//! Every test is in one of two tiers: [`long`] lists the slow ones, and all others are quick. Doctests run apart.
+
+mod long;
+
+use std::num::NonZero;
+use std::process::Stdio;
+use std::thread::available_parallelism;
+
+use crate::args::Args;
+use crate::crates::Crates;
+use crate::{Failure, shell};
+
+/// The exit code of nextest if no test was selected.
+const NO_TESTS: i32 = 4;
+
+/// Which tests of the selected crates run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Tests {
+    Quick,
+    Long,
+    /// Those of both tiers whose names contain this text.
+    Matching(String),
+    /// The examples in documentation whose names contain this text.
+    Doc(String),
+}
+
+impl Tests {
+    fn of(is_long: bool, is_doc: bool, filter: Option<String>) -> Result<Self, Failure> {
+        match (is_long, is_doc, filter) {
+            (false, false, None) => Ok(Self::Quick),
+            (true, false, None) => Ok(Self::Long),
+            (false, false, Some(filter)) => Ok(Self::Matching(filter)),
+            (false, true, filter) => Ok(Self::Doc(filter.unwrap_or_default())),
+            (true, false, Some(_)) => Err("omit --long: a filter also selects long tests".to_owned()),
+            (true, true, _) => Err("use either --long or --doc".to_owned()),
+        }
+    }
+
+    /// Returns the arguments that select the tests. Both runners understand them.
+    fn filters(&self) -> Vec<&str> {
+        match self {
+            Self::Quick => long::TESTS.iter().flat_map(|name| ["--skip", name]).collect(),
+            Self::Long => long::TESTS.to_vec(),
+            Self::Doc(filter) if filter.is_empty() => Vec::new(),
+            Self::Matching(filter) | Self::Doc(filter) => vec![filter],
+        }
+    }
+
+    fn none_found(&self, crates: &Crates) -> Failure {
+        let owner = match crates {
+            Crates::All => "the workspace",
+            Crates::One(package) => package,
+        };
+        match self {
+            Self::Quick => format!("{owner} has no tests of its own: run those of all crates"),
+            Self::Long => format!("{owner} has no long tests"),
+            Self::Doc(filter) if filter.is_empty() => format!("{owner} has no doctests"),
+            Self::Doc(filter) => format!("{owner} has no doctest whose name contains `{filter}`"),
+            Self::Matching(filter) => format!("{owner} has no test whose name contains `{filter}`"),
+        }
+    }
+}
+
+/// The `test` command.
+pub(crate) fn command(mut args: Args) -> Result<(), Failure> {
+    let (is_long, is_doc) = (args.flag("--long"), args.flag("--doc"));
+    let shows_output = args.flag("--no-capture") | args.flag("--nocapture");
+    let (name, filter) = (args.word(), args.word());
+    args.finish()?;
+    let tests = Tests::of(is_long, is_doc, filter)?;
+    let crates = Crates::named(name.as_deref())
+        .map_err(|failure| format!("{failure}.\nA filter follows the crate: cargo xtask test all FILTER"))?;
+    run(&crates, &tests, shows_output)?;
+    if tests == Tests::Quick {
+        shell::say("The quick tests passed. Any long tests (--long) and doctests (--doc) were not run.");
+    }
+    Ok(())
+}
+
+/// Builds and runs tests. Fails if there are none.
+pub(crate) fn run(crates: &Crates, tests: &Tests, shows_output: bool) -> Result<(), Failure> {
+    let has_run = match tests {
+        Tests::Doc(_) => with_cargo("--doc", crates, tests, shows_output)?,
+        _ if shell::has_cargo_command("nextest") => with_nextest(crates, tests, shows_output)?,
+        Tests::Quick | Tests::Long | Tests::Matching(_) => {
+            with_cargo("--tests", crates, tests, shows_output)?
+        }
+    };
+    has_run.then_some(()).ok_or_else(|| tests.none_found(crates))
+}
+
+/// Returns whether a test has run.
+fn with_nextest(crates: &Crates, tests: &Tests, shows_output: bool) -> Result<bool, Failure> {
+    let mut nextest = shell::cargo(&["nextest", "run", "--locked", "--profile=ci", "--tests"]);
+    nextest.args(crates.arguments());
+    if shows_output {
+        nextest.arg("--no-capture");
+    } else {
+        // Half of the tests wait most of the time, for example for an election.
+        let at_once = 2 * available_parallelism().map_or(1, NonZero::get);
+        nextest.arg(format!("--test-threads={at_once}"));
+    }
+    shell::run_unless(nextest.arg("--").args(tests.filters()), Some(NO_TESTS))
+}
+
+/// Returns whether a test has run.
+fn with_cargo(targets: &str, crates: &Crates, tests: &Tests, shows_output: bool) -> Result<bool, Failure> {
+    let mut cargo = shell::cargo(&["test", "--locked", "--no-fail-fast", targets]);
+    cargo
+        .args(crates.arguments())
+        .args(["--", "--quiet"])
+        .args(tests.filters());
+    shell::run(cargo.args(shows_output.then_some("--nocapture")))?;
+    // A test program also succeeds without tests. The workspace is known to have doctests, and a list compiles them again.
+    if *crates == Crates::All && *tests == Tests::Doc(String::new()) {
+        return Ok(true);
+    }
+    Ok(shell::output(cargo.arg("--list").stderr(Stdio::null()))?.contains(": test"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_quick_tier_skips_exactly_what_the_long_one_selects() {
+        let (quick, long) = (Tests::Quick.filters(), Tests::Long.filters());
+        assert!(!long.is_empty(), "no filter would select all tests");
+        assert!(quick.chunks(2).eq(long.iter().map(|name| ["--skip", name])));
+    }
+
+    #[test]
+    fn a_filter_selects_from_both_tiers() {
+        let filter = || Some("chaos".to_owned());
+        assert_eq!(Tests::of(false, false, filter()).unwrap().filters(), ["chaos"]);
+        assert!(
+            Tests::of(true, false, filter())
+                .unwrap_err()
+                .contains("omit --long")
+        );
+    }
+}
