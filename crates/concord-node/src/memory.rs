@@ -1,7 +1,7 @@
 //! Keeps a node within the plan for its memory (`concord_core::memory`).
 //!
 //! `room` is the budget for the requests, answers and watches of clients. `budget` is the one for work that grows with the
-//! data, such as large writes and old views. `threads` bounds the threads of requests. `docs/operations/memory.md` explains
+//! data, such as large writes and old views. `threads` bounds the threads of requests. `docs/reference/memory.md` explains
 //! all three.
 
 pub mod budget;
