@@ -4,8 +4,8 @@
 //!   family, 28 bits │ formed at, 36 bits │ a mark, 20 bits │ origin, 2 bits │ recoveries, 10 bits │ random, 32 bits
 //! ```
 //!
-//! Every handshake carries the id, and it never changes. So all nodes rank two clusters in the same way, without a leader
-//! and without another file. An id without the mark is from release 0.4.0 or earlier, or from etcd. Such a cluster is older
+//! Every handshake carries the id, and it never changes. So all nodes know how two clusters are related, without a leader
+//! and without another file. After a recovery on running nodes, the last 32 bits begin with its time. An id without the mark is from release 0.4.0 or earlier, or from etcd. Such a cluster is older
 //! than every cluster with the mark.
 
 use concord_core::ids::Timestamp;
@@ -20,6 +20,9 @@ const RECOVERIES_BITS: u32 = 10;
 const RANDOM_BITS: u32 = 32;
 /// The unit of the time in an id.
 const TICK_MS: u64 = 100;
+/// The unit of the time of a recovery, and the random bits that follow it. The time starts again after 97 days.
+const RECOVERY_TICK_MS: u128 = 2_000;
+const RECOVERY_RANDOM_BITS: u32 = 10;
 /// The first of January 2020. A clock before that was never set, and must not make its cluster the oldest one.
 const PLAUSIBLE_SINCE_MS: u64 = 1_577_836_800_000;
 
@@ -117,8 +120,18 @@ pub(crate) fn new(origin: Origin, now: Timestamp, random: u128) -> u128 {
 }
 
 /// Returns the id of the cluster that a recovery puts in the place of another one.
-pub(crate) fn recovered(former: u128, origin: Origin, random: u128) -> u128 {
+///
+/// Of two recoveries on running nodes, the earlier one gets the higher id, which outranks the other in every release. A
+/// script may recover several stopped nodes in the same moment, so their ids keep all random bits.
+pub(crate) fn recovered(former: u128, origin: Origin, now: Timestamp, random: u128) -> u128 {
     let former = Lineage::of(former);
+    let age_ms = u128::from(now.get()).saturating_sub(former.formed_at * u128::from(TICK_MS));
+    let random = match origin {
+        Origin::RecoveredOnline => {
+            !(age_ms / RECOVERY_TICK_MS) << RECOVERY_RANDOM_BITS | low(random, RECOVERY_RANDOM_BITS)
+        }
+        Origin::Formed | Origin::Restored | Origin::RecoveredOffline => random,
+    };
     let lineage = Lineage {
         origin,
         recoveries: low(u128::MAX, RECOVERIES_BITS).min(former.recoveries + 1),
@@ -143,8 +156,14 @@ mod tests {
     fn the_committed_id_states_its_age_and_its_recoveries() {
         let formed = new(Origin::Formed, NOW, 0xABCD_EF12 << 96 | 0x7777_7777);
         assert_eq!(formed, 0xABCD_EF13_F547_6A00_C04C_1000_7777_7777);
-        let again = recovered(formed, Origin::RecoveredOnline, 5);
-        assert_eq!(again, 0xABCD_EF13_F547_6A00_C04C_1C01_0000_0005);
+        let again = recovered(formed, Origin::RecoveredOnline, NOW, 5);
+        assert_eq!(again, 0xABCD_EF13_F547_6A00_C04C_1C01_FFFF_FC05);
+        let later = Timestamp::new(NOW.get() + 2_000);
+        assert!(recovered(formed, Origin::RecoveredOnline, later, u128::MAX) < again);
+        assert!(
+            replaces(0xABCD_EF13_F547_6A00_C04C_1C01_0000_0005, formed),
+            "release 0.5.0"
+        );
         let lineage = Lineage::of(again);
         assert_eq!(
             (lineage.formed_at, lineage.origin, lineage.recoveries),
@@ -156,12 +175,15 @@ mod tests {
     fn a_recovered_cluster_keeps_the_age_of_the_one_that_it_replaces() {
         let of_etcd = 0x1234_5678_9ABC_DEF0;
         for first in [new(Origin::Restored, NOW, u128::MAX), u128::MAX / 3 + 9, of_etcd] {
-            let second = recovered(first, Origin::RecoveredOffline, 1);
-            let third = recovered(second, Origin::RecoveredOnline, 2);
+            let second = recovered(first, Origin::RecoveredOffline, NOW, 1);
+            let third = recovered(second, Origin::RecoveredOnline, NOW, 2);
             assert_eq!(Lineage::of(third).formed_at, Lineage::of(first).formed_at);
             assert!(replaces(second, first) && replaces(third, first) && replaces(third, second));
             assert!(!replaces(first, second) && !replaces(first, first));
-            assert!(!replaces(recovered(first, Origin::RecoveredOnline, 3), second));
+            assert!(!replaces(
+                recovered(first, Origin::RecoveredOnline, NOW, 3),
+                second
+            ));
             assert!(!replaces(third, of_etcd + 1));
         }
     }

@@ -303,12 +303,14 @@ pub struct StartRules {
     pub forms_no_cluster: bool,
     /// The name of the cluster. A node with a name lets only nodes with the same name in.
     pub cluster_name: Option<String>,
-    /// Whether a record in the place of the archive decides who forms or continues the cluster: see
+    /// Whether a record in the archive location decides who forms or continues the cluster: see
     /// [`Node::start_from_archive`](crate::Node::start_from_archive).
     pub from_archive: bool,
     /// For how long that record must be unchanged before this node takes the cluster over. The node serves only while its
     /// cluster renews the record.
     pub takeover_after: Option<Duration>,
+    /// For how long the last voter tries to upload its log and to close that record. `None`: five minutes.
+    pub close_timeout: Option<Duration>,
 }
 
 impl StartRules {

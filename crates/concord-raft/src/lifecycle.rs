@@ -9,7 +9,7 @@
 //! ```
 //!
 //! A module belongs here if it forms a cluster, or adds, replaces, removes or recognises a member. It may use
-//! `backups`, `consensus` and `storage`. The rules are in `docs/operations/life-cycle.md`.
+//! `backups`, `consensus` and `storage`. The rules are in `docs/reference/life-cycle.md`.
 
 pub(crate) mod bootstrap;
 pub(crate) mod decision;

@@ -24,6 +24,7 @@ mod lost_files;
 mod member_lifecycle;
 mod old_views;
 mod readiness;
+mod record_lease;
 pub(crate) mod report;
 mod rollout;
 mod snapshots;
@@ -159,7 +160,7 @@ impl<M: Machine> Node<M> {
         let replaced = marks.replaced_by.as_deref().map(reasons::replaced);
         let formation = Formation::new(Arc::clone(&engine), directory, (promises, marks), &ports, &config);
         if let Some(reason) = replaced {
-            formation.hold(reason);
+            formation.hold(reason, None);
         }
         let formation = Arc::new(formation);
         let transport = Arc::clone(&ports.transport);
@@ -255,13 +256,12 @@ impl<M: Machine> Node<M> {
     ///
     /// Returns a [`ProposeError`]. Each variant says whether the request may have been applied.
     pub async fn propose(&self, request: Bytes, deadline: Instant) -> Result<M::Reply, ProposeError> {
-        if let Some(reason) = self
-            .inner
-            .engine
-            .lifecycle
-            .held()
-            .or_else(|| self.inner.lost_log())
+        if self.inner.engine.lifecycle.held().is_some()
+            && let Some(reason) = Box::pin(self.inner.held_after_renewal(deadline)).await
         {
+            return Err(ProposeError::NotServing { reason });
+        }
+        if let Some(reason) = self.inner.lost_log() {
             return Err(ProposeError::NotServing { reason });
         }
         let needs = M::needs(&request);
@@ -588,7 +588,7 @@ impl<M: Machine> Inner<M> {
         deadline: Instant,
     ) -> Result<Arc<Published<M::View>>, ReadError> {
         let (gate, reads) = (&self.engine.lifecycle, &self.server.reads);
-        if let Some(reason) = gate.held() {
+        if let Some(reason) = self.held_after_renewal(deadline).await {
             return Err(ReadError::NotServing { reason });
         }
         if !demand.is_confirmed() {

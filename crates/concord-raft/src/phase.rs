@@ -39,6 +39,9 @@ pub(crate) enum Phase {
     /// It is a member, but serves no client because of another cluster.
     Held {
         reason: String,
+        since: Instant,
+        /// That cluster. `None`: it has replaced this one for good.
+        other: Option<u128>,
     },
     /// It is a member, but serves no client until the cluster record names its log.
     AwaitsRecord {
@@ -97,7 +100,7 @@ impl State {
     fn held(&self) -> Option<&str> {
         match &self.phase {
             Phase::Outside | Phase::Entering | Phase::Joining | Phase::Member => None,
-            Phase::Held { reason }
+            Phase::Held { reason, .. }
             | Phase::AwaitsRecord { reason }
             | Phase::Restarting(Restart { reason, .. }) => Some(reason),
             Phase::Closing => Some(CLOSING),
@@ -282,7 +285,14 @@ mod tests {
         lifecycle.reach(Progress::Reopened);
         assert!(lifecycle.is_open() && lifecycle.may_rejoin());
         let reason = "another cluster".to_owned();
-        lifecycle.enter(|_| true, Phase::Held { reason });
+        lifecycle.enter(
+            |_| true,
+            Phase::Held {
+                reason,
+                since: Instant::now(),
+                other: None,
+            },
+        );
         lifecycle.reach(Progress::CaughtUp);
         assert_eq!(lifecycle.held().as_deref(), Some("another cluster"));
         assert!(!lifecycle.may_rejoin());

@@ -3,9 +3,10 @@
 use concord_core::ids::{LogIndex, NodeId, Revision, Term, Timestamp};
 use concord_core::version::{ClusterVersion, MachineVersion};
 
+use crate::cluster_id::{Lineage, Origin};
 use crate::error::StopReason;
 
-/// What a node knows of the record of its cluster, in the place of the archive.
+/// What a node knows of the record of its cluster, in the archive location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct EpochStatus {
@@ -141,8 +142,36 @@ pub struct OtherCluster {
     pub cluster_id: u128,
     /// The peer address of one of its nodes.
     pub address: String,
-    /// Whether it has a leader, and has not yielded to another cluster.
+    /// Whether it has a quorum, and has not yielded to another cluster.
     pub serves: bool,
+    /// The number of its members. 0: unknown.
+    pub members: usize,
+    /// The highest revision among its nodes that have answered.
+    pub revision: Revision,
+}
+
+/// Shows the cluster with its date, members and revision.
+impl std::fmt::Display for OtherCluster {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let cluster = describe_cluster(self.cluster_id, self.members, self.revision);
+        write!(f, "{cluster} at {}", self.address)
+    }
+}
+
+/// Returns the facts by which an operator tells two clusters apart.
+pub(crate) fn describe_cluster(id: u128, members: usize, revision: Revision) -> String {
+    let lineage = Lineage::of(id);
+    let date = lineage.formed_by().map_or_else(
+        || "date unknown".to_owned(),
+        |at| format!("formed {:.19}Z", concord_core::calendar::text_ms(at)),
+    );
+    let origin = match lineage.origin {
+        Origin::Formed => "",
+        Origin::Restored => " from a backup",
+        Origin::RecoveredOffline | Origin::RecoveredOnline => ", recovered since",
+    };
+    let members = concord_core::plural::counted(members as u64, "member");
+    format!("{id:032x} ({date}{origin}, {members}, revision {revision})")
 }
 
 /// The progress of a snapshot that a node receives from the leader.
@@ -222,6 +251,16 @@ pub struct NodeStatus {
 }
 
 impl NodeStatus {
+    /// Shows the cluster of this node as [`OtherCluster`] shows another one.
+    #[doc(hidden)]
+    pub fn describe_cluster(&self) -> String {
+        describe_cluster(
+            self.cluster_id.unwrap_or_default(),
+            self.members.len(),
+            self.revision,
+        )
+    }
+
     /// Returns the members that have a vote.
     pub fn voters(&self) -> impl Iterator<Item = &MemberStatus> {
         self.members.iter().filter(|member| member.voter)

@@ -21,6 +21,7 @@ mod name;
 mod neighbours;
 mod part;
 mod proof;
+mod read_ahead;
 mod replay;
 mod retention;
 

@@ -35,6 +35,7 @@ pub use header::BackupHeader;
 pub use name::{BackupName, InvalidBackupName};
 pub use repository::{BackupRepository, Cleaned, Listed, NewestBackup};
 pub use retention::Retention;
+pub(crate) use target::concurrently;
 pub use target::{BackupDraft, BackupSource, BackupTarget};
 
 use crate::consensus::versions;

@@ -138,7 +138,7 @@ impl<M: Machine> Formation<M> {
                 .enter(|phase| *phase == Phase::Member, Phase::AwaitsRecord { reason });
         }
         Self {
-            epochs: Epochs::new(uptime),
+            epochs: Epochs::new(uptime, marks.claim()),
             engine,
             rules: directory.rules().clone(),
             timing: config.timing,
@@ -282,7 +282,8 @@ impl<M: Machine> Formation<M> {
             lifecycle.change(|state| std::mem::replace(&mut state.waits_for, reason.clone())),
             reason,
         ) {
-            (before, now) if before == now => {}
+            (before, now)
+                if before.as_deref().map(without_revisions) == now.as_deref().map(without_revisions) => {}
             (_, Some(reason)) => tracing::warn!("this node waits: {reason}"),
             (_, None) => tracing::info!("this node no longer waits"),
         }
@@ -542,6 +543,14 @@ impl<M: Machine> Formation<M> {
             .map_err(|error| Refusal::for_now(error.to_string()))?;
         self.belong(into.cluster_id).await.map_err(Refusal::for_now)
     }
+}
+
+/// Returns the parts of a reason that stay the same while another cluster serves.
+fn without_revisions(reason: &str) -> Vec<&str> {
+    let parts = reason.split("revision ");
+    parts
+        .map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit()))
+        .collect()
 }
 
 pub(super) async fn ask<T: Body>(

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! This module is pure. `driver` collects the inputs, and acts on the decision. The table of decisions is in
-//! `docs/operations/life-cycle.md`. [`admission`] judges a peer, [`voters`] chooses the voters, and [`survivor`] chooses the
+//! `docs/reference/life-cycle.md`. [`admission`] judges a peer, [`voters`] chooses the voters, and [`survivor`] chooses the
 //! log from which a cluster is recovered.
 
 pub(crate) mod admission;
@@ -45,8 +45,8 @@ pub(crate) enum Decision {
     Refuse(String),
     /// A member keeps its data, but serves no client because of another cluster.
     Hold(Hold),
-    /// A member serves no client until the cluster record names its log. `is_earlier`: not even after a restart.
-    AwaitRecord { reason: String, is_earlier: bool },
+    /// A member serves no client until the cluster record names its log. `is_fenced`: not even after a restart.
+    AwaitRecord { reason: String, is_fenced: bool },
     /// The node takes this step towards the next epoch.
     Epoch(epoch::EpochStep),
     /// A member stays frozen for a recovery.
@@ -89,6 +89,8 @@ pub(crate) enum Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hold {
     pub(crate) reason: String,
+    /// The cluster that it yields to. `None`: it has recorded that its own was replaced.
+    pub(crate) other: Option<u128>,
     /// The addresses at which the other cluster has answered.
     pub(crate) addresses: Vec<String>,
     /// The cluster that has replaced this one for good, if a recovery on running nodes has.
@@ -105,7 +107,7 @@ pub(crate) enum Cause {
     Outdated(String),
     /// The cluster does not accept its new address, for another reason.
     Refused(String),
-    /// The place of the cluster record cannot keep two clusters apart.
+    /// The server with the cluster record cannot keep two clusters apart.
     Unfenced(String),
 }
 

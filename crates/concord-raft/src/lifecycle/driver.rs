@@ -226,7 +226,7 @@ impl<M: Machine> Driver<M> {
         }
     }
 
-    /// Returns which nodes the next round asks. `None`: the place of this node is not in doubt.
+    /// Returns which nodes the next round asks. `None`: this node has no reason to ask.
     fn scope(&self, rounds: &Rounds, times: &Times) -> Option<Scope> {
         let (engine, formation) = (&self.engine, &self.formation);
         let is_requested = rounds.requested > rounds.answered;
@@ -248,7 +248,10 @@ impl<M: Machine> Driver<M> {
         if is_lost || formation.old_address().is_some() || engine.lifecycle.held().is_some() {
             return Some(Scope::All(self.members.addresses()));
         }
-        if is_requested && !is_sole_voter {
+        // The rank of two clusters, and the end of an epoch, depend on all members.
+        let is_contested = !formation.other_clusters().is_empty()
+            || formation.epochs.record().is_some_and(|record| !record.is_open());
+        if (is_requested || is_contested) && !is_sole_voter {
             return Some(Scope::All(self.members.addresses()));
         }
         if (is_sole_voter && (is_requested || formation.address().is_some()))
@@ -305,8 +308,13 @@ impl<M: Machine> Driver<M> {
         let obstacle = self.follow_up(decision, &inputs, &met).await;
         // The reason why there is no leader is more useful to an operator than what follows from it.
         let no_quorum = || {
-            self.formation
-                .has_lost_quorum()
+            let is_alone = asks_members
+                && inputs
+                    .own
+                    .description
+                    .cluster_id
+                    .is_some_and(|id| !inputs.has_quorum(id));
+            (self.formation.has_lost_quorum() || (is_alone && !inputs.other_clusters().is_empty()))
                 .then(|| "there is no leader".to_owned())
         };
         let trouble = trouble.or(obstacle).or_else(no_quorum);
@@ -331,11 +339,11 @@ impl<M: Machine> Driver<M> {
                 if !self.rounds.borrow().has_begun || self.members.own.lock().stops > 0 => {}
             Decision::Epoch(_) if self.engine.stop.reason().is_some() => {}
             Decision::Epoch(step) => formation.take_epoch_step(step).await?,
-            Decision::AwaitRecord { reason, is_earlier } => {
+            Decision::AwaitRecord { reason, is_fenced } => {
                 formation.hold_for_record(reason);
-                if is_earlier && formation.awaited_record().is_none() {
+                if is_fenced && formation.awaited_record().is_none() {
                     formation
-                        .await_record(Awaited::Earlier)
+                        .await_record(Awaited::Fenced)
                         .await
                         .map_err(Setback::Wait)?;
                 }
@@ -346,7 +354,7 @@ impl<M: Machine> Driver<M> {
                 if inputs
                     .epoch
                     .as_ref()
-                    .is_some_and(|epoch| epoch.awaits == Some(Awaited::Earlier))
+                    .is_some_and(|epoch| epoch.awaits == Some(Awaited::Fenced))
                 {
                     formation.unmark(markers::AWAITS_RECORD).await;
                 }
@@ -408,10 +416,11 @@ impl<M: Machine> Driver<M> {
     async fn hold(&self, hold: Hold, inputs: &Inputs) {
         let Hold {
             reason,
+            other,
             addresses,
             replaced_by,
         } = hold;
-        self.formation.hold(reason);
+        self.formation.hold(reason, other);
         if !inputs.is_held {
             let addresses = addresses.join("\n");
             self.formation.mark(markers::OTHER_CLUSTER, &addresses).await;
@@ -426,7 +435,7 @@ impl<M: Machine> Driver<M> {
     async fn tell_members(&self, addresses: Vec<String>, inputs: &Inputs) {
         let is_held = |address: &String| {
             let mut found = inputs.found();
-            found.any(|(answer, node)| answer.address == *address && node.states(|node| node.is_held))
+            found.any(|(answer, node)| answer.address == *address && node.is_held())
         };
         let mut members = self.members.addresses();
         members.retain(|address| Some(address.as_str()) != self.formation.address() && !is_held(address));

@@ -23,6 +23,7 @@ mod rebuilt;
 mod recover;
 mod replace_state;
 mod restore;
+mod successor;
 
 use std::path::PathBuf;
 

@@ -45,7 +45,11 @@ pub struct RecoveryPlan {
     /// Whether the state of the survivor lets only clients with a token in: see
     /// [`Node::require_tokens_by`](crate::Node::require_tokens_by).
     pub requires_tokens: bool,
+    /// What an operator should know before the recovery: a silent node with a newer log, and other clusters that answer.
+    pub warnings: Vec<String>,
     participants: Participants,
+    /// The survivor that the operator has named.
+    confirmed: Option<NodeId>,
 }
 
 /// A node that takes part in a recovery.
@@ -97,8 +101,34 @@ impl RecoveryPlan {
             missing_voters: missing.into_iter().collect(),
             lost_entries: committed.unwrap_or(0).saturating_sub(kept.last_index.get()),
             requires_tokens: survivor.details.requires_tokens,
+            warnings: Vec::from_iter(participants.newer_log()),
             participants,
+            confirmed: None,
         })
+    }
+
+    /// Lets the recovery take place only from the log of this node, which an earlier plan has shown. It then also takes place
+    /// if a silent node is known to have a newer log.
+    #[must_use]
+    pub const fn with_survivor(mut self, survivor: NodeId) -> Self {
+        self.confirmed = Some(survivor);
+        self
+    }
+
+    /// I28: a recovery gives up only the writes of which its operator was told.
+    fn check(&self, confirmed: Option<NodeId>) -> Result<(), MembershipError> {
+        let survivor = self.survivor;
+        match (confirmed, self.participants.newer_log()) {
+            (Some(confirmed), _) if confirmed != survivor => Err(refused(format!(
+                "the plan has changed: node {survivor} has the newest log that answers, not node {confirmed}. Nothing was \
+                 changed. Show the plan again"
+            ))),
+            (None, Some(newer)) => Err(refused(format!(
+                "{newer}. Nothing was changed. Start that node. To give its writes up, name node {survivor} as the \
+                 survivor: `concord cluster recover --yes --survivor {survivor}`"
+            ))),
+            (Some(_), _) | (None, None) => Ok(()),
+        }
     }
 
     /// Returns whether a cluster is the result of this recovery, or of a later one.
@@ -127,7 +157,16 @@ pub(crate) async fn plan<M: Machine>(
         addresses.extend(further);
         inputs = formation.survey(Scope::Everyone(addresses)).await;
     }
-    RecoveryPlan::of(survivor::participants(&inputs).map_err(refused)?)
+    formation.note_findings(&inputs, true);
+    let mut plan = RecoveryPlan::of(survivor::participants(&inputs).map_err(refused)?)?;
+    let others = inputs.other_clusters();
+    let others = others.iter().filter(|other| other.id != plan.cluster_id).map(|other| {
+        let other = other.status(&inputs);
+        let state = if other.serves { "serves" } else { "serves no client" };
+        format!("another cluster answers, and {state}: {other}. The recovered cluster may stop it, and lacks its writes")
+    });
+    plan.warnings.extend(others.collect::<Vec<_>>());
+    Ok(plan)
 }
 
 /// See [`Node::recover`](crate::Node::recover).
@@ -135,7 +174,9 @@ pub(crate) async fn carry_out<M: Machine>(
     formation: &Formation<M>,
     plan: RecoveryPlan,
 ) -> Result<RecoveryPlan, MembershipError> {
+    plan.check(plan.confirmed)?;
     let (cluster_id, attempt) = (plan.cluster_id, formation.draw());
+    let (confirmed, newest_seen, warnings) = (plan.confirmed, plan.participants.newest_seen, plan.warnings);
     let request = |step| RecoveryRequest {
         cluster_id,
         attempt,
@@ -153,10 +194,13 @@ pub(crate) async fn carry_out<M: Machine>(
                 profile,
             });
         }
-        let plan = RecoveryPlan::of(Participants {
+        let mut plan = RecoveryPlan::of(Participants {
             cluster_id,
             nodes: frozen,
+            newest_seen,
         })?;
+        plan.check(confirmed)?;
+        plan.warnings = warnings;
         let survivor = plan.participants.survivor().map_err(refused)?;
         match formation.send(survivor, request(RecoveryStep::Recover)).await {
             Ok(_) => Ok(plan),

@@ -9,15 +9,15 @@ use futures::future::{BoxFuture, FutureExt as _};
 use super::{Inner, Node};
 use crate::backups::backup::BackupRepository;
 use crate::lifecycle::bootstrap::epoch::record::End;
-use crate::lifecycle::bootstrap::epoch::{self, Place};
+use crate::lifecycle::bootstrap::epoch::{self, Attempts, RecordStore};
 use crate::phase::Phase;
 use crate::status::{EpochStatus, TakeoverStatus};
 use crate::tasks::spawn_alone;
 
-type Uploaded<'a> = Result<(End, tokio::sync::MutexGuard<'a, ()>), String>;
+type Uploaded<'a> = Result<((End, Attempts), tokio::sync::MutexGuard<'a, ()>), String>;
 
 impl<M: Machine> Node<M> {
-    /// Gives a node with [`StartRules::from_archive`](crate::config::StartRules::from_archive) the place of its archive. Call
+    /// Gives a node with [`StartRules::from_archive`](crate::config::StartRules::from_archive) the archive location. Call
     /// it before [`Node::begin`]. Only the first call has an effect.
     ///
     /// The last voter calls `upload` when it stops. That must wait until the archive can restore the state after an entry,
@@ -28,16 +28,17 @@ impl<M: Machine> Node<M> {
         upload: impl Fn(LogIndex) -> BoxFuture<'static, Result<u64, String>> + Send + Sync + 'static,
     ) {
         let (formation, driver) = (&self.inner.formation, &self.inner.server.driver);
-        if formation.use_place(Place::new(backups), Box::new(upload)) {
+        if formation.use_store(RecordStore::new(backups), Box::new(upload)) {
             let driver = Arc::clone(driver);
             spawn_alone(epoch::keep(Arc::clone(formation), move || {
                 driver.request_round();
             }));
+            spawn_alone(super::record_lease::hand_over(Arc::clone(&self.inner)));
         }
     }
 
     /// Returns whether the entries of this node may go to the archive. They may not while the cluster record does not name
-    /// its log, or while the place may have lost that record.
+    /// its log, or while the location may have lost that record.
     pub fn may_archive(&self) -> bool {
         self.inner.may_archive()
     }
@@ -81,16 +82,16 @@ impl<M: Machine> Inner<M> {
 
     pub(super) fn may_archive(&self) -> bool {
         let (formation, lifecycle) = (&self.formation, &self.engine.lifecycle);
-        let is_in_doubt = formation.rules.from_archive && formation.epochs.is_place_in_doubt();
-        !is_in_doubt && !lifecycle.read(|state| matches!(state.phase, Phase::AwaitsRecord { .. }))
+        let may_be_elsewhere = formation.rules.from_archive && formation.epochs.may_be_elsewhere();
+        !may_be_elsewhere && !lifecycle.read(|state| matches!(state.phase, Phase::AwaitsRecord { .. }))
     }
 
     /// Uploads the rest of the log. No member joins, and none gets a vote, while the result exists.
     pub(super) fn upload_rest(&self) -> BoxFuture<'_, Uploaded<'_>> {
         let uploading = async {
-            let turn = tokio::time::timeout(super::STOP_TIMEOUT, self.members.hold()).await;
-            let turn = turn.map_err(|_| "a change of the members has not ended".to_owned())?;
-            Ok((self.formation.upload_rest().await?, turn))
+            let permit = tokio::time::timeout(super::STOP_TIMEOUT, self.members.hold()).await;
+            let permit = permit.map_err(|_| "a change of the members has not ended".to_owned())?;
+            Ok((self.formation.upload_rest().await?, permit))
         };
         uploading.boxed()
     }
@@ -98,7 +99,7 @@ impl<M: Machine> Inner<M> {
     pub(super) fn close_record<'a>(&'a self, uploaded: Uploaded<'a>) -> BoxFuture<'a, ()> {
         let closing = async move {
             let closed = match uploaded {
-                Ok((end, _turn)) => self.formation.close_record(end).await,
+                Ok(((end, attempts), _permit)) => self.formation.close_record(end, attempts).await,
                 Err(cause) => Err(cause),
             };
             if let Err(cause) = closed {

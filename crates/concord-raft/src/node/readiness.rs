@@ -1,7 +1,7 @@
 //! What a node that has caught up still waits for before it is first ready.
 //!
 //! A deploy stops the next old node when a new one is ready. So a new node is ready only when that stop cannot end the
-//! quorum. A node that has once been ready stays so: it serves its clients no worse because another one has failed.
+//! quorum, and cannot leave the data to a node that is unable to archive it. A node that has once been ready stays so: it serves its clients no worse because another one has failed.
 
 use concord_core::machine::Machine;
 
@@ -18,7 +18,9 @@ impl<M: Machine> Inner<M> {
             return None;
         }
         let obstacle = (!status.is_replica()).then(|| {
-            self.missing_vote(status)
+            self.formation
+                .missing_access()
+                .or_else(|| self.missing_vote(status))
                 .or_else(|| self.too_small(status))
                 .or_else(|| self.dead_voter(status))
         });

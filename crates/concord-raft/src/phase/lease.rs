@@ -13,8 +13,8 @@ use crate::mutants::mutant;
 use crate::ports::Clock;
 
 /// Why a node without a lease serves no client.
-pub(crate) const ENDED: &str = "the cluster has not renewed its record in the place of the archive in time, so another \
-     instance may take over. This node serves again when its leader reaches that place";
+pub(crate) const ENDED: &str = "the cluster has not renewed its record in the archive location in time, so another \
+     instance may take over. This node serves again when its leader reaches that location";
 
 /// The same for a node that has not caught up since its start.
 pub(crate) const AWAITED: &str = "this node waits until its leader has renewed the cluster record";

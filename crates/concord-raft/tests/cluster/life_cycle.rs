@@ -43,9 +43,8 @@ const fn outcome(mode: Mode, accident: Accident) -> (&'static [usize], &'static 
     match (mode, accident) {
         (Mode::SeedsWithIds, Accident::NewDiskAndAddress) => (&[2], "when it has been silent for 60 s"),
         (Mode::Etcd, Accident::NewDiskAndAddress) => (&[2], "etcdctl member add"),
-        // The settings of the first node name no other node.
-        (Mode::Join | Mode::Gossip | Mode::Etcd, Accident::RestoreOnEachNode) => (&[1, 2], SECOND_CLUSTER),
-        (_, Accident::RestoreOnEachNode) => (&[0, 1, 2], SECOND_CLUSTER),
+        // The first node has the highest revision, and in some modes its settings name no other node.
+        (_, Accident::RestoreOnEachNode) => (&[1, 2], SECOND_CLUSTER),
         _ => (&[], ""),
     }
 }
@@ -169,7 +168,7 @@ fn restore(site: &Site, n: usize) {
     let recover = move || {
         let survivor = Survivor::<Store>::open(Path::new("/data"), disk).unwrap();
         survivor
-            .force_new_cluster(Timestamp::new(1_700_000_000_000), &OsEntropy)
+            .force_new_cluster(Timestamp::new(1_700_000_000_000 - n as u64), &OsEntropy)
             .unwrap();
     };
     std::thread::spawn(recover).join().unwrap();
@@ -293,15 +292,15 @@ async fn two_of_five_voters_return_with_new_disks_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_clusters_of_one_serve_no_client_until_an_operator_chooses() {
+async fn of_two_clusters_of_one_the_smaller_waits_until_an_operator_chooses() {
     let mut site = Site::new(Mode::Seeds, 3);
-    for n in [0, 1] {
+    for n in [0, 1, 1] {
         run_alone(&mut site, n, true).await;
     }
     for n in 0..3 {
         site.start(n).await;
     }
-    site.ends("held", &[0, 1, 2], "wo clusters").await;
+    site.ends("held", &[0, 2], "wo clusters").await;
     assert!(matches!(
         site.cluster.try_put(0, "k", "w").await,
         Err(ProposeError::NotServing { .. })

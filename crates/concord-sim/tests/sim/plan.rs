@@ -200,6 +200,9 @@ pub(crate) enum Outage {
     AbsentSurvivor,
     PausedSuccessors,
     CutAnswer,
+    LeftoverMember,
+    EmptyCluster,
+    TwoRecoveries,
     /// The instances have no lasting disks: see `world/epochs.rs`.
     Diskless(Diskless),
 }
@@ -212,10 +215,13 @@ pub(crate) enum Diskless {
     IsolatedOwner,
     PausedOwner,
     Survivors,
+    OffAndOn,
+    WrongKey,
+    RacyBucket,
 }
 
 impl Outage {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::RecoveryInPartition,
         Self::CachedAnswers,
         Self::KillingDeploy,
@@ -227,6 +233,12 @@ impl Outage {
         Self::Diskless(Diskless::IsolatedOwner),
         Self::Diskless(Diskless::PausedOwner),
         Self::Diskless(Diskless::Survivors),
+        Self::LeftoverMember,
+        Self::EmptyCluster,
+        Self::TwoRecoveries,
+        Self::Diskless(Diskless::OffAndOn),
+        Self::Diskless(Diskless::WrongKey),
+        Self::Diskless(Diskless::RacyBucket),
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -242,6 +254,12 @@ impl Outage {
             Self::Diskless(Diskless::IsolatedOwner) => "without disks: an isolated owner",
             Self::Diskless(Diskless::PausedOwner) => "without disks: a paused owner",
             Self::Diskless(Diskless::Survivors) => "without disks: takeovers with survivors",
+            Self::LeftoverMember => "outage: a leftover member",
+            Self::EmptyCluster => "outage: an empty cluster",
+            Self::TwoRecoveries => "outage: two recoveries",
+            Self::Diskless(Diskless::OffAndOn) => "without disks: the setting off and on",
+            Self::Diskless(Diskless::WrongKey) => "without disks: a wrong key",
+            Self::Diskless(Diskless::RacyBucket) => "without disks: a race in the bucket",
         }
     }
 }

@@ -6,7 +6,9 @@ use std::fmt::Display;
 use concord_core::ids::NodeId;
 
 use super::part::PART_BYTES;
+use super::read_ahead::ReadAhead;
 use super::{Archive, Catalog, Link, Part, Series, is_gone};
+use crate::backups::backup::concurrently;
 use crate::storage::small_file::TEMPORARY;
 use crate::storage_error::StorageError;
 
@@ -30,7 +32,12 @@ impl Archive {
         if self.fork(series)?.is_some() {
             return Ok(found);
         }
-        let mut read = |part: &Part, damaged: &mut BTreeSet<Part>| match self.read_part(part) {
+        let mut ahead = ReadAhead::default();
+        let mut read = |part: &Part, all: &[Part], damaged: &mut BTreeSet<Part>| match ahead.read(
+            self,
+            part,
+            all.iter().skip_while(|other| *other != part).skip(1),
+        ) {
             Ok(content) => Ok(Some(content)),
             Err(error) if is_gone(&error) => Ok(None),
             Err(error @ StorageError::Corrupt { .. }) => {
@@ -39,13 +46,18 @@ impl Archive {
             }
             Err(error) => Err(error),
         };
-        for within in series.contained.chunk_by(|one, next| one.1 == next.1) {
-            if let Some((_, whole)) = within.first().filter(|(_, whole)| !damaged.contains(whole))
-                && read(whole, damaged)?.is_some()
-            {
-                within.iter().try_for_each(|(part, _)| self.remove(part))?;
-            }
+        let mut wholes: Vec<Part> = series.contained.iter().map(|(_, whole)| *whole).collect();
+        wholes.dedup();
+        wholes.retain(|whole| !damaged.contains(whole));
+        let mut intact = BTreeSet::new();
+        for whole in &wholes {
+            intact.extend(read(whole, &wholes, damaged)?.map(|_| *whole));
         }
+        let contained = series
+            .contained
+            .iter()
+            .filter(|(_, whole)| intact.contains(whole));
+        self.remove_all(&contained.map(|(part, _)| *part).collect::<Vec<_>>())?;
         'groups: for group in groups(series, damaged) {
             let [first, .., last] = group.as_slice() else {
                 continue;
@@ -53,7 +65,7 @@ impl Archive {
             let (mut entries, mut is_exact, mut reached) = (Vec::new(), false, first.after);
             let (mut previous, mut link) = (None, None);
             for part in &group {
-                let Some(content) = read(part, damaged)? else {
+                let Some(content) = read(part, &group, damaged)? else {
                     continue 'groups;
                 };
                 if Link::conflict(link, content.link_at(reached)) {
@@ -74,7 +86,7 @@ impl Archive {
                 (last.end, is_exact),
                 &entries,
             )?;
-            group.iter().try_for_each(|part| self.remove(part))?;
+            self.remove_all(&group)?;
         }
         found.append(&mut unlinked);
         Ok(found)
@@ -89,6 +101,15 @@ impl Archive {
         let own = format!("n{writer}{TEMPORARY}");
         let mut drafts = catalog.drafts.iter().filter(|(name, _)| name.ends_with(&own));
         drafts.try_for_each(|(name, _)| self.remove(name))
+    }
+
+    fn remove_all(&self, parts: &[Part]) -> Result<(), StorageError> {
+        let mut batches = parts.chunks(self.target.opened_at_once().max(1));
+        batches.try_for_each(|parts| {
+            concurrently(&*self.target, parts, |part| self.remove(part))
+                .into_iter()
+                .collect()
+        })
     }
 
     /// Removes a file, unless another node has done so.

@@ -1,4 +1,4 @@
-//! Rebuilds an earlier state: loads a base, and applies the entries after it. Holds one state and one part in memory.
+//! Rebuilds an earlier state: loads a base, and applies the entries after it. Holds one state and one part in memory, and a few small parts.
 
 use concord_core::calendar::text_ms;
 use std::cmp::Ordering;
@@ -10,6 +10,7 @@ use concord_core::ids::{LogIndex, Revision, Term, Timestamp};
 use concord_core::machine::{Machine, Meta};
 
 use super::part::Content;
+use super::read_ahead::ReadAhead;
 use super::{ATTEMPTS, Archive, Base, Catalog, Link, Mark, Part, is_gone};
 use crate::consensus::committed_entry::CommittedEntry;
 use crate::consensus::versions;
@@ -189,7 +190,7 @@ impl<'a, M: Machine> Replay<'a, M> {
         (last, upto): (Option<LogIndex>, Option<Timestamp>),
         proceed: &mut dyn FnMut(&M, Revision) -> bool,
     ) -> Result<(), Error> {
-        let (mut relisted, mut attempts) = (None, 0);
+        let (mut relisted, mut attempts, mut ahead) = (None, 0, ReadAhead::default());
         // The end stays that of the first listing, although the archive grows.
         let series = catalog.series_of(&self.base);
         let end = last.unwrap_or(series.map_or(self.reached.index, |series| series.end.index));
@@ -197,12 +198,16 @@ impl<'a, M: Machine> Replay<'a, M> {
             self.archive.check_open()?;
             let catalog = relisted.as_ref().unwrap_or(catalog);
             let series = catalog.series_of(&self.base);
-            let next = series.and_then(|series| series.parts_after(self.reached.index).first().copied());
+            let mut parts = series
+                .into_iter()
+                .flat_map(|series| series.parts_after(self.reached.index));
+            let next = parts.next().copied();
             let Some(part) = next.filter(|part| part.after <= self.reached.index) else {
                 let hole = catalog.hole(self.reached, next.map_or(end, |part| part.after));
                 return Err(Error::new(ErrorKind::Corrupt, hole));
             };
-            match self.archive.read_part(&part) {
+            let content = ahead.read(self.archive, &part, parts.take_while(|later| later.after < end));
+            match content {
                 Err(error) if is_gone(&error) && attempts < ATTEMPTS => {
                     attempts += 1;
                     relisted = Some(self.archive.catalog()?.of_history(catalog.history()));

@@ -26,6 +26,8 @@ pub(super) struct Directory {
     /// The folder of the cluster record, once this process has written there. Without it, the directory is another one,
     /// such as an empty mount point.
     record_folder: OnceLock<PathBuf>,
+    /// The data directory that contains it. A node would start empty in one that was created again.
+    pub(super) data_dir: Option<PathBuf>,
 }
 
 impl Directory {
@@ -34,6 +36,7 @@ impl Directory {
             directory,
             disk,
             record_folder: OnceLock::new(),
+            data_dir: None,
         }
     }
 
@@ -53,6 +56,17 @@ impl Directory {
             .map_err(|e| StorageError::io("look for", path, 0, e))
     }
 
+    fn create(&self, folder: &Path) -> Result<(), StorageError> {
+        let created = match &self.data_dir {
+            Some(data_dir) if !self.has(data_dir)? => Err(std::io::Error::new(
+                std::io::ErrorKind::NotFound,
+                "the data directory is gone",
+            )),
+            Some(_) | None => self.disk.create_dir_all(folder),
+        };
+        created.map_err(|e| StorageError::io("create directory", folder, 0, e))
+    }
+
     /// Creates the folder of a file, if it is missing.
     fn make_folder(&self, path: &Path) -> Result<(), StorageError> {
         let folder = path.parent().unwrap_or(&self.directory);
@@ -64,9 +78,7 @@ impl Directory {
                 let error = std::io::Error::new(std::io::ErrorKind::NotFound, cause);
                 return Err(StorageError::io("write to", &self.directory, 0, error));
             }
-            self.disk
-                .create_dir_all(folder)
-                .map_err(|e| StorageError::io("create directory", folder, 0, e))?;
+            self.create(folder)?;
             sync_parent(&*self.disk, folder)?;
             sync_parent(&*self.disk, &self.directory)?;
         }
@@ -119,9 +131,7 @@ impl BackupTarget for Directory {
         name: &BackupName,
         node_id: NodeId,
     ) -> Result<Box<dyn BackupDraft>, StorageError> {
-        self.disk
-            .create_dir_all(&self.directory)
-            .map_err(|e| StorageError::io("create directory", &self.directory, 0, e))?;
+        self.create(&self.directory)?;
         let (node, cluster) = (format!("-n{node_id}.backup"), format!("{cluster_id:032x}"));
         let is_leftover = |name: &&String| {
             let parts = name

@@ -143,6 +143,14 @@ impl BackupRepository {
         Self::new(Arc::new(Directory::new(directory, disk)))
     }
 
+    /// Does the same for a directory inside the data directory, which it never creates. That may have been moved.
+    #[doc(hidden)]
+    pub fn inside(data_dir: &Path, directory: &Path, disk: Arc<dyn Disk>) -> Self {
+        let mut target = Directory::new(directory.to_path_buf(), disk);
+        target.data_dir = Some(data_dir.to_path_buf());
+        Self::new(Arc::new(target))
+    }
+
     pub(crate) const fn target(&self) -> &Arc<dyn BackupTarget> {
         &self.target
     }
@@ -216,19 +224,7 @@ impl BackupRepository {
 
     /// Opens backups, several at once if the place answers slowly.
     fn open_all(&self, names: &[BackupName]) -> Vec<Result<BackupFile, StorageError>> {
-        let open = |names: &[BackupName]| names.iter().map(|name| self.open(name)).collect::<Vec<_>>();
-        let share = names.len().div_ceil(self.target.opened_at_once().max(1));
-        if share == names.len() {
-            return open(names);
-        }
-        std::thread::scope(|scope| {
-            let shares = names.chunks(share);
-            let readers: Vec<_> = shares.map(|names| scope.spawn(move || open(names))).collect();
-            let opened = readers.into_iter().map(|reader| reader.join());
-            opened
-                .flat_map(|files| files.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-                .collect()
-        })
+        super::concurrently(&*self.target, names, |name| self.open(name))
     }
 
     /// Returns the names, oldest first.

@@ -132,6 +132,29 @@ pub trait BackupTarget: Debug + Send + Sync + 'static {
     fn close(&self) {}
 }
 
+/// Makes a request for each item, several at once if the target answers slowly. Returns the results in their order.
+pub(crate) fn concurrently<T: Sync, R: Send>(
+    target: &dyn BackupTarget,
+    items: &[T],
+    request: impl Fn(&T) -> R + Sync,
+) -> Vec<R> {
+    let all = |items: &[T]| items.iter().map(&request).collect::<Vec<_>>();
+    let share = items.len().div_ceil(target.opened_at_once().max(1));
+    if share == items.len() {
+        return all(items);
+    }
+    std::thread::scope(|scope| {
+        let threads: Vec<_> = items
+            .chunks(share)
+            .map(|items| scope.spawn(move || all(items)))
+            .collect();
+        let results = threads.into_iter().map(|thread| thread.join());
+        results
+            .flat_map(|results| results.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
+
 fn no_folders(location: &Path) -> StorageError {
     StorageError::io(
         "keep an archive in",

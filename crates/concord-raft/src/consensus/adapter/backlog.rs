@@ -228,7 +228,7 @@ mod tests {
         }
     }
 
-    /// `docs/operations/capacity.md` has this figure.
+    /// `docs/reference/large-stores.md` has this figure.
     #[test]
     fn snapshots_cost_a_small_put_the_same_in_a_store_of_any_size() {
         for file_bytes in [64 << 20, 2 << 30, 8 << 30, 128 << 30] {

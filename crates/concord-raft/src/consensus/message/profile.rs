@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use concord_core::codec::DecodeError;
+use concord_core::ids::NodeId;
 
 use super::Body;
 use super::admin::{Acquaintance, Description, Seat, read_seat, write_seat};
@@ -72,6 +73,21 @@ pub(crate) struct Details {
     pub(crate) recovered_from: Option<RecoveredFrom>,
     /// For how long no other instance can take its cluster over. Zero if it has no lease.
     pub(crate) lease_left: Duration,
+    /// `None` from release 0.5.0, which ranks two clusters by their age.
+    pub(crate) findings: Option<Findings>,
+}
+
+/// What a node has found out about other histories.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Findings {
+    /// The cluster for which it has stopped serving, unless it has stopped for good.
+    pub(crate) yields_to: Option<u128>,
+    /// The newest log that has answered it since its cluster has lost the quorum, and the node with that log.
+    pub(crate) newest_log: Option<(LogPosition, NodeId)>,
+    /// The claim for which its directory was made.
+    pub(crate) claim: Option<u128>,
+    /// The `write_id` of the newest cluster record that it knows, unless its last request has failed.
+    pub(crate) record: Option<u128>,
 }
 
 /// The log with which a recovered cluster began.
@@ -117,6 +133,21 @@ impl Profile {
     /// Returns whether the node has a release with [`Details`], and they meet a condition.
     pub(crate) fn states(&self, condition: impl FnOnce(&Details) -> bool) -> bool {
         self.details.as_ref().is_some_and(condition)
+    }
+
+    /// Returns the findings of the node, if its release states them.
+    pub(crate) fn findings(&self) -> Option<Findings> {
+        self.details.as_ref()?.findings
+    }
+
+    /// Returns whether the node serves no client because of another cluster, or because of the cluster record.
+    pub(crate) fn is_held(&self) -> bool {
+        self.states(|details| details.is_held)
+    }
+
+    /// Returns the last entry of its log.
+    pub(crate) fn last(&self) -> Option<LogPosition> {
+        self.details.as_ref()?.last
     }
 
     /// Returns whether the node is the only member of a cluster without writes of clients.
@@ -208,6 +239,9 @@ impl Body for Details {
             from.last.write(out);
         });
         out.u32(u32::try_from(self.lease_left.as_millis()).unwrap_or(u32::MAX));
+        if let Some(findings) = &self.findings {
+            findings.write(out);
+        }
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -232,6 +266,33 @@ impl Body for Details {
                 })
             })?,
             lease_left: Duration::from_millis(reader.u32()?.into()),
+            findings: reader
+                .end()
+                .is_err()
+                .then(|| Findings::read(reader))
+                .transpose()?,
+        })
+    }
+}
+
+impl Body for Findings {
+    fn write(&self, out: &mut Writer) {
+        for id in [self.yields_to, self.claim, self.record] {
+            out.option(id.as_ref(), |out, id| out.u128(*id));
+        }
+        out.option(self.newest_log.as_ref(), |out, (last, node)| {
+            last.write(out);
+            out.u64(node.get());
+        });
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            yields_to: reader.option(Reader::u128)?,
+            claim: reader.option(Reader::u128)?,
+            record: reader.option(Reader::u128)?,
+            newest_log: reader
+                .option(|reader| Ok((LogPosition::read(reader)?, NodeId::new(reader.u64()?))))?,
         })
     }
 }

@@ -1,4 +1,4 @@
-//! The cluster record: one file in the place of the archive that says who may form or continue the cluster (ADR 91).
+//! The cluster record: one file in the archive location that says who may form or continue the cluster (ADR 91).
 //!
 //! ```text
 //!   keeper ── reads ──▶ Seen ──▶ decide ──▶ claim ──▶ load ──▶ restart ──▶ open ──▶ serve ──▶ close
@@ -7,27 +7,30 @@
 //!
 //! An *epoch* is the time from one claim or opening of the record to the next. The decisions are in `decision/epoch.rs`.
 
+mod access;
 mod closing;
 mod keeper;
 mod operator;
-mod place;
 pub(crate) mod record;
 mod steps;
-mod trial;
+mod store;
 
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use concord_core::error::Error;
 use concord_core::ids::LogIndex;
 use concord_core::machine::Machine;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
+pub(crate) use self::closing::Attempts;
 pub(crate) use self::keeper::keep;
 pub use self::operator::Continuation;
-pub(crate) use self::place::Place;
 use self::record::ClusterRecord;
+pub(crate) use self::store::RecordStore;
 use super::Formation;
 use crate::lifecycle::decision::epoch::{EpochInputs, Seen};
 use crate::mutants::mutant;
@@ -38,18 +41,20 @@ use crate::storage_error::StorageError;
 /// Waits until the archive can restore the state after an entry. Returns the history that has it.
 pub(crate) type Upload = Box<dyn Fn(LogIndex) -> BoxFuture<'static, Result<u64, String>> + Send + Sync>;
 
-/// How long a request to the place may take. A node with a lease gives up earlier.
+/// How long a request to the location may take. A node with a lease gives up earlier.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a start waits for the first answer of the place. Counted in longest election timeouts.
+/// How long a start waits for the first answer of the location. Counted in longest election timeouts.
 const FIRST_ANSWER: u32 = 3;
 
 /// What a node knows of the cluster record.
 pub(crate) struct Epochs<M> {
-    pub(crate) place: OnceLock<(Place, Upload)>,
+    pub(crate) store: OnceLock<(RecordStore, Upload)>,
     known: Mutex<Known>,
     /// Makes the keeper read the record now.
     pub(crate) wake: Notify,
     uptime: Uptime,
+    /// The claim for which the directory was made, if this start is its first.
+    pub(super) own_claim: Option<u128>,
     /// The state with which the next start begins.
     pub(crate) loaded: Mutex<Option<Source<M>>>,
     /// Why this node has stopped without closing the record.
@@ -62,17 +67,23 @@ struct Known {
     outcome: Option<Result<(), Failure>>,
     /// The last record that was read or written, and when this node first saw it.
     record: Option<(ClusterRecord, Duration)>,
+    /// The number of the first version that it has seen.
+    first_number: Option<u64>,
+    /// When a node without a cluster last asked it.
+    asked_at: Option<Instant>,
+    /// Whether it can open the newest base of the archive. `None`: it has not tried yet.
+    access: Option<Result<(), Error>>,
     /// Counts the writes of this node. A read that overlaps one may be outdated.
     writes: u64,
     /// The id of the last claim that this node has tried.
     claim: Option<u128>,
     /// Whether it loads the archive.
     is_loading: bool,
-    /// Whether the last answer of the place lacked a record that this node had seen there.
+    /// Whether the last answer of the location lacked a record that this node had seen there.
     is_lost: bool,
 }
 
-/// Why the place is of no use.
+/// Why the location is of no use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Failure {
     Error(String),
@@ -81,10 +92,15 @@ enum Failure {
 }
 
 impl<M> Epochs<M> {
-    pub(crate) fn new(uptime: Uptime) -> Self {
+    pub(crate) fn new(uptime: Uptime, own_claim: Option<u128>) -> Self {
         Self {
-            place: OnceLock::new(),
-            known: Mutex::default(),
+            store: OnceLock::new(),
+            // The start that made the claim has read the archive.
+            known: Mutex::new(Known {
+                access: own_claim.map(|_| Ok(())),
+                ..Known::default()
+            }),
+            own_claim,
             wake: Notify::new(),
             uptime,
             loaded: Mutex::new(None),
@@ -97,7 +113,19 @@ impl<M> Epochs<M> {
         self.known.lock().record.clone().map(|(record, _)| record)
     }
 
-    /// Returns why the last request to the place has failed.
+    /// Returns the id by which a new node checks that it reads the same location as this one.
+    pub(super) fn stated_record(&self) -> Option<u128> {
+        let known = self.known.lock();
+        let (record, _) = known.record.as_ref().filter(|_| known.outcome == Some(Ok(())))?;
+        (record.number > 0).then_some(record.write_id)
+    }
+
+    /// Makes the keeper read the record often for a moment, because a new node may wait for that.
+    pub(super) fn note_new_node(&self) {
+        self.known.lock().asked_at = Some(Instant::now());
+    }
+
+    /// Returns why the last request to the location has failed.
     pub(crate) fn error(&self) -> Option<String> {
         let (Failure::Error(reason) | Failure::Unconditional(reason)) =
             self.known.lock().outcome.clone()?.err()?;
@@ -108,14 +136,17 @@ impl<M> Epochs<M> {
         self.known.lock().is_loading
     }
 
-    /// Returns whether the place may be another one than that of the record, such as an empty mount point.
-    pub(crate) fn is_place_in_doubt(&self) -> bool {
+    /// Returns whether the location may be another one than that of the record, such as an empty mount point.
+    pub(crate) fn may_be_elsewhere(&self) -> bool {
         let known = self.known.lock();
         known.is_lost || known.outcome.is_none()
     }
 
     fn note(&self, record: Option<ClusterRecord>) {
         let (now, mut known) = (self.uptime.now(), self.known.lock());
+        known
+            .first_number
+            .get_or_insert(record.as_ref().map_or(0, |record| record.number));
         let same = known
             .record
             .take()
@@ -143,7 +174,8 @@ impl<M: Machine> Formation<M> {
         if !self.rules.from_archive {
             return None;
         }
-        let (awaits, location) = (self.awaited_record(), self.place_name());
+        let (awaits, location) = (self.awaited_record(), self.location());
+        let has_followed_record = self.has_followed_record();
         let (now, known) = (self.epochs.uptime.now(), self.epochs.known.lock());
         let seen = match (&known.outcome, &known.record) {
             (None, _) if self.started.elapsed() < self.timing.election_max * FIRST_ANSWER => Seen::Unread,
@@ -165,56 +197,55 @@ impl<M: Machine> Formation<M> {
                 .flat_map(|(record, _)| record.members.clone())
                 .collect(),
             claim: known.claim,
+            first_number: known.first_number.unwrap_or(0),
+            has_followed_record,
             location,
             election_max: self.timing.election_max,
         })
     }
 
-    fn place_name(&self) -> String {
-        let place = self.epochs.place.get();
-        place.map_or_else(
-            || "the place of the archive".to_owned(),
-            |(place, _)| place.name(),
-        )
+    fn location(&self) -> String {
+        let store = self.epochs.store.get();
+        store.map_or_else(|| "the archive location".to_owned(), |(store, _)| store.name())
     }
 
-    /// Runs a request to the place, with a timeout that leaves time for another one before the lease ends.
-    async fn ask_place<T: Send + 'static>(
+    /// Runs a request to the location, with a timeout that leaves time for another one before the lease ends.
+    async fn ask_store<T: Send + 'static>(
         &self,
-        request: impl FnOnce(&Place) -> Result<T, StorageError> + Send + 'static,
+        request: impl FnOnce(&RecordStore) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, String> {
         let limit = self
             .rules
             .takeover_after
             .map_or(REQUEST_TIMEOUT, |after| REQUEST_TIMEOUT.min(after / 3));
-        self.ask_place_within(limit, request).await
+        self.ask_store_within(limit, request).await
     }
 
-    /// Runs a request to the place. A request that has timed out may still take effect.
-    async fn ask_place_within<T: Send + 'static>(
+    /// Runs a request to the location. A request that has timed out may still take effect.
+    async fn ask_store_within<T: Send + 'static>(
         &self,
         limit: Duration,
-        request: impl FnOnce(&Place) -> Result<T, StorageError> + Send + 'static,
+        request: impl FnOnce(&RecordStore) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, String> {
-        let (place, _) = self.epochs.place.get().ok_or("this node has not started yet")?;
-        let own = place.clone();
+        let (store, _) = self.epochs.store.get().ok_or("this node has not started yet")?;
+        let own = store.clone();
         match tokio::time::timeout(limit, self.blocking.run(move || request(&own))).await {
             Ok(answer) => answer.map_err(|error| error.with_cause()),
             Err(_) => Err(format!(
                 "{} has not answered within {} s",
-                place.name(),
+                store.name(),
                 limit.as_secs()
             )),
         }
     }
 
-    /// Reads the record. Returns whether the place has answered.
+    /// Reads the record. Returns whether the location has answered.
     async fn read_record(&self) -> bool {
         let (epochs, sent) = (&self.epochs, self.epochs.uptime.now());
         let writes = epochs.known.lock().writes;
         let seen = epochs.record().map_or(0, |record| record.number);
         match self
-            .ask_place(Place::read)
+            .ask_store(RecordStore::read)
             .await
             .and_then(|found| self.check_not_lost(found, seen))
         {
@@ -237,23 +268,20 @@ impl<M: Machine> Formation<M> {
         true
     }
 
-    /// Rejects a place that has lost the record. It may be an empty mount point, beside the real place.
+    /// Rejects a location that has lost the record. It may be an empty mount point, beside the real location.
     fn check_not_lost(
         &self,
         found: Option<ClusterRecord>,
         seen: u64,
     ) -> Result<Option<ClusterRecord>, String> {
-        let (number, place) = (
-            found.as_ref().map_or(0, |record| record.number),
-            self.place_name(),
-        );
-        let is_lost = number < seen.max(self.has_seen_record_in(&place).into());
+        let (number, store) = (found.as_ref().map_or(0, |record| record.number), self.location());
+        let is_lost = number < seen.max(self.has_seen_record_in(&store).into());
         self.epochs.known.lock().is_lost = is_lost;
         if !is_lost {
             return Ok(found);
         }
         Err(format!(
-            "{place} lacks the cluster record that this node has seen there. Check that it is mounted. If it was emptied \
+            "{store} lacks the cluster record that this node has seen there. Check that it is mounted. If it was emptied \
              for good, stop this node, delete the file `record-place` in its data directory, and start it again"
         ))
     }
@@ -263,7 +291,7 @@ impl<M: Machine> Formation<M> {
         let (epochs, sent) = (&self.epochs, self.epochs.uptime.now());
         (record.number, record.write_id) = (record.number.saturating_add(1), self.draw());
         let next = record.clone();
-        let written = self.ask_place(move |place| place.write(&next)).await;
+        let written = self.ask_store(move |store| store.write(&next)).await;
         match &written {
             Ok(true) => {
                 if self.is_open_here(&record) {
@@ -280,7 +308,16 @@ impl<M: Machine> Formation<M> {
 
     /// Returns whether a record lets the directory of this node serve.
     fn is_open_here(&self, record: &ClusterRecord) -> bool {
-        record.is_open() && record.names(self.identity().cluster_id, self.engine.log.last())
+        record.is_open() && self.is_named_by(record)
+    }
+
+    /// Returns whether a record describes the log of this node.
+    fn is_named_by(&self, record: &ClusterRecord) -> bool {
+        record.names(
+            self.identity().cluster_id,
+            self.engine.log.last(),
+            self.epochs.own_claim,
+        )
     }
 
     fn extend_lease(&self, from: Duration, of_record: Option<Duration>) {
@@ -289,8 +326,8 @@ impl<M: Machine> Formation<M> {
         }
     }
 
-    /// Gives this node the place of its record.
-    pub(crate) fn use_place(&self, place: Place, upload: Upload) -> bool {
-        self.rules.from_archive && self.epochs.place.set((place, upload)).is_ok()
+    /// Gives this node the location of its record.
+    pub(crate) fn use_store(&self, store: RecordStore, upload: Upload) -> bool {
+        self.rules.from_archive && self.epochs.store.set((store, upload)).is_ok()
     }
 }

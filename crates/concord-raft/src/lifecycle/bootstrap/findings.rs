@@ -4,15 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
 use tokio::time::Instant;
 
 use super::Formation;
 use crate::consensus::message::admin::Describe;
-use crate::lifecycle::decision::{self, Answer, Inputs, Source, reasons};
+use crate::lifecycle::decision::{self, Answer, Inputs, Source, reasons, survivor};
 use crate::limits::CALLERS_MAX;
 use crate::ports::PeerIdentity;
 use crate::status::OtherCluster;
+use crate::types::LogPosition;
 
 /// For how long a node ignores the surveys of a cluster that is of no concern to it. Otherwise the two would answer each
 /// survey with one of their own for ever.
@@ -30,6 +32,8 @@ pub(super) struct Memory {
     /// The callers whose answer has shown no such cluster, and when.
     ignored: BTreeMap<String, Instant>,
     others: Vec<OtherCluster>,
+    /// The newest log that has answered since the cluster has lost its quorum, and its node.
+    pub(super) newest_log: Option<(LogPosition, NodeId)>,
     /// Since when DNS has given answers that may be cut.
     pub(super) cut_since: Option<Instant>,
 }
@@ -53,12 +57,11 @@ impl<M: Machine> Formation<M> {
             Err(_) => answer.had_cluster && (own.is_none() || inputs.is_held),
         };
         let (shown, rest): (Vec<&Answer>, Vec<&Answer>) = inputs.answers.iter().partition(has_cluster);
-        let others = inputs.clusters(|answer, profile| inputs.shows_other_cluster(answer, profile));
-        let others = others.iter().filter(|_| own.is_some()).map(|other| OtherCluster {
-            cluster_id: other.id,
-            address: other.lowest_address().to_owned(),
-            serves: other.profile.has_leader && !other.profile.states(|details| details.is_held),
-        });
+        let others = inputs.other_clusters();
+        let others = others
+            .iter()
+            .filter(|_| own.is_some())
+            .map(|other| other.status(inputs));
         let mut memory = self.memory.lock();
         memory.others = others.take(CALLERS_MAX).collect();
         memory.had_cluster = shown
@@ -83,6 +86,11 @@ impl<M: Machine> Formation<M> {
                 .map(|found| found.id),
         };
         self.note_quorum(cluster_id.filter(|id| !inputs.has_quorum(*id)).map(|id| {
+            let newest = survivor::newest(inputs.nodes_of(id));
+            let newest = newest.and_then(|(_, node)| Some((node.last()?, node.description.node.node_id)));
+            let mut memory = self.memory.lock();
+            memory.newest_log = memory.newest_log.max(newest);
+            drop(memory);
             // Other nodes may have been without a quorum for longer than this one runs.
             let known = inputs.nodes_of(id).filter_map(|(_, node)| node.details.as_ref());
             let silence = own.map(|_| self.engine.silence());
@@ -96,6 +104,9 @@ impl<M: Machine> Formation<M> {
 
     /// Records that the cluster has had no quorum for at least this long, or with `None` that it has one.
     pub(crate) fn note_quorum(&self, missing_for: Option<Duration>) {
+        if missing_for.is_none() {
+            self.memory.lock().newest_log = None;
+        }
         let now = Instant::now();
         let since = missing_for.map(|time| now.checked_sub(time.min(QUORUM_LOST_AFTER)).unwrap_or(now));
         self.engine.lifecycle.change(|state| {
@@ -115,12 +126,19 @@ impl<M: Machine> Formation<M> {
         self.without_quorum() >= QUORUM_LOST_AFTER
     }
 
-    /// Adds the command of the recovery to what a node waits for, if the quorum is lost.
+    /// Adds the way out to what a node waits for, if its cluster has no quorum.
     pub(crate) fn with_way_out(&self, trouble: String) -> String {
-        if !self.has_lost_quorum() || self.engine.lifecycle.held().is_some() {
-            return trouble;
+        let serving = self.other_clusters().into_iter().find(|other| other.serves);
+        match serving {
+            _ if self.engine.lifecycle.held().is_some() => trouble,
+            Some(serving) if !self.without_quorum().is_zero() => {
+                format!("{trouble}. {}", reasons::leftover(&serving))
+            }
+            _ if self.has_lost_quorum() => {
+                format!("{trouble}. {}", reasons::quorum_lost(self.rules.members_only))
+            }
+            _ => trouble,
         }
-        format!("{trouble}. {}", reasons::quorum_lost(self.rules.members_only))
     }
 
     /// Returns the other clusters that the last survey has found.
@@ -135,6 +153,9 @@ impl<M: Machine> Formation<M> {
         let is_ignored = is_survey && own.is_some() && ignored.is_some_and(|since| since.elapsed() < IGNORE);
         if peer.cluster_id.is_some() && peer.cluster_id != own && !is_ignored {
             self.note_caller(address.clone());
+        }
+        if is_survey && peer.cluster_id.is_none() {
+            self.epochs.note_new_node();
         }
     }
 

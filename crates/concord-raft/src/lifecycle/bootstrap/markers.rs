@@ -35,8 +35,8 @@ pub(crate) const REPLACED: &str = "replaced";
 pub(crate) const RECOVERED_FROM: &str = "recovered-from";
 /// The directory serves only when the cluster record names it. The text is `closed`, `earlier`, or `claim` and an id.
 pub(crate) const AWAITS_RECORD: &str = "awaits-record";
-/// The node has seen the cluster record. The text is the place.
-pub(crate) const RECORD_PLACE: &str = "record-place";
+/// The node has seen the cluster record. The text is the archive location.
+pub(crate) const RECORD_LOCATION: &str = "record-place";
 
 /// The marks of a directory.
 #[derive(Debug)]
@@ -46,9 +46,19 @@ pub(crate) struct Marks {
     pub(crate) replaced_by: Option<String>,
     pub(super) recovered_from: Option<RecoveredFrom>,
     awaits_record: Option<Awaited>,
-    record_place: Option<String>,
+    record_location: Option<String>,
     /// The subdirectories with files of earlier epochs that may have writes that the cluster lacks.
     kept_epochs: Vec<PathBuf>,
+}
+
+impl Marks {
+    /// Returns the claim for which the directory was made, until it has served.
+    pub(super) const fn claim(&self) -> Option<u128> {
+        match self.awaits_record {
+            Some(Awaited::Claim(claim)) => Some(claim),
+            Some(Awaited::Closed | Awaited::Fenced) | None => None,
+        }
+    }
 }
 
 /// Rejects a directory that was refused as a copy. Returns its other marks. Blocks.
@@ -62,10 +72,21 @@ pub(crate) fn check(directory: &DataDirectory) -> Result<Marks, StartError> {
         return Err(StartError::Refused { reason });
     }
     let root = directory.root();
-    let names = directory
+    let mut names = directory
         .disk()
         .list(root)
         .map_err(|e| StorageError::io("list", root, 0, e))?;
+    // I28: from now on, the record says nothing about the writes in this directory.
+    let is_outdated = |name: &mut String| {
+        !directory.rules().from_archive && [AWAITS_RECORD, RECORD_LOCATION].contains(&name.as_str())
+    };
+    for path in names.extract_if(.., is_outdated).map(|name| root.join(name)) {
+        let removed = directory
+            .disk()
+            .remove(&path)
+            .and_then(|()| directory.disk().sync_dir(root));
+        removed.map_err(|e| StorageError::io("remove", &path, 0, e))?;
+    }
     Ok(Marks {
         // The mark of another directory is from an interrupted start of an epoch, and has replaced that of this one.
         awaits_record: match read(directory, AWAITS_RECORD)? {
@@ -73,14 +94,14 @@ pub(crate) fn check(directory: &DataDirectory) -> Result<Marks, StartError> {
             None => names
                 .iter()
                 .any(|name| name == AWAITS_RECORD)
-                .then_some(Awaited::Earlier),
+                .then_some(Awaited::Fenced),
         },
         kept_epochs: names
             .iter()
             .filter(|name| name.starts_with(EARLIER_EPOCH))
             .map(|name| root.join(name))
             .collect(),
-        record_place: read(directory, RECORD_PLACE)?,
+        record_location: read(directory, RECORD_LOCATION)?,
         other_cluster: read(directory, OTHER_CLUSTER)?.unwrap_or_default(),
         seen_cluster: read(directory, SEEN_CLUSTER)?,
         replaced_by: read(directory, REPLACED)?,
@@ -96,7 +117,7 @@ fn parse_awaited(text: &str) -> Awaited {
     match claim {
         Some(claim) => Awaited::Claim(claim),
         None if text == "closed" => Awaited::Closed,
-        None => Awaited::Earlier,
+        None => Awaited::Fenced,
     }
 }
 
@@ -104,7 +125,7 @@ pub(crate) fn awaited_text(awaited: Awaited) -> String {
     match awaited {
         Awaited::Closed => "closed".to_owned(),
         Awaited::Claim(claim) => format!("claim {claim:032x}"),
-        Awaited::Earlier => "earlier".to_owned(),
+        Awaited::Fenced => "earlier".to_owned(),
     }
 }
 
@@ -174,7 +195,7 @@ impl<M: Machine> Formation<M> {
         let (store_id, text) = (directory.stored().identity.store_id, text.to_owned());
         match name {
             SEEN_CLUSTER => self.marks.lock().seen_cluster = Some(text.clone()),
-            RECORD_PLACE => self.marks.lock().record_place = Some(text.clone()),
+            RECORD_LOCATION => self.marks.lock().record_location = Some(text.clone()),
             REPLACED => self.marks.lock().replaced_by = Some(text.clone()),
             AWAITS_RECORD => self.marks.lock().awaits_record = Some(parse_awaited(&text)),
             _ => {}
@@ -191,8 +212,15 @@ impl<M: Machine> Formation<M> {
         self.marks.lock().awaits_record
     }
 
-    pub(crate) fn has_seen_record_in(&self, place: &str) -> bool {
-        self.marks.lock().record_place.as_deref() == Some(place)
+    pub(crate) fn has_seen_record_in(&self, location: &str) -> bool {
+        self.marks.lock().record_location.as_deref() == Some(location)
+    }
+
+    /// Returns whether the directory was under a cluster record at its last start.
+    pub(crate) fn has_followed_record(&self) -> bool {
+        let marks = self.marks.lock();
+        marks.record_location.is_some()
+            || matches!(marks.awaits_record, Some(Awaited::Closed | Awaited::Claim(_)))
     }
 
     pub(crate) fn recovered_upto(&self) -> Option<LogPosition> {

@@ -1,6 +1,7 @@
 //! The phases in which a member serves no client.
 
 use concord_core::machine::Machine;
+use tokio::time::Instant;
 
 use super::Formation;
 use crate::error::StopReason;
@@ -32,11 +33,22 @@ impl<M: Machine> Formation<M> {
     }
 
     /// Keeps clients away from a member.
-    pub(crate) fn hold(&self, reason: String) {
+    pub(crate) fn hold(&self, reason: String, other: Option<u128>) {
+        let since = self.held_since().map_or_else(Instant::now, |(since, _)| since);
         self.switch_phase(
             |phase| !matches!(phase, Phase::Closing | Phase::Restarting(_)),
-            Phase::Held { reason },
+            Phase::Held { reason, since, other },
         );
+    }
+
+    /// Returns since when this node serves no client because of another cluster, and that cluster.
+    pub(super) fn held_since(&self) -> Option<(Instant, Option<u128>)> {
+        self.engine.lifecycle.read(|state| {
+            let Phase::Held { since, other, .. } = state.phase else {
+                return None;
+            };
+            Some((since, other))
+        })
     }
 
     /// Does the same until the cluster record names its log.

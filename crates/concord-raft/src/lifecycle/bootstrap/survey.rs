@@ -16,7 +16,7 @@ use super::{ANSWER_TIMEOUT, Formation, Setback};
 use crate::config::StartMode;
 use crate::consensus::interface::Consensus as _;
 use crate::consensus::message::admin::{Acquaintance, Describe, Seat};
-use crate::consensus::message::profile::{Details, Profile};
+use crate::consensus::message::profile::{Details, Findings, Profile};
 use crate::consensus::message::{self, Cause, Kind};
 use crate::lifecycle::decision::{Answer, Founding, Inputs, NextStart, Restart, Source};
 use crate::limits::{ADDRESS_BYTES_MAX, MEMBERS_MAX, SUGGESTIONS_ASKED_MAX, VOTERS_MAX};
@@ -113,16 +113,11 @@ impl<M: Machine> Formation<M> {
     pub(crate) async fn survey(&self, scope: Scope) -> Inputs {
         let (engine, seat, promise) = (&self.engine, self.seat(), self.promises.held());
         let promise = promise.filter(|_| self.identity().cluster_id.is_none());
-        let frozen_for = engine.lifecycle.read(|state| match state.phase {
-            Phase::Frozen { since, .. } => Some(since.elapsed()),
-            Phase::Outside
-            | Phase::Entering
-            | Phase::Joining
-            | Phase::Member
-            | Phase::Held { .. }
-            | Phase::AwaitsRecord { .. }
-            | Phase::Closing
-            | Phase::Restarting(_) => None,
+        let frozen_for = engine.lifecycle.read(|state| {
+            let Phase::Frozen { since, .. } = state.phase else {
+                return None;
+            };
+            Some(since.elapsed())
         });
         // The addresses that are asked must be those of this record.
         let (epoch, mut plan) = (self.epoch_inputs(), self.plan(&seat.peer.address).await);
@@ -142,6 +137,10 @@ impl<M: Machine> Formation<M> {
         };
         let founders = promise.iter().flat_map(|promise| &promise.members);
         members.extend(founders.map(|founder| founder.peer.address.clone()));
+        // I28: a later revision would be ahead of the answers, so each of two busy clusters could find its own to be higher.
+        let revision = self
+            .shows_all_writes()
+            .then(|| M::revision_of(&engine.views().load().view).get());
         let answers = self.ask_all(&plan, members, asked_max).await;
         if engine.is_sole_voter() && answers.iter().any(|answer| answer.profile.is_ok()) {
             // The state shows all writes only when the node has elected itself.
@@ -151,11 +150,15 @@ impl<M: Machine> Formation<M> {
         let shows_all_writes = self.shows_all_writes();
         let mut own = self.profile(&Describe { asker: seat });
         own.has_writes |= !shows_all_writes;
+        if let Some((details, revision)) = own.details.as_mut().zip(revision) {
+            details.revision = revision;
+        }
         let listen = LISTEN_MAX.min(self.timing.election_max * 2);
         let has_log = promise.is_some() && engine.raft.is_initialized().await.unwrap_or(false);
         let replaced_by = self.marks.lock().replaced_by.clone();
         Inputs {
-            is_held: own.states(|own| own.is_held),
+            is_held: own.is_held(),
+            yielded_for: self.held_since().map(|(since, _)| since.elapsed()),
             own,
             has_log,
             promise,
@@ -362,7 +365,6 @@ impl<M: Machine> Formation<M> {
             Some(StartMode::Discover(_)) => true,
             Some(StartMode::Alone) | None => false,
         };
-        let knows_leader = engine.leadership().borrow().leader.is_some();
         Profile {
             description: self.describe(asked),
             at_address: at_address.map(|(id, peer)| Seat {
@@ -372,7 +374,7 @@ impl<M: Machine> Formation<M> {
             asker_votes: same_id.or(at_address).is_some_and(|(id, _)| is_voter(*id)),
             seeks_asker,
             members: membership.nodes().count(),
-            has_leader: knows_leader && engine.silence() < self.timing.election_max * 2,
+            has_leader: self.has_leader(),
             applied: engine.views().load().applied.get(),
             has_writes: self.has_writes(),
             has_served: engine.lifecycle.read(|state| state.has_served),
@@ -382,6 +384,19 @@ impl<M: Machine> Formation<M> {
             token: self.rules.token,
             details: Some(self.details()),
         }
+    }
+
+    /// Returns whether this node has just heard a leader, or as the leader a quorum. What it remembers from before its start
+    /// does not count.
+    fn has_leader(&self) -> bool {
+        let (engine, metrics, within) = (&self.engine, self.engine.metrics(), self.timing.election_max * 2);
+        let has_heard = match engine.quorum_silence(&metrics) {
+            Some(silence) => {
+                silence < within && (metrics.last_quorum_acked.is_some() || engine.is_sole_voter())
+            }
+            None => engine.contact.hears_leader(within),
+        };
+        has_heard && engine.leadership().borrow().leader.is_some()
     }
 
     fn details(&self) -> Details {
@@ -403,6 +418,7 @@ impl<M: Machine> Formation<M> {
         let phase = engine.lifecycle.read(|state| state.phase.clone());
         let has_seen_cluster = phase.is_outside() && self.seen_cluster().is_some();
         let recovered_from = self.marks.lock().recovered_from;
+        let newest_log = self.memory.lock().newest_log;
         Details {
             seeds,
             cluster_name: self.rules.cluster_name.clone(),
@@ -444,6 +460,12 @@ impl<M: Machine> Formation<M> {
                 .lifecycle
                 .lease()
                 .map_or(Duration::ZERO, |lease| lease.left()),
+            findings: Some(Findings {
+                yields_to: self.held_since().and_then(|(_, other)| other),
+                newest_log,
+                claim: self.epochs.own_claim,
+                record: self.epochs.stated_record(),
+            }),
         }
     }
 }

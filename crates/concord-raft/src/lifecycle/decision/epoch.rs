@@ -1,27 +1,32 @@
-//! The decisions of a node whose cluster has a record in the place of its archive (I27).
+//! The decisions of a node whose cluster has a record in the archive location (I27).
 //!
 //! The record says which log is the cluster. For nodes with that log, and for new nodes that find one of them, the other
-//! rules apply. The table is in `docs/operations/without-disks.md`.
+//! rules apply. The table is in `docs/reference/life-cycle.md`.
 
 #[cfg(test)]
 mod tests;
 
-use std::cmp::Reverse;
 use std::time::Duration;
 
-use super::{Cause, Decision, Founding, Inputs, NextStart, Place, Restart, founder, joiner, member};
+use concord_core::ids::Revision;
+
+use super::{
+    Cause, Decision, Founding, Inputs, NextStart, Place, Restart, founder, joiner, member, reasons, survivor,
+};
 use crate::cluster_id::{self, Lineage};
 use crate::consensus::message::profile::Profile;
 use crate::lifecycle::bootstrap::epoch::record::{ClusterRecord, State, log_epoch};
 use crate::mutants::mutant;
+use crate::status::describe_cluster;
 use crate::storage::identity::ANY_CLUSTER;
-use crate::types::LogPosition;
 
 /// The time between two reads of the record by a leader, in longest election timeouts.
 pub(crate) const LEADER_READS: u32 = 10;
 /// How long a claim or the word of an operator must stand unchanged. A leader reads the record earlier, and a node that
 /// loads the archive renews its claim.
 const UNCHANGED: u32 = 15;
+/// How long a new node waits for the members to read its version of the record before it says so.
+const READ_BACK: u32 = 3;
 
 /// What a node knows of the record.
 #[derive(Clone, Debug)]
@@ -32,12 +37,16 @@ pub(crate) struct EpochInputs {
     pub(crate) members: Vec<String>,
     /// The last claim that this process has tried.
     pub(crate) claim: Option<u128>,
-    /// The place, for messages.
+    /// The number of the first version that this process has seen.
+    pub(crate) first_number: u64,
+    /// Whether the directory was under a record at its last start. Otherwise it may have writes that no record knows of.
+    pub(crate) has_followed_record: bool,
+    /// The location, for messages.
     pub(crate) location: String,
     pub(crate) election_max: Duration,
 }
 
-/// The result of the last request to the place.
+/// The result of the last request to the location.
 #[derive(Clone, Debug)]
 pub(crate) enum Seen {
     /// The first request has just begun.
@@ -45,7 +54,7 @@ pub(crate) enum Seen {
     Failed(String),
     /// The server ignores the conditions of writes.
     Refused(String),
-    /// The place has neither a record nor an archive.
+    /// The location has neither a record nor an archive.
     Empty,
     Found {
         record: Box<ClusterRecord>,
@@ -53,7 +62,7 @@ pub(crate) enum Seen {
     },
 }
 
-/// Why a directory serves only when the record names it, even while the place does not answer.
+/// Why a directory serves only when the record names it, even while the location does not answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Awaited {
     /// Its node has closed the record, or has tried to.
@@ -61,26 +70,28 @@ pub(crate) enum Awaited {
     /// It was made for this claim.
     Claim(u128),
     /// Its node has seen that its epoch is over.
-    Earlier,
+    Fenced,
 }
 
 /// A step towards the next epoch. Each has the record that it follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum EpochStep {
-    /// Claims the next epoch, and loads its state. `None`: the place is empty.
+    /// Claims the next epoch, and loads its state. `None`: the location is empty.
     Claim(Option<Box<ClusterRecord>>),
     /// Loads the state for the claim that this node has.
     Load(Box<ClusterRecord>),
     /// Names the directory of this node in the record.
     Open(Box<ClusterRecord>),
+    /// Writes the record again without a change, which members can only see if they use the same location.
+    Touch(Box<ClusterRecord>),
 }
 
-fn last_of(node: &Profile) -> Option<LogPosition> {
-    node.details.as_ref()?.last
+fn claim_of(node: &Profile) -> Option<u128> {
+    node.findings()?.claim
 }
 
 fn is_named(record: &ClusterRecord, node: &Profile) -> bool {
-    record.names(node.description.cluster_id, last_of(node))
+    record.names(node.description.cluster_id, node.last(), claim_of(node))
 }
 
 /// Returns the inputs without the answers of some members of clusters.
@@ -93,7 +104,7 @@ fn only(inputs: &Inputs, counts: impl Fn(&Profile) -> bool) -> Inputs {
     kept
 }
 
-/// Decides whether a new node claims an empty place.
+/// Decides whether a new node claims an empty location.
 fn form(inputs: &Inputs, location: &str) -> Decision {
     let explain = |reason: String| {
         format!(
@@ -108,10 +119,10 @@ fn form(inputs: &Inputs, location: &str) -> Decision {
     }
 }
 
-/// Lets a node wait. `is_earlier`: the epoch of its directory is over.
-fn wait(inputs: &Inputs, reason: String, is_earlier: bool) -> Decision {
+/// Lets a node wait. `is_fenced`: the epoch of its directory is over.
+fn wait(inputs: &Inputs, reason: String, is_fenced: bool) -> Decision {
     match inputs.own.description.cluster_id {
-        Some(_) => Decision::AwaitRecord { reason, is_earlier },
+        Some(_) => Decision::AwaitRecord { reason, is_fenced },
         None => Decision::Wait(reason),
     }
 }
@@ -120,12 +131,12 @@ pub(super) fn decide(inputs: &Inputs, epoch: &EpochInputs) -> Decision {
     let (is_member, location) = (inputs.own.description.cluster_id.is_some(), &epoch.location);
     match &epoch.seen {
         Seen::Refused(reason) => Decision::Stop(Cause::Unfenced(reason.clone())),
-        Seen::Unread if is_member => wait(inputs, super::reasons::READS_RECORD.to_owned(), false),
+        Seen::Unread if is_member => wait(inputs, reasons::READS_RECORD.to_owned(), false),
         Seen::Unread => Decision::Listen,
         Seen::Failed(reason) => without_record(inputs, epoch, reason),
         Seen::Empty if is_member && epoch.awaits.is_some() => {
             let reason = format!(
-                "{location} has no cluster record, but this directory serves only with one. Check the place. If the \
+                "{location} has no cluster record, but this directory serves only with one. Check the location. If the \
                  directory is the only copy, delete its file `awaits-record`, and start again"
             );
             wait(inputs, reason, false)
@@ -139,31 +150,34 @@ pub(super) fn decide(inputs: &Inputs, epoch: &EpochInputs) -> Decision {
             record,
             unchanged_for,
         } => {
+            let mut logs = inputs.nodes_of(record.cluster_id);
             let found = Found {
                 inputs,
                 epoch,
                 record,
                 unchanged_for: *unchanged_for,
+                has_continued: logs
+                    .any(|(_, node)| is_named(record, node) && record.ends_before(node.last())),
             };
-            if is_member {
-                found.as_member()
-            } else {
-                found.as_new_node()
+            match found.other_deployment() {
+                Some(reason) => wait(inputs, reason, false),
+                None if is_member => found.as_member(),
+                None => found.as_new_node(),
             }
         }
     }
 }
 
-/// A running cluster does not need the place. A new epoch does.
+/// A running cluster does not need the location. A new epoch does.
 fn without_record(inputs: &Inputs, epoch: &EpochInputs, reason: &str) -> Decision {
     let reason = format!("this node cannot use the cluster record: {reason}");
-    let serves = |node: &Profile| !node.states(|details| details.is_held);
+    let serves = |node: &Profile| !node.is_held();
     let Some(own_id) = inputs.own.description.cluster_id else {
         return joiner::decide(&only(inputs, serves)).unwrap_or(Decision::Wait(reason));
     };
-    let own_epoch = last_of(&inputs.own).map(log_epoch);
+    let own_epoch = inputs.own.last().map(log_epoch);
     let order = |node: &Profile| {
-        let epochs = last_of(node).map(log_epoch).zip(own_epoch);
+        let epochs = node.last().map(log_epoch).zip(own_epoch);
         let epochs = epochs.filter(|_| node.description.cluster_id == Some(own_id));
         epochs.map_or(std::cmp::Ordering::Equal, |(theirs, own)| theirs.cmp(&own))
     };
@@ -183,6 +197,8 @@ struct Found<'a> {
     epoch: &'a EpochInputs,
     record: &'a ClusterRecord,
     unchanged_for: Duration,
+    /// Whether the record is closed, but a node has later entries.
+    has_continued: bool,
 }
 
 impl Found<'_> {
@@ -197,13 +213,26 @@ impl Found<'_> {
 
     /// Returns whether the cluster of the record may still serve.
     fn may_run(&self) -> bool {
-        self.record.claim.is_none() && self.record.state != State::Closed
+        (self.record.claim.is_none() && self.record.state != State::Closed) || self.has_continued
+    }
+
+    /// Returns why this node must not use the location, if the record has another name. Members may change their name.
+    fn other_deployment(&self) -> Option<String> {
+        let (theirs, own) = self.record.name.as_deref().zip(self.inputs.cluster_name())?;
+        (theirs != own && !is_named(self.record, &self.inputs.own)).then(|| {
+            format!(
+                "{} belongs to the cluster.name {theirs:?}, but this node has {own:?}. Give each deployment an archive \
+                 location of its own",
+                self.epoch.location
+            )
+        })
     }
 
     /// Returns for how long the record must be unchanged before a claim. `None`: only an operator allows one.
     fn claim_after(&self) -> Option<Duration> {
         let (record, pause) = (self.record, self.epoch.election_max * UNCHANGED);
         match record.state {
+            _ if self.has_continued => None,
             _ if record.claim.is_some() => Some(pause),
             State::Closed => Some(Duration::ZERO),
             State::Abandoned => Some(pause.max(record.takeover_after.unwrap_or_default())),
@@ -232,7 +261,37 @@ impl Found<'_> {
         let has_members = self.record.number == 0 || named.nodes_of(self.record.cluster_id).next().is_some();
         joins
             .filter(|_| has_members && self.may_run() && !self.is_over(&named))
-            .unwrap_or_else(|| self.contend(&named))
+            .map_or_else(
+                || self.contend(&named),
+                |joins| self.compare_locations(&named).unwrap_or(joins),
+            )
+    }
+
+    /// A copy of the location also has the addresses of the members. So a new node joins them only when one of them states a
+    /// version that was written after its own start. `None`: it may join.
+    fn compare_locations(&self, named: &Inputs) -> Option<Decision> {
+        let (record, epoch) = (self.record, self.epoch);
+        let mut stated = named
+            .nodes_of(record.cluster_id)
+            .filter_map(|(address, node)| Some((address, node.findings()?.record?)));
+        let (address, _) = stated.clone().min()?;
+        if record.number == 0 || self.has_continued || !named.has_quorum(record.cluster_id) {
+            return None;
+        }
+        if record.number == epoch.first_number {
+            return Some(self.step(EpochStep::Touch));
+        }
+        if stated.any(|(_, write_id)| write_id == record.write_id) {
+            return None;
+        }
+        Some(match self.unchanged_for < epoch.election_max * READ_BACK {
+            true => Decision::Listen,
+            false => Decision::Wait(format!(
+                "{address} is a member in the cluster record, but does not read that record from {}. One of the two archive \
+                 locations may be a copy: give this node the location of the members, or run it where it cannot reach them",
+                epoch.location
+            )),
+        })
     }
 
     fn as_member(&self) -> Decision {
@@ -242,7 +301,7 @@ impl Found<'_> {
         let awaits = self
             .epoch
             .awaits
-            .filter(|awaits| *awaits != Awaited::Earlier || !is_reopened);
+            .filter(|awaits| *awaits != Awaited::Fenced || !is_reopened);
         if record.claim.is_some() && awaits == record.claim.map(Awaited::Claim) {
             return self.step(EpochStep::Open);
         }
@@ -257,7 +316,10 @@ impl Found<'_> {
         let has_closed = record
             .end
             .is_some_and(|end| end.store_id == inputs.seat().peer.store_id);
-        if record.claim.is_none() && (has_closed || (record.state == State::Open && awaits.is_some())) {
+        // I28: a claim has not served yet, so a newer log also takes the record back from it.
+        if record.ends_before(inputs.own.last())
+            || (record.claim.is_none() && (has_closed || (record.state == State::Open && awaits.is_some())))
+        {
             // This write also keeps a delayed one from closing the record.
             return self.step(EpochStep::Open);
         }
@@ -267,20 +329,45 @@ impl Found<'_> {
         self.contend(&named)
     }
 
+    /// I28: returns why this directory, which the record does not name, may have writes that nobody has given up.
+    fn unknown_writes(&self, own_id: u128) -> Option<String> {
+        let (record, epoch) = (self.record, self.epoch);
+        let epochs = self.inputs.own.last().map(log_epoch).zip(record.log_epoch);
+        let has_served = !matches!(epoch.awaits, Some(Awaited::Claim(_)));
+        let cause = if own_id != record.cluster_id
+            && !Lineage::of(own_id).is_related_to(Lineage::of(record.cluster_id))
+        {
+            "Give each cluster an archive location of its own"
+        } else if has_served && epochs.is_some_and(|(own, named)| own > named) {
+            "The directory is from a later epoch, so the location may be an older copy"
+        } else if own_id == record.cluster_id
+            && !epoch.has_followed_record
+            && !mutant!("archive-replaces-a-newer-log")
+        {
+            "The directory has run without cluster.from_archive, and another instance has continued from the archive since"
+        } else {
+            return None;
+        };
+        Some(format!(
+            "{} belongs to cluster {}, which may lack writes of this node, in cluster {}. {cause}. This node keeps its \
+             files. See \"Two histories\" in docs/operations/without-disks.md",
+            epoch.location,
+            describe_cluster(
+                record.cluster_id,
+                record.members.len(),
+                Revision::new(record.revision)
+            ),
+            describe_cluster(own_id, self.inputs.own.members, self.inputs.revision_of(own_id)),
+        ))
+    }
+
     fn with_other_log(&self, named: &Inputs) -> Decision {
         let (inputs, record) = (self.inputs, self.record);
         let (own_id, last) = (
             inputs.own.description.cluster_id.unwrap_or_default(),
-            last_of(&inputs.own),
+            inputs.own.last(),
         );
-        let is_related =
-            own_id == record.cluster_id || Lineage::of(own_id).is_related_to(Lineage::of(record.cluster_id));
-        if !is_related && inputs.own.has_writes {
-            let reason = format!(
-                "{} belongs to cluster {:032x}, and this node to {own_id:032x}. Give each cluster a place of its own, or \
-                 start this node with an empty data directory",
-                self.epoch.location, record.cluster_id
-            );
+        if let Some(reason) = self.unknown_writes(own_id).filter(|_| inputs.own.has_writes) {
             return wait(inputs, reason, false);
         }
         let members = named.clusters(|_, node| is_named(record, node)).pop();
@@ -315,8 +402,11 @@ impl Found<'_> {
             .takeover
             .filter(|takeover| takeover.former == own_id)
             .map(|takeover| takeover.index);
-        let has_more =
-            own_id != record.cluster_id && inputs.own.has_writes && last.map(|last| last.index) > kept;
+        // Only two races in the storage let the log of a lost claim serve.
+        let has_served_beside =
+            !matches!(self.epoch.awaits, Some(Awaited::Claim(_))) && record.names(Some(own_id), last, None);
+        let has_more = inputs.own.has_writes
+            && (has_served_beside || (own_id != record.cluster_id && last.map(|last| last.index) > kept));
         Decision::Restart(Restart {
             reason: format!(
                 "the directory of this node is from before epoch {}, and joins it",
@@ -337,36 +427,42 @@ impl Found<'_> {
     /// Decides for a node that has no cluster to serve in, or to join.
     fn contend(&self, named: &Inputs) -> Decision {
         let (inputs, record) = (self.inputs, self.record);
-        let is_earlier = !self.may_run() || !is_named(record, &inputs.own);
-        if record.claim.is_some() && record.claim == self.epoch.claim {
+        let is_fenced = !self.may_run() || !is_named(record, &inputs.own);
+        if record.claim.is_some() && record.claim == self.epoch.claim && !self.has_continued {
             return self.step(EpochStep::Load);
         }
         if inputs.seat().peer.is_replica() || !self.is_over(named) {
-            return wait(inputs, self.obstacle(named), is_earlier);
+            return wait(inputs, self.blocker(named), is_fenced);
         }
-        let survivors = named.nodes_of(record.cluster_id).filter(|(_, node)| {
-            is_named(record, node) && last_of(node).is_some() && !node.description.node.peer.is_replica()
-        });
-        let newest =
-            survivors.max_by_key(|(_, node)| (last_of(node), Reverse(node.description.node.node_id)));
-        // That node may lack the setting, or access to the place.
-        let is_its_turn = self.unchanged_for
+        let newest = survivor::newest(
+            named
+                .nodes_of(record.cluster_id)
+                .filter(|(_, node)| is_named(record, node)),
+        );
+        // That node may lack the setting, or access to the location.
+        let has_precedence = self.unchanged_for
             < self.claim_after().unwrap_or_default() + self.epoch.election_max * UNCHANGED * 2;
         match newest
-            .filter(|(_, node)| record.state != State::Closed && is_its_turn && !node.is_of(inputs.seat()))
+            .filter(|(_, node)| record.state != State::Closed && has_precedence && !node.is_of(inputs.seat()))
         {
             Some((address, _)) => wait(
                 inputs,
                 format!("{address} has the newest log, and takes the cluster over"),
-                is_earlier,
+                is_fenced,
             ),
             None => self.step(|record| EpochStep::Claim(Some(record))),
         }
     }
 
-    fn obstacle(&self, named: &Inputs) -> String {
+    fn blocker(&self, named: &Inputs) -> String {
         let (record, location) = (self.record, &self.epoch.location);
         let epoch = record.epoch;
+        if self.has_continued {
+            return format!(
+                "the cluster in {location} has run since its record was closed. This node waits until a node with those \
+                 writes opens the record again"
+            );
+        }
         if record.claim.is_some() {
             return format!("another instance begins epoch {epoch} of the cluster in {location}");
         }
@@ -388,8 +484,12 @@ impl Found<'_> {
             ),
             (_, []) => format!("the cluster record in {location} is open, so another instance may still run"),
             (_, members) => format!(
-                "the cluster record in {location} is open, but no member answers at {}",
-                members.join(", ")
+                "the cluster record in {location} is open, but no member answers at {} ({})",
+                members.join(", "),
+                match reasons::silent_seeds(self.inputs) {
+                    causes if causes.is_empty() => "other nodes have these addresses".to_owned(),
+                    causes => causes,
+                }
             ),
         };
         match self.claim_after() {
@@ -399,7 +499,7 @@ impl Found<'_> {
             ),
             None => format!(
                 "{silence}. If all of its instances have ended, run `concord backup continue {location} --yes`. That loses \
-                 the writes of their last archive interval, about a second"
+                 the writes that the archive lacks, and the command shows where it ends"
             ),
         }
     }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use concord_core::ids::NodeId;
+use concord_core::ids::{NodeId, Revision};
 
 use crate::cluster_id::{Lineage, Origin};
 use crate::config::StartRules;
@@ -12,6 +12,7 @@ use crate::consensus::message::admin::{PromiseRequest, Seat};
 use crate::consensus::message::profile::{Details, Profile};
 use crate::mutants::mutant;
 use crate::ports::PeerAddress;
+use crate::status::OtherCluster;
 
 /// Everything that a decision depends on.
 #[derive(Clone, Debug)]
@@ -30,6 +31,8 @@ pub(crate) struct Inputs {
     pub(crate) is_removed: bool,
     /// Whether it has stopped serving because of another cluster.
     pub(crate) is_held: bool,
+    /// For how long it has yielded to that cluster.
+    pub(crate) yielded_for: Option<Duration>,
     /// Whether a cluster that misses this node may not have called yet.
     pub(crate) is_listening: bool,
     /// For how long it has been frozen for a recovery.
@@ -109,6 +112,17 @@ impl Cluster<'_> {
         let addresses = self.through.iter().map(|member| member.address.as_str());
         addresses.min().unwrap_or(self.address)
     }
+
+    /// Returns what an operator is shown of it.
+    pub(crate) fn status(&self, inputs: &Inputs) -> OtherCluster {
+        OtherCluster {
+            cluster_id: self.id,
+            address: self.lowest_address().to_owned(),
+            serves: inputs.has_quorum(self.id) && !inputs.has_yielded(self.id),
+            members: self.profile.members,
+            revision: inputs.revision_of(self.id),
+        }
+    }
 }
 
 impl Inputs {
@@ -151,6 +165,24 @@ impl Inputs {
         let has_majority = |voters: &Vec<Seat>| voters.iter().filter(is_answering).count() * 2 > voters.len();
         let newest = details.max_by_key(|details| details.last);
         newest.is_some_and(|newest| !newest.voters.is_empty() && newest.voters.iter().all(has_majority))
+    }
+
+    /// Returns whether all answering nodes of a cluster have stopped serving.
+    pub(super) fn has_yielded(&self, cluster_id: u128) -> bool {
+        self.nodes_of(cluster_id).all(|(_, node)| node.is_held())
+    }
+
+    /// Returns the highest revision among the answering nodes of a cluster.
+    pub(super) fn revision_of(&self, cluster_id: u128) -> Revision {
+        let details = self
+            .nodes_of(cluster_id)
+            .filter_map(|(_, node)| node.details.as_ref());
+        Revision::new(details.map(|details| details.revision).max().unwrap_or(0))
+    }
+
+    /// Returns the other clusters that this node may belong in.
+    pub(crate) fn other_clusters(&self) -> Vec<Cluster<'_>> {
+        self.clusters(|answer, node| self.shows_other_cluster(answer, node))
     }
 
     fn shares_seed(&self, theirs: &Details) -> bool {

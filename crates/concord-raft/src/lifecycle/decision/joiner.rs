@@ -37,19 +37,23 @@ pub(crate) fn only_cluster(inputs: &Inputs) -> Result<Option<Cluster<'_>>, Strin
     }
     let mut ids: BTreeSet<u128> = inputs.suggested.iter().copied().filter(may_join).collect();
     ids.extend(clusters.iter().map(|cluster| cluster.id));
+    let is_replaced = |id: u128| clusters.iter().any(|other| cluster_id::replaces(other.id, id));
+    let is_used = |id: u128| inputs.has_quorum(id) && inputs.nodes_of(id).any(|(_, node)| node.has_writes);
     // A cluster that has yielded to another one takes no members.
-    let has_yielded = |id: &u128| {
-        let is_ranked =
-            inputs.resolves_seeds || clusters.iter().any(|other| cluster_id::replaces(other.id, *id));
-        let mut nodes = inputs.nodes_of(*id);
-        is_ranked && nodes.any(|(_, node)| node.states(|details| details.is_held))
+    let has_yielded = |id: u128| {
+        (inputs.resolves_seeds || is_replaced(id)) && inputs.nodes_of(id).any(|(_, node)| node.is_held())
     };
-    if !ids.iter().all(has_yielded) && !mutant!("empty-node-joins-one-of-two-clusters") {
-        ids.retain(|id| !has_yielded(id));
+    // Nor do leftover members, beside a cluster that is in use.
+    let is_leftover = |id: u128| {
+        let outlives = |other: u128| is_used(other) && !has_yielded(other) && !is_replaced(other);
+        inputs.resolves_seeds && !inputs.has_quorum(id) && clusters.iter().any(|other| outlives(other.id))
+    };
+    if !ids.iter().all(|id| has_yielded(*id)) && !mutant!("empty-node-joins-one-of-two-clusters") {
+        ids.retain(|id| !has_yielded(*id) && !is_leftover(*id));
     }
     // I14: only an operator can say which of several clusters is meant.
     if ids.len() > 1 && !mutant!("empty-node-joins-one-of-two-clusters") {
-        return Err(reasons::two_clusters(&ids, &clusters));
+        return Err(reasons::two_clusters(inputs, &ids, &clusters));
     }
     Ok(clusters.into_iter().find(|cluster| ids.contains(&cluster.id)))
 }

@@ -6,7 +6,7 @@ use super::inputs::Cluster;
 use super::{Cause, Decision, Hold, Inputs, NextStart, Place, Restart, rank, reasons};
 use crate::cluster_id::{self, Lineage, Origin};
 use crate::consensus::message::admin::{Acquaintance, Seat};
-use crate::consensus::message::profile::Profile;
+use crate::consensus::message::profile::{Details, Profile};
 use crate::consensus::message::{self, Refusal};
 use crate::generation;
 use crate::mutants::mutant;
@@ -87,34 +87,56 @@ fn successor<'a>(own: &Seat, profile: &'a Profile) -> Option<&'a Seat> {
     (member.node_id == own.node_id && is_later).then_some(member)
 }
 
-/// I14: decides whether this member serves beside the other clusters that it has found.
+/// I14, I28: decides whether this member serves beside the other clusters that it has found.
 fn beside_others(inputs: &Inputs) -> Decision {
-    let others = inputs.clusters(|answer, profile| inputs.shows_other_cluster(answer, profile));
+    let others = inputs.other_clusters();
     let mut outranking = others.iter().filter(|other| rank::yields_to(inputs, other));
     // A cluster that has itself yielded is of no use.
-    let serving = outranking
-        .clone()
-        .find(|other| !other.profile.states(|details| details.is_held));
+    let serving = outranking.clone().find(|other| !other.profile.is_held());
     if let Some(other) = serving.or_else(|| outranking.next()) {
         return leave_for(inputs, other).map_or_else(|| hold_for(inputs, other), Decision::Restart);
     }
-    let hold = |reason: String| {
+    let yields_to = inputs.own.findings().and_then(|found| found.yields_to);
+    let hold = |reason: String, other: Option<u128>| {
         Decision::Hold(Hold {
             reason,
+            other,
             addresses: Vec::new(),
             replaced_by: None,
         })
     };
     if let Some(successor) = &inputs.replaced_by {
-        return hold(reasons::replaced(successor));
+        return hold(reasons::replaced(successor), None);
     }
+    let former = others.iter().find(|other| Some(other.id) == yields_to);
+    if let Some(other) = former.filter(|other| may_have_served(inputs, other)) {
+        return hold_for(inputs, other);
+    }
+    // A quorum that has yielded also keeps the silent nodes of its cluster from serving.
+    let has_ended = former.is_some_and(|other| inputs.has_quorum(other.id) && inputs.has_yielded(other.id));
     let is_recovering = |(_, node): (_, &Profile)| node.states(|details| details.is_recovering);
     match (inputs.silent_cluster(), inputs.frozen_for) {
-        (Some(address), _) if inputs.is_held => hold(reasons::silent_cluster(address)),
+        (Some(address), _) if inputs.is_held && !has_ended => {
+            hold(reasons::silent_cluster(address), yields_to)
+        }
         (_, Some(time)) if time < FROZEN_MAX || inputs.found().any(is_recovering) => Decision::AwaitRecovery,
         _ if inputs.is_sole_voter && inputs.is_listening => Decision::Listen,
         _ => Decision::Serve,
     }
+}
+
+/// Returns whether the cluster that this member has yielded to may have served since, and has not yielded itself. An outage
+/// of that cluster must not give its clients to this one.
+fn may_have_served(inputs: &Inputs, other: &Cluster<'_>) -> bool {
+    let (time, has_quorum) = (
+        inputs.yielded_for.unwrap_or_default(),
+        inputs.has_quorum(other.id),
+    );
+    // A node states this time in whole seconds.
+    let had_no_quorum = |node: &Details| !has_quorum && node.without_quorum + Duration::from_secs(1) >= time;
+    let mut nodes = inputs.nodes_of(other.id).map(|(_, node)| node);
+    nodes.clone().any(|node| node.has_writes)
+        && nodes.any(|node| !node.is_held() && !node.states(had_no_quorum))
 }
 
 fn hold_for(inputs: &Inputs, other: &Cluster<'_>) -> Decision {
@@ -126,6 +148,7 @@ fn hold_for(inputs: &Inputs, other: &Cluster<'_>) -> Decision {
             true => reasons::replaced(&format!("{:032x}", other.id)),
             false => reasons::second_cluster(inputs, other),
         },
+        other: (!is_for_good && inputs.replaced_by.is_none()).then_some(other.id),
         addresses: other
             .through
             .iter()

@@ -1,7 +1,12 @@
-//! Decides which of two clusters stops serving (I14, ADR 89).
+//! Decides which of two clusters stops serving (I28, ADR 105).
 //!
-//! The nodes of both clusters make the same comparison, and it rests on their ids. So at least one of the two stops, unless
-//! both are from an earlier release and have several voters.
+//! The nodes of both clusters call [`yields`] with the same facts, so at most one of the two stops. The facts can change
+//! between their calls. Then both may stop for a moment, and one serves again.
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
 
 use super::Inputs;
 use super::inputs::Cluster;
@@ -9,77 +14,167 @@ use crate::cluster_id::{self, Lineage, Origin};
 use crate::consensus::message::profile::Profile;
 use crate::mutants::mutant;
 
+/// A cluster, as far as its rank depends on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct History {
+    id: u128,
+    /// Whether it may have writes of clients.
+    has_writes: bool,
+    /// Whether it serves, or could do so if the other cluster stopped.
+    has_quorum: bool,
+    revision: u64,
+    members: usize,
+    is_sole_voter: bool,
+    /// Whether its settings lead to the other cluster.
+    seeks_other: bool,
+    has_served: bool,
+    /// Whether one of its nodes has release 0.5.0 or an earlier one.
+    has_old_node: bool,
+}
+
+/// What shows that two clusters belong to one deployment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Relation {
+    has_same_seed: bool,
+    /// Whether one was recovered from the other, or both from a third one.
+    has_same_family: bool,
+}
+
+/// I28: returns whether `own` must not serve beside `other`.
+fn yields(own: &History, other: &History, relation: Relation) -> bool {
+    // An operator, or `cluster.takeover_after`, has given the former cluster up.
+    if other.replaces(own, relation) {
+        return !mutant!("replaced-cluster-keeps-serving");
+    }
+    if own.replaces(other, relation) || !own.may_stop_for(other, relation) {
+        return false;
+    }
+    let can_both_serve = own.has_quorum && other.has_quorum;
+    match (can_both_serve, own.has_old_node, other.has_old_node) {
+        (true, true, _) => return old_node_yields(own, other, relation),
+        (true, false, true) => return !old_node_yields(other, own, relation),
+        (false, ..) | (true, false, false) => {}
+    }
+    if own.has_writes != other.has_writes && !mutant!("empty-cluster-outranks-data") {
+        return other.has_writes;
+    }
+    if !can_both_serve && !mutant!("leftover-member-outranks-a-cluster") {
+        return other.has_quorum && !own.has_writes;
+    }
+    own.rank(other, relation) < other.rank(own, relation) && !mutant!("outranked-cluster-keeps-serving")
+}
+
+impl History {
+    fn of(inputs: &Inputs, id: u128, best: &Profile) -> Self {
+        let nodes = inputs.nodes_of(id).map(|(_, node)| node);
+        Self {
+            id,
+            has_writes: nodes.clone().any(|node| node.has_writes),
+            has_quorum: inputs.has_quorum(id),
+            revision: inputs.revision_of(id).get(),
+            members: best.members,
+            is_sole_voter: best.members == 1
+                || best.states(|details| matches!(details.voters.as_slice(), [voters] if voters.len() == 1)),
+            seeks_other: best.seeks_asker,
+            has_served: best.has_served,
+            has_old_node: nodes.clone().any(|node| node.findings().is_none()),
+        }
+    }
+
+    fn lineage(&self) -> Lineage {
+        Lineage::of(self.id)
+    }
+
+    fn replaces(&self, former: &Self, relation: Relation) -> bool {
+        relation.has_same_family
+            && cluster_id::replaces(self.id, former.id)
+            && !(self.may_be_copy_of(former) && former.has_quorum)
+    }
+
+    /// An operator may make a single node from a backup or from a copied directory, while the original still works.
+    fn may_be_copy_of(&self, other: &Self) -> bool {
+        let lineage = self.lineage();
+        self.members == 1
+            && matches!(lineage.origin, Origin::Restored | Origin::RecoveredOffline)
+            && lineage.formed_at >= other.lineage().formed_at
+    }
+
+    /// An address can pass to another deployment. So an address alone stops only a sole voter, and a single node never stops
+    /// several members in this way.
+    fn may_stop_for(&self, other: &Self, relation: Relation) -> bool {
+        let origins = [self.lineage().origin, other.lineage().origin];
+        relation.has_same_seed
+            || (relation.has_same_family && origins.contains(&Origin::RecoveredOnline))
+            || (self.is_sole_voter && self.seeks_other && (self.members == 1 || other.members != 1))
+    }
+
+    fn is_sibling_of(&self, other: &Self, relation: Relation) -> bool {
+        let origins = [self.lineage().origin, other.lineage().origin];
+        relation.has_same_family && origins == [Origin::RecoveredOnline; 2]
+    }
+
+    /// Orders two clusters that can both serve. The greater one continues.
+    fn rank(&self, other: &Self, relation: Relation) -> impl Ord + use<> {
+        // A later recovery has the higher revision, because that jumps with the time. The earlier one has the higher id.
+        let is_sibling =
+            self.is_sibling_of(other, relation) && !mutant!("later-recovery-outranks-an-earlier-one");
+        (
+            !self.may_stop_for(other, relation),
+            !self.may_be_copy_of(other),
+            is_sibling.then_some(self.id),
+            // Two empty clusters need an order that never changes, because the one that yields gives its directory up.
+            self.has_writes.then_some(self.revision),
+            Reverse((self.lineage().formed_at, self.id)),
+        )
+    }
+}
+
+/// Returns what release 0.5.0 decides if both clusters have a leader. The other side must decide the opposite.
+fn old_node_yields(own: &History, other: &History, relation: Relation) -> bool {
+    if relation.has_same_family && cluster_id::replaces(other.id, own.id) {
+        return false;
+    }
+    if own.is_sibling_of(other, relation) {
+        return own.id < other.id;
+    }
+    let (ages, both) = ([own, other].map(|one| one.lineage().formed_at), [own, other]);
+    if relation.has_same_seed
+        && !relation.has_same_family
+        && ages != [0; 2]
+        && both.iter().any(|one| one.members != 1)
+        && both.iter().all(|one| one.members != 1 || one.has_writes)
+    {
+        return (own.lineage().formed_at, own.id) > (other.lineage().formed_at, other.id);
+    }
+    let rank = |one: &History| (one.has_writes, one.has_served, one.id);
+    let is_outranked = other.has_writes || !other.seeks_other || rank(own) < rank(other);
+    own.is_sole_voter
+        && own.may_stop_for(other, relation)
+        && (other.members != 1 || (own.members == 1 && is_outranked))
+}
+
 /// Returns whether this member must not serve beside another cluster.
 pub(super) fn yields_to(inputs: &Inputs, other: &Cluster<'_>) -> bool {
     let Some(own_id) = inputs.own.description.cluster_id else {
         return false;
     };
-    by_recovery(inputs, own_id, other)
-        .or_else(|| by_age(inputs, own_id, other))
-        .unwrap_or_else(|| {
-            inputs.is_sole_voter
-                && !mutant!("sole-voter-ignores-other-clusters")
-                && sole_voter_yields(inputs, other)
-        })
-}
-
-/// A recovered cluster outranks the one that it replaces. `None`: this rule does not decide.
-fn by_recovery(inputs: &Inputs, own_id: u128, other: &Cluster<'_>) -> Option<bool> {
-    let (own, theirs) = (Lineage::of(own_id), Lineage::of(other.id));
-    if !own.is_related_to(theirs) || inputs.has_other_name(other.profile) {
-        return None;
-    }
-    // A recovery of a stopped node may have used a copy. That stray node must not stop a cluster that works.
-    let is_unchecked =
-        |lineage: Lineage, members: usize| lineage.origin == Origin::RecoveredOffline && members == 1;
-    if cluster_id::replaces(other.id, own_id) {
-        let is_stray = is_unchecked(theirs, other.profile.members) && inputs.has_quorum(own_id);
-        return Some(!is_stray && !mutant!("replaced-cluster-keeps-serving"));
-    }
-    if cluster_id::replaces(own_id, other.id) {
-        return (!is_unchecked(own, inputs.own.members)).then_some(false);
-    }
-    // Two recoveries could not see each other.
-    let is_checked = |lineage: Lineage| lineage.origin == Origin::RecoveredOnline;
-    (is_checked(own) && is_checked(theirs)).then_some(own_id < other.id)
-}
-
-/// Of two clusters under one name, the younger one stops. `None`: this rule does not decide.
-fn by_age(inputs: &Inputs, own_id: u128, other: &Cluster<'_>) -> Option<bool> {
-    let (own, theirs) = (Lineage::of(own_id), Lineage::of(other.id));
-    let are_single = inputs.own.members == 1 && other.profile.members == 1;
-    if !other.is_under_own_name
-        || own.is_related_to(theirs)
-        || own.formed_at.max(theirs.formed_at) == 0
-        || are_single
-        || inputs.own.is_unused()
-        || other.profile.is_unused()
-    {
-        return None;
-    }
-    // An operator restores a backup because the former cluster is lost. A member of it may still run.
-    if own.origin == Origin::Restored && !other.profile.has_leader && !inputs.is_held {
-        return Some(false);
-    }
-    let is_younger = (own.formed_at, own_id) > (theirs.formed_at, other.id);
-    Some(is_younger && !mutant!("younger-cluster-keeps-serving"))
-}
-
-/// A sole voter needs no other node to serve, so it also yields where age decides nothing.
-fn sole_voter_yields(inputs: &Inputs, other: &Cluster<'_>) -> bool {
-    let (own, theirs) = (&inputs.own, other.profile);
-    if theirs.members != 1 {
-        // After a recovery, a minority of the former members may still run. It serves no client.
-        return theirs.has_leader || inputs.is_held || own.is_unused();
-    }
-    if own.members > 1 {
-        // A stray node never stops a cluster of several.
-        return false;
-    }
-    if theirs.has_writes || !theirs.seeks_asker {
-        return true;
-    }
-    // The other node makes the same comparison. A rank never falls, so the two do not both yield.
-    let rank = |node: &Profile| (node.has_writes, node.has_served, node.description.cluster_id);
-    rank(own) < rank(theirs)
+    let own = History {
+        is_sole_voter: inputs.is_sole_voter && !mutant!("sole-voter-ignores-other-clusters"),
+        seeks_other: true,
+        ..History::of(inputs, own_id, &inputs.own)
+    };
+    let mut theirs = History::of(inputs, other.id, other.profile);
+    // A cluster that has stopped for another reason would not serve in the place of this one.
+    theirs.has_quorum &= !inputs.nodes_of(other.id).all(|(_, node)| {
+        node.is_held()
+            && node
+                .findings()
+                .is_some_and(|found| found.yields_to != Some(own_id))
+    });
+    let relation = Relation {
+        has_same_seed: other.is_under_own_name,
+        has_same_family: own.lineage().is_related_to(theirs.lineage())
+            && !inputs.has_other_name(other.profile),
+    };
+    yields(&own, &theirs, relation)
 }

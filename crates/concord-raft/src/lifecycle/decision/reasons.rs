@@ -9,6 +9,7 @@ use super::{Inputs, Source};
 use crate::consensus::message::Cause;
 use crate::consensus::message::admin::Seat;
 use crate::consensus::message::profile::Profile;
+use crate::status::{OtherCluster, describe_cluster};
 
 /// Why a node with `cluster.allow_new = false` founds nothing.
 pub(crate) const NEW_CLUSTER_FORBIDDEN: &str = "this node has no data and has found no cluster, and cluster.allow_new forbids a new one. Start a node that has \
@@ -59,17 +60,10 @@ pub(super) fn copied(original: &Seat) -> String {
     )
 }
 
-pub(super) fn two_clusters(ids: &BTreeSet<u128>, clusters: &[Cluster<'_>]) -> String {
-    // The text does not depend on the order of the answers, so it is logged only once.
+pub(super) fn two_clusters(inputs: &Inputs, ids: &BTreeSet<u128>, clusters: &[Cluster<'_>]) -> String {
     let named = ids.iter().take(2).map(|id| {
-        let members = clusters
-            .iter()
-            .filter(|cluster| cluster.id == *id)
-            .flat_map(|cluster| &cluster.through);
-        match members.map(|member| &member.address).min() {
-            Some(address) => format!("{id:032x} at {address}"),
-            None => format!("{id:032x}"),
-        }
+        let found = clusters.iter().find(|cluster| cluster.id == *id);
+        found.map_or_else(|| format!("{id:032x}"), |found| found.status(inputs).to_string())
     });
     format!(
         "found members of two clusters, {}: stop the nodes of the wrong one, or start this node with --join and the \
@@ -79,21 +73,28 @@ pub(super) fn two_clusters(ids: &BTreeSet<u128>, clusters: &[Cluster<'_>]) -> St
 }
 
 pub(super) fn second_cluster(inputs: &Inputs, other: &Cluster<'_>) -> String {
+    let own = inputs.own.description.cluster_id.unwrap_or_default();
     format!(
-        "this node belongs to cluster {:032x}, but its peer {} belongs to another cluster, {:032x}. It keeps its data and \
-         serves no client. Choose the data to keep, and start the nodes of the other cluster, or of this one, with empty \
-         data directories. See \"Two clusters\" in docs/operations/outage.md",
-        inputs.own.description.cluster_id.unwrap_or_default(),
-        other.lowest_address(),
-        other.id
+        "this node belongs to cluster {}, but its peer belongs to another cluster, {}. This node keeps its data and serves \
+         no client. Keep the data directories of both, and see \"Two clusters\" in docs/operations/outage.md",
+        describe_cluster(own, inputs.own.members, inputs.revision_of(own)),
+        other.status(inputs)
+    )
+}
+
+/// Returns what a member without a quorum says in place of [`quorum_lost`].
+pub(crate) fn leftover(serving: &OtherCluster) -> String {
+    format!(
+        "Another cluster serves: {serving}. This node may be left over from an earlier one. See \"Two clusters\" in \
+         docs/operations/outage.md"
     )
 }
 
 pub(crate) fn replaced(successor: &str) -> String {
     format!(
         "a recovery has replaced the cluster of this node by cluster {successor}, which may lack writes that this node \
-         has. It keeps its files and serves no client. To let it join, start it with an empty data directory. See \"Old \
-         voters return\" in docs/operations/outage.md"
+         has. It keeps its files and serves no client. To continue with its writes instead, stop both clusters, and run \
+         `concord recover --force-new-cluster` on this directory. See \"Old voters return\" in docs/operations/outage.md"
     )
 }
 
@@ -134,7 +135,7 @@ pub(crate) const fn quorum_lost(is_in_place_of_etcd: bool) -> &'static str {
 pub(super) fn silent_cluster(address: &str) -> String {
     format!(
         "{address} has answered for another cluster, and is silent now. Start that node. If its cluster has ended, \
-         restart this node"
+         restart all nodes of this one with their data directories"
     )
 }
 

@@ -1,12 +1,15 @@
-//! Decides whether a cluster may be recovered on its running nodes, and from which of them (ADR 90).
+//! Decides whether a cluster may be recovered on its running nodes (ADR 90), and chooses the log for a recovery or a takeover.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::{Inputs, joiner};
+use concord_core::ids::NodeId;
+
+use super::{Inputs, joiner, reasons};
 use crate::cluster_id;
 use crate::consensus::message::profile::{Details, Profile};
 use crate::mutants::mutant;
+use crate::types::LogPosition;
 
 /// A node of the cluster that has answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +26,26 @@ pub(crate) struct Participants {
     pub(crate) cluster_id: u128,
     /// Sorted by node id, so that two recoveries meet at the first node that both reach.
     pub(crate) nodes: Vec<Participant>,
+    /// The newest log that any node has seen since the loss of the quorum, and its node.
+    pub(crate) newest_seen: Option<(LogPosition, NodeId)>,
+}
+
+/// Chooses the newest log among nodes of one cluster. It has every entry that any of the others knows to be committed.
+pub(crate) fn newest<'a, T>(nodes: impl Iterator<Item = (T, &'a Profile)>) -> Option<(T, &'a Profile)> {
+    let mut able =
+        nodes.filter(|(_, node)| node.last().is_some() && !node.description.node.peer.is_replica());
+    if mutant!("recovery-takes-any-log") {
+        return able.next();
+    }
+    // A leader may still append to its log.
+    let leads_in = |node: &Profile| node.details.as_ref().and_then(|details| details.leads_in);
+    able.max_by_key(|(_, node)| {
+        (
+            node.last(),
+            leads_in(node),
+            Reverse(node.description.node.node_id),
+        )
+    })
 }
 
 /// Returns the nodes that take part in a recovery, or why there is none.
@@ -36,7 +59,13 @@ pub(crate) fn participants(inputs: &Inputs) -> Result<Participants, String> {
         Some(own) => own,
         None => joiner::only_cluster(inputs)?.ok_or(NO_DATA)?.id,
     };
-    let successors = inputs.clusters(|answer, node| inputs.shows_other_cluster(answer, node));
+    if let Some(successor) = &inputs.replaced_by {
+        return Err(format!(
+            "the cluster was recovered already: {}",
+            reasons::replaced(successor)
+        ));
+    }
+    let successors = inputs.other_clusters();
     if let Some(successor) = successors
         .iter()
         .find(|other| cluster_id::replaces(other.id, cluster_id))
@@ -70,7 +99,13 @@ pub(crate) fn participants(inputs: &Inputs) -> Result<Participants, String> {
         }
     }
     nodes.sort_by_key(|node| node.profile.description.node.node_id);
-    Ok(Participants { cluster_id, nodes })
+    let witnesses = nodes.iter().map(|node| &node.profile).chain([&inputs.own]);
+    let newest_seen = witnesses.filter_map(|node| node.findings()?.newest_log).max();
+    Ok(Participants {
+        cluster_id,
+        nodes,
+        newest_seen,
+    })
 }
 
 /// Why a recovery is refused while the cluster can work.
@@ -80,24 +115,34 @@ pub(crate) const HAS_QUORUM: &str = "a quorum of the voters answers, so the clus
 const NO_DATA: &str = "no node that answers has data of the cluster. Start one that has, or restore a backup";
 
 impl Participants {
-    /// Returns the node with the newest log. It has every entry that any of the others knows to be committed.
+    /// Returns the node with the newest log.
     pub(crate) fn survivor(&self) -> Result<&Participant, String> {
-        let with_data = self.nodes.iter().filter(|node| node.details.last.is_some());
-        let mut able = with_data
-            .clone()
-            .filter(|node| !node.profile.description.node.peer.is_replica());
-        let newest = match mutant!("recovery-takes-any-log") {
-            true => able.next(),
-            // A leader may still append to its log.
-            false => able.max_by_key(|node| {
-                let id = node.profile.description.node.node_id;
-                (node.details.last, node.details.leads_in, Reverse(id))
-            }),
-        };
-        newest.ok_or_else(|| match with_data.count() {
-            0 => NO_DATA.to_owned(),
-            _ => "only read replicas have data: stop one, and use `concord recover --force-new-cluster`"
-                .to_owned(),
+        match newest(self.nodes.iter().map(|node| (node, &node.profile))) {
+            Some((survivor, _)) => Ok(survivor),
+            None if self.nodes.iter().all(|node| node.details.last.is_none()) => Err(NO_DATA.to_owned()),
+            None => Err(
+                "only read replicas have data: stop one, and use `concord recover --force-new-cluster`"
+                    .to_owned(),
+            ),
+        }
+    }
+
+    /// Names a node that has answered with a newer log than that of the survivor, and is silent now.
+    pub(crate) fn newer_log(&self) -> Option<String> {
+        let survivor = self.survivor().ok()?;
+        let (last, node) = self
+            .newest_seen
+            .filter(|(last, _)| Some(*last) > survivor.details.last)?;
+        let is_silent = self
+            .nodes
+            .iter()
+            .all(|other| other.profile.description.node.node_id != node);
+        is_silent.then(|| {
+            format!(
+                "node {node} has a newer log than node {}, up to entry {} of term {}. It has answered since the quorum was \
+                 lost, but is silent now",
+                survivor.profile.description.node.node_id, last.index, last.term
+            )
         })
     }
 }

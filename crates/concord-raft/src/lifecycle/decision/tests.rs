@@ -9,7 +9,7 @@ use super::*;
 use crate::cluster_id::{self, Origin};
 use crate::config::StartRules;
 use crate::consensus::message::admin::{Acquaintance, Description, PromiseRequest};
-use crate::consensus::message::profile::{Details, Profile};
+use crate::consensus::message::profile::{Details, Findings, Profile};
 use crate::consensus::message::{decode_answer, encode_answer};
 use crate::types::LogPosition;
 use crate::types::Peer;
@@ -50,6 +50,7 @@ pub(super) fn inputs(own: &Profile, seeds: &[Profile]) -> Inputs {
         has_moved: false,
         is_removed: false,
         is_held: false,
+        yielded_for: None,
         is_listening: false,
         frozen_for: None,
         seen_cluster: None,
@@ -107,28 +108,35 @@ fn founders_wait_for_every_node_under_their_name() {
     }
 }
 
+/// A member of this release with a leader, in a cluster of three with writes.
+fn member(id: u64, cluster_id: u128, revision: u64) -> Profile {
+    Profile {
+        members: 3,
+        details: Some(Details {
+            seeds: vec!["app:1".to_owned()],
+            last: Some(LogPosition { term: 1, index: 9 }),
+            revision,
+            findings: Some(Findings::default()),
+            ..Details::default()
+        }),
+        ..node(id, Some(cluster_id))
+    }
+}
+
 /// I14, I5.
 #[test]
-fn of_two_sole_voters_at_most_one_serves_and_none_gives_up_writes() {
+fn of_two_sole_voters_exactly_one_serves_and_none_gives_up_writes() {
     let sole = |id: u64, bits: u8| Profile {
         members: 1,
         seeks_asker: true,
         has_writes: bits & 1 != 0,
-        has_served: bits & 2 != 0,
-        ..node(id, Some(id.into()))
+        ..member(id, id.into(), u64::from(bits & 3))
     };
     for bits in 0..16 {
         let nodes = [sole(1, bits), sole(2, bits >> 2)];
         let decisions = [0, 1].map(|n| decide(&inputs(&nodes[n], &nodes)));
-        let serving = decisions
-            .iter()
-            .filter(|decision| **decision == Decision::Serve)
-            .count();
-        assert_eq!(
-            serving,
-            usize::from(!nodes.iter().all(|node| node.has_writes)),
-            "{bits}"
-        );
+        let serving = decisions.iter().filter(|decision| **decision == Decision::Serve);
+        assert_eq!(serving.count(), 1, "{bits}");
         for (node, decision) in nodes.iter().zip(decisions) {
             assert!(!(node.has_writes && matches!(decision, Decision::Restart(_))));
         }
@@ -140,7 +148,8 @@ fn a_sole_voter_serves_beside_a_stray_node_or_a_former_minority() {
     let cluster = |id: u64, members, has_leader| Profile {
         members,
         has_leader,
-        ..node(id, Some(id.into()))
+        seeks_asker: true,
+        ..member(id, id.into(), id)
     };
     let serves = |own, other| {
         decide(&Inputs {
@@ -150,7 +159,7 @@ fn a_sole_voter_serves_beside_a_stray_node_or_a_former_minority() {
     };
     assert!(serves(cluster(1, 2, true), cluster(2, 1, true)));
     assert!(serves(cluster(1, 1, true), cluster(2, 3, false)));
-    assert!(!serves(cluster(1, 1, true), cluster(2, 3, true)));
+    assert!(!serves(cluster(3, 1, true), cluster(2, 3, true)));
     assert!(
         !serves(cluster(1, 1, true), node(2, Some(2))),
         "an earlier release"
@@ -200,63 +209,108 @@ fn the_committed_bytes_of_a_profile_are_read_with_later_fields() {
     .concat();
     assert_eq!(encode_answer(&Ok(profile.clone())), later);
     assert_eq!(
-        decode_answer(&[&later[..], b"later"].concat().into()),
+        decode_answer(&later.clone().into()),
+        Ok(Ok(profile.clone())),
+        "release 0.5.0"
+    );
+
+    let mut profile = profile;
+    profile.details.as_mut().unwrap().findings = Some(Findings {
+        yields_to: Some(1),
+        claim: None,
+        record: Some(2),
+        newest_log: Some((LogPosition { term: 3, index: 4 }, NodeId::new(5))),
+    });
+    let (id, log) = (|id: u128| id.to_le_bytes(), [3, 4, 5].map(number).concat());
+    let latest = [&later[..], &[1], &id(1), &[0, 1], &id(2), &[1], &log].concat();
+    assert_eq!(encode_answer(&Ok(profile.clone())), latest);
+    assert_eq!(
+        decode_answer(&[&latest[..], b"later"].concat().into()),
         Ok(Ok(profile))
     );
 }
 
-/// I14: the clusters have three members each, and the same seed name.
+fn under_one_name(own: &Profile, other: &Profile) -> Inputs {
+    Inputs {
+        resolves_seeds: true,
+        ..inputs(own, std::slice::from_ref(other))
+    }
+}
+
+/// I14, I28.
 #[test]
-fn of_two_clusters_under_one_name_exactly_the_younger_or_the_replaced_one_stops() {
-    let begun =
-        |origin, hour: u64| cluster_id::new(origin, Timestamp::new(1_700_000_000_000 + hour * 3_600_000), 1);
-    let (old, young) = (begun(Origin::Formed, 0), begun(Origin::Formed, 1));
-    let recovered = |former, random| cluster_id::recovered(former, Origin::RecoveredOnline, random);
-    let member = |id: u64, cluster_id: u128, seed: &str| Profile {
-        members: 3,
-        details: Some(Details {
-            seeds: vec![seed.to_owned()],
-            last: Some(LogPosition { term: 1, index: 9 }),
-            ..Details::default()
-        }),
-        ..node(id, Some(cluster_id))
-    };
-    let holds = |own: &Profile, other: &Profile| {
-        let mut inputs = inputs(own, std::slice::from_ref(other));
-        inputs.resolves_seeds = true;
-        matches!(decide(&inputs), Decision::Hold(_))
-    };
-    let of_release_0_4 = 0x1234_5678_9ABC_DEF0_1234_5678;
+fn of_two_clusters_under_one_name_the_one_with_less_data_or_the_replaced_one_stops() {
+    let now = Timestamp::new(1_700_000_000_000);
+    let old = cluster_id::new(Origin::Formed, now, 1);
+    let recovered = cluster_id::recovered(old, Origin::RecoveredOnline, now, 1);
+    let holds =
+        |own: &Profile, other: &Profile| matches!(decide(&under_one_name(own, other)), Decision::Hold(_));
     for (winner, loser) in [
-        (old, young),
-        (of_release_0_4, old),
-        (recovered(old, 1), old),
-        (recovered(old, 1), young),
-        (old, recovered(young, 1)),
-        (recovered(old, 2), recovered(old, 1)),
-        (recovered(of_release_0_4, 1), of_release_0_4),
+        (member(1, 7, 9), member(2, old, 8)),
+        (member(1, recovered, 8), member(2, old, 9)),
     ] {
-        let (winner, staging, loser) = (
-            member(1, winner, "app:1"),
-            member(1, winner, "staging:1"),
-            member(2, loser, "app:1"),
-        );
         assert!(holds(&loser, &winner) && !holds(&winner, &loser), "{winner:x?}");
+        let mut staging = winner;
+        staging.details.as_mut().unwrap().seeds = vec!["staging:1".to_owned()];
         assert!(!holds(&loser, &staging));
     }
-    let (leftover, restored) = (
-        member(1, old, "app:1"),
-        member(2, begun(Origin::Restored, 1), "app:1"),
+    let (production, leftover) = (
+        member(1, 7, 2),
+        Profile {
+            has_leader: false,
+            ..member(2, old, 9)
+        },
     );
-    assert!(holds(&restored, &leftover));
-    let has_leader = false;
-    assert!(!holds(
-        &restored,
-        &Profile {
-            has_leader,
-            ..leftover
-        }
-    ));
+    assert!(!holds(&production, &leftover) && !holds(&leftover, &production));
+    let mut new = inputs(&node(3, None), &[production, leftover]);
+    (new.resolves_seeds, new.own.details) = (true, member(3, 0, 0).details);
+    assert_eq!(only_cluster(&new).unwrap().unwrap().id, 7);
+}
+
+/// I28.
+#[test]
+fn a_cluster_that_has_yielded_serves_again_only_if_the_other_cannot_have_served() {
+    let yielded = |mut node: Profile, other: u128| {
+        let details = node.details.as_mut().unwrap();
+        (details.is_held, details.findings) = (
+            true,
+            Some(Findings {
+                yields_to: Some(other),
+                ..Findings::default()
+            }),
+        );
+        node
+    };
+    let without_quorum = |seconds| {
+        let mut node = Profile {
+            has_leader: false,
+            ..member(2, 2, 5)
+        };
+        node.details.as_mut().unwrap().without_quorum = Duration::from_secs(seconds);
+        node
+    };
+    for (other, serves) in [
+        (member(2, 2, 5), false),
+        (yielded(member(2, 2, 5), 1), true),
+        (yielded(member(2, 2, 20), 1), false),
+        (yielded(member(2, 2, 20), 3), true),
+        (without_quorum(3), false),
+        (without_quorum(30), true),
+        (
+            Profile {
+                has_writes: false,
+                ..member(2, 2, 1)
+            },
+            true,
+        ),
+    ] {
+        let inputs = Inputs {
+            is_held: true,
+            yielded_for: Some(Duration::from_secs(20)),
+            ..under_one_name(&yielded(member(1, 1, 9), 2), &other)
+        };
+        assert_eq!(decide(&inputs) == Decision::Serve, serves, "{other:?}");
+    }
 }
 
 /// A follower may not have the entry that adds a new node yet.

@@ -203,7 +203,7 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         markers::SEEN_CLUSTER,
         markers::RECOVERED_FROM,
         markers::AWAITS_RECORD,
-        markers::RECORD_PLACE,
+        markers::RECORD_LOCATION,
         "removed",
         OUTDATED,
         TERMS,

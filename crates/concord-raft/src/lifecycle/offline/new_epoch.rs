@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use concord_core::ids::Timestamp;
+use concord_core::ids::{Revision, Timestamp};
 use concord_core::machine::Machine;
-use concord_core::restore::unused_revision;
 
-use super::replace_state::{Exchange, empty_directory};
-use super::{OfflineError, Survivor, new_cluster};
-use crate::cluster_id::{self, Origin};
+use super::replace_state::empty_directory;
+use super::successor::{Succession, Successor};
+use super::{Forced, OfflineError, Survivor};
+use crate::cluster_id::Origin;
 use crate::limits::TERMS_PER_EPOCH;
 use crate::phase::next_start::{NewEpoch, Source};
 use crate::ports::Entropy;
@@ -35,29 +35,27 @@ pub(crate) fn begin_epoch<M: Machine>(
         directory.shared_disk(),
         directory.identity().current(),
     );
-    let (mut machine, last) = match source {
+    let (machine, last) = match source {
         Source::Archive(machine, last) => (machine, last),
         Source::OwnLog => Survivor::<M>::open_locked(root, Arc::clone(&disk), directory.lock())?.into_state(),
     };
-    // After an orderly stop the state stays as it is, so that the archive continues.
-    if let Some(issued) = new.issued {
-        let known = M::revision_of(&machine.view());
-        let least = known.max(issued).get().saturating_add(SKIPPED_MIN);
-        machine.skip_revisions(unused_revision(known, now).get().max(least) - known.get());
-        super::take_over(&mut machine, now);
-    }
-    let identity = new_cluster::draw(Some(former.node_id), entropy, |random| match new.issued {
-        Some(_) => cluster_id::recovered(new.cluster_id, Origin::RecoveredOnline, random),
-        None => new.cluster_id,
-    });
-    let exchange = Exchange { root, disk: &*disk };
-    let applied = log_id(new.epoch.saturating_mul(TERMS_PER_EPOCH), last.get());
-    new_cluster::write_state::<M>(&exchange.prepare()?, &disk, &identity, applied, &machine.view())?;
-    mark(identity.store_id)?;
-    exchange.commit(&identity)?;
-    let saved = exchange.finish(now)?;
-    // After an orderly stop, the archive has all that the directory had.
-    if former.cluster_id.is_some() && new.issued.is_some() {
+    let known = M::revision_of(&machine.view());
+    let recovery = |issued: Revision| Succession::Recovery {
+        former: Some(new.cluster_id),
+        origin: Origin::RecoveredOnline,
+        least_revision: Some(Revision::new(known.max(issued).get().saturating_add(SKIPPED_MIN))),
+    };
+    let successor = Successor {
+        succession: new
+            .issued
+            .map_or(Succession::Continuation(new.cluster_id), recovery),
+        machine,
+        applied: log_id(new.epoch.saturating_mul(TERMS_PER_EPOCH), last.get()),
+        node_id: former.node_id,
+    };
+    let Forced { identity, saved } = successor.write((root, &disk), now, entropy, mark)?;
+    // I28: the archive has all that the directory had only if its own cluster continues.
+    if former.cluster_id.is_some() && former.cluster_id != identity.cluster_id {
         return Ok(Some(saved));
     }
     for name in [LOG, SNAPSHOTS] {

@@ -10,12 +10,13 @@ use std::sync::Arc;
 use concord_core::ids::{LogIndex, NodeId, Revision, Term, Timestamp};
 use concord_core::machine::Machine;
 
+use super::OfflineError;
 use super::loss::{Loss, Remains};
 use super::readonly::ReadOnly;
 use super::rebuilt::Rebuilt;
 use super::replace_state::Exchange;
-use super::{OfflineError, new_cluster};
-use crate::cluster_id::{self, Lineage, Origin};
+use super::successor::{Succession, Successor};
+use crate::cluster_id::{Lineage, Origin};
 use crate::consensus::message::profile::RecoveredFrom;
 use crate::lifecycle::bootstrap::markers;
 use crate::ports::{Disk, DiskLock, Entropy, PeerIdentity};
@@ -212,34 +213,35 @@ impl<M: Machine> Survivor<M> {
     }
 
     fn replace_cluster(
-        mut self,
+        self,
         origin: Origin,
         now: Timestamp,
         entropy: &dyn Entropy,
     ) -> Result<Forced, OfflineError> {
-        if !self.has_skipped {
-            self.skip_lost_revisions(now);
-        }
-        super::take_over(&mut self.machine, now);
-        let view = self.machine.view();
-        let former = self.facts.identity;
-        let identity = new_cluster::draw(Some(former.node_id), entropy, |random| match former.cluster_id {
-            Some(former) => cluster_id::recovered(former, origin, random),
-            None => cluster_id::new(Origin::Restored, now, random),
-        });
-        let (root, disk) = (&*self.root, &*self.disk);
-        let exchange = Exchange { root, disk };
-        // The term of the next leader must be later than any term that the old cluster's members have sent to this
-        // node.
-        let applied = log_id(self.facts.latest_term.get(), self.applied.index);
-        new_cluster::write_state::<M>(&exchange.prepare()?, &self.disk, &identity, applied, &view)?;
-        if let Some(cluster_id) = former.cluster_id {
-            let last = self.applied.into();
-            markers::write_recovered_from(disk, root, identity.store_id, RecoveredFrom { cluster_id, last })?;
-        }
-        exchange.commit(&identity)?;
-        let saved = exchange.finish(now)?;
-        Ok(Forced { identity, saved })
+        let (former, last) = (self.facts.identity.cluster_id, self.applied.into());
+        let successor = Successor {
+            succession: Succession::Recovery {
+                former,
+                origin,
+                least_revision: (!self.has_skipped).then_some(self.facts.revision),
+            },
+            machine: self.machine,
+            // The term of the next leader must be later than any term that the old cluster's members have sent to this
+            // node.
+            applied: log_id(self.facts.latest_term.get(), self.applied.index),
+            node_id: self.facts.identity.node_id,
+        };
+        let mark = |store_id: u128| {
+            former.map_or(Ok(()), |cluster_id| {
+                markers::write_recovered_from(
+                    &*self.disk,
+                    &self.root,
+                    store_id,
+                    RecoveredFrom { cluster_id, last },
+                )
+            })
+        };
+        Ok(successor.write((&self.root, &self.disk), now, entropy, mark)?)
     }
 }
 

@@ -38,6 +38,8 @@ struct Faults {
     /// What a paused node has read before its pause. It acts on that until its next conditional write, or this time.
     read_before: BTreeMap<usize, (SimDisk, Option<u64>)>,
     ignores_conditions: bool,
+    /// Whether the next write that loses a version of the record wins too.
+    races: bool,
     /// Whether only the cluster record can be written.
     refuses_uploads: bool,
 }
@@ -57,6 +59,7 @@ impl Bucket {
             delayed: Vec::new(),
             read_before: BTreeMap::new(),
             ignores_conditions: false,
+            races: false,
             refuses_uploads: false,
         };
         Self {
@@ -103,6 +106,10 @@ impl Bucket {
 
     pub(crate) fn ignore_conditions(&self) {
         self.faults.lock().ignores_conditions = true;
+    }
+
+    pub(crate) fn race_once(&self) {
+        self.faults.lock().races = true;
     }
 
     fn read<T>(&self, path: &Path, read: impl FnOnce(&SimDisk) -> io::Result<T>) -> io::Result<T> {
@@ -199,7 +206,9 @@ impl Disk for Bucket {
             faults.delayed.push((arrives_ms, in_flight, to.to_owned()));
             return Err(io::ErrorKind::TimedOut.into());
         }
-        let ignores_conditions = faults.ignores_conditions;
+        let is_contested = to.extension().is_some_and(|ending| ending == "record") && self.disk.exists(to)?;
+        let ignores_conditions =
+            faults.ignores_conditions || (is_contested && std::mem::take(&mut faults.races));
         drop(guard);
         self.call(|disk| match ignores_conditions {
             true => disk.rename(from, to),

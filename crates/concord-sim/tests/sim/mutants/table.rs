@@ -385,7 +385,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "ADR 61",
     ),
     mutant(
-        "younger-cluster-keeps-serving",
+        "outranked-cluster-keeps-serving",
         "two clusters under one name both serve after cached answers of DNS",
         "Concord 0.4",
     ),
@@ -553,5 +553,35 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "takeover-ignores-a-newer-archive",
         "a takeover uses the log of an instance that is behind the archive",
         "I27",
+    ),
+    mutant(
+        "leftover-member-outranks-a-cluster",
+        "a member without a quorum stops the cluster that is in use",
+        "Concord 0.5",
+    ),
+    mutant(
+        "empty-cluster-outranks-data",
+        "a cluster without client writes stops the one with the data",
+        "Concord 0.5",
+    ),
+    mutant(
+        "later-recovery-outranks-an-earlier-one",
+        "the recovery of an outdated voter stops the cluster that was recovered first",
+        "Concord 0.5",
+    ),
+    mutant(
+        "archive-replaces-a-newer-log",
+        "the archive replaces the writes that were made without the cluster record",
+        "Concord 0.5",
+    ),
+    mutant(
+        "ready-without-the-key",
+        "a deploy goes on with instances that cannot read the archive",
+        "Concord 0.5",
+    ),
+    mutant(
+        "log-of-a-lost-claim-serves",
+        "one race in the bucket gives two clusters",
+        "Concord 0.5",
     ),
 ];

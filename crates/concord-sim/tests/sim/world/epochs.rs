@@ -3,13 +3,15 @@
 //! Each instance writes new keys and reads. At the end of each day, no epoch may have served after a later one has begun,
 //! and no revision may have been issued twice.
 
+mod settings;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_kv::Concord;
 use concord_kv::config::Start;
+use concord_kv::{Concord, Config};
 use concord_raft::Continuation;
 use concord_raft::backup::BackupRepository;
 use concord_raft::ports::Disk;
@@ -75,6 +77,8 @@ struct Site<'a> {
     world: &'a mut World,
     bucket: Bucket,
     takeover_after: Option<Duration>,
+    /// Changes the settings of the instances that start from now on.
+    configure: fn(&mut Config),
     handles: BTreeMap<usize, Arc<Mutex<Option<Concord>>>>,
     history: History,
 }
@@ -85,10 +89,15 @@ impl World {
             bucket: Bucket::working(self.random.bits()),
             world: self,
             takeover_after: match day {
-                Diskless::ScaleToZero | Diskless::CrashOfAll => None,
+                Diskless::ScaleToZero
+                | Diskless::CrashOfAll
+                | Diskless::OffAndOn
+                | Diskless::WrongKey
+                | Diskless::RacyBucket => None,
                 Diskless::IsolatedOwner => Some(LONG_TAKEOVER_AFTER),
                 Diskless::PausedOwner | Diskless::Survivors => Some(TAKEOVER_AFTER),
             },
+            configure: |_| (),
             handles: BTreeMap::new(),
             history: Arc::default(),
         };
@@ -98,6 +107,9 @@ impl World {
             Diskless::IsolatedOwner => site.isolate_the_owner(),
             Diskless::PausedOwner => site.pause_the_owners(),
             Diskless::Survivors => site.take_over_with_survivors(),
+            Diskless::OffAndOn => site.turn_off_and_on(),
+            Diskless::WrongKey => site.deploy_a_wrong_key(),
+            Diskless::RacyBucket => site.race_for_a_claim(),
         };
         site.check_history().and(outcome)
     }
@@ -116,6 +128,7 @@ impl Site<'_> {
         let mut config = self.world.config_of(number, Start::Alone);
         (config.from_archive, config.voters, config.backup.dir) = (true, None, Some(DIRECTORY.into()));
         config.takeover_after = self.takeover_after;
+        (self.configure)(&mut config);
         let (history, began) = (Arc::clone(&self.history), self.world.now_ms);
         let work = async move |db: Concord| {
             for count in 0.. {

@@ -4,6 +4,8 @@
 //! Some of them lose acknowledged writes by design, so the usual checks do not apply. Each instance writes new keys instead,
 //! and each scenario says which of them must remain.
 
+mod histories;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,6 +65,9 @@ impl World {
             Outage::CutAnswer => site.grow_behind_cut_answer(),
             Outage::AbsentSurvivor => site.replace_all_but_a_stopped_survivor(),
             Outage::RecoveryInPartition => site.recover_in_partition(),
+            Outage::LeftoverMember => site.start_a_leftover_member(),
+            Outage::EmptyCluster => site.meet_an_empty_cluster(),
+            Outage::TwoRecoveries => site.recover_twice(),
             Outage::Diskless(_) => unreachable!("it has its own instances"),
         };
         outcome.inspect(|()| site.world.trace.mark(outage.name()))
@@ -121,7 +126,10 @@ impl Site<'_> {
     }
 
     fn until(&mut self, what: &str, bound: Duration, is_done: impl Fn(&Self) -> bool) -> Result<(), String> {
-        for _ in 0..bound.as_millis() / 10 {
+        for step in 0..bound.as_millis() / 10 {
+            if step % 10 == 0 {
+                self.check_rank()?;
+            }
             if is_done(self) {
                 return Ok(());
             }
@@ -257,6 +265,8 @@ impl Site<'_> {
     /// instances gets the whole answer.
     fn form_second_cluster(&mut self) -> Result<(), String> {
         let (first, writes) = (self.cluster_of(0), self.world.random.chance(50));
+        // The second cluster has more writers, and must not catch up.
+        self.world.run_for(5 * SECOND)?;
         self.set_names(0..3, &NameServer::Cached((0..3).collect()));
         self.set_names(3..7, &NameServer::Cached((3..7).collect()));
         self.start_all(3..7, writes);
@@ -266,18 +276,20 @@ impl Site<'_> {
         self.world.run_for(SECOND)?;
         let (second, informed) = (self.cluster_of(3), self.world.random.index(7));
         self.set_names([informed], &NameServer::Whole);
-        self.until("I14: the younger cluster should stop", YIELD_WITHIN, |site| {
-            (3..7).all(|number| !site.is_ready(number) || site.cluster_of(number) == first)
-        })?;
+        self.until(
+            "I14: the cluster with less data should stop",
+            YIELD_WITHIN,
+            |site| (3..7).all(|number| !site.is_ready(number) || site.cluster_of(number) == first),
+        )?;
         if writes {
             self.world.run_for(3 * SECOND)?;
             let kept = self.writes_of(second);
             if !(3..7).any(|number| kept.iter().all(|write| self.has_key(number, &write.key))) {
-                return Err("I5: the younger cluster has given up its writes".to_owned());
+                return Err("I5: the second cluster has given up its writes".to_owned());
             }
             (3..7).for_each(|number| self.kill(number));
         }
-        self.check_kept(first, "in the older cluster")
+        self.check_kept(first, "in the first cluster")
     }
 
     /// Eight new instances get the same answer of eight addresses, none of which is a member's.

@@ -26,7 +26,7 @@ impl World {
         let alone = alone
             .filter(|status| status.revision.get() > 1)
             .ok_or("liveness: a node alone accepts no write")?;
-        // The age of two clusters counts only under one name. With the addresses of members, it decides nothing.
+        // Both the addresses of members and their name lead to the other cluster.
         let members = self.running().into_iter().filter(|number| *number != stray);
         let addresses = Start::Seeds(members.map(crate::network::address_of).collect());
         let waits = |later: &NodeStatus| later.stopped.is_none() && !later.is_ready();

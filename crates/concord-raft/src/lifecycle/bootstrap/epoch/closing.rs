@@ -11,19 +11,42 @@ use std::time::Duration;
 
 use concord_core::ids::LogIndex;
 use concord_core::machine::Machine;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::record::{ClusterRecord, End, State};
+use super::record::{ClusterRecord, End, State, log_epoch};
 use crate::consensus::interface::Consensus as _;
 use crate::lifecycle::bootstrap::{Formation, markers};
 use crate::lifecycle::decision::epoch::Awaited;
 use crate::mutants::mutant;
 use crate::phase::Phase;
 
-/// For how long a failed step is repeated, in longest election timeouts.
-const RETRIES: u32 = 6;
-/// The longest upload. It may include a base.
-const UPLOAD_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+/// The default of [`StartRules::close_timeout`](crate::config::StartRules::close_timeout). The last upload may include a base.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+
+/// The attempts of the last voter, which end only at the deadline. Its disk may vanish with its process.
+pub(crate) struct Attempts {
+    deadline: Instant,
+    has_failed: bool,
+}
+
+impl Attempts {
+    /// Waits before the next attempt. Returns the failure if the deadline has passed.
+    async fn repeat(&mut self, failure: String, pause: Duration) -> Result<(), String> {
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        if left <= pause {
+            return Err(failure);
+        }
+        if !std::mem::replace(&mut self.has_failed, true) {
+            tracing::warn!(
+                error = failure,
+                "cannot close the cluster record yet: trying again for {} s",
+                left.as_secs()
+            );
+        }
+        tokio::time::sleep(pause).await;
+        Ok(())
+    }
+}
 
 impl<M: Machine> Formation<M> {
     /// Stops acknowledging, if this node is the only voter of the cluster of the record. Returns whether it is.
@@ -48,25 +71,28 @@ impl<M: Machine> Formation<M> {
     }
 
     /// Waits until the archive has the whole log, and returns its end. No proposer may run.
-    pub(crate) async fn upload_rest(&self) -> Result<End, String> {
-        if mutant!("record-is-closed-before-the-upload") {
-            let (index, store_id) = (
-                self.engine.log.last().map_or(0, |last| last.index),
-                self.identity().store_id,
-            );
-            return Ok(End {
-                history: 1,
-                index,
-                store_id,
-            });
-        }
-        let (_, upload) = self.epochs.place.get().ok_or("this node has not started")?;
-        let (engine, began) = (&self.engine, Instant::now());
+    pub(crate) async fn upload_rest(&self) -> Result<(End, Attempts), String> {
+        let (_, upload) = self.epochs.store.get().ok_or("this node has not started")?;
+        let (engine, store_id) = (&self.engine, self.identity().store_id);
+        let mut attempts = Attempts {
+            deadline: Instant::now() + self.rules.close_timeout.unwrap_or(CLOSE_TIMEOUT),
+            has_failed: false,
+        };
         if !engine.is_sole_voter() {
             return Err("another node has just got a vote".to_owned());
         }
         loop {
-            let index = engine.log.last().map_or(0, |last| last.index);
+            let last = engine.log.last();
+            let (index, term) = (last.map_or(0, |last| last.index), last.map(|last| last.term));
+            let end = |history: u64| End {
+                history,
+                index,
+                store_id,
+                term,
+            };
+            if mutant!("record-is-closed-before-the-upload") {
+                return Ok((end(1), attempts));
+            }
             let uploading = async {
                 engine
                     .until(|now| now.last_applied.is_some_and(|id| id.index >= index))
@@ -74,7 +100,7 @@ impl<M: Machine> Formation<M> {
                 let lost = async {
                     loop {
                         tokio::time::sleep(self.timing.election_max).await;
-                        if let Err(reason) = self.check_place().await {
+                        if let Err(reason) = self.check_location().await {
                             break Err(reason);
                         }
                     }
@@ -85,81 +111,82 @@ impl<M: Machine> Formation<M> {
                     lost = lost => lost,
                 }
             };
-            let uploaded = timeout(UPLOAD_TIMEOUT, uploading).await;
-            let store_id = self.identity().store_id;
-            match uploaded.unwrap_or_else(|_| Err("the last upload has timed out".to_owned())) {
-                Ok(history) if engine.log.last().is_some_and(|last| last.index == index) => {
-                    return Ok(End {
-                        history,
-                        index,
-                        store_id,
-                    });
-                }
+            let uploaded = timeout_at(attempts.deadline, uploading).await;
+            let timed_out = || {
+                self.epochs
+                    .error()
+                    .unwrap_or_else(|| "the last upload has timed out".to_owned())
+            };
+            match uploaded.unwrap_or_else(|_| Err(timed_out())) {
+                Ok(history) if engine.log.last() == last => return Ok((end(history), attempts)),
                 Ok(_) => {}
-                Err(reason) if began.elapsed() >= self.timing.election_max * RETRIES => return Err(reason),
-                Err(_) => tokio::time::sleep(self.timing.heartbeat).await,
+                Err(failure) => attempts.repeat(failure, self.timing.election_max / 4).await?,
             }
         }
     }
 
-    /// Fails if the place has lost the record. The archive is not written then.
-    async fn check_place(&self) -> Result<(), String> {
-        match self.epochs.is_place_in_doubt() && !self.read_record().await {
+    /// Fails if the location has lost the record. The archive is not written then.
+    async fn check_location(&self) -> Result<(), String> {
+        match self.epochs.may_be_elsewhere() && !self.read_record().await {
             true => Err(self.epochs.error().unwrap_or_default()),
             false => Ok(()),
         }
     }
 
     /// Closes the record. Consensus has ended.
-    pub(crate) async fn close_record(&self, end: End) -> Result<(), String> {
+    pub(crate) async fn close_record(&self, end: End, mut attempts: Attempts) -> Result<(), String> {
         if self.engine.log.last().is_none_or(|last| last.index != end.index) {
             return Err("the log has grown after the last upload".to_owned());
         }
         if !mutant!("closed-directory-has-no-mark") {
             self.await_record(Awaited::Closed).await?;
         }
-        let began = Instant::now();
         loop {
-            let failure = match self.try_closing(end).await {
-                Ok(true) => return Ok(()),
-                Ok(false) => self
-                    .epochs
-                    .error()
-                    .unwrap_or_else(|| "other nodes write the record".to_owned()),
-                Err(reason) => reason,
+            let failure = match self.epochs.record() {
+                Some(record) if self.is_closed(&record, end)? => return Ok(()),
+                Some(record) => match self.write_closed(record, end).await {
+                    Ok(true) => return Ok(()),
+                    written => written.err(),
+                },
+                None => Some(
+                    self.epochs
+                        .error()
+                        .unwrap_or_else(|| "there is no record yet".to_owned()),
+                ),
             };
-            if began.elapsed() >= self.timing.election_max * RETRIES {
-                return Err(failure);
-            }
-            tokio::time::sleep(self.timing.heartbeat).await;
+            let failure = failure.or_else(|| self.epochs.error());
+            let failure = failure.unwrap_or_else(|| "other nodes write the record".to_owned());
+            attempts.repeat(failure, self.timing.election_max / 4).await?;
             self.read_record().await;
         }
     }
 
-    async fn try_closing(&self, end: End) -> Result<bool, String> {
-        let (engine, cluster_id) = (&self.engine, self.identity().cluster_id.unwrap_or_default());
-        let error = || {
-            self.epochs
-                .error()
-                .unwrap_or_else(|| "there is no record yet".to_owned())
-        };
-        let record = self.epochs.record().ok_or_else(error)?;
-        let is_own = record.names(Some(cluster_id), engine.log.last());
-        // An earlier attempt has taken effect, and the next instance may have continued already.
-        if record.cluster_id == cluster_id && (record.state == State::Closed || !is_own) {
+    /// Returns whether an earlier attempt has taken effect. The next instance may have continued already.
+    fn is_closed(&self, record: &ClusterRecord, end: End) -> Result<bool, String> {
+        let (is_own, is_same) = (
+            self.is_named_by(record),
+            Some(record.cluster_id) == self.identity().cluster_id,
+        );
+        let is_later = record.log_epoch > self.engine.log.last().map(log_epoch);
+        if is_same && ((is_own && record.end.is_some_and(|closed| closed.index == end.index)) || is_later) {
             return Ok(true);
         }
-        if !is_own || record.claim.is_some() {
-            return Err(format!(
+        match is_own && record.claim.is_none() {
+            true => Ok(false),
+            false => Err(format!(
                 "another instance has taken the cluster over, in epoch {}",
                 record.epoch
-            ));
+            )),
         }
+    }
+
+    async fn write_closed(&self, record: ClusterRecord, end: End) -> Result<bool, String> {
+        let (engine, cluster_id) = (&self.engine, record.cluster_id);
         let revision = M::revision_of(&engine.views().load().view);
         let closed = ClusterRecord {
             epoch: record.epoch.max(1),
             state: State::Closed,
-            log_epoch: engine.log.last().map(super::record::log_epoch),
+            log_epoch: engine.log.last().map(log_epoch),
             revision: revision.get(),
             archived: Some(cluster_id),
             end: Some(end),

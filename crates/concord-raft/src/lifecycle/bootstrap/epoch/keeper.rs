@@ -1,7 +1,7 @@
 //! The task that reads the cluster record for the life cycle, and keeps the lease of this node.
 //!
 //! The leader reads and renews the record. A node that follows it asks the leader for the rest of its lease, and sends no
-//! request to the place. Every other node reads the record often.
+//! request to the location. Every other node reads the record often.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::{Failure, REQUEST_TIMEOUT};
 use crate::backups::archive::Archive;
 use crate::consensus::interface::Consensus as _;
 use crate::lifecycle::bootstrap::{ANSWER_TIMEOUT, Formation, ask_profile, markers};
-use crate::lifecycle::decision::epoch::{Awaited, LEADER_READS};
+use crate::lifecycle::decision::epoch::LEADER_READS;
 use crate::limits::READY_LAG_MAX;
 use crate::mutants::mutant;
 use crate::phase::Phase;
@@ -25,22 +25,24 @@ use crate::phase::lease;
 const RENEWALS: u32 = 5;
 /// The time between two renewals of a claim, in longest election timeouts.
 const CLAIM_RENEWAL: u32 = 3;
+/// For how long a member reads the record often after a new node has asked it, counted in the same way.
+const ASKED: u32 = 3;
 
 /// Runs until the node stops. Calls `on_change` when the life cycle must decide again.
 pub(crate) async fn keep<M: Machine>(formation: Arc<Formation<M>>, on_change: impl Fn() + Send + Sync) {
     let mut keeper = Keeper {
         node: &formation,
-        // The start that made the claim has probed the place. Another probe could outlast the claim.
-        is_probed: matches!(formation.awaited_record(), Some(Awaited::Claim(_))),
-        probes: [formation.draw(), formation.draw()],
+        // The start that made the claim has probed the location. Another probe could outlast the claim.
+        is_probed: formation.epochs.own_claim.is_some(),
+        probe: formation.draw(),
         read_at: None,
         renewed_at: None,
     };
-    let turns = async {
+    let steps = async {
         let mut is_woken = false;
         loop {
             let before = keeper.summary();
-            keeper.turn(is_woken).await;
+            keeper.step(is_woken).await;
             if keeper.summary() != before {
                 on_change();
             }
@@ -51,16 +53,17 @@ pub(crate) async fn keep<M: Machine>(formation: Arc<Formation<M>>, on_change: im
     tokio::select! {
         biased;
         _ = formation.engine.stop.stopped() => {}
-        // A request to the place can hang, and must not delay this.
+        // A request to the location can hang, and must not delay this.
         () = formation.follow_lease().boxed() => {}
-        () = turns.boxed() => {}
+        () = formation.check_access().boxed() => {}
+        () = steps.boxed() => {}
     }
 }
 
-/// The outcome of the last request, and the epoch, state, claim and cluster of the record.
+/// The outcome of the last request, and the epoch, state, claims and cluster of the record.
 type Summary = (
     Option<Result<(), Failure>>,
-    Option<(u64, State, Option<u128>, u128)>,
+    Option<(u64, State, [Option<u128>; 2], u128)>,
 );
 
 /// What a serving member does in its cluster.
@@ -74,10 +77,10 @@ enum Role {
 
 struct Keeper<'a, M: Machine> {
     node: &'a Formation<M>,
-    /// Whether the place is known to honour the conditions of writes.
+    /// Whether the location is known to honour the conditions of writes.
     is_probed: bool,
-    /// The names of its probes. A repetition uses the same, so that files which cannot be removed do not pile up.
-    probes: [u128; 2],
+    /// The name of its probe. A repetition uses the same, so that files which cannot be removed do not pile up.
+    probe: u128,
     read_at: Option<Instant>,
     /// When this node has last tried to renew its lease or its claim.
     renewed_at: Option<Instant>,
@@ -94,11 +97,18 @@ impl<M: Machine> Keeper<'_, M> {
         let record = known.record.as_ref().map(|(record, _)| record);
         (
             known.outcome.clone(),
-            record.map(|record| (record.epoch, record.state, record.claim, record.cluster_id)),
+            record.map(|record| {
+                (
+                    record.epoch,
+                    record.state,
+                    [record.claim, record.log_claim],
+                    record.cluster_id,
+                )
+            }),
         )
     }
 
-    async fn turn(&mut self, is_woken: bool) {
+    async fn step(&mut self, is_woken: bool) {
         let (node, unit) = (self.node, self.node.timing.election_max);
         let (role, record) = (node.role(), node.epochs.record());
         let (serves, leads, follows) = (
@@ -112,15 +122,18 @@ impl<M: Machine> Keeper<'_, M> {
             && record
                 .as_ref()
                 .is_some_and(|record| record.number > 0 && record.is_open());
-        if serves && is_settled && !node.has_seen_record_in(&node.place_name()) {
-            node.mark(markers::RECORD_PLACE, &node.place_name()).await;
+        let is_named = record.as_ref().is_some_and(|record| node.is_named_by(record));
+        if serves && is_settled && is_named && !node.has_seen_record_in(&node.location()) {
+            node.mark(markers::RECORD_LOCATION, &node.location()).await;
         }
-        if follows && is_settled && !node.is_lease_short() {
+        let is_asked = serves && !is_due(node.epochs.known.lock().asked_at, unit * ASKED);
+        if follows && is_settled && !node.is_lease_short() && !is_asked {
             return;
         }
         let interval = match record.as_ref().is_some_and(|record| record.claim.is_some()) {
             _ if has_failed => unit,
             true => unit / 4,
+            false if is_asked => unit / 2,
             false if leads && is_settled => unit * LEADER_READS,
             false => unit,
         };
@@ -138,38 +151,34 @@ impl<M: Machine> Keeper<'_, M> {
         self.renew_claim().await;
     }
 
-    /// Returns whether the place honours the conditions of writes.
+    /// Returns whether the location honours the conditions of writes.
     async fn probe(&mut self) -> bool {
         let (node, host) = (self.node, self.node.blocking.host());
+        // A server with a race passes most probes, so one failure counts for good.
+        if matches!(
+            node.epochs.known.lock().outcome,
+            Some(Err(Failure::Unconditional(_)))
+        ) {
+            return false;
+        }
         if self.is_probed || mutant!("conditions-are-not-probed") {
             self.is_probed = true;
             return true;
         }
-        // Another node may have removed the file of one probe.
-        for random in self.probes {
-            match node
-                .ask_place_within(REQUEST_TIMEOUT, move |place| {
-                    place.honours_conditions(random, host)
-                })
-                .await
-            {
-                Ok(true) => {
-                    self.is_probed = true;
-                    return true;
-                }
-                Ok(false) => {}
-                Err(reason) => {
-                    node.epochs.note_failure(Failure::Error(reason));
-                    return false;
-                }
-            }
+        let random = self.probe;
+        let honours = node.ask_store_within(REQUEST_TIMEOUT, move |store| {
+            store.honours_conditions(random, host)
+        });
+        match honours.await {
+            Ok(true) => self.is_probed = true,
+            Ok(false) => node.epochs.note_failure(Failure::Unconditional(format!(
+                "the server of {} does not let exactly one of several writes create a name, so two clusters could run at \
+                 once. cluster.from_archive needs a server that honours `If-None-Match: *`, or a directory with hard links",
+                node.location()
+            ))),
+            Err(reason) => node.epochs.note_failure(Failure::Error(reason)),
         }
-        node.epochs.note_failure(Failure::Unconditional(format!(
-            "the server of {} accepts several writes that each require a new name, so two clusters could run at once. \
-             cluster.from_archive needs a server that honours `If-None-Match: *`",
-            node.place_name()
-        )));
-        false
+        self.is_probed
     }
 
     /// Writes the first record of a running cluster. As the leader, also renews the record and keeps it true.
@@ -178,7 +187,7 @@ impl<M: Machine> Keeper<'_, M> {
         let (cluster_id, last) = (node.identity().cluster_id, engine.log.last());
         let found = node.epochs.record().filter(|record| record.number > 0);
         let is_own = |record: &ClusterRecord| {
-            leads && record.names(cluster_id, last) && record.claim.is_none() && record.state != State::Closed
+            leads && node.is_named_by(record) && record.claim.is_none() && record.state != State::Closed
         };
         let (Some(cluster_id), Some(last), true) = (cluster_id, last, found.as_ref().is_none_or(is_own))
         else {
@@ -194,12 +203,14 @@ impl<M: Machine> Keeper<'_, M> {
             log_epoch: Some(log_epoch(last)),
             members: node.recorded_addresses(),
             takeover_after: node.agreed_takeover(before.takeover_after),
+            name: node.rules.cluster_name.clone(),
             ..before.clone()
         };
         if before.archived != Some(cluster_id) && (has_read || before.number == 0) {
-            let has_base =
-                move |place: &super::Place| Ok(Archive::of(&place.backups, cluster_id).catalog()?.newest());
-            if matches!(node.ask_place(has_base).await, Ok(Some(_))) {
+            let has_base = move |store: &super::RecordStore| {
+                Ok(Archive::of(&store.backups, cluster_id).catalog()?.newest())
+            };
+            if matches!(node.ask_store(has_base).await, Ok(Some(_))) {
                 next.archived = Some(cluster_id);
             }
         }
@@ -216,8 +227,15 @@ impl<M: Machine> Keeper<'_, M> {
         next.revision = M::revision_of(&engine.views().load().view)
             .get()
             .max(next.revision);
-        if node.write_record(next).await == Ok(true) && before.state == State::Abandoned {
-            tracing::warn!("an operator has given this cluster up, but it still has a quorum: it continues");
+        match node.write_record(next).await {
+            Ok(true) if before.state == State::Abandoned => {
+                tracing::warn!(
+                    "an operator has given this cluster up, but it still has a quorum: it continues"
+                );
+            }
+            // Another node has written the record. The renewal is still due after the next read.
+            Ok(false) => self.renewed_at = None,
+            Ok(true) | Err(_) => {}
         }
     }
 

@@ -2,9 +2,9 @@
 
 use concord_core::error::{Error, ErrorKind};
 
-use super::Place;
+use super::RecordStore;
 use super::record::{ClusterRecord, State};
-use super::steps::find_archive;
+use super::steps::{check_end, find_archive};
 use crate::backups::archive::Mark;
 use crate::backups::backup::BackupRepository;
 use crate::ports::Entropy;
@@ -22,9 +22,10 @@ pub struct Continuation {
     pub members: Vec<String>,
     /// The newest state in the archive. Later writes are lost. `None`: the cluster has archived nothing.
     pub newest: Option<Mark>,
-    /// Whether instances wait for [`Continuation::confirm`]. Otherwise they continue by themselves.
+    /// Whether instances wait for [`Continuation::confirm`]: the record is open, or the archive does not end where a closed
+    /// one says. Otherwise they continue by themselves.
     pub is_awaited: bool,
-    place: Place,
+    store: RecordStore,
     record: ClusterRecord,
 }
 
@@ -33,27 +34,36 @@ impl Continuation {
     ///
     /// # Errors
     ///
-    /// `not_found` if the place has neither; `corrupt` or `backup_failed` if they cannot be read.
+    /// `not_found` if the location has neither; `corrupt` or `backup_failed` if they cannot be read.
     pub fn of(backups: &BackupRepository) -> Result<Self, Error> {
-        let place = Place::new(backups.clone());
-        let missing = || format!("{} has neither a cluster record nor an archive", place.name());
-        let record = place
+        let store = RecordStore::new(backups.clone());
+        let missing = || format!("{} has neither a cluster record nor an archive", store.name());
+        let record = store
             .read()?
             .ok_or_else(|| Error::new(ErrorKind::NotFound, missing()))?;
-        let found =
-            find_archive(&place, &record).map_err(|reason| Error::new(ErrorKind::BackupFailed, reason))?;
+        let found = find_archive(&store, &record);
+        let found = found.map_err(|error| Error::new(ErrorKind::BackupFailed, error.to_string()))?;
+        let newest = found.and_then(|(_, catalog)| catalog.newest());
         Ok(Self {
             epoch: record.epoch,
             cluster_id: record.cluster_id,
             members: record.members.clone(),
-            newest: found.and_then(|(_, catalog)| catalog.newest()),
-            is_awaited: record.is_open(),
-            place,
+            newest,
+            is_awaited: record.is_open() || check_end(&store, &record, newest).is_err(),
+            store,
             record,
         })
     }
 
-    /// Declares the cluster lost. A leader that still has a quorum and reaches the place takes that back. Blocks.
+    /// Declares that the location is an older copy. [`Continuation::confirm`] then also gives up the cluster of a closed
+    /// record, so that the next instance skips the revisions which the original has issued since.
+    #[must_use]
+    pub fn of_older_copy(mut self) -> Self {
+        self.is_awaited |= self.record.state == State::Closed;
+        self
+    }
+
+    /// Declares the cluster lost. A leader that still has a quorum and reaches the location takes that back. Blocks.
     ///
     /// # Errors
     ///
@@ -63,9 +73,11 @@ impl Continuation {
             number: self.record.number + 1,
             write_id: random_id(entropy),
             state: State::Abandoned,
+            claim: None,
+            end: None,
             ..self.record.clone()
         };
-        if self.is_awaited && !self.place.write(&abandoned)? {
+        if self.is_awaited && !self.store.write(&abandoned)? {
             let message = "a node has just written the cluster record, so the cluster may still run: nothing was changed";
             return Err(Error::new(ErrorKind::ConditionFailed, message));
         }

@@ -38,7 +38,7 @@ pub(crate) enum State {
 /// One version of the cluster record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ClusterRecord {
-    /// Counts the versions from 1. 0 stands for a place without a record.
+    /// Counts the versions from 1. 0 stands for a location without a record.
     pub(crate) number: u64,
     /// Random. By it, a writer recognises its record after a lost answer.
     pub(crate) write_id: u128,
@@ -60,6 +60,12 @@ pub(crate) struct ClusterRecord {
     /// Peer addresses, those of voters first.
     pub(crate) members: Vec<String>,
     pub(crate) takeover: Option<Takeover>,
+    /// The claim for which the log was made. Release 0.5.0 ignores this field and the next one, and omits them when it writes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) log_claim: Option<u128>,
+    /// The `cluster.name` of the deployment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
 }
 
 /// The last entry of a cluster that has stopped in order.
@@ -69,6 +75,9 @@ pub(crate) struct End {
     pub(crate) index: u64,
     /// The directory of the last node.
     pub(crate) store_id: u128,
+    /// The term of the entry. Release 0.5.0 states none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) term: Option<u64>,
 }
 
 /// The last takeover.
@@ -94,12 +103,34 @@ impl ClusterRecord {
         self.state == State::Open && self.claim.is_none()
     }
 
-    /// Returns whether a directory with this cluster and this last entry has the log that the record describes.
-    pub(crate) fn names(&self, cluster_id: Option<u128>, last: Option<LogPosition>) -> bool {
+    /// Returns whether a directory has the log that the record describes. Only its first node knows the claim of a log.
+    pub(crate) fn names(
+        &self,
+        cluster_id: Option<u128>,
+        last: Option<LogPosition>,
+        claim: Option<u128>,
+    ) -> bool {
         let epochs = last.map(log_epoch).zip(self.log_epoch);
         cluster_id == Some(self.cluster_id)
             && (epochs.is_none_or(|(own, named)| own == named)
                 || mutant!("directory-of-an-earlier-epoch-serves"))
+            && !self.names_other_claim(claim)
+    }
+
+    /// I27: two claims can have the same epoch, if the storage has let both writes win.
+    pub(crate) fn names_other_claim(&self, claim: Option<u128>) -> bool {
+        claim.zip(self.log_claim).is_some_and(|(own, named)| own != named)
+            && !mutant!("log-of-a-lost-claim-serves")
+    }
+
+    /// I28: returns whether the log that it names has grown since the record was closed, as without `cluster.from_archive`.
+    pub(crate) fn ends_before(&self, last: Option<LogPosition>) -> bool {
+        // Entries of an earlier term were never committed.
+        let is_later =
+            |(end, last): (End, LogPosition)| last.index > end.index && Some(last.term) >= end.term;
+        self.state == State::Closed
+            && self.end.zip(last).is_some_and(is_later)
+            && !mutant!("archive-replaces-a-newer-log")
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -157,6 +188,7 @@ mod tests {
                 history: 1,
                 index: 50,
                 store_id: 9,
+                term: None,
             }),
             takeover_after: Some(Duration::from_secs(30)),
             members: vec!["a:1".to_owned()],
@@ -169,6 +201,8 @@ mod tests {
                 state_at_ms: 5,
                 is_from_log: true,
             }),
+            log_claim: None,
+            name: None,
         }
     }
 
@@ -177,6 +211,30 @@ mod tests {
         let committed = include_bytes!("../../../../testdata/cluster-record-1.record");
         assert_eq!(ClusterRecord::decode(committed), Ok(sample()));
         assert_eq!(sample().encode(), committed);
+    }
+
+    #[test]
+    fn the_later_fields_have_committed_names_and_unknown_ones_are_ignored() {
+        let mut record = ClusterRecord {
+            log_claim: Some(3),
+            name: Some("billing".to_owned()),
+            ..sample()
+        };
+        record.end.as_mut().unwrap().term = Some(4);
+        let mut bytes = record.encode();
+        assert_eq!(ClusterRecord::decode(&bytes), Ok(record));
+        // Release 0.5.0 has the same reader, and knows none of these names.
+        for name in [
+            &b"\xa9log_claim\xc4\x10"[..],
+            b"\xa4name\xa7billing",
+            b"\xa4term\x04",
+        ] {
+            let at = bytes.windows(name.len()).position(|found| found == name).unwrap();
+            bytes[at + 1] = b'x';
+        }
+        bytes.truncate(bytes.len() - 4);
+        bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+        assert_eq!(ClusterRecord::decode(&bytes), Ok(sample()));
     }
 
     #[test]

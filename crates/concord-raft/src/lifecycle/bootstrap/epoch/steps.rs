@@ -1,10 +1,11 @@
 //! Takes the steps by which a node begins an epoch. `decision/epoch.rs` chooses them.
 
 use concord_core::calendar::text_ms;
+use concord_core::error::{Error, ErrorKind};
 use concord_core::ids::{LogIndex, Revision, Timestamp};
 use concord_core::machine::Machine;
 
-use super::Place;
+use super::RecordStore;
 use super::record::{ClusterRecord, State, Takeover, log_epoch};
 use crate::backups::archive::{Archive, Catalog, Mark, Point, Replay};
 use crate::cluster_id::{self, Origin};
@@ -25,42 +26,73 @@ type OwnLog = Option<(LogPosition, Mark)>;
 
 /// Returns the archive with the newest state of the cluster of a record. `None`: no state was ever archived. Blocks.
 pub(super) fn find_archive(
-    place: &Place,
+    store: &RecordStore,
     record: &ClusterRecord,
-) -> Result<Option<(Archive, Catalog)>, String> {
-    place.backups.check_keys().map_err(|error| error.with_cause())?;
+) -> Result<Option<(Archive, Catalog)>, Error> {
+    store.backups.check_keys()?;
     // A cluster that has taken over writes a base first. Until then, the archive of the former one counts.
     let former = record.archived.filter(|former| *former != record.cluster_id);
     for cluster_id in std::iter::once(record.cluster_id).chain(former) {
-        let archive = Archive::of(&place.backups, cluster_id);
-        let catalog = archive.catalog().map_err(|error| error.with_cause())?;
+        let archive = Archive::of(&store.backups, cluster_id);
+        let catalog = archive.catalog()?;
         let found = match record.end {
             Some(end) => Some(catalog.of_history(end.history)).filter(|catalog| catalog.newest().is_some()),
             None => {
-                let histories = archive.histories(&catalog).map_err(|error| error.with_cause())?;
-                let catalogs = histories.into_iter().map(|(_, catalog)| catalog);
+                let catalogs = archive
+                    .histories(&catalog)?
+                    .into_iter()
+                    .map(|(_, catalog)| catalog);
                 catalogs.max_by_key(|catalog| catalog.newest().map(|end| (end.at, end.index)))
             }
         };
         if let Some(catalog) = found {
             // A wrong key shows here.
-            let (_, base) = catalog.start_for(Point::End).map_err(|error| error.to_string())?;
-            archive.open_base(&base).map_err(|error| error.with_cause())?;
+            archive.open_base(&catalog.start_for(Point::End)?.1)?;
             return Ok(Some((archive, catalog)));
         }
     }
-    match record.archived {
-        None => Ok(None),
-        Some(lost) => Err(format!(
-            "the cluster record names the archive {}, but that has no base. Bring its files back, or restore a backup \
-             with a new place",
-            Archive::of(&place.backups, lost).location().display()
-        )),
-    }
+    let Some(lost) = record.archived else {
+        return Ok(None);
+    };
+    let message = format!(
+        "the cluster record names the archive {}, but that has no base. Bring its files back, or restore a backup with a \
+         new archive location",
+        Archive::of(&store.backups, lost).location().display()
+    );
+    Err(Error::new(ErrorKind::BackupFailed, message))
+}
+
+/// I28: rejects an archive that does not end where the closed record says. Only an operator may then continue from it.
+pub(super) fn check_end(
+    store: &RecordStore,
+    record: &ClusterRecord,
+    newest: Option<Mark>,
+) -> Result<(), String> {
+    let ends = record.end.filter(|_| record.state == State::Closed).zip(newest);
+    let Some((end, newest)) = ends.filter(|(end, newest)| end.index != newest.index.get()) else {
+        return Ok(());
+    };
+    let cause = match newest.index.get() < end.index {
+        true => "Bring its missing files back. If they are lost",
+        false => "So it has run without cluster.from_archive since. Start its nodes. If their data is lost",
+    };
+    Err(format!(
+        "the archive ends with entry {} and revision {}, but the cluster has stopped after entry {} and revision {}. \
+         {cause}, run `concord backup continue {} --yes`",
+        newest.index,
+        newest.revision,
+        end.index,
+        record.revision,
+        store.name()
+    ))
 }
 
 /// Returns the newest state that this node can reach, and its position. Blocks.
-fn load<M: Machine>(place: &Place, record: &ClusterRecord, own: OwnLog) -> Result<(Source<M>, Mark), String> {
+fn load<M: Machine>(
+    store: &RecordStore,
+    record: &ClusterRecord,
+    own: OwnLog,
+) -> Result<(Source<M>, Mark), String> {
     let own_log = own.map(|(last, applied)| {
         (
             Source::OwnLog,
@@ -70,7 +102,7 @@ fn load<M: Machine>(place: &Place, record: &ClusterRecord, own: OwnLog) -> Resul
             },
         )
     });
-    let Some((archive, catalog)) = find_archive(place, record)? else {
+    let Some((archive, catalog)) = find_archive(store, record).map_err(|error| error.to_string())? else {
         let machine = M::empty();
         let (index, revision, at) = (
             LogIndex::new(1),
@@ -87,17 +119,13 @@ fn load<M: Machine>(place: &Place, record: &ClusterRecord, own: OwnLog) -> Resul
     let replay =
         Replay::<M>::to(&archive, &catalog, Point::End, u64::MAX).map_err(|error| error.to_string())?;
     let (reached, term) = replay.reached();
-    if let Some(end) = record
-        .end
-        .filter(|end| (end.index, record.revision) != (reached.index.get(), reached.revision.get()))
-    {
+    check_end(store, record, Some(reached))?;
+    if record.state == State::Closed && record.end.is_some() && record.revision != reached.revision.get() {
         return Err(format!(
-            "the archive {} ends with entry {} and revision {}, but the cluster has stopped after entry {} and revision \
-             {}. Bring its missing files back",
+            "the archive {} ends with revision {}, but the cluster has stopped after revision {}. Restore a backup with a \
+             new archive location",
             archive.location().display(),
-            reached.index,
             reached.revision,
-            end.index,
             record.revision
         ));
     }
@@ -114,6 +142,7 @@ impl<M: Machine> Formation<M> {
             EpochStep::Claim(record) => self.claim(record.map(|record| *record)).await,
             EpochStep::Load(record) => self.load(*record).await,
             EpochStep::Open(record) => self.open(*record).await,
+            EpochStep::Touch(record) => self.write_record(*record).await.map(drop),
         };
         taken.map_err(Setback::Wait)
     }
@@ -126,8 +155,12 @@ impl<M: Machine> Formation<M> {
         });
         // A claim ends the former cluster for good, so this node must be able to continue it.
         let checked = record.clone();
-        self.on_place(move |place| find_archive(place, &checked).map(drop))
-            .await?;
+        let check = move |store: &RecordStore| {
+            let found = find_archive(store, &checked).map_err(|error| error.to_string())?;
+            check_end(store, &checked, found.and_then(|(_, catalog)| catalog.newest()))
+        };
+        self.on_store(check).await?;
+        record.name = record.name.or_else(|| self.rules.cluster_name.clone());
         if record.state == State::Open {
             record.state = State::Abandoned;
         }
@@ -139,20 +172,20 @@ impl<M: Machine> Formation<M> {
         }
     }
 
-    /// Runs long work on the place.
-    async fn on_place<T: Send + 'static>(
+    /// Runs long work on the location.
+    async fn on_store<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Place) -> Result<T, String> + Send + 'static,
+        work: impl FnOnce(&RecordStore) -> Result<T, String> + Send + 'static,
     ) -> Result<T, String> {
-        let place = self.epochs.place.get().map(|(place, _)| place.clone());
-        let place = place.ok_or("this node has not started yet")?;
-        let done = self.blocking.run(move || work(&place)).await;
+        let store = self.epochs.store.get().map(|(store, _)| store.clone());
+        let store = store.ok_or("this node has not started yet")?;
+        let done = self.blocking.run(move || work(&store)).await;
         done.map_err(|reason| format!("this node cannot continue from the archive: {reason}"))
     }
 
     async fn load(&self, record: ClusterRecord) -> Result<(), String> {
         let (engine, is_takeover) = (&self.engine, record.state != State::Closed);
-        let has_log = is_takeover && record.names(self.identity().cluster_id, engine.log.last());
+        let has_log = is_takeover && self.is_named_by(&record);
         let last = engine
             .log
             .last()
@@ -162,7 +195,7 @@ impl<M: Machine> Formation<M> {
             record.clone(),
         );
         self.epochs.known.lock().is_loading = true;
-        let loaded = self.on_place(move |place| load::<M>(place, &claimed, own)).await;
+        let loaded = self.on_store(move |store| load::<M>(store, &claimed, own)).await;
         self.epochs.known.lock().is_loading = false;
         let (source, mark) = match loaded {
             Ok(loaded) => loaded,
@@ -228,6 +261,11 @@ impl<M: Machine> Formation<M> {
             epoch: before.epoch + u64::from(is_new_epoch),
             state: State::Open,
             claim: None,
+            log_claim: before
+                .claim
+                .filter(|claim| Some(*claim) == self.epochs.own_claim)
+                .or(before.log_claim),
+            name: self.rules.cluster_name.clone(),
             cluster_id,
             log_epoch: engine.log.last().map(log_epoch),
             revision: M::revision_of(&latest.view).get().max(before.revision),
@@ -248,8 +286,18 @@ impl<M: Machine> Formation<M> {
                 is_from_log: true,
             });
         }
-        if !self.write_record(record.clone()).await? {
-            return Ok(());
+        // I27: if the storage lets this write and a claim both win, the second write conflicts with the next one of that claim.
+        for number in [before.number, before.number + 1] {
+            if !self
+                .write_record(ClusterRecord {
+                    number,
+                    ..record.clone()
+                })
+                .await?
+            {
+                self.read_record().await;
+                return Ok(());
+            }
         }
         self.unmark(markers::AWAITS_RECORD).await;
         self.switch_phase(|phase| matches!(phase, Phase::AwaitsRecord { .. }), Phase::Member);
@@ -276,7 +324,7 @@ fn report_opening(record: &ClusterRecord, before: &ClusterRecord) {
         ),
         None if before.state == State::Closed && before.archived.is_none() => tracing::warn!(
             cluster,
-            "this node has formed a new, empty cluster, because the place of the archive was empty. In production, set \
+            "this node has formed a new, empty cluster, because the archive location was empty. In production, set \
              cluster.allow_new to false after the first start"
         ),
         None => tracing::info!(

@@ -1,12 +1,15 @@
-//! The table of `docs/operations/without-disks.md`.
+//! The table of `docs/reference/life-cycle.md`.
+
+use concord_core::ids::Timestamp;
 
 use super::super::tests::{inputs, node};
 use super::*;
 use crate::cluster_id::Origin;
-use crate::consensus::message::profile::Details;
+use crate::consensus::message::profile::{Details, Findings};
 use crate::lifecycle::bootstrap::epoch::record::{End, Takeover};
 use crate::lifecycle::decision::Step;
 use crate::limits::TERMS_PER_EPOCH;
+use crate::types::LogPosition;
 
 const CLUSTER: u128 = 7;
 const SECOND: Duration = Duration::from_secs(1);
@@ -55,20 +58,30 @@ fn found(record: ClusterRecord, seconds: u32) -> Seen {
 
 /// Returns a word for the decision of a node that may take over after 30 s.
 fn decided(own: &Profile, others: &[Profile], seen: Seen, awaits: Option<Awaited>) -> &'static str {
+    decided_with(own, others, seen, |epoch| epoch.awaits = awaits)
+}
+
+fn decided_with(
+    own: &Profile,
+    others: &[Profile],
+    seen: Seen,
+    change: impl Fn(&mut EpochInputs),
+) -> &'static str {
     let mut inputs = inputs(own, others);
     inputs.rules.takeover_after = Some(SECOND * 30);
-    let (location, members) = ("s3://b".to_owned(), Vec::new());
-    match decide(
-        &inputs,
-        &EpochInputs {
-            seen,
-            awaits,
-            members,
-            claim: None,
-            location,
-            election_max: SECOND,
-        },
-    ) {
+    let mut epoch = EpochInputs {
+        seen,
+        awaits: None,
+        members: Vec::new(),
+        claim: None,
+        first_number: 8,
+        has_followed_record: true,
+        location: "s3://b".to_owned(),
+        election_max: SECOND,
+    };
+    change(&mut epoch);
+    match decide(&inputs, &epoch) {
+        Decision::Epoch(EpochStep::Touch(_)) => "touches",
         Decision::Epoch(EpochStep::Claim(_)) => "claims",
         Decision::Epoch(EpochStep::Open(_)) => "opens",
         Decision::Start(Step::Join(_)) => "joins",
@@ -143,6 +156,7 @@ fn a_directory_serves_only_in_its_epoch() {
             history: 1,
             index: 50,
             store_id,
+            term: Some(2 * TERMS_PER_EPOCH + 1),
         }),
         ..record(State::Closed)
     };
@@ -191,7 +205,7 @@ fn a_directory_serves_only_in_its_epoch() {
 
 #[test]
 fn a_directory_with_more_than_a_takeover_has_kept_is_named() {
-    let cluster_id = cluster_id::recovered(CLUSTER, Origin::RecoveredOnline, 1);
+    let cluster_id = cluster_id::recovered(CLUSTER, Origin::RecoveredOnline, Timestamp::new(0), 1);
     let takeover = Some(Takeover {
         epoch: 3,
         at_ms: 0,
@@ -211,6 +225,140 @@ fn a_directory_with_more_than_a_takeover_has_kept_is_named() {
         let own = member(1, CLUSTER, 2, index);
         assert_eq!(
             decided(&own, &[led(2, cluster_id, 3)], found(record.clone(), 0), None),
+            expected
+        );
+    }
+}
+
+fn closed_after(index: u64, term: u64) -> ClusterRecord {
+    let term = Some(2 * TERMS_PER_EPOCH + term);
+    ClusterRecord {
+        end: Some(End {
+            history: 1,
+            index,
+            store_id: 99,
+            term,
+        }),
+        ..record(State::Closed)
+    }
+}
+
+fn with_findings(mut node: Profile, findings: Findings) -> Profile {
+    node.details.as_mut().unwrap().findings = Some(findings);
+    node
+}
+
+/// I28.
+#[test]
+fn no_epoch_replaces_a_log_that_has_grown_since_the_record_was_closed() {
+    let (newer, new) = (member(1, CLUSTER, 2, 51), node(3, None));
+    let claimed = ClusterRecord {
+        claim: Some(4),
+        ..closed_after(50, 1)
+    };
+    for (own, other, record, expected) in [
+        (&newer, None, closed_after(50, 1), "opens"),
+        (&newer, None, claimed.clone(), "opens"),
+        (&newer, None, closed_after(50, 2), "claims"),
+        (
+            &member(2, CLUSTER, 2, 40),
+            Some(&newer),
+            closed_after(50, 1),
+            "serves",
+        ),
+        (&new, Some(&newer), closed_after(50, 1), "joins"),
+        (&new, Some(&newer), claimed, "joins"),
+        (&member(1, CLUSTER, 3, 60), None, closed_after(50, 1), "waits"),
+    ] {
+        let (others, case) = (Vec::from_iter(other.cloned()), format!("{own:?} {record:?}"));
+        assert_eq!(decided(own, &others, found(record, 99), None), expected, "{case}");
+    }
+    let earlier = member(1, CLUSTER, 1, 70);
+    for (has_followed_record, expected) in [(true, ["claims", "follows"]), (false, ["waits"; 2])] {
+        let cases = [
+            (closed_after(50, 1), vec![]),
+            (record(State::Open), vec![led(2, CLUSTER, 2)]),
+        ];
+        let decisions = cases.map(|(record, others)| {
+            decided_with(&earlier, &others, found(record, 0), |epoch| {
+                epoch.has_followed_record = has_followed_record
+            })
+        });
+        assert_eq!(decisions, expected);
+    }
+}
+
+/// I27.
+#[test]
+fn the_log_of_another_claim_never_opens_the_record() {
+    let open = ClusterRecord {
+        log_claim: Some(4),
+        ..record(State::Open)
+    };
+    let of_claim = |id, claim| {
+        with_findings(
+            led(id, CLUSTER, 2),
+            Findings {
+                claim: Some(claim),
+                ..Findings::default()
+            },
+        )
+    };
+    for (claim, others, awaits, expected) in [
+        (4, vec![], Some(Awaited::Claim(4)), "opens"),
+        (5, vec![], Some(Awaited::Claim(5)), "waits"),
+        (5, vec![of_claim(2, 4)], Some(Awaited::Claim(5)), "follows"),
+        (5, vec![of_claim(2, 4)], None, "keeps its files and follows"),
+    ] {
+        assert_eq!(
+            decided(&of_claim(1, claim), &others, found(open.clone(), 0), awaits),
+            expected
+        );
+    }
+    assert_eq!(
+        decided(&node(1, None), &[of_claim(2, 5)], found(open, 0), None),
+        "names the command"
+    );
+}
+
+#[test]
+fn a_new_instance_uses_only_the_location_of_its_own_deployment() {
+    let open = ClusterRecord {
+        write_id: 5,
+        ..record(State::Open)
+    };
+    for (first_number, stated, expected) in [(9, 5, "touches"), (8, 5, "joins"), (8, 6, "waits")] {
+        let leader = with_findings(
+            led(2, CLUSTER, 2),
+            Findings {
+                record: Some(stated),
+                ..Findings::default()
+            },
+        );
+        let decision = decided_with(&node(1, None), &[leader], found(open.clone(), 3), |epoch| {
+            epoch.first_number = first_number
+        });
+        assert_eq!(decision, expected);
+    }
+    for (name, expected) in [("billing", "claims"), ("staging", "waits")] {
+        let details = Some(Details {
+            cluster_name: Some(name.to_owned()),
+            ..Details::default()
+        });
+        let closed = ClusterRecord {
+            name: Some("billing".to_owned()),
+            ..record(State::Closed)
+        };
+        assert_eq!(
+            decided(
+                &Profile {
+                    details,
+                    ..node(1, None)
+                },
+                &[],
+                found(closed, 0),
+                None
+            ),
             expected
         );
     }

@@ -3,7 +3,11 @@
 //! Each version is a file with the next number, which is only created if it does not exist. That needs less of a server than
 //! a conditional replacement. The file with the highest number is the record.
 
-use std::sync::Arc;
+use std::io;
+use std::sync::{Arc, Barrier};
+
+use concord_core::ids::NodeId;
+use parking_lot::Mutex;
 
 use super::record::{BYTES_MAX, ClusterRecord};
 use crate::backups::archive::Archive;
@@ -20,11 +24,20 @@ const DIGITS: usize = 20;
 const KEPT: u64 = 8;
 /// The number of concurrent writes of a probe. SeaweedFS takes up to a second for each.
 const PROBE_WRITES: u8 = 4;
+/// How far the number of a probe is ahead, so that no writer of the record removes its file while it runs.
+const PROBE_AHEAD: u64 = 64;
+/// The file with the number of a recent version, and the number of versions between two writes of it.
+const HINT: &str = "hint";
+const HINT_EVERY: u64 = 256;
 
 /// The directory or bucket with the record and the archive.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct RecordStore {
     pub(super) backups: BackupRepository,
+    /// The highest number of the last listing.
+    listed: Arc<Mutex<Option<u64>>>,
+    /// Held by a probe. One that has timed out may still remove the file of the next one.
+    probing: Arc<Mutex<()>>,
 }
 
 fn number_of(name: &str) -> Option<u64> {
@@ -45,9 +58,13 @@ fn repeated<T>(request: impl Fn() -> Result<T, StorageError>) -> Result<T, Stora
     request().or_else(|_| request()).or_else(|_| request())
 }
 
-impl Place {
-    pub(crate) const fn new(backups: BackupRepository) -> Self {
-        Self { backups }
+impl RecordStore {
+    pub(crate) fn new(backups: BackupRepository) -> Self {
+        Self {
+            backups,
+            listed: Arc::default(),
+            probing: Arc::default(),
+        }
     }
 
     pub(super) fn name(&self) -> String {
@@ -58,11 +75,47 @@ impl Place {
         self.backups.plain_target()
     }
 
+    /// Lists the recent versions. A bucket with versioning would read a delete marker for each earlier one.
     fn names(&self) -> Result<Vec<String>, StorageError> {
-        self.target().names_in_folder(FOLDER, "")
+        let listed = *self.listed.lock();
+        let after = listed
+            .or_else(|| self.hint())
+            .unwrap_or(0)
+            .saturating_sub(2 * KEPT);
+        let mut names = Vec::new();
+        if after > 0 {
+            names = self
+                .target()
+                .names_in_folder(FOLDER, &format!("{after:0DIGITS$}"))?;
+        }
+        if newest(&names).is_none() {
+            names = self.target().names_in_folder(FOLDER, "")?;
+        }
+        *self.listed.lock() = Some(newest(&names).unwrap_or(0));
+        Ok(names)
     }
 
-    /// Returns the record. An archive without one counts as an open record with the number 0. `None`: the place has neither.
+    /// A missing or wrong hint only makes the first listing slower.
+    fn hint(&self) -> Option<u64> {
+        let file = self
+            .target()
+            .source(&BackupName::in_folder(FOLDER, &HINT))
+            .open()
+            .ok()?;
+        let mut digits = [0; DIGITS];
+        file.read_at(&mut digits, 0).ok()?;
+        number_of(str::from_utf8(&digits).ok()?)
+    }
+
+    fn write_hint(&self, number: u64) -> Result<(), StorageError> {
+        let mut writer = self
+            .target()
+            .draft_in_folder(&BackupName::in_folder(FOLDER, &HINT), NodeId::new(1))?;
+        writer.append(format!("{number:0DIGITS$}\n").as_bytes())?;
+        writer.land()
+    }
+
+    /// Returns the record. An archive without one counts as an open record with the number 0. `None`: the location has neither.
     pub(super) fn read(&self) -> Result<Option<ClusterRecord>, StorageError> {
         if let Some(number) = newest(&self.names()?) {
             return self.read_version(number).map(Some);
@@ -95,7 +148,7 @@ impl Place {
         })
     }
 
-    /// Writes a version. Returns `false` if another writer has taken its number, or the place lacks the one before it.
+    /// Writes a version. Returns `false` if another writer has taken its number, or the location lacks the one before it.
     pub(super) fn write(&self, record: &ClusterRecord) -> Result<bool, StorageError> {
         // An empty mount point would accept any number.
         let previous = record.number.saturating_sub(1);
@@ -119,18 +172,22 @@ impl Place {
             .iter()
             .filter(|name| number_of(name).is_some_and(|number| number <= removed_upto))
         {
-            // The next write tries again. Without a record, number 0 belongs to probes that may still run.
+            // The next write tries again. Number 0 belongs to probes of release 0.5.0 that may still run.
             if removed_upto > 0 {
                 drop(self.target().remove(&BackupName::in_folder(FOLDER, name)));
             }
+        }
+        if record.number.is_multiple_of(HINT_EVERY) {
+            drop(self.write_hint(record.number));
         }
         Ok(record.number > removed_upto || mutant!("removed-version-counts-as-won"))
     }
 
     /// Returns whether at most one of several concurrent writes of a new name succeeds.
     pub(super) fn honours_conditions(&self, random: u128, host: Host) -> Result<bool, StorageError> {
+        let _probing = self.probing.lock();
         let name = file(
-            newest(&self.names()?).unwrap_or(0),
+            newest(&self.names()?).unwrap_or(0).saturating_add(PROBE_AHEAD),
             &format!("-{random:032x}.probe"),
         );
         // Real records, because a fault of the storage can depend on the bytes.
@@ -141,10 +198,17 @@ impl Place {
             };
             self.target().create_in_folder(&name, &record.encode())
         };
+        let ready = Barrier::new(PROBE_WRITES.into());
+        // A write that first opens its connection would miss the race.
+        let race = |writer: u8| {
+            drop(self.target().names_in_folder(FOLDER, HINT));
+            ready.wait();
+            create(writer)
+        };
         let answers: Vec<Result<bool, StorageError>> = match host {
             Host::Task => (0..PROBE_WRITES).map(create).collect(),
             Host::Thread => std::thread::scope(|scope| {
-                let start = |writer: u8| scope.spawn(move || create(writer));
+                let start = |writer: u8| scope.spawn(move || race(writer));
                 let writers: Vec<_> = (0..PROBE_WRITES).map(start).collect();
                 writers
                     .into_iter()
@@ -156,7 +220,8 @@ impl Place {
         // The name exists by now, or this write is its first.
         let later = repeated(|| create(PROBE_WRITES));
         let removed = repeated(|| self.target().remove(&name));
-        if winners + usize::from(matches!(later, Ok(true))) > 1 {
+        let is_unsupported = matches!(&later, Err(StorageError::Io { source, .. }) if source.kind() == io::ErrorKind::Unsupported);
+        if is_unsupported || winners + usize::from(matches!(later, Ok(true))) > 1 {
             return Ok(false);
         }
         later.and(removed).map(|()| true)
@@ -180,24 +245,25 @@ mod tests {
 
     #[test]
     fn each_number_has_one_winner_also_after_its_file_was_removed() {
-        let place = Place::new(BackupRepository::directory(
-            Path::new("/place"),
+        let store = RecordStore::new(BackupRepository::directory(
+            Path::new("/store"),
             Arc::new(SimDisk::new(1)),
         ));
-        assert_eq!(place.read().unwrap(), None);
+        assert_eq!(store.read().unwrap(), None);
         assert!(
-            !place.write(&version(2, 1)).unwrap(),
-            "the place has lost the record"
+            !store.write(&version(2, 1)).unwrap(),
+            "the location has lost the record"
         );
-        assert!(place.honours_conditions(5, Host::Thread).unwrap());
+        assert!(store.honours_conditions(5, Host::Thread).unwrap());
         for number in 1..=1_000 {
-            assert!(place.write(&version(number, 1)).unwrap());
-            assert!(place.write(&version(number, 1)).unwrap(), "a repetition");
-            assert!(!place.write(&version(number, 2)).unwrap());
+            assert!(store.write(&version(number, 1)).unwrap());
+            assert!(store.write(&version(number, 1)).unwrap(), "a repetition");
+            assert!(!store.write(&version(number, 2)).unwrap());
         }
-        assert!(!place.write(&version(3, 2)).unwrap(), "a paused writer");
-        assert_eq!(place.read().unwrap(), Some(version(1_000, 1)));
-        assert_eq!(place.names().unwrap().len() as u64, KEPT);
+        assert!(!store.write(&version(3, 2)).unwrap(), "a paused writer");
+        assert_eq!(store.read().unwrap(), Some(version(1_000, 1)));
+        assert_eq!(store.names().unwrap().len() as u64, KEPT + 1);
+        assert_eq!(store.hint(), Some(768));
     }
 
     #[test]
@@ -207,7 +273,7 @@ mod tests {
         let write = |number, writer| {
             let backups = BackupRepository::directory(directory.path(), Arc::new(crate::os::OsDisk));
             start.wait();
-            Place::new(backups).write(&version(number, writer)).unwrap()
+            RecordStore::new(backups).write(&version(number, writer)).unwrap()
         };
         for number in 1..=50 {
             let won = std::thread::scope(|scope| {
