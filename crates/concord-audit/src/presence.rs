@@ -44,9 +44,13 @@ impl DirLock {
         })
     }
 
-    /// Takes the lock again if its file or the whole directory is gone.
+    /// Takes the lock again if its file or the whole directory is gone. It creates no parent, which may be a data directory
+    /// that was moved.
     pub(super) fn renew(&mut self, dir: &Path) -> io::Result<()> {
         if self.identity.len_at(&dir.join(files::LOCK))?.is_none() {
+            if let Some(parent) = dir.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+                fs::metadata(parent)?;
+            }
             *self = Self::take(dir)?;
         }
         Ok(())

@@ -4,6 +4,7 @@ use concord_core::ids::Revision;
 pub use concord_core::ids::{LogIndex, NodeId, Term, Timestamp};
 pub use concord_core::settings::{Compaction, Settings};
 pub use concord_core::view::{PackedUsage, Statistics, StoreSize, Usage};
+use concord_core::wire::{DecodeError, Input, Wire};
 #[cfg(feature = "embedded")]
 pub use concord_node::Readiness;
 #[cfg(feature = "embedded")]
@@ -51,6 +52,8 @@ pub struct ClusterRecovery {
     pub missing_voters: Vec<(NodeId, String)>,
     /// The number of log entries that are known to be committed, and that the survivor lacks. They are lost.
     pub lost_entries: u64,
+    /// What to know before the recovery: a silent node with a newer log, and other clusters that answer.
+    pub warnings: Vec<String>,
 }
 
 /// A node that takes part in a recovery.
@@ -73,8 +76,29 @@ pub struct SurvivingNode {
 
 concord_core::wire_structs! {
     Member { node_id, address, zone, leader, voter, standby, replica, answers }
-    ClusterRecovery { done, survivor, nodes, missing_voters, lost_entries }
     SurvivingNode { node_id, address, voter, last_term, last_index, revision }
+}
+
+/// The released encoding has no warnings. A later call sends them beside it.
+impl Wire for ClusterRecovery {
+    fn write(&self, out: &mut Vec<u8>) {
+        self.done.write(out);
+        self.survivor.write(out);
+        self.nodes.write(out);
+        self.missing_voters.write(out);
+        self.lost_entries.write(out);
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            done: Wire::read(input)?,
+            survivor: Wire::read(input)?,
+            nodes: Wire::read(input)?,
+            missing_voters: Wire::read(input)?,
+            lost_entries: Wire::read(input)?,
+            warnings: Vec::new(),
+        })
+    }
 }
 
 #[cfg(feature = "embedded")]
@@ -94,6 +118,7 @@ impl ClusterRecovery {
             nodes: plan.nodes.into_iter().map(node).collect(),
             missing_voters: plan.missing_voters,
             lost_entries: plan.lost_entries,
+            warnings: plan.warnings,
         }
     }
 }

@@ -24,6 +24,12 @@ fn config(place: &Path) -> Config {
     config
 }
 
+/// For a node whose stop is expected to fail.
+fn giving_up(mut config: Config) -> Config {
+    config.close_timeout = Some(Duration::from_secs(2));
+    config
+}
+
 async fn open(config: Config) -> Concord {
     let db = Concord::open(config).await.unwrap();
     db.wait_until_ready(LONG).await.unwrap();
@@ -197,7 +203,7 @@ async fn a_store_with_a_disk_gets_a_record_and_keeps_its_directory_if_it_cannot_
     db.shutdown().await.unwrap();
     open(with_disk(true)).await.shutdown().await.unwrap();
 
-    let db = open(with_disk(true)).await;
+    let db = open(giving_up(with_disk(true))).await;
     std::fs::rename(&place, &away).unwrap();
     std::fs::write(&place, "no directory").unwrap();
     db.put("during", "v").await.unwrap();
@@ -249,7 +255,7 @@ async fn a_cluster_whose_record_has_vanished_stops_serving_before_a_takeover() {
     let (place, away) = (root.path().join("place"), root.path().join("away"));
     let mut config = config(&place);
     config.takeover_after = Some(Duration::from_secs(3));
-    let db = open(config).await;
+    let db = open(giving_up(config)).await;
     db.archived(db.put("k", "v").await.unwrap().revision)
         .await
         .unwrap();
@@ -277,7 +283,7 @@ async fn an_empty_mount_point_gets_no_archive() {
         config
     };
     open(with_disk()).await.shutdown().await.unwrap();
-    let db = open(with_disk()).await;
+    let db = open(giving_up(with_disk())).await;
     let marked = async {
         while !root.path().join("data/record-place").exists() {
             // tidy-allow(sleep): the pause between two looks at a condition, which has a deadline
@@ -300,7 +306,7 @@ async fn an_empty_mount_point_gets_no_archive() {
         assert_eq!(names.filter(|name| name != "cluster-record").count(), 0);
     };
     check(db, "running").await;
-    check(open(with_disk()).await, "restarted").await;
+    check(open(giving_up(with_disk())).await, "restarted").await;
 
     std::fs::remove_dir_all(&place).unwrap();
     std::fs::rename(&away, &place).unwrap();
@@ -319,6 +325,7 @@ fn settings_that_cannot_work_are_refused() {
         change(&mut config);
         config.validate().unwrap_err().to_string()
     };
+    assert!(refusal(|config| config.close_timeout = Some(Duration::ZERO)).contains("a second"));
     assert!(refusal(|config| config.backup.dir = None).contains("backup.s3.url"));
     assert!(refusal(|config| config.takeover_after = Some(Duration::from_secs(1))).contains("10 times"));
     assert!(

@@ -215,6 +215,11 @@ calls! { local:
         = later!(local.set_voters(count.map(|count| u8::try_from(count).unwrap_or(u8::MAX))));
     70 Change recover_cluster(is_confirmed: bool) -> ClusterRecovery
         = later!(async { Ok(ClusterRecovery::of(local.recover_cluster(is_confirmed).await?, is_confirmed)) });
+    79 Change recover_cluster_from(is_confirmed: bool, survivor: Option<NodeId>) -> (Vec<String>, ClusterRecovery)
+        = later!(async {
+            let plan = local.recover_cluster_from(is_confirmed, survivor).await?;
+            Ok((plan.warnings.clone(), ClusterRecovery::of(plan, is_confirmed)))
+        });
 
     80 Reads revision_at[plan](when: When) -> Revision
         = later!(local.revision_at(plan, when));

@@ -2,7 +2,7 @@
 
 use std::future::IntoFuture;
 
-use concord_core::ids::Revision;
+use concord_core::ids::{NodeId, Revision};
 use concord_core::options::ReadPlan;
 
 use super::{Concord, Operation, call};
@@ -21,24 +21,26 @@ impl Concord {
     /// # async fn example(db: concord_kv::Concord) -> Result<(), concord_kv::Error> {
     /// let plan = db.recover_cluster().await?;
     /// println!("writes that reached only {:?} will be lost", plan.missing_voters);
-    /// db.recover_cluster().confirm().await?;
+    /// db.recover_cluster().survivor(plan.survivor).confirm().await?;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     ///
-    /// `invalid_request` while a quorum answers, if no node has data, and during another recovery; `forbidden`. Nothing has
-    /// changed then. `outcome_unknown` if the recovery has begun, but the node is not ready within a minute.
+    /// `invalid_request` while a quorum answers, if no node has data, during another recovery, and as
+    /// [`RecoverCluster::survivor`] says; `forbidden`. Nothing has changed then. `outcome_unknown` if the recovery has begun, but the node is not ready within a minute.
     pub const fn recover_cluster(&self) -> RecoverCluster<'_> {
         RecoverCluster {
             concord: self,
             is_confirmed: false,
+            survivor: None,
         }
     }
 
     /// Waits until the continuous archive has a revision. A write at this revision then survives the loss of all disks, and
-    /// a takeover. The node uploads at once, so this takes about one request to the directory or bucket.
+    /// a takeover. The node uploads at once, and at most ten times a second. So this takes about one request to the directory
+    /// or bucket.
     ///
     /// ```no_run
     /// # async fn example(db: concord_kv::Concord) -> Result<(), concord_kv::Error> {
@@ -67,12 +69,21 @@ impl Concord {
 pub struct RecoverCluster<'a> {
     concord: &'a Concord,
     is_confirmed: bool,
+    survivor: Option<NodeId>,
 }
 
 impl RecoverCluster<'_> {
     /// Recovers the cluster, and accepts the loss of the writes that reached only the missing voters.
     pub const fn confirm(mut self) -> Self {
         self.is_confirmed = true;
+        self
+    }
+
+    /// Names the survivor of the plan that was shown. The recovery is refused if another node has the newest log by then.
+    ///
+    /// Without this, it is refused if a silent node is known to have a newer log.
+    pub const fn survivor(mut self, survivor: NodeId) -> Self {
+        self.survivor = Some(survivor);
         self
     }
 }
@@ -82,7 +93,16 @@ impl<'a> IntoFuture for RecoverCluster<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        call::recover_cluster(self.concord, self.is_confirmed)
+        Operation::waiting(async move {
+            match call::recover_cluster_from(self.concord, self.is_confirmed, self.survivor).await {
+                Ok((warnings, recovery)) => Ok(ClusterRecovery { warnings, ..recovery }),
+                // A server of release 0.5.0 cannot check the survivor.
+                Err(error) if call::is_malformed(&error) && self.survivor.is_none() => {
+                    call::recover_cluster(self.concord, self.is_confirmed).await
+                }
+                Err(error) => Err(error),
+            }
+        })
     }
 }
 

@@ -1,6 +1,6 @@
 //! The request that recovers a cluster without a quorum, and the wait for the archive.
 
-use concord_kv::cluster::{ClusterRecovery, SurvivingNode};
+use concord_kv::cluster::{ClusterRecovery, NodeId, SurvivingNode};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -19,6 +19,9 @@ pub(crate) struct RecoverBody {
     /// Recovers the cluster. Without it, the answer only shows what a recovery would do.
     #[serde(default)]
     confirm: bool,
+    /// The survivor of the plan that was shown. The recovery is refused if another node has the newest log by then. Without
+    /// it, the recovery is refused if a silent node is known to have a newer log.
+    survivor: Option<u64>,
 }
 
 /// How the cluster is recovered, and what that may lose.
@@ -34,6 +37,8 @@ pub(crate) struct RecoveryAnswer {
     missing_voters: Vec<MissingVoter>,
     /// The number of log entries that are known to be committed, and that no node has. They are lost.
     lost_entries: u64,
+    /// What to know before the recovery: a silent node with a newer log, and other clusters that answer.
+    warnings: Vec<String>,
 }
 
 /// A node that takes part in a recovery.
@@ -85,6 +90,7 @@ impl RecoveryAnswer {
             nodes: recovery.nodes.into_iter().map(node).collect(),
             missing_voters: missing.collect(),
             lost_entries: recovery.lost_entries,
+            warnings: recovery.warnings,
         }
     }
 }
@@ -104,11 +110,16 @@ pub(crate) async fn recover_cluster(
     _: Bare,
     Json(body): Json<RecoverBody>,
 ) -> ApiResult {
-    let recovery = match body.confirm {
-        true => app.concord.recover_cluster().confirm().await?,
-        false => app.concord.recover_cluster().await?,
+    let mut recovery = app.concord.recover_cluster();
+    if let Some(survivor) = body.survivor {
+        recovery = recovery.survivor(NodeId::new(survivor));
+    }
+    let recovery = if body.confirm {
+        recovery.confirm()
+    } else {
+        recovery
     };
-    unversioned(RecoveryAnswer::of(recovery))
+    unversioned(RecoveryAnswer::of(recovery.await?))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

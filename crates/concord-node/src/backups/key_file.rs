@@ -1,4 +1,4 @@
-//! Reads the file with the keys of backups: one key of 32 bytes in Base64 on each line.
+//! Reads the keys of backups from a file or a setting: one key of 32 bytes in Base64 on each line.
 //!
 //! No error contains text of the file. Not here: the encryption itself (`concord_raft::backup`).
 
@@ -14,21 +14,29 @@ use zeroize::Zeroizing;
 use crate::configuration::settings::{BackupConfig, ConfigError};
 
 pub(crate) const SETTING: &str = "backup.encryption_key_file";
+const TEXT_SETTING: &str = "backup.encryption_key";
 const ADVICE: &str = "`concord backup new-key FILE` makes a key";
 
 type Key = [u8; EncryptionKeys::KEY_BYTES];
 
 impl BackupConfig {
-    /// Reads the keys in [`BackupConfig::encryption_key_file`], for programs that read backups without a node. Without
-    /// that setting, there are none. Blocks.
+    /// Reads the keys in [`BackupConfig::encryption_key_file`] or [`BackupConfig::encryption_key`], for programs that read
+    /// backups without a node. Without these settings, there are none. Blocks.
     ///
     /// # Errors
     ///
-    /// If the file cannot be read, has no key, or has a line that is no key.
+    /// If both are set, or the file cannot be read, has no key, or has a line that is no key.
     pub fn encryption_keys(&self) -> Result<EncryptionKeys, ConfigError> {
-        self.encryption_key_file
-            .as_deref()
-            .map_or_else(|| Ok(EncryptionKeys::none()), read)
+        match (&self.encryption_key_file, &self.encryption_key) {
+            (None, None) => Ok(EncryptionKeys::none()),
+            (Some(path), None) => read(path),
+            (None, Some(keys)) => parse(&Zeroizing::new(keys.expose().replace(',', "\n")))
+                .map_err(|reason| ConfigError::invalid(TEXT_SETTING, format!("{reason}. {ADVICE}"))),
+            (Some(_), Some(_)) => Err(ConfigError::invalid(
+                TEXT_SETTING,
+                format!("cannot be combined with `{SETTING}`"),
+            )),
+        }
     }
 }
 
@@ -40,9 +48,9 @@ pub(crate) fn read(path: &Path) -> Result<EncryptionKeys, ConfigError> {
         .is_some_and(|name| name.ends_with('=') && decode(name).is_ok())
         && !path.exists()
     {
-        return Err(invalid(
-            "it is a key: save the key in a file, and name that file".to_owned(),
-        ));
+        return Err(invalid(format!(
+            "it is a key: name a file with the key, or set {TEXT_SETTING}"
+        )));
     }
     let file =
         TextFile::read(path).map_err(|error| invalid(format!("cannot read {}: {error}", path.display())))?;
@@ -132,6 +140,38 @@ mod tests {
             assert!(saved(empty.as_bytes()).unwrap_err().contains("has no key."));
         }
         assert!(saved(&KEYS[0]).unwrap_err().contains("neither UTF-8 nor UTF-16"));
+    }
+
+    #[test]
+    fn the_keys_of_a_variable_are_those_of_the_file() {
+        let [one, two] = KEYS.map(|key| STANDARD.encode(key));
+        let given = |text: String, file: Option<&str>| BackupConfig {
+            encryption_key: Some(concord_auth::HiddenText::new(text)),
+            encryption_key_file: file.map(Into::into),
+            ..BackupConfig::default()
+        };
+        for text in [
+            format!("{one},{two}"),
+            format!("{one}, {two}\n"),
+            format!("{one}\r\n{two}"),
+        ] {
+            let config = given(text, None);
+            assert_eq!(
+                config.encryption_keys().unwrap().ids(),
+                EncryptionKeys::new(&KEYS).ids()
+            );
+            assert!(!format!("{config:?}").contains(&one));
+        }
+        for (config, named) in [
+            (
+                given(format!("{one},{}", &two[..30]), None),
+                "has no key in line 2",
+            ),
+            (given(one.clone(), Some("file")), "cannot be combined"),
+        ] {
+            let error = config.encryption_keys().unwrap_err().to_string();
+            assert!(error.contains(named) && !error.contains(&one[..8]), "{error}");
+        }
     }
 
     #[test]

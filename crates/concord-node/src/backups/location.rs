@@ -46,12 +46,18 @@ impl BackupPlace {
         config: &BackupConfig,
         around: &dyn Surroundings,
     ) -> Result<Self, ConfigError> {
-        let beside = data_dir.join(DIRECTORY);
+        let (beside, is_inside) = (
+            data_dir.join(DIRECTORY),
+            Plan::placement(config, data_dir, around).1,
+        );
         let (repository, arriving) = match &config.s3 {
             Some(s3) => (s3.backups()?, beside.clone()),
             None => {
                 let directory = config.dir.clone().unwrap_or_else(|| beside.clone());
-                let repository = BackupRepository::directory(&directory, around.backup_disk());
+                let repository = match is_inside {
+                    true => BackupRepository::inside(data_dir, &directory, around.backup_disk()),
+                    false => BackupRepository::directory(&directory, around.backup_disk()),
+                };
                 (repository, directory)
             }
         };
@@ -66,7 +72,7 @@ impl BackupPlace {
             interval: config.interval,
             counts: BackupCounts::default(),
             is_bucket: config.s3.is_some(),
-            is_inside: Plan::placement(config, data_dir, around).1,
+            is_inside,
             archive: None,
             clock: around.clock(),
         })

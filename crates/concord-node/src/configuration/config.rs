@@ -153,6 +153,9 @@ pub struct Config {
     /// With `from_archive`: for how long the record must be unchanged before a node takes a silent cluster over, and loses
     /// its last writes. The cluster then serves only while it can renew the record. At least 10 times `timing.election_max`.
     pub takeover_after: Option<Duration>,
+    /// With `from_archive`: for how long the last voter tries to archive its log and to close the record when it stops. From a
+    /// second to a day. `None`: five minutes.
+    pub close_timeout: Option<Duration>,
     /// The silence after which the leader forgets a member without a vote. Without [`Config::voters`], it also removes
     /// voters: one at a time, and only while a quorum remains. At least 10 times `timing.election_max`.
     pub remove_dead_after: Option<Duration>,
@@ -321,6 +324,7 @@ impl Config {
             allow_new_cluster: true,
             from_archive: false,
             takeover_after: None,
+            close_timeout: None,
             remove_dead_after: None,
             replace_damaged: true,
             slow_request: None,

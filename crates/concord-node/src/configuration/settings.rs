@@ -51,6 +51,8 @@ pub struct BackupConfig {
     /// The file with the keys of backups and of the archive: 32 bytes in Base64 on each line. The first key encrypts,
     /// and all decrypt. The node reads it when it starts. `None`: no encryption.
     pub encryption_key_file: Option<PathBuf>,
+    /// The same keys, separated by commas or line ends, instead of that file.
+    pub encryption_key: Option<concord_auth::HiddenText>,
 }
 
 impl BackupConfig {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_core::ids::{Millis, Timestamp};
+use concord_core::ids::{LogIndex, Millis, Timestamp};
 use concord_raft::StorageError;
 use concord_raft::archive::{Archive, Base, Catalog, Mark, Part, Series, SeriesId};
 use parking_lot::Mutex;
@@ -18,6 +18,11 @@ use crate::error::{Error, ErrorKind};
 
 /// The ticks between two runs.
 const UPKEEP_TICKS: u32 = 30;
+/// A run is due earlier if it would find more new parts than this, which a start would have to read. Callers that wait for
+/// the archive make parts faster than the ticks do.
+const NEW_PARTS_MAX: u32 = 40;
+/// The least time between two such runs.
+const MERGE_PAUSE_MIN: Duration = Duration::from_secs(2);
 /// The ticks after which a failed run is repeated.
 const RETRY_TICKS: u32 = 5;
 /// How often the pause doubles while each new base is damaged again.
@@ -47,6 +52,24 @@ struct Known {
     turn: Option<usize>,
     /// The bases that were written because of damage, since the last check without damage.
     repairs: u32,
+    /// The end of the last listing, and its time.
+    listed: Option<(LogIndex, Instant)>,
+    /// The time in which [`NEW_PARTS_MAX`] parts appear, at the rate before that listing.
+    merge_after: Option<Duration>,
+}
+
+impl Known {
+    fn note_listing(&mut self, series: &Series) {
+        let before = self.listed.replace((series.end.index, Instant::now()));
+        self.merge_after = before.and_then(|(end, at)| {
+            let new_parts = u32::try_from(series.parts_after(end).len()).ok()?;
+            Some(
+                (at.elapsed() * NEW_PARTS_MAX)
+                    .checked_div(new_parts)?
+                    .max(MERGE_PAUSE_MIN),
+            )
+        });
+    }
 }
 
 /// One run.
@@ -108,6 +131,7 @@ impl Maintenance {
             self.known.lock().repairs,
             self.past.check_pause(),
         );
+        let merge_after = self.known.lock().merge_after.unwrap_or(Duration::MAX);
         self.past.read(|progress| {
             let repair = tick * (1_u32 << repairs.min(REPAIR_DOUBLINGS_MAX));
             if progress.upkeep_error.is_some() {
@@ -120,7 +144,7 @@ impl Maintenance {
             {
                 Duration::ZERO
             } else {
-                check.min(tick * UPKEEP_TICKS)
+                check.min(tick * UPKEEP_TICKS).min(merge_after)
             }
         })
     }
@@ -159,6 +183,7 @@ impl Run {
             past.update(|progress| (progress.is_forked, progress.proof) = (true, None));
             return Ok(());
         }
+        known.note_listing(&series);
         self.find_damage(&catalog, &series, known);
         past.make_room(archive, self.series.history)?;
         let is_damaged = past.read(|progress| progress.damage.is_some());

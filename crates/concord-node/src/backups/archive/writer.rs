@@ -30,6 +30,8 @@ const LOOK_TICKS: u32 = 5;
 /// How many ticks a leader that cannot continue the archive waits for a follower that can. A follower needs two looks.
 /// A follower waits twice as long.
 const GRACE_TICKS: u32 = 3 * LOOK_TICKS;
+/// The least time between the starts of two hurried parts. Callers that come meanwhile share the next one.
+const HURRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Why a node cannot continue the archive.
 #[derive(Clone, Copy)]
@@ -105,12 +107,17 @@ impl Writer {
     async fn keep_writing(&mut self) {
         let mut ticks = tokio::time::interval(self.tick);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut may_hurry_at = Instant::now();
         loop {
             let is_hurried = tokio::select! {
                 biased; // a hurried round does all that another one does
                 () = self.past.0.hurry.notified() => true,
                 _ = ticks.tick() => false,
             };
+            if is_hurried && may_hurry_at > Instant::now() {
+                tokio::time::sleep_until(may_hurry_at).await;
+            }
+            let (began, own_part) = (Instant::now(), self.own_part);
             let status = self.past.0.node.status();
             let Some(state) = self.cut(&status) else {
                 if is_hurried {
@@ -121,6 +128,9 @@ impl Writer {
                 continue;
             };
             let done = self.round(&status, state, is_hurried).await;
+            if is_hurried && self.own_part != own_part {
+                may_hurry_at = began + HURRY_PAUSE;
+            }
             if done.is_err() {
                 (self.first, self.stuck_since, self.is_current) = (None, None, false);
             }

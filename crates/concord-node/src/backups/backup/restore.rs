@@ -580,9 +580,13 @@ impl<'a> Backups<'a> {
             ARRIVING.1
         );
         let path = directory.join(name);
-        let opened = path.clone();
+        let (opened, data_dir) = (path.clone(), self.node()?.running().data_dir().to_owned());
         let file = blocking(move || {
             let failed = |error| StorageError::io("create", &opened, 0, error);
+            // A data directory that was moved must not be created again.
+            if directory.starts_with(&data_dir) {
+                OsDisk.list(&data_dir).map_err(failed)?;
+            }
             OsDisk.create_dir_all(&directory).map_err(failed)?;
             // Deletes files that remained when the node was killed. This is safe, because only one upload runs at a
             // time.

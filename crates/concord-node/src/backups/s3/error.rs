@@ -12,8 +12,8 @@ use object_store::client::{HttpError, HttpErrorKind};
 const CODE_BYTES_MAX: usize = 64;
 
 /// The error names of S3 servers, and what to do about each.
-const KNOWN: [(&str, io::ErrorKind, &str); 15] = {
-    use io::ErrorKind::{InvalidData, NotFound, PermissionDenied, ResourceBusy, StorageFull};
+const KNOWN: [(&str, io::ErrorKind, &str); 16] = {
+    use io::ErrorKind::{InvalidData, NotFound, PermissionDenied, ResourceBusy, StorageFull, Unsupported};
     [
         ("PreconditionFailed", InvalidData, REPLACED),
         (
@@ -45,6 +45,11 @@ const KNOWN: [(&str, io::ErrorKind, &str); 15] = {
         ("PermanentRedirect", io::ErrorKind::InvalidInput, REGION),
         ("SlowDown", ResourceBusy, BUSY),
         ("ServiceUnavailable", ResourceBusy, BUSY),
+        (
+            "NotImplemented",
+            Unsupported,
+            "the server does not support this request",
+        ),
         ("QuotaExceeded", StorageFull, "the bucket is full"),
     ]
 };

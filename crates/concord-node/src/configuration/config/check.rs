@@ -182,10 +182,14 @@ fn check_from_archive(config: &Config) -> Result<(), ConfigError> {
             "cluster.takeover_after",
             format!("must be at least {SILENCE_ELECTIONS_MIN} times timing.election_max, and at most a day"),
         ),
+        _ if config.close_timeout.is_some() && !config.from_archive => ("cluster.close_timeout", "needs `cluster.from_archive`".to_owned()),
+        _ if config.close_timeout.is_some_and(|timeout| !(1..=86_400).contains(&timeout.as_secs())) => {
+            ("cluster.close_timeout", "must be from a second to a day".to_owned())
+        }
         _ if !config.from_archive => return Ok(()),
         _ if !has_own_place => (
             "cluster.from_archive",
-            "needs a place that all nodes share: set `backup.s3.url`, or `backup.dir` outside the data directory".to_owned(),
+            "needs an archive location that all nodes share: set `backup.s3.url`, or `backup.dir` outside the data directory".to_owned(),
         ),
         _ if config.peers.as_ref().is_some_and(|peers| peers.members_only) => {
             ("cluster.from_archive", "is not available in the place of etcd".to_owned())

@@ -25,6 +25,7 @@ pub(super) fn rules(config: &Config) -> StartRules {
     rules.forms_no_cluster = !config.allow_new_cluster;
     rules.cluster_name.clone_from(&config.cluster_name);
     (rules.from_archive, rules.takeover_after) = (config.from_archive, config.takeover_after);
+    rules.close_timeout = config.close_timeout;
     let Some(peers) = &config.peers else { return rules };
     rules.rejoins = config.wanted_voters().is_some() && !peers.members_only;
     rules.founders = peers.founders.or(config.voters).map(usize::from);

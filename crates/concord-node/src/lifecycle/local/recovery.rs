@@ -3,6 +3,7 @@
 use concord_audit::AdminRequest;
 use concord_auth::AdminAction;
 use concord_core::Store;
+use concord_core::ids::NodeId;
 use concord_raft::{Node, RecoveryPlan};
 use tokio::time::Instant;
 
@@ -14,6 +15,16 @@ use crate::requests::authorizer::Caller;
 impl LocalNode {
     /// Returns how a cluster without a quorum is recovered. If `is_confirmed`, recovers it, and waits until this node is ready.
     pub async fn recover_cluster(&self, is_confirmed: bool) -> Result<RecoveryPlan, Error> {
+        self.recover_cluster_from(is_confirmed, None).await
+    }
+
+    /// Does the same, but recovers only from the log of `survivor`, if that is set.
+    #[doc(hidden)]
+    pub async fn recover_cluster_from(
+        &self,
+        is_confirmed: bool,
+        survivor: Option<NodeId>,
+    ) -> Result<RecoveryPlan, Error> {
         let deadline = Instant::now() + limits::CHANGE_TIMEOUT;
         let change = if is_confirmed { "recover" } else { "plan_recovery" };
         let request = AdminRequest {
@@ -31,6 +42,7 @@ impl LocalNode {
             if !is_confirmed {
                 return Ok(plan);
             }
+            let plan = survivor.into_iter().fold(plan, RecoveryPlan::with_survivor);
             let plan = engine::recover(node, plan).await?;
             self.await_recovery(&plan, deadline).await.map(|()| plan)
         };

@@ -58,7 +58,7 @@ impl Budget {
         let message = format!(
             "the backup does not fit into memory beside the current data: the store takes {} MiB, and the smallest \
              voter can spare {} MiB more. The cluster keeps its data. Restore into empty data directories with \
-             `concord backup restore --data-dir`, or delete data and run `concord compact` first, or give the voters \
+             `concord backup restore --data-dir`, or delete data and run `concord cluster compact` first, or give the voters \
              more memory",
             store / MIB,
             limit.saturating_sub(store) / MIB

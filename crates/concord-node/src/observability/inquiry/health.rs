@@ -204,6 +204,7 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
 
 async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> Health {
     let (service, status) = (node.service(), node.service().node().status());
+    let description = status.describe_cluster();
     let members = with_own(status.members, status.node_id);
     let mut asked = Vec::new();
     for member in &members {
@@ -220,7 +221,9 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
     let size = state.view.size();
     let mut cluster = checks::Cluster {
         comparison,
-        cluster_id: status.cluster_id,
+        description,
+        revision: status.revision,
+        found_clusters: status.other_clusters,
         is_held: status.yields_to_other_cluster,
         quorum_lost: status.quorum_lost,
         epoch: status.epoch.map(|epoch| (epoch, service.backups().clock.now())),

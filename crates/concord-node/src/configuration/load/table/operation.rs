@@ -100,6 +100,8 @@ rows! {
         "file with the session token of temporary access keys";
     "backup.encryption_key_file": path => (node.backup.encryption_key_file),
         "file with the keys that encrypt backups and the archive, one on each line; the first encrypts, and all decrypt. `concord backup new-key` makes one; set it on every node";
+    "backup.encryption_key": secret => (node.backup.encryption_key),
+        "the same keys, separated by commas, for a platform that passes secrets as variables; instead of `backup.encryption_key_file`";
     "backup.interval": duration => (node.backup.interval),
         "the leader creates a backup when the newest one is this old";
     "backup.keep_count": count => (node.backup.keep_count),
@@ -144,6 +146,8 @@ rows! {
         "let a record in `backup.s3.url` or `backup.dir` decide who forms or continues the cluster, so that nodes need neither lasting disks nor seeds; implies `backup.continuous`";
     "cluster.takeover_after": duration => (node.takeover_after),
         "with `cluster.from_archive`, take a cluster over whose record has not changed for this long, and lose its last writes. The cluster then serves only while it can renew the record";
+    "cluster.close_timeout": duration => (node.close_timeout),
+        "with `cluster.from_archive`, how long the last voter tries to archive its log and to close the record when it stops";
     "cluster.remove_dead_after": duration => (node.remove_dead_after),
         "how long a member that does not vote may be silent before the leader forgets it. Without `cluster.voters`, the leader also removes voters that are silent for this long, one at a time and only if a quorum remains";
     "cluster.replace_damaged": boolean => (node.replace_damaged),

@@ -24,7 +24,11 @@ pub(super) struct Cluster {
     pub(super) recoveries: Vec<(MemberStatus, Recovery)>,
     /// The members that have answered this question, each with the clusters that it has found.
     pub(super) other_clusters: Vec<(NodeId, Vec<OtherCluster>)>,
-    pub(super) cluster_id: Option<u128>,
+    /// The cluster of the node that asks, with its date, members and revision.
+    pub(super) description: String,
+    pub(super) revision: concord_core::ids::Revision,
+    /// The other clusters that this node has found itself.
+    pub(super) found_clusters: Vec<concord_raft::OtherCluster>,
     /// Whether the node that asks serves no client because of another cluster.
     pub(super) is_held: bool,
     /// Whether it has found no quorum for over a minute.

@@ -51,6 +51,16 @@ impl Cluster {
                     advice,
                 );
             }
+            _ if self.is_held => check.add(
+                Unavailable,
+                format!("{count}, but node {own} serves no client because of another cluster"),
+                "follow the checks clusters and members",
+            ),
+            _ if running < needed && self.found_clusters.iter().any(|other| other.serves) => check.add(
+                Unavailable,
+                format!("{count} node {own}, but a quorum needs {needed}"),
+                "another cluster serves, so this node may be left over: follow the check clusters",
+            ),
             _ if self.lacks_logs() => check.add(
                 Unavailable,
                 format!("{count}, but too few of them still have their logs"),

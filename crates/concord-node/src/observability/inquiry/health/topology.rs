@@ -1,5 +1,6 @@
 //! The checks of where the nodes run: whether a second cluster has the same name, and whether one place has most votes.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use concord_core::wire_structs;
@@ -34,7 +35,6 @@ pub(in crate::observability::inquiry) fn other_clusters(node: &LocalNode) -> Vec
 
 impl Cluster {
     pub(super) fn clusters(&self, check: &mut Check) {
-        let own = self.cluster_id.unwrap_or_default();
         let others: BTreeMap<&str, &OtherCluster> = self
             .other_clusters
             .iter()
@@ -43,6 +43,7 @@ impl Cluster {
             .collect();
         let (level, own_state) = match self.is_held {
             true => (Unavailable, "serves no client"),
+            false if self.lacks_quorum() => (Degraded, "has no quorum"),
             false => (Degraded, "serves"),
         };
         for (id, other) in others {
@@ -51,12 +52,27 @@ impl Cluster {
             } else {
                 "serves no client"
             };
+            let found = self
+                .found_clusters
+                .iter()
+                .find(|found| format!("{:032x}", found.cluster_id) == id);
             let message = format!(
-                "there are two clusters: {own:032x} of node {} {own_state}, and {id} at {} {state}",
-                self.own, other.address
+                "there are two clusters: {} of node {} {own_state}, and {} {state}",
+                self.description,
+                self.own,
+                found.map_or_else(|| format!("{id} at {}", other.address), ToString::to_string)
             );
-            let advice = "choose the data to keep, and start the nodes of the other cluster with empty data directories: \
-                          see \"Two clusters\" in docs/operations/outage.md";
+            let higher = match found.map(|found| found.revision.cmp(&self.revision)) {
+                Some(Ordering::Less) => format!("the cluster of node {} has the higher revision; ", self.own),
+                Some(Ordering::Greater) => {
+                    format!("the cluster at {} has the higher revision; ", other.address)
+                }
+                Some(Ordering::Equal) | None => String::new(),
+            };
+            let advice = &format!(
+                "{higher}keep the data directories of both until you have chosen one: see \"Two clusters\" in \
+                 docs/operations/outage.md"
+            );
             check.add(level, message, advice);
         }
         if self.members.len() > 1 {
