@@ -23,7 +23,7 @@ use crate::{Failure, shell};
 
 type Rule = (&'static str, fn(&Tree) -> Vec<Finding>);
 
-const RULES: [Rule; 24] = [
+const RULES: [Rule; 25] = [
     ("module header", structure::module_header),
     ("file length", structure::file_length),
     ("no logic in lib.rs", structure::no_logic_in_lib),
@@ -31,6 +31,7 @@ const RULES: [Rule; 24] = [
     ("undeclared test", structure::tests_are_declared),
     ("operating system", systems::one_module),
     ("unfinished", lines::unfinished),
+    ("locked stream", lines::locked_stream),
     ("ignored test", lines::ignored_test),
     ("sleep", lines::sleep),
     ("fixed port", lines::fixed_port),

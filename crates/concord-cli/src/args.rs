@@ -273,6 +273,10 @@ pub(crate) enum UnderCluster {
         /// Perform the recovery. Writes that reached only the missing voters are lost.
         #[arg(long)]
         yes: bool,
+        /// The node whose log the plan keeps. The recovery is refused if that has changed. Without it, the recovery is
+        /// refused if a silent node is known to have a newer log.
+        #[arg(long, value_name = "NODE", requires = "yes")]
+        survivor: Option<u64>,
         #[command(flatten)]
         client: ClientArgs,
     },

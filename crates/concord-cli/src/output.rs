@@ -3,7 +3,7 @@
 pub(crate) mod progress;
 pub(crate) mod records;
 
-use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
+use std::io::{self, BufWriter, IsTerminal, Stdout, Write};
 use std::sync::OnceLock;
 
 use comfy_table::{Table, presets};
@@ -19,15 +19,15 @@ use crate::escape::{shown, shown_in_json, shown_in_lines};
 /// Standard output, buffered until the command ends.
 #[derive(Debug)]
 pub struct Out {
-    writer: BufWriter<StdoutLock<'static>>,
+    writer: BufWriter<Stdout>,
     format: Output,
 }
 
 impl Out {
-    /// Locks standard output for the rest of the command.
+    /// Takes no lock, so that other threads of the command can print too.
     pub fn new(format: Output) -> Self {
         Self {
-            writer: BufWriter::new(io::stdout().lock()),
+            writer: BufWriter::new(io::stdout()),
             format,
         }
     }

@@ -299,8 +299,8 @@ async fn ask(mut command: Command, client: Option<ClientArgs>) -> Result<(), Cli
         Command::CanI(args) => access::can_i(s, &args).await,
         Command::ExplainAccess(args) => access::explain(s, &args).await,
         Command::Cluster(UnderCluster::Keep { addresses, .. }) => change::keep(s, &addresses).await,
-        Command::Cluster(UnderCluster::Recover { yes, .. }) => {
-            crate::commands::cluster::recover::run(s, yes).await
+        Command::Cluster(UnderCluster::Recover { yes, survivor, .. }) => {
+            crate::commands::cluster::recover::run(s, yes, survivor).await
         }
         Command::Cluster(UnderCluster::Change(command)) => change::run(s, &command).await,
         Command::Backup(command) => backup::run(s, &command).await,

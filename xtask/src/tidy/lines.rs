@@ -22,6 +22,20 @@ pub(super) fn unfinished(tree: &Tree) -> Vec<Finding> {
     })
 }
 
+/// Rejects locks of the standard streams in commands, because another thread that prints would wait for ever.
+pub(super) fn locked_stream(tree: &Tree) -> Vec<Finding> {
+    const LOCKS: [&str; 4] = ["stdout().lock()", "stderr().lock()", "StdoutLock", "StderrLock"];
+    matching(
+        tree,
+        "write to the stream without keeping its lock",
+        |file, line| {
+            file.path.starts_with("crates/concord-cli/")
+                && !line.in_test
+                && LOCKS.iter().any(|lock| line.code().contains(lock))
+        },
+    )
+}
+
 /// Rejects ignored tests, because they hide failures.
 pub(super) fn ignored_test(tree: &Tree) -> Vec<Finding> {
     matching(tree, "a test that does not run proves nothing", |_, line| {

@@ -38,11 +38,15 @@ pub(crate) enum BackupCommand {
     /// Let instances with cluster.from_archive continue from the archive, after all have ended without an orderly stop.
     /// Needs no cluster.
     Continue {
-        /// The place of the archive: its directory, or s3://BUCKET/PREFIX.
+        /// The archive location: its directory, or s3://BUCKET/PREFIX.
         place: PathBuf,
         /// Declare the former instances lost. Without it, the command only shows what may be lost.
         #[arg(long)]
         yes: bool,
+        /// The location is an older copy. Instances then skip revisions even after an orderly stop, so that no fencing token
+        /// of the original repeats.
+        #[arg(long)]
+        older_copy: bool,
         /// The settings of a node (TOML), for access to a bucket and for the key file.
         #[arg(long, value_name = "FILE", env = "CONCORD_CONFIG")]
         config: Option<PathBuf>,
@@ -67,7 +71,7 @@ pub(crate) enum BackupCommand {
 #[derive(Clone, Debug, Args)]
 pub(crate) struct EncryptionArgs {
     /// The file with the keys of encrypted backups. Without it, the variable CONCORD_BACKUP_ENCRYPTION_KEY_FILE names
-    /// the file.
+    /// the file, or CONCORD_BACKUP_ENCRYPTION_KEY has the keys.
     #[arg(long, value_name = "FILE")]
     pub(crate) encryption_key_file: Option<PathBuf>,
 }

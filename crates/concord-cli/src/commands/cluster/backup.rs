@@ -67,12 +67,13 @@ pub(crate) fn run_here(command: &BackupCommand) -> Result<(), CliError> {
         BackupCommand::Continue {
             place,
             yes,
+            older_copy,
             config,
             keys,
             local,
         } => {
             let keys = keys::of(keys, config.as_deref())?;
-            continuation::run(place, *yes, (config.as_deref(), keys), *local)
+            continuation::run(place, (*yes, *older_copy), (config.as_deref(), keys), *local)
         }
         BackupCommand::Restore(args) => match &args.data_dir {
             Some(data_dir) => restore_to(args, data_dir),

@@ -17,6 +17,8 @@ struct Recovery {
     nodes: Vec<Node>,
     missing_voters: Vec<Voter>,
     lost_entries: u64,
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -35,8 +37,17 @@ struct Voter {
     address: String,
 }
 
-pub(crate) async fn run(session: &mut Session, is_confirmed: bool) -> Result<(), CliError> {
-    let request = Request::post("/api/v1/cluster/recover").json(&json!({ "confirm": is_confirmed }));
+pub(crate) async fn run(
+    session: &mut Session,
+    is_confirmed: bool,
+    survivor: Option<u64>,
+) -> Result<(), CliError> {
+    // Release 0.5.0 rejects the second field.
+    let body = match survivor {
+        Some(survivor) => json!({ "confirm": is_confirmed, "survivor": survivor }),
+        None => json!({ "confirm": is_confirmed }),
+    };
+    let request = Request::post("/api/v1/cluster/recover").json(&body);
     let request = if is_confirmed { request } else { request.harmless() };
     // The node waits for silent members, and then for the recovered cluster.
     let client = session
@@ -51,9 +62,10 @@ pub(crate) async fn run(session: &mut Session, is_confirmed: bool) -> Result<(),
     session.out.flush()?;
     match recovery.done {
         true => Ok(()),
-        false => Err(CliError::Usage(
-            "nothing was changed; to perform the recovery, add --yes".to_owned(),
-        )),
+        false => Err(CliError::Usage(format!(
+            "nothing was changed; to perform the recovery, add --yes --survivor {}",
+            recovery.survivor
+        ))),
     }
 }
 
@@ -75,6 +87,9 @@ fn print(out: &mut Out, recovery: &Recovery) -> Result<(), CliError> {
     if recovery.lost_entries > 0 {
         let entries = counted(recovery.lost_entries, "committed entry");
         out.line(format!("lost: {entries}, which node {survivor} lacks"))?;
+    }
+    for warning in &recovery.warnings {
+        out.line(format!("warning: {warning}"))?;
     }
     out.line("may be lost: writes that reached only the missing voters. Their number is unknown")?;
     out.line(match recovery.done {

@@ -20,7 +20,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn run(
     place: &Path,
-    is_confirmed: bool,
+    (is_confirmed, is_older_copy): (bool, bool),
     (config, keys): (Option<&Path>, EncryptionKeys),
     local: LocalArgs,
 ) -> Result<(), CliError> {
@@ -29,6 +29,11 @@ pub(super) fn run(
         None => BackupRepository::directory(place, Arc::new(BackupDisk::default())).with_keys(keys),
     };
     let found = Continuation::of(&backups)?;
+    let found = if is_older_copy {
+        found.of_older_copy()
+    } else {
+        found
+    };
     let listening = match found.is_awaited {
         true => listening(&found.members),
         false => Vec::new(),
@@ -91,7 +96,7 @@ fn print(out: &mut Out, found: &Continuation, listening: &[&str], is_done: bool)
         ),
     ])?;
     if !found.is_awaited {
-        return out.line("nothing to do: the next instance continues by itself");
+        return out.line("nothing to do: the next instance continues by itself. If this location is an older copy, add --older-copy");
     }
     for address in &found.members {
         let state = match listening.contains(&address.as_str()) {

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use concord_input::value::Origin;
+use concord_kv::Secret;
 use concord_kv::config::{BackupConfig, ConfigError};
 use concord_raft::backup::EncryptionKeys;
 use concord_raft::os::BackupDisk;
@@ -21,17 +22,22 @@ use crate::{input, os};
 
 const SETTING: &str = "backup.encryption_key_file";
 const VARIABLE: &str = "CONCORD_BACKUP_ENCRYPTION_KEY_FILE";
+const TEXT_SETTING: &str = "backup.encryption_key";
+const TEXT_VARIABLE: &str = "CONCORD_BACKUP_ENCRYPTION_KEY";
 
-/// Reads the key file that the flag names, or else the variable, or else the settings of a node in `config`.
+/// Reads the keys that the flag names, or else the variables, or else the settings of a node in `config`.
 pub(crate) fn of(args: &EncryptionArgs, config: Option<&Path>) -> Result<EncryptionKeys, CliError> {
     let mut backup = BackupConfig::default();
-    backup.encryption_key_file = match &args.encryption_key_file {
-        Some(path) => Some(path.clone()),
-        None => match path_in(&std::env::var(VARIABLE).unwrap_or_default(), Origin::Variable)? {
-            Some(path) => Some(path),
-            None => config.map(in_settings).transpose()?.flatten(),
-        },
-    };
+    backup.encryption_key_file.clone_from(&args.encryption_key_file);
+    if backup.encryption_key_file.is_none() {
+        backup.encryption_key_file = path_in(&std::env::var(VARIABLE).unwrap_or_default(), Origin::Variable)?;
+        let text = Zeroizing::new(std::env::var(TEXT_VARIABLE).unwrap_or_default());
+        let text = concord_input::value::clean(&text, Origin::Variable);
+        backup.encryption_key = (!text.is_empty()).then(|| Secret::new(text));
+    }
+    if let Some(config) = config.filter(|_| backup == BackupConfig::default()) {
+        read_settings(config, &mut backup)?;
+    }
     Ok(backup.encryption_keys()?)
 }
 
@@ -44,7 +50,7 @@ fn path_in(written: &str, origin: Origin) -> Result<Option<PathBuf>, ConfigError
     Ok((!path.is_empty()).then(|| path.into()))
 }
 
-fn in_settings(config: &Path) -> Result<Option<PathBuf>, CliError> {
+fn read_settings(config: &Path, backup: &mut BackupConfig) -> Result<(), CliError> {
     let settings = match super::settings::read(config) {
         Ok(settings) => settings,
         // A plain backup in a file needs no settings.
@@ -53,15 +59,18 @@ fn in_settings(config: &Path) -> Result<Option<PathBuf>, CliError> {
                 "warning: cannot look for a key file in {}: {error}",
                 config.display()
             );
-            return Out::new(Output::default()).hint(&warning).map(|()| None);
+            return Out::new(Output::default()).hint(&warning);
         }
     };
-    let nested = || settings.get("backup")?.get("encryption_key_file");
-    match settings.get(SETTING).or_else(nested).map(toml::Value::as_str) {
-        Some(Some(written)) => Ok(path_in(written, Origin::Other)?),
-        Some(None) => Err(ConfigError::invalid(SETTING, "must be a path in quotes").into()),
-        None => Ok(None),
-    }
+    let text = |setting: &'static str, what: &str| {
+        let nested = || settings.get("backup")?.get(setting.trim_start_matches("backup."));
+        let invalid = || ConfigError::invalid(setting, format!("must be {what} in quotes"));
+        let value = settings.get(setting).or_else(nested);
+        value.map(|value| value.as_str().ok_or_else(invalid)).transpose()
+    };
+    backup.encryption_key_file = path_in(text(SETTING, "a path")?.unwrap_or_default(), Origin::Other)?;
+    backup.encryption_key = text(TEXT_SETTING, "text")?.map(Secret::new);
+    Ok(())
 }
 
 /// `concord backup new-key FILE`
