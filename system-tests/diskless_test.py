@@ -23,7 +23,7 @@ from diskless.bucket import Bucket
 from diskless.cycles import cycles
 from diskless.fleet import Fleet
 from diskless.load import FleetLoad
-from diskless.speed import speed
+from diskless.speed import speed, waits
 
 SERVERS = ["minio", "seaweedfs"]
 
@@ -47,7 +47,9 @@ PARTS = {
     "outage-takeover": functools.partial(under_load, failures.outage, takeover=True),
     "encryption": lambda new_fleet: place.encryption(new_fleet("plain"), new_fleet("encrypted")),
     "refusal": lambda new_fleet: place.refusal(new_fleet("place")),
+    "upgrade": functools.partial(under_load, failures.upgrade),
     "speed": speed,
+    "waits": waits,
 }
 
 
@@ -88,11 +90,12 @@ def parse():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("program", type=program, help="the program `concord`")
-    add("parts", nargs="*", metavar="part", help=f"{', '.join(PARTS)}; by default all except speed")
+    add("parts", nargs="*", metavar="part", help=f"{', '.join(PARTS)}; by default all except speed and waits")
+    add("--old", type=program, help="the program of the previous release; without it, there is no part upgrade")
     add("--shop", type=program, help="the application of the guide; without it, all instances are servers")
     add("--server", choices=SERVERS, help="only this S3 server; the part refusal always uses rclone")
     add("--rounds", type=at_least(1), default=20, help="cycles: the number of rounds (20)")
-    add("--minutes", type=float, help="cycles: begin no round that would probably end after this time")
+    add("--minutes", type=float, help="cycles: begin no round that would probably end after this time; waits (10)")
     add("--peak", type=at_least(2), default=12, help="cycles: the highest number of instances (12)")
     add("--mebibytes", type=at_least(1), default=100, help="speed: the size of the data (100)")
     add("--repeats", type=at_least(1), default=3, help="speed: the number of samples of each figure (3)")
@@ -101,12 +104,15 @@ def parse():
     options = parser.parse_intermixed_args()
     if unknown := set(options.parts) - set(PARTS):
         parser.error(f"no such part: {', '.join(sorted(unknown))}")
+    if "upgrade" in options.parts and not options.old:
+        parser.error("the part upgrade needs --old")
     return options
 
 
 def main():
     options = parse()
-    parts = list(dict.fromkeys(options.parts)) or [name for name in PARTS if name != "speed"]
+    omitted = ["speed", "waits"] + ([] if options.old else ["upgrade"])
+    parts = list(dict.fromkeys(options.parts)) or [name for name in PARTS if name not in omitted]
     plan = {
         server: [name for name in parts if name != "refusal"] for server in SERVERS if options.server in (None, server)
     }

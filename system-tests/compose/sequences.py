@@ -156,7 +156,7 @@ def second_cluster(project: Project) -> None:
     project.remove(new)
     project.add(1)
     project.settle()
-    project.report("the older cluster serves")
+    project.report("the cluster with more writes serves")
 
 
 @sequence

@@ -224,6 +224,7 @@ def lose_lease(fleet: Fleet, load: FleetLoad, relay: Relay) -> None:
 
 def outage(fleet: Fleet, load: FleetLoad, takeover: bool) -> str:
     """The bucket fails while the instances run. No write may be lost."""
+    fleet.settings["CONCORD_CLUSTER_CLOSE_TIMEOUT"] = "20s"
     with contextlib.closing(Relay(fleet.bucket.address)) as relay:
         fleet.settings["CONCORD_BACKUP_S3_ENDPOINT"] = f"http://{relay.address}"
         begin(fleet, load, takeover)
@@ -233,3 +234,29 @@ def outage(fleet: Fleet, load: FleetLoad, takeover: bool) -> str:
             serve_without_bucket(fleet, load, relay)
             stop_without_bucket(fleet, load, relay)
         return finish(fleet, load)
+
+
+def upgrade(fleet: Fleet, load: FleetLoad) -> str:
+    """Replaces the instances of the previous release one at a time. That release then continues what this one has closed."""
+
+    def start_old(count: int) -> list[Instance]:
+        instances = [fleet.prepare(SERVER, fleet.settings) for _ in range(count)]
+        for instance in instances:
+            instance.words[0] = fleet.options.old
+        return fleet.admit([fleet.launch(instance) for instance in instances])
+
+    fleet.settings["CONCORD_CLUSTER_TAKEOVER_AFTER"] = f"{TAKEOVER_S}s"
+    old = start_old(3)
+    fleet.await_voters(3)
+    for instance in old:
+        load.progress("a step of the upgrade")
+        fleet.admit(fleet.start([SERVER]))
+        fleet.stop([instance])
+        fleet.await_voters(3)
+    summary = finish(fleet, load)
+    start_old(1)
+    load.verify()
+    fleet.stop_all()
+    fleet.grow(1)
+    load.verify()
+    return summary

@@ -1,13 +1,15 @@
-"""A TCP relay on loopback, by which a test interrupts the way to its bucket."""
+"""A TCP relay on loopback, by which a test interrupts or delays the way to its bucket."""
 
 import contextlib
 import socket
 import threading
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 
 
 class Relay:
-    def __init__(self, target: str) -> None:
+    def __init__(self, target: str, delay_s: float = 0) -> None:
+        self.delay_s = delay_s
         host, port = target.split(":")
         self.target, self.listener = (host, int(port)), socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
@@ -44,15 +46,23 @@ class Relay:
 
     def serve(self, client: socket.socket) -> None:
         with contextlib.suppress(OSError), client, socket.create_connection(self.target) as server:
-            answers = threading.Thread(target=self.copy, args=(server, client), daemon=True)
+            asked = threading.Event()
+
+            def delay_once() -> None:
+                if asked.is_set():
+                    asked.clear()
+                    time.sleep(self.delay_s)
+
+            answers = threading.Thread(target=self.copy, args=(server, client, delay_once), daemon=True)
             answers.start()
-            self.copy(client, server)
+            self.copy(client, server, asked.set)
             answers.join()
 
-    def copy(self, source: socket.socket, sink: socket.socket) -> None:
+    def copy(self, source: socket.socket, sink: socket.socket, on_data: Callable[[], None]) -> None:
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while (data := source.recv(1 << 16)) and self.flows.wait() and not self.is_broken:
+                on_data()
                 sink.sendall(data)
         with contextlib.suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)

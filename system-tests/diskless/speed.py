@@ -1,5 +1,7 @@
 """Measures instances without disks beside the same work without the setting. Only the server program runs."""
 
+import concurrent.futures
+import contextlib
 import json
 import secrets
 import signal
@@ -11,9 +13,11 @@ from checked_load import wait
 
 from .fleet import CLOSED, SERVER, Fleet, Instance
 from .processes import spawn
+from .relay import Relay
 
 START_RATIO_MAX, CLOSING_MAX_S, RATE_RATIO_MIN = 1.5, 8, 0.95
 VALUE_BYTES = 1000
+WAITS_RATIO_MAX, LATENCY_S = 2, 0.03
 
 NewFleet = Callable[[str], Fleet]
 
@@ -133,4 +137,40 @@ def speed(new_fleet: NewFleet) -> str:
     start(fleet)
     closing(new_fleet, fleet.options.repeats)
     rates(new_fleet, fleet.options.repeats)
+    return "measured"
+
+
+def start_after_writes(fleet: Fleet, waits: bool) -> float:
+    """Three instances write for some minutes. Returns the time of the next start."""
+
+    def write(server: Instance, end: float) -> int:
+        count = 0
+        while time.monotonic() < end:
+            revision = server.ask("PUT", f"/kv/{server}", {"value": (count := count + 1)})["revision"]
+            # Without the wait, the pause gives about as many writes.
+            server.ask("GET", f"/archived?revision={revision}") if waits else time.sleep(0.15)
+        return count
+
+    with contextlib.closing(Relay(fleet.bucket.address, LATENCY_S)) as relay:
+        fleet.settings["CONCORD_BACKUP_S3_ENDPOINT"] = f"http://{relay.address}"
+        servers = fleet.admit(fleet.start([SERVER] * 3))
+        fleet.await_voters(3)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            counts = list(pool.map(write, servers, [time.monotonic() + 60 * (fleet.options.minutes or 10)] * 3))
+        fleet.stop_all()
+        parts = sum(name.endswith(".changes") for name in fleet.bucket.names(fleet.prefix))
+        began = time.monotonic()
+        (server,) = fleet.start([SERVER])
+        seconds = seconds_until(f"{server} is ready", server.is_ready, began)
+        for writer, count in zip(servers, counts, strict=True):
+            assert server.ask("GET", f"/kv/{writer}")["value"] == count
+        fleet.stop_all()
+    print(f"    {fleet.prefix}: {sum(counts)} writes, {parts} parts, a start of {seconds:.2f} s", flush=True)
+    return seconds
+
+
+def waits(new_fleet: NewFleet) -> str:
+    """Compares a start after a wait for the archive with each write, and without."""
+    ratio = start_after_writes(new_fleet("with"), True) / start_after_writes(new_fleet("without"), False)
+    judge("start after waits, as a ratio to none", ratio, f"at most {WAITS_RATIO_MAX}", ratio <= WAITS_RATIO_MAX)
     return "measured"

@@ -18,6 +18,7 @@ mod chaos;
 mod crash;
 mod directory;
 mod etcd_tools;
+mod histories;
 mod in_flight;
 mod kube;
 mod largest;

@@ -7,6 +7,8 @@ mod encryption;
 mod faults;
 mod from_archive;
 mod health;
+mod instances;
+mod manual;
 mod other_servers;
 mod past;
 mod renewal;

@@ -61,7 +61,7 @@ pub(super) const PARTS: &[Part] = &[
     ),
     part(
         "without-disks",
-        "system-tests/diskless_test.py NEW",
+        "system-tests/diskless_test.py NEW --old OLD",
         "python3 minio weed rclone",
     ),
     part(

@@ -56,3 +56,83 @@ async fn a_missing_permission_is_no_empty_place() {
         db.shutdown().await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_server_with_racy_or_without_conditional_writes_is_refused() {
+    for fault in [Fault::Race, Fault::Unimplemented("PUT")] {
+        let server = Server::start().await;
+        server.fail(fault);
+        // A slow probe ends after the start has returned.
+        let refusal = match Concord::open(config(&server)).await {
+            Ok(db) => db.stopped().await.unwrap().to_string(),
+            Err(refusal) => refusal.to_string(),
+        };
+        assert!(refusal.contains("If-None-Match"), "{refusal}");
+    }
+}
+
+#[tokio::test]
+async fn a_start_lists_only_the_recent_versions_of_the_record() {
+    let server = Server::start().await;
+    let run = async || {
+        let db = Concord::open(config(&server)).await.unwrap();
+        db.wait_until_ready(Duration::from_secs(30)).await.unwrap();
+        db.put("k", "v").await.unwrap();
+        db.shutdown().await.unwrap();
+    };
+    let numbers = || {
+        let keys = server.keys().into_iter();
+        keys.filter_map(|key| {
+            key.strip_suffix(".record")?
+                .rsplit('/')
+                .next()?
+                .parse::<u64>()
+                .ok()
+        })
+        .max()
+    };
+    while numbers() < Some(20) {
+        run().await;
+    }
+    for (hint, is_right) in [(18, true), (900, false)] {
+        let hint = format!("{hint:020}\n").into();
+        server
+            .state()
+            .objects
+            .insert("of/us/cluster-record/hint".to_owned(), hint);
+        server.state().asked.clear();
+        run().await;
+        let is_whole = |line: &String| {
+            line.contains("list-type") && line.contains("cluster-record") && !line.contains("start-after")
+        };
+        assert_eq!(server.state().asked.iter().any(is_whole), !is_right);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn callers_that_wait_for_the_archive_share_its_parts() {
+    let server = Server::start().await;
+    let db = Concord::open(config(&server)).await.unwrap();
+    db.archived(db.put("first", "v").await.unwrap().revision)
+        .await
+        .unwrap();
+    server.state().asked.clear();
+    let began = std::time::Instant::now();
+    let caller = async |number: u32| {
+        for _ in 0..10 {
+            let written = db.put(number.to_string(), "v").await.unwrap();
+            db.archived(written.revision).await.unwrap();
+        }
+    };
+    futures::future::join_all((0..8).map(caller)).await;
+    let is_part = |line: &&String| line.starts_with("PUT") && line.contains(".changes");
+    let parts = server.state().asked.iter().filter(is_part).count();
+    // Ten for the callers and one for the tick in each second, and a few merged ones.
+    assert!(
+        parts as u128 <= began.elapsed().as_millis() * 11 / 1_000 + 4,
+        "{parts} in {:?}",
+        began.elapsed()
+    );
+    assert!(began.elapsed() >= Duration::from_millis(700));
+    db.shutdown().await.unwrap();
+}

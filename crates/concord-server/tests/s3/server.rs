@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use axum::body::{Body, to_bytes};
@@ -40,6 +41,8 @@ pub(crate) enum Fault {
     Refuse(&'static str),
     /// Denies what this is true of.
     Deny(&'static str),
+    /// Answers 501 to what this is true of.
+    Unimplemented(&'static str),
     /// Takes every request, and answers none.
     Silent,
     /// Writes an object although the request requires a new name.
@@ -52,6 +55,10 @@ pub(crate) enum Fault {
     HideUploads,
     /// Takes every request, and performs it when this fault has ended.
     Pause,
+    /// Never answers the next request that has both texts, and does not perform it.
+    Swallow([&'static str; 2]),
+    /// Checks the condition of a write some time before it performs the write.
+    Race,
 }
 
 #[derive(Debug, Default)]
@@ -73,20 +80,39 @@ pub(crate) struct State {
 pub(crate) struct Server {
     address: SocketAddr,
     state: Arc<Mutex<State>>,
+    is_cut_off: Arc<AtomicBool>,
 }
 
 impl Server {
     pub(crate) async fn start() -> Self {
+        Self::listen(Arc::default()).await
+    }
+
+    /// Returns the same server at another address, which can fail alone.
+    pub(crate) async fn second_address(&self) -> Self {
+        Self::listen(Arc::clone(&self.state)).await
+    }
+
+    /// Leaves all further requests to this address without an answer.
+    pub(crate) fn cut_off(&self) {
+        self.is_cut_off.store(true, Ordering::Relaxed);
+    }
+
+    async fn listen(state: Arc<Mutex<State>>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let state = Arc::<Mutex<State>>::default();
-        let shared = Arc::clone(&state);
+        let is_cut_off = Arc::<AtomicBool>::default();
+        let shared = (Arc::clone(&state), Arc::clone(&is_cut_off));
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(serve(stream, Arc::clone(&shared)));
+                tokio::spawn(serve(stream, shared.clone()));
             }
         });
-        Self { address, state }
+        Self {
+            address,
+            state,
+            is_cut_off,
+        }
     }
 
     pub(crate) fn endpoint(&self) -> String {
@@ -117,26 +143,46 @@ impl Server {
     }
 }
 
-async fn serve(stream: TcpStream, state: Arc<Mutex<State>>) {
-    let service = service_fn(move |request| answer(Arc::clone(&state), request));
+async fn serve(stream: TcpStream, (state, is_cut_off): (Arc<Mutex<State>>, Arc<AtomicBool>)) {
+    let service =
+        service_fn(move |request| answer(Arc::clone(&state), request, is_cut_off.load(Ordering::Relaxed)));
     // A connection that was cut ends with an error.
     let _ = hyper::server::conn::http1::Builder::new()
         .serve_connection(TokioIo::new(stream), service)
         .await;
 }
 
-async fn answer(state: Arc<Mutex<State>>, request: Request<Incoming>) -> io::Result<Response<Body>> {
+async fn answer(
+    state: Arc<Mutex<State>>,
+    request: Request<Incoming>,
+    is_cut_off: bool,
+) -> io::Result<Response<Body>> {
     let (head, body) = request.into_parts();
     let body = to_bytes(Body::new(body), BODY_BYTES_MAX)
         .await
         .map_err(io::Error::other)?;
     let (fault, mut fault_changed) = {
         let mut state = state.lock().unwrap();
-        state.asked.push(format!("{} {}", head.method, head.uri));
-        (state.fault.clone(), state.fault_changed.subscribe())
+        let line = format!("{} {}", head.method, head.uri);
+        let swallows = |fault: &mut Fault| matches!(fault, Fault::Swallow(texts) if texts.iter().all(|text| line.contains(text)));
+        let swallowed = state.fault.take_if(swallows).map(|_| Fault::Silent);
+        state.asked.push(line);
+        (
+            swallowed.or_else(|| state.fault.clone()),
+            state.fault_changed.subscribe(),
+        )
     };
-    if fault == Some(Fault::Silent) {
+    if is_cut_off || fault == Some(Fault::Silent) {
         std::future::pending::<()>().await;
+    }
+    let key = head.uri.path().trim_start_matches("/backups/");
+    if fault == Some(Fault::Race)
+        && head.method == Method::PUT
+        && !state.lock().unwrap().objects.contains_key(key)
+    {
+        // tidy-allow(sleep): the fault is this delay
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        state.lock().unwrap().objects.remove(key);
     }
     if fault == Some(Fault::Pause) {
         fault_changed.changed().await.unwrap();
@@ -218,6 +264,9 @@ impl State {
             }
             Some(Fault::Deny(what)) if line.contains(what) => {
                 return Ok((refusal(StatusCode::FORBIDDEN, "AccessDenied"), false));
+            }
+            Some(Fault::Unimplemented(what)) if line.contains(what) => {
+                return Ok((refusal(StatusCode::NOT_IMPLEMENTED, "NotImplemented"), false));
             }
             Some(Fault::Refuse(code)) => return Ok((refusal(StatusCode::SERVICE_UNAVAILABLE, code), false)),
             Some(Fault::Answer(status, body)) => {
