@@ -166,9 +166,10 @@ async fn run_alone(site: &mut Site, n: usize, writes: bool) {
 fn restore(site: &Site, n: usize) {
     let disk = Arc::new(site.cluster.nodes[n].disk.clone());
     let recover = move || {
-        let survivor = Survivor::<Store>::open(Path::new("/data"), disk).unwrap();
+        let mut survivor = Survivor::<Store>::open(Path::new("/data"), disk).unwrap();
+        survivor.skip_revisions(1_000 * (5 - n as u64));
         survivor
-            .force_new_cluster(Timestamp::new(1_700_000_000_000 - n as u64), &OsEntropy)
+            .force_new_cluster(Timestamp::new(1_700_000_000_000), &OsEntropy)
             .unwrap();
     };
     std::thread::spawn(recover).join().unwrap();
