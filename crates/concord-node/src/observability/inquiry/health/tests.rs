@@ -295,7 +295,11 @@ fn a_second_cluster_is_named_once_and_ends_the_service_of_the_one_that_yields() 
         let found = problems(|cluster| {
             (cluster.other_clusters[0].1, cluster.is_held) = (vec![other("a:1"), other("b:1")], is_held);
         });
-        assert_eq!(found, [("clusters", level, 0)]);
+        let stopped = is_held.then_some(("quorum", level, 0));
+        assert_eq!(
+            found,
+            Vec::from_iter(stopped.into_iter().chain([("clusters", level, 0)]))
+        );
     }
 }
 
