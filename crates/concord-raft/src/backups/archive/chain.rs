@@ -7,6 +7,8 @@
 use bytes::Bytes;
 use concord_core::ids::LogIndex;
 
+use super::part::Content;
+use super::read_ahead::ReadAhead;
 use super::{Archive, Catalog, Part, Series, is_gone};
 use crate::consensus::checksum::checksum;
 use crate::consensus::committed_entry::CommittedEntry;
@@ -51,6 +53,23 @@ pub(super) struct Outline {
 }
 
 impl Outline {
+    fn of(part: &Part, content: Result<Content, StorageError>) -> Result<Option<Self>, StorageError> {
+        let content = match content {
+            Err(StorageError::Corrupt { .. }) => return Ok(None),
+            content => content?,
+        };
+        let before = |link: Link| LogIndex::new(link.index.get().saturating_sub(1));
+        Ok(Some(Self {
+            part: *part,
+            after: content.previous.map_or(part.after, before),
+            links: content
+                .previous
+                .into_iter()
+                .chain(content.entries.iter().map(Link::to))
+                .collect(),
+        }))
+    }
+
     pub(super) fn between(&self, after: LogIndex, upto: LogIndex) -> &[Link] {
         let count = |index| self.links.partition_point(|link| link.index <= index);
         self.links.get(count(after)..count(upto)).unwrap_or_default()
@@ -79,19 +98,44 @@ impl Archive {
         let mut pairs: Vec<_> = neighbours.chain(contained).collect();
         pairs.retain(|(one, next)| next.after < one.end.index.min(next.end.index));
         pairs.sort_unstable();
-        let read = |part: &Part| match self.outline(part) {
-            // A merge has compared it.
-            Err(error) if is_gone(&error) => Ok(None),
-            outline => outline,
-        };
+        // The second part of a pair is usually the first of the next one.
+        let mut order: Vec<Part> = Vec::new();
         for group in pairs.chunk_by(|one, next| one.0 == next.0) {
-            let Some(one) = group.first().map(|(one, _)| read(one)).transpose()?.flatten() else {
-                continue;
+            order.extend(
+                group
+                    .first()
+                    .map(|(one, _)| one)
+                    .into_iter()
+                    .chain(group.iter().map(|(_, other)| other)),
+            );
+        }
+        order.dedup();
+        let (mut order, mut ahead) = (order.iter(), ReadAhead::default());
+        let mut read = |part: &Part| {
+            order.next();
+            match ahead.read(self, part, order.clone()) {
+                // A merge has compared it.
+                Err(error) if is_gone(&error) => Ok(None),
+                content => Outline::of(part, content),
+            }
+        };
+        let mut last: Option<(Part, Option<Outline>)> = None;
+        for group in pairs.chunk_by(|one, next| one.0 == next.0) {
+            let Some((first, _)) = group.first() else { continue };
+            let one = match last.take() {
+                Some((part, outline)) if part == *first => outline,
+                Some(_) | None => read(first)?,
             };
-            for (_, other) in group {
-                if read(other)?.is_some_and(|other| !one.agrees(&other)) {
-                    return Ok(Some(one.part.after));
+            for (_, part) in group {
+                let other = read(part)?;
+                if one
+                    .as_ref()
+                    .zip(other.as_ref())
+                    .is_some_and(|(one, other)| !one.agrees(other))
+                {
+                    return Ok(Some(first.after));
                 }
+                last = Some((*part, other));
             }
         }
         Ok(None)
@@ -150,20 +194,7 @@ impl Archive {
 
     /// Returns `None` for a damaged part, which says nothing.
     pub(super) fn outline(&self, part: &Part) -> Result<Option<Outline>, StorageError> {
-        let content = match self.read_part(part) {
-            Err(StorageError::Corrupt { .. }) => return Ok(None),
-            content => content?,
-        };
-        let before = |link: Link| LogIndex::new(link.index.get().saturating_sub(1));
-        Ok(Some(Outline {
-            part: *part,
-            after: content.previous.map_or(part.after, before),
-            links: content
-                .previous
-                .into_iter()
-                .chain(content.entries.iter().map(Link::to))
-                .collect(),
-        }))
+        Outline::of(part, self.read_part(part))
     }
 }
 
