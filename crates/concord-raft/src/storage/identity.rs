@@ -286,18 +286,10 @@ impl DataDirectory {
         has_more: bool,
         entropy: &dyn Entropy,
     ) -> Result<Option<PathBuf>, StorageError> {
-        let name = format!(
-            "{EARLIER_EPOCH}{:08x}",
-            self.identity.current().store_id & u128::from(u32::MAX)
-        );
+        let store_id = self.identity.current().store_id;
         self.leave_for(ANY_CLUSTER, next, true, entropy)?;
-        if !has_more {
-            return Ok(None);
-        }
-        let (saved, kept) = (self.root.join(DAMAGED), self.root.join(name));
-        let renamed = self.disk.rename(&saved, &kept);
-        renamed.map_err(|e| StorageError::io("rename", &saved, 0, e))?;
-        small_file::sync_parent(&*self.disk, &kept).map(|()| Some(kept))
+        let keep = || keep_earlier_epoch(&*self.disk, &self.root.join(DAMAGED), store_id);
+        has_more.then(keep).transpose()
     }
 
     /// Writes the identity file again if it is damaged or missing. Returns the damage.
@@ -550,4 +542,16 @@ fn create_identity(
     let stored = Stored::first(draw(node_id, entropy));
     stored.write(disk, root)?;
     Ok(stored)
+}
+
+/// Gives the former files of a directory the name by which the status reports writes that a takeover may have lost.
+pub(crate) fn keep_earlier_epoch(
+    disk: &dyn Disk,
+    saved: &Path,
+    store_id: u128,
+) -> Result<PathBuf, StorageError> {
+    let kept = saved.with_file_name(format!("{EARLIER_EPOCH}{:08x}", store_id & u128::from(u32::MAX)));
+    let renamed = disk.rename(saved, &kept);
+    renamed.map_err(|e| StorageError::io("rename", saved, 0, e))?;
+    small_file::sync_parent(disk, &kept).map(|()| kept)
 }

@@ -223,7 +223,13 @@ async fn an_instance_with_a_wrong_key_is_not_ready_and_a_new_prefix_keeps_the_da
     fleet.set(&[("CONCORD_BACKUP_ENCRYPTION_KEY", new)]);
     fleet.start(&[3]);
     fleet.says(3, "is encrypted with the key").await;
+    // It gets no vote, so the last instance with the right key closes the record.
+    fleet.stop(&[2]).await;
+    assert!(fleet.node(2).log().contains("closed the cluster record"));
     fleet.stop(&[3]).await;
+    fleet.set(&[("CONCORD_BACKUP_ENCRYPTION_KEY", old)]);
+    fleet.start_ready(&[2]).await;
+    fleet.set(&[("CONCORD_BACKUP_ENCRYPTION_KEY", new)]);
 
     let seed = fleet.node(2).peer.to_string();
     fleet.set(&[
@@ -295,6 +301,11 @@ async fn an_operator_continues_from_a_closed_record_with_a_missing_part_or_from_
     let issued = issued.max(fleet.put(3, "later").await);
     assert!(issued > 1_000_000);
     fleet.stop(&[3]).await;
+    // The directory that has the lost write begins the next epoch.
+    fleet.start_ready(&[2]).await;
+    let named = status(&fleet.node(2).client()).await.unwrap().to_string();
+    assert!(named.contains("earlier-epoch-"), "{named}");
+    fleet.stop(&[2]).await;
 
     fleet.server.state().objects = older;
     assert!(

@@ -118,7 +118,7 @@ pub(crate) struct Candidacy {
     /// Whether its settings leave its vote to an operator.
     pub(crate) stays_learner: bool,
     pub(crate) is_stopping: bool,
-    /// Whether it has caught up, and has space on its disk.
+    /// Whether it has caught up, has space on its disk, and lacks no key of the archive.
     pub(crate) is_ready: bool,
     /// The size of a state that fits into its memory, if it knows that.
     pub(crate) capacity_bytes: Option<u64>,

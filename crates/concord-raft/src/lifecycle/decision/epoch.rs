@@ -8,8 +8,6 @@ mod tests;
 
 use std::time::Duration;
 
-use concord_core::ids::Revision;
-
 use super::{
     Cause, Decision, Founding, Inputs, NextStart, Place, Restart, founder, joiner, member, reasons, survivor,
 };
@@ -340,8 +338,8 @@ impl Found<'_> {
             "Give each cluster an archive location of its own"
         } else if has_served && epochs.is_some_and(|(own, named)| own > named) {
             "The directory is from a later epoch, so the location may be an older copy"
-        } else if own_id == record.cluster_id
-            && !epoch.has_followed_record
+        } else if !epoch.has_followed_record
+            && !cluster_id::replaces(own_id, record.cluster_id)
             && !mutant!("archive-replaces-a-newer-log")
         {
             "The directory has run without cluster.from_archive, and another instance has continued from the archive since"
@@ -349,14 +347,12 @@ impl Found<'_> {
             return None;
         };
         Some(format!(
-            "{} belongs to cluster {}, which may lack writes of this node, in cluster {}. {cause}. This node keeps its \
+            "{} has cluster {:032x} (epoch {}, at least revision {}), which may lack writes of this node, in cluster {}. {cause}. This node keeps its \
              files. See \"Two histories\" in docs/operations/without-disks.md",
             epoch.location,
-            describe_cluster(
-                record.cluster_id,
-                record.members.len(),
-                Revision::new(record.revision)
-            ),
+            record.cluster_id,
+            record.epoch,
+            record.revision,
             describe_cluster(own_id, self.inputs.own.members, self.inputs.revision_of(own_id)),
         ))
     }

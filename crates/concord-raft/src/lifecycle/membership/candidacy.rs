@@ -56,7 +56,10 @@ impl<M: Machine> Members<M> {
             wants_vote: self.formation.wants_to_vote(),
             stays_learner: self.formation.stays_learner.load(Ordering::Acquire),
             is_stopping: own.stops > 0,
-            is_ready: has_caught_up && !engine.log.is_full() && engine.stop.reason().is_none(),
+            is_ready: has_caught_up
+                && !engine.log.is_full()
+                && engine.stop.reason().is_none()
+                && self.formation.may_have_keys(),
             capacity_bytes: own.capacity_bytes,
             voters: own.settings.voters,
             zone: own.settings.zone.unwrap_or_default(),

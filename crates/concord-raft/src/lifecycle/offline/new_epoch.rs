@@ -8,12 +8,12 @@ use concord_core::machine::Machine;
 
 use super::replace_state::empty_directory;
 use super::successor::{Succession, Successor};
-use super::{Forced, OfflineError, Survivor};
+use super::{OfflineError, Survivor};
 use crate::cluster_id::Origin;
 use crate::limits::TERMS_PER_EPOCH;
 use crate::phase::next_start::{NewEpoch, Source};
 use crate::ports::Entropy;
-use crate::storage::identity::{DataDirectory, LOG, SNAPSHOTS};
+use crate::storage::identity::{DataDirectory, LOG, SNAPSHOTS, keep_earlier_epoch};
 use crate::storage_error::StorageError;
 use crate::types::log_id;
 
@@ -53,9 +53,12 @@ pub(crate) fn begin_epoch<M: Machine>(
         applied: log_id(new.epoch.saturating_mul(TERMS_PER_EPOCH), last.get()),
         node_id: former.node_id,
     };
-    let Forced { identity, saved } = successor.write((root, &disk), now, entropy, mark)?;
-    // I28: the archive has all that the directory had only if its own cluster continues.
-    if former.cluster_id.is_some() && former.cluster_id != identity.cluster_id {
+    let saved = successor.write((root, &disk), now, entropy, mark)?.saved;
+    // I28: the new state has all that the directory had only if it follows the directory's own cluster.
+    if former.cluster_id.is_some_and(|own| own != new.cluster_id) {
+        return Ok(Some(keep_earlier_epoch(&*disk, &saved, former.store_id)?));
+    }
+    if former.cluster_id.is_some() && new.issued.is_some() {
         return Ok(Some(saved));
     }
     for name in [LOG, SNAPSHOTS] {

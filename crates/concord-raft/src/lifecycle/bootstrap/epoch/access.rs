@@ -64,6 +64,17 @@ impl<M: Machine> Formation<M> {
         ))
     }
 
+    /// I28: returns whether this node may get a vote. As the last voter, it would acknowledge writes that it cannot archive.
+    /// An outage of the location keeps no node from voting, because that can end before the node does.
+    pub(crate) fn may_have_keys(&self) -> bool {
+        let known = self.epochs.known.lock();
+        match &known.access {
+            _ if !self.rules.from_archive || mutant!("ready-without-the-key") => true,
+            Some(opened) => !opened.as_ref().is_err_and(lacks_key),
+            None => matches!(known.outcome, Some(Err(_))),
+        }
+    }
+
     /// Returns why the record cannot be read, or is older than the last one that this node has seen. It notes a lost record,
     /// and leaves all else to the keeper.
     pub(crate) async fn try_record(&self) -> Result<(), String> {

@@ -274,6 +274,19 @@ fn no_epoch_replaces_a_log_that_has_grown_since_the_record_was_closed() {
         assert_eq!(decided(own, &others, found(record, 99), None), expected, "{case}");
     }
     let earlier = member(1, CLUSTER, 1, 70);
+    let cluster_id = cluster_id::recovered(CLUSTER, Origin::RecoveredOnline, Timestamp::new(0), 1);
+    let taken_over = found(
+        ClusterRecord {
+            cluster_id,
+            ..closed_after(50, 1)
+        },
+        0,
+    );
+    assert_eq!(
+        decided_with(&earlier, &[], taken_over, |epoch| epoch.has_followed_record =
+            false),
+        "waits"
+    );
     for (has_followed_record, expected) in [(true, ["claims", "follows"]), (false, ["waits"; 2])] {
         let cases = [
             (closed_after(50, 1), vec![]),
