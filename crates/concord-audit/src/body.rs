@@ -263,4 +263,12 @@ fn write_origin(line: &mut Fields<'_>, origin: &Origin) {
     if let Some(id) = &origin.request_id {
         line.text("request_id", id);
     }
+    if let Some((user, process)) = origin.guest {
+        line.object("guest", |line| {
+            line.number("user", user.into());
+            if let Some(process) = process {
+                line.number("process", process.into());
+            }
+        });
+    }
 }

@@ -21,6 +21,8 @@ pub struct Origin {
     /// The contents of the header `traceparent` (W3C).
     pub(super) trace: Option<TraceContext>,
     pub(super) request_id: Option<Box<str>>,
+    /// The user and the process of a guest of a shared directory.
+    pub(super) guest: Option<(u32, Option<u32>)>,
 }
 
 impl Origin {
@@ -30,6 +32,15 @@ impl Origin {
             source,
             trace,
             request_id: request_id.filter(|id| is_request_id(id)).map(Into::into),
+            guest: None,
+        }
+    }
+
+    /// Creates the origin of a guest, with the ids that the operating system reports for it.
+    pub fn of_guest(user: u32, process: Option<u32>) -> Self {
+        Self {
+            guest: Some((user, process)),
+            ..Self::default()
         }
     }
 

@@ -20,6 +20,7 @@ mod cert;
 mod cluster;
 mod context;
 mod diff;
+mod directory;
 mod fitted;
 mod given;
 mod hold;
@@ -53,6 +54,7 @@ pub(crate) use self::cert::{
 pub(crate) use self::cluster::{Bound, ClusterCommand, SettingsArgs, SettingsCommand};
 pub(crate) use self::context::ContextCommand;
 pub(crate) use self::diff::DiffArgs;
+pub(crate) use self::directory::{ConsoleArgs, DIR};
 pub(crate) use self::fitted::fitted;
 pub(crate) use self::given::{check_values, has_variable, without_empty_variables};
 pub(crate) use self::hold::{
@@ -81,6 +83,7 @@ pub(crate) use self::watch::{SelectionArgs, WatchArgs};
 /// A strongly consistent key-value store: the server, and a client for running clusters.
 #[derive(Debug, Parser)]
 #[command(name = "concord", version, arg_required_else_help = true, after_help = EXIT_CODES)]
+#[command(mut_subcommands = directory::with_dir)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) before: BeforeArgs,
@@ -97,6 +100,8 @@ pub(crate) struct BeforeArgs {
     /// The endpoints of the nodes, comma-separated.
     #[arg(long, value_delimiter = ',', help_heading = "Connection")]
     pub(crate) endpoints: Option<Vec<String>>,
+    #[arg(long, value_name = "DIR", help = directory::DIR_HELP, help_heading = "Connection")]
+    pub(crate) dir: Option<PathBuf>,
     /// The total time limit for the request, including retries.
     #[arg(long, value_parser = positive_duration, help_heading = "Connection")]
     pub(crate) timeout: Option<std::time::Duration>,
@@ -133,6 +138,8 @@ pub(crate) enum Command {
     Members(ClientArgs),
     /// Show a live picture of the cluster: leader, lag, throughput and latency.
     Top(TopArgs),
+    /// Serve the web console for a data directory, on 127.0.0.1 and at a secret address, until stopped.
+    Console(ConsoleArgs),
     /// Measure the speed of the cluster from here: many callers read and write, and each answer is checked.
     /// Deletes its keys afterwards.
     Bench(BenchArgs),
@@ -302,6 +309,9 @@ pub(crate) struct ClientArgs {
         help_heading = "Connection"
     )]
     pub(crate) endpoints: Vec<String>,
+    /// The data directory to use instead: see `directory::with_dir`.
+    #[arg(skip)]
+    pub(crate) dir: Option<PathBuf>,
     /// The total time limit for the request, including retries, for example 500ms, 10s, 1m.
     #[arg(
         long,

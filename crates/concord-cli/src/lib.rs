@@ -14,6 +14,7 @@ mod node;
 mod os;
 mod temporary_file;
 
+mod directory;
 mod error;
 mod escape;
 mod output;

@@ -1,6 +1,7 @@
 //! Parses the command line of the process, runs the command and returns its exit code.
 
 use std::io::Write;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
@@ -36,7 +37,8 @@ pub fn main(node: NodeCommands) -> ExitCode {
             )))
         });
     args::check_values(&mut shape, &matches, std::env::args_os()).unwrap_or_else(|error| exit(&error));
-    let Cli { before, command } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit(&error));
+    let Cli { mut before, mut command } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit(&error));
+    pass_directory(&mut before, &mut command);
     // For `diff`, the code 1 means that there are differences.
     let is_diff = matches!(command, Command::Diff(_));
     let print_error = |error: &CliError, as_json| {
@@ -131,6 +133,19 @@ fn print_error(error: &CliError, as_json: bool) -> ExitCode {
     code
 }
 
+/// Gives the options before a command to those commands that have their own `--dir`.
+fn pass_directory(before: &mut BeforeArgs, command: &mut Command) {
+    if let Command::Console(args) = command {
+        args.dir = args.dir.take().or(before.dir.take());
+        args.token_file = args.token_file.take().or(before.token_file.take());
+        args.timeout = before.timeout.take().unwrap_or(args.timeout);
+    } else if let Command::Audit(command) = command
+        && let Some(files) = command.dir_mut()
+    {
+        *files = files.take().or(before.dir.take().map(|dir| dir.join("audit")));
+    }
+}
+
 /// Returns the connection options of a command. Flags after the command take precedence over flags before it,
 /// and these over the environment. `None` if the command sends no requests.
 fn client_args(
@@ -141,6 +156,7 @@ fn client_args(
     let given = [
         ("--context", before.context.is_some()),
         ("--endpoints", before.endpoints.is_some()),
+        ("--dir", before.dir.is_some()),
         ("--timeout", before.timeout.is_some()),
         ("--output", before.output.is_some()),
         ("--ca-cert", before.tls.ca_cert.is_some()),
@@ -181,18 +197,35 @@ fn client_args(
         own.user = own.user.take().or(earlier.user);
         own.password_file = own.password_file.take().or(earlier.password_file);
     }
-    let wanted = match &before.context {
-        Some(name) if !is_own("context") => Some(name.clone()),
-        _ => client.context.clone(),
-    };
+    let wanted = before.context.clone().filter(|_| !is_own("context"));
+    let wanted = wanted.or_else(|| client.context.clone());
     let flag = |name: &str| format!("--{}", name.replace('_', "-"));
     let is_option = |name: &str| is_own(name) || given.contains(&(flag(name).as_str(), true));
+    let own_dir = leaf.try_get_one::<PathBuf>(args::DIR).ok().flatten();
+    client.dir = own_dir.or(before.dir.as_ref()).cloned();
+    if client.dir.is_some() {
+        return check_no_server(is_option).map(|()| Some(client));
+    }
     // An option that names a context overrides the variables. They may belong to another cluster, which must not get
     // the token of this one.
     let variables_count = !is_option("context");
     let is_said = |name: &str| is_option(name) || (variables_count && args::has_variable(name));
     context::fill(&mut client, wanted.as_deref(), is_said)?;
     Ok(Some(client))
+}
+
+/// Rejects the options for servers beside `--dir`. Their variables and the current context do not apply to it.
+fn check_no_server(is_option: impl Fn(&str) -> bool) -> Result<(), CliError> {
+    let of_servers = ["context", "endpoints", "ca_cert", "client_cert", "client_key", "user", "password_file"];
+    match of_servers.into_iter().find(|name| is_option(name)) {
+        Some(name) => Err(CliError::Usage(format!("`--dir` cannot be combined with `--{}`", name.replace('_', "-")))),
+        None => Ok(()),
+    }
+}
+
+fn block_on(work: impl Future<Output = Result<(), CliError>>) -> Result<(), CliError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|e| CliError::io("cannot start", e))?.block_on(work)
 }
 
 fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
@@ -208,6 +241,7 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
         Command::Backup(command) if command.client_args().is_none() => backup::run_here(&command),
         Command::Recover(args) => recover::run(&args),
         Command::Doctor(args) => doctor::run(&args),
+        Command::Console(args) => block_on(crate::directory::console(&args)),
         Command::Status(_)
         | Command::Ready(_)
         | Command::Health(_)
@@ -244,23 +278,27 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
         | Command::Whoami(_)
         | Command::CanI(_)
         | Command::ExplainAccess(_)
-        | Command::Cluster(_) => {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .map_err(|e| CliError::io("cannot start", e))?;
-            runtime.block_on(ask(command, client))
-        }
+        | Command::Cluster(_) => block_on(ask(command, client)),
     }
 }
 
-async fn ask(mut command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
+async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
     let Some(client) = client else {
         return Ok(());
     };
-    let mut session = Session::new(&client)?;
-    options::resolve_time(&session.db, &mut command).await?;
-    let s = &mut session;
+    let mut session = Session::new(&client).await?;
+    let done = dispatch(&mut session, command, &client).await;
+    match session.directory {
+        Some(directory) => {
+            let closed = directory.close().await;
+            done.and(closed)
+        }
+        None => done,
+    }
+}
+
+async fn dispatch(s: &mut Session, mut command: Command, client: &ClientArgs) -> Result<(), CliError> {
+    options::resolve_time(&s.db, &mut command).await?;
     match command {
         Command::Status(_) | Command::Cluster(UnderCluster::Status(_)) => status::status(s).await,
         Command::Ready(args) => status::ready(s, args.wait).await,
@@ -273,7 +311,7 @@ async fn ask(mut command: Command, client: Option<ClientArgs>) -> Result<(), Cli
         Command::PutMany(args) => bulk::put(s, &args).await,
         Command::Export(args) => transfer::export(s, &args).await,
         Command::Import(args) => transfer::import(s, &args).await,
-        Command::Diff(args) => diff::diff(s, &args, &client).await,
+        Command::Diff(args) => diff::diff(s, &args, client).await,
         Command::Txn(args) => bulk::txn(s, &args).await,
         Command::Delete(args) => key::delete(s, &args).await,
         Command::Touch(args) => key::touch(s, &args).await,
@@ -310,11 +348,12 @@ async fn ask(mut command: Command, client: Option<ClientArgs>) -> Result<(), Cli
         | Command::Cert(_)
         | Command::Recover(_)
         | Command::Doctor(_)
+        | Command::Console(_)
         | Command::Context(_)
         | Command::Completions { .. }
         | Command::Man { .. } => Ok(()),
     }?;
-    session.out.flush()
+    s.out.flush()
 }
 
 async fn policy(session: &mut Session, command: &PolicyCommand, order: AclOrder) -> Result<(), CliError> {
@@ -343,6 +382,7 @@ impl Command {
             | Self::Cert(_)
             | Self::Recover(_)
             | Self::Doctor(_)
+            | Self::Console(_)
             | Self::Context(_)
             | Self::Completions { .. }
             | Self::Man { .. } => None,

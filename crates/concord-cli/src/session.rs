@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::args::ClientArgs;
 use crate::credentials::{self, Variables};
+use crate::directory::Directory;
 use crate::error::CliError;
 use crate::output::Out;
 
@@ -23,15 +24,27 @@ pub(crate) struct Session {
     /// For single nodes, for the operation of the cluster, and for input that is the body of an HTTP request.
     pub(crate) client: Client,
     pub(crate) out: Out,
+    /// What both reach with `--dir`.
+    pub(crate) directory: Option<Directory>,
 }
 
 impl Session {
-    pub(crate) fn new(args: &ClientArgs) -> Result<Self, CliError> {
-        let client = credentials::client(args, Variables::Used)?;
+    pub(crate) async fn new(args: &ClientArgs) -> Result<Self, CliError> {
+        let (db, client, directory) = match &args.dir {
+            Some(path) => {
+                let (directory, client) = Directory::with_client(path, args).await?;
+                (directory.db.clone(), client, Some(directory))
+            }
+            None => {
+                let client = credentials::client(args, Variables::Used)?;
+                (Calls::new(client.clone()).into(), client, None)
+            }
+        };
         Ok(Self {
-            db: Calls::new(client.clone()).into(),
+            db,
             client,
             out: Out::new(args.output),
+            directory,
         })
     }
 

@@ -45,8 +45,9 @@ mod watcher;
 
 #[cfg(feature = "embedded")]
 mod node;
-#[cfg(feature = "remote")]
 mod remote;
+#[cfg(feature = "embedded")]
+mod shared;
 
 pub mod access;
 mod cluster;
@@ -60,6 +61,8 @@ mod convert;
 #[cfg(feature = "embedded")]
 mod local;
 mod operation;
+#[cfg(feature = "embedded")]
+pub mod report;
 mod turns;
 
 use std::fmt;
@@ -117,7 +120,7 @@ use crate::error::Error;
 /// | keys | [reads](#more-reads), [writes](#more-writes), [many keys](#many-keys-at-once), [leases](#leases), [compares and steps](#transactions-of-compares-and-steps) |
 /// | search | [indexes](#indexes-that-a-program-requires), [queries](#queries) |
 /// | history | [changes](#recent-changes), [subscriptions](#subscriptions), [undo](#undo) |
-/// | start and stop | [a node](#an-embedded-node), [servers](#remote-servers), [shutdown](Concord::shutdown) |
+/// | start and stop | [a node](#an-embedded-node), [a shared directory](#a-shared-data-directory), [servers](#remote-servers), [shutdown](Concord::shutdown) |
 /// | administration | [tokens and roles](#tokens-and-roles), [members](#members-of-the-cluster), [recovery](#recovery-of-the-cluster), [tenants](#tenants), [audit log](#audit-log) |
 /// | coordination | [barriers](#barriers), [elections](#elections), [rate limiters](#rate-limiters), [services](#service-discovery), [read-write locks](#read-write-locks), [semaphores](#semaphores), [sequences](#sequences) |
 #[derive(Clone)]
@@ -128,7 +131,6 @@ pub struct Concord(Backend);
 enum Backend {
     #[cfg(feature = "embedded")]
     Local(local::Local),
-    #[cfg(feature = "remote")]
     Remote(remote::Remote),
 }
 
@@ -138,7 +140,6 @@ macro_rules! by_backend {
         match &$concord.0 {
             #[cfg(feature = "embedded")]
             $crate::concord::Backend::Local($local) => $here,
-            #[cfg(feature = "remote")]
             $crate::concord::Backend::Remote($remote) => $there,
         }
     };
@@ -180,7 +181,7 @@ impl Concord {
     /// Returns the revision that this node has applied. A remote handle returns the newest one that a server has
     /// reported to it. It includes the handle's own transactions. Does not wait or use the network.
     pub fn revision(&self) -> Revision {
-        by_backend!(self, local => local.service().revision(), remote => remote.calls.revision())
+        by_backend!(self.answering(), local => local.service().revision(), remote => remote.calls.revision())
     }
 
     /// Stops the node. A remote handle only ends its watches and connections: the servers continue.
@@ -212,7 +213,7 @@ impl Concord {
         expect(unused_variables, reason = "only a node waits")
     )]
     pub(crate) async fn catch_up(&self, commit: Revision, timeout: Duration) {
-        by_backend! { self,
+        by_backend! { self.answering(),
             local => if self.revision() < commit {
                 use concord_core::options::{ReadConsistency, ReadPlan};
                 let mut plan = ReadPlan::new(ReadConsistency::Eventual, timeout);
@@ -222,6 +223,13 @@ impl Concord {
             },
             remote => remote.calls.saw_commit(commit),
         }
+    }
+
+    /// Returns the handle that performs calls: this one, or that of the node which a guest has started. Leases, queues
+    /// and other state stay with this handle.
+    #[inline]
+    fn answering(&self) -> &Self {
+        by_backend!(self, _ => self, remote => remote.local().unwrap_or(self))
     }
 
     /// Returns whether [`Concord::shutdown`] has completed.

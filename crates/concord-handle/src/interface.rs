@@ -29,7 +29,7 @@ pub use concord_node::{
 };
 
 #[cfg(feature = "embedded")]
-pub use crate::concord::{Answered, answer_call};
+pub use crate::concord::{Answered, answer_call, report};
 pub use crate::concord::{predicate, ttl_millis};
 
 /// The parts of recipes that interfaces use.

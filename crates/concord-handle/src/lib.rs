@@ -17,6 +17,8 @@ mod answer;
 mod concord;
 pub mod error;
 pub mod limits;
+#[cfg(feature = "embedded")]
+mod os;
 mod range_set;
 
 pub mod cluster;

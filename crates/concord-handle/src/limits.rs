@@ -57,11 +57,16 @@ pub const RATE_CLOCK_LAG_MAX: u64 = 300;
 
 /// How long a remote handle uses a position of the log for the ids of its writes. After half of this time, one write
 /// fetches a new position.
-#[cfg(feature = "remote")]
 pub(crate) const WRITE_POSITION_AGE_MAX: Duration = Duration::from_secs(4);
 
 /// The maximum number of items in all lists of one call from a remote handle.
 pub const CALL_ITEMS_MAX: usize = 16_384;
+
+/// The memory for the small calls that one guest of a shared directory has in flight. Further calls wait.
+pub const GUEST_BYTES: usize = 1 << 20;
+
+/// The most guests of one owner. Its memory for requests and its limit of open files can allow fewer.
+pub const GUESTS_MAX: usize = 1_024;
 
 /// How often a node that serves calls checks whether it is cut off from its cluster.
 #[cfg(feature = "embedded")]

@@ -3,6 +3,7 @@
 pub(crate) mod authenticate;
 pub(crate) mod browsers;
 pub(crate) mod cors;
+pub(crate) mod gateway;
 pub(crate) mod http1_errors;
 pub(crate) mod intake;
 pub(crate) mod interface;

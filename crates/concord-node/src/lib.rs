@@ -26,6 +26,7 @@ pub use memory::{budget, room, threads};
 pub use observability::{inquiry, metrics, telemetry, trace};
 pub use requests::{authorizer, compression, not_found, rates, service, watch};
 
+pub use lifecycle::compose::own_thread::run as on_own_thread;
 pub use lifecycle::compose::{open, open_with};
 pub use lifecycle::local::{LocalNode, Readiness, WeakNode};
 pub use lifecycle::open_error::{OpenError, OpenErrorKind};

@@ -301,6 +301,8 @@ pub struct StartRules {
     pub token: Option<u64>,
     /// Whether a node without data only joins, whatever its start mode says.
     pub forms_no_cluster: bool,
+    /// Whether the node never raises the machine version of its cluster.
+    pub keeps_machine_version: bool,
     /// The name of the cluster. A node with a name lets only nodes with the same name in.
     pub cluster_name: Option<String>,
     /// Whether a record in the place of the archive decides who forms or continues the cluster: see

@@ -98,7 +98,8 @@ pub enum StorageError {
     /// Nothing was changed.
     #[error(
         "{} is in use by another process, or by another node in this process: stop that node and wait until it has \
-         ended. In a program, `shutdown()` does both",
+         ended. In a program, `shutdown()` does both. Processes can share a directory if all of them use \
+         `Config::shared()` or CONCORD_SHARED=true",
         directory.display()
     )]
     Locked {

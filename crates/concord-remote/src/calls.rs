@@ -21,10 +21,15 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::endpoint_order::EndpointOrder;
-use crate::failover::{Failover, Failure, WAY_MAX, node_timeout, sending};
-use crate::http::{Client, ClientError, HttpLink, Prompt, Step, TIMEOUT_MAX};
+use crate::failover::{Failover, Failure, TIMEOUT_MAX, WAY_MAX, node_timeout, sending};
 use crate::observed::Observed;
-use crate::{Attempt, Delivery, Link, RemoteConfig};
+use crate::socket::SocketLink;
+use crate::{Attempt, ClientError, Delivery, Link};
+#[cfg(feature = "http")]
+use crate::{
+    RemoteConfig,
+    http::{Client, HttpLink, Prompt, Step},
+};
 
 /// What a call does, which decides whether it may be sent again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +52,7 @@ pub struct Calls {
 struct Shared {
     link: Arc<dyn Link>,
     /// The same link, if it is that of HTTP.
+    #[cfg(feature = "http")]
     http: Option<Arc<HttpLink>>,
     endpoints: Vec<String>,
     order: Arc<EndpointOrder>,
@@ -66,6 +72,7 @@ pub struct Answers {
 }
 
 /// The shortest timeout of a call that waits without a timer at first.
+#[cfg(feature = "http")]
 const PROMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 type Deliveries = BoxStream<'static, Result<Delivery, ClientError>>;
@@ -84,10 +91,16 @@ impl From<ClientError> for Error {
 
 impl Calls {
     /// Uses the endpoints, the credentials and the timeout of a client.
+    #[cfg(feature = "http")]
     pub fn new(client: Client) -> Self {
         let (endpoints, timeout, order) = (client.endpoints().to_vec(), client.timeout(), client.order());
         let link = Arc::new(HttpLink::new(client));
-        Self::assemble(link.clone(), Some(link), endpoints, order, timeout)
+        Self::of(Shared {
+            http: Some(Arc::clone(&link)),
+            observed: link.observed(),
+            order,
+            ..Shared::new(link, endpoints, timeout)
+        })
     }
 
     /// Checks the settings. Does not connect yet, and needs no runtime.
@@ -95,6 +108,7 @@ impl Calls {
     /// # Errors
     ///
     /// If an endpoint, a certificate or the token is unusable.
+    #[cfg(feature = "http")]
     pub fn connect(config: RemoteConfig) -> Result<Self, Error> {
         let RemoteConfig {
             endpoints,
@@ -112,27 +126,21 @@ impl Calls {
 
     /// Sends the calls over another link than HTTP. The endpoints are only names for errors.
     pub fn over(link: Arc<dyn Link>, endpoints: Vec<String>, timeout: Duration) -> Self {
-        let order = Arc::new(EndpointOrder::of(endpoints.len()));
-        Self::assemble(link, None, endpoints, order, timeout)
+        Self::of(Shared::new(link, endpoints, timeout))
     }
 
-    fn assemble(
-        link: Arc<dyn Link>,
-        http: Option<Arc<HttpLink>>,
-        endpoints: Vec<String>,
-        order: Arc<EndpointOrder>,
-        timeout: Duration,
-    ) -> Self {
-        let shared = Arc::new(Opaque::from(Shared {
-            observed: http.as_ref().map(|http| http.observed()).unwrap_or_default(),
-            link,
-            http,
-            endpoints,
-            order,
-            timeout,
-            is_closed: AtomicBool::default(),
-            closing: Notify::new(),
-        }));
+    /// Sends the calls over a socket that has answered before. So they outlast the time without a connection.
+    pub fn over_socket(link: SocketLink, name: String, timeout: Duration) -> Self {
+        let shared = Shared {
+            observed: link.observed(),
+            ..Shared::new(Arc::new(link), vec![name], timeout)
+        };
+        shared.order.answered(0);
+        Self::of(shared)
+    }
+
+    fn of(shared: Shared) -> Self {
+        let shared = Arc::new(Opaque::from(shared));
         Self { shared, token: None }
     }
 
@@ -219,9 +227,9 @@ impl Calls {
     pub async fn call(&self, call: Bytes, effect: Effect, timeout: Duration) -> Result<Bytes, Error> {
         let began = Instant::now();
         // Most calls succeed on the last endpoint within a moment. Their timers and failover would cost more than the rest.
-        let mut sent = None;
-        if let Some((at, prompt)) = self.send_prompt(&call, effect, timeout, began) {
-            match prompt.await {
+        #[cfg(feature = "http")]
+        let sent = match self.send_prompt(&call, effect, timeout, began) {
+            Some((at, prompt)) => match prompt.await {
                 Ok(Step::Done(Ok(Delivery {
                     revision,
                     answer: Ok(answer),
@@ -229,9 +237,13 @@ impl Calls {
                     self.shared.observed.saw(revision);
                     return Ok(answer);
                 }
-                step => sent = Some((at, Step::deliveries(step.ok()))),
-            }
-        } else if effect == Effect::Writes && self.endpoints().len() > 1 && !self.shared.order.is_known() {
+                step => Some((at, Step::deliveries(step.ok()))),
+            },
+            None => None,
+        };
+        #[cfg(not(feature = "http"))]
+        let sent = None;
+        if sent.is_none() && effect == Effect::Writes && self.endpoints().len() > 1 && !self.shared.order.is_known() {
             // A call that goes to only one node must not go to a silent one. It reports any failure itself.
             let _ = Box::pin(self.send(Bytes::new(), Effect::Reads, timeout / 2, false, None)).await;
         }
@@ -240,6 +252,7 @@ impl Calls {
     }
 
     /// Begins the first attempt of a call, if the link will report on it within a moment.
+    #[cfg(feature = "http")]
     fn send_prompt(
         &self,
         call: &Bytes,
@@ -354,6 +367,20 @@ fn patience(call: &Bytes, effect: Effect, left: Duration) -> Duration {
 }
 
 impl Shared {
+    fn new(link: Arc<dyn Link>, endpoints: Vec<String>, timeout: Duration) -> Self {
+        Self {
+            link,
+            #[cfg(feature = "http")]
+            http: None,
+            order: Arc::new(EndpointOrder::of(endpoints.len())),
+            endpoints,
+            timeout,
+            observed: Arc::default(),
+            is_closed: AtomicBool::default(),
+            closing: Notify::new(),
+        }
+    }
+
     /// Completes when the handle is closed.
     async fn closed(&self) -> Error {
         let closing = self.closing.notified();
@@ -373,6 +400,7 @@ impl Shared {
         is_write: bool,
     ) -> Result<Bytes, Failure> {
         let answer = self.receive(at, deliveries, timeout, is_write).await;
+        #[cfg(feature = "http")]
         if let (Err(failure), Some(http)) = (&answer, &self.http)
             && failure.error.is_of_server()
         {
@@ -388,7 +416,8 @@ impl Shared {
         patience: Duration,
         is_write: bool,
     ) -> Result<Bytes, Failure> {
-        let endpoint = || self.endpoints.get(at).cloned().unwrap_or_default();
+        let named = || self.endpoints.get(at).cloned().unwrap_or_default();
+        let endpoint = || self.link.peer().unwrap_or_else(named);
         let reason = match tokio::time::timeout(patience, deliveries.next()).await {
             Ok(Some(Ok(Delivery { revision, answer }))) => {
                 self.observed.saw(revision);

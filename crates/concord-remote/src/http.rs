@@ -49,13 +49,12 @@ pub use self::follow::{Event, Follow};
 pub use self::request::{Effect, Request, encode, key_path};
 pub use self::tls::ClientTls;
 use crate::endpoint_order::EndpointOrder;
+pub use crate::failover::TIMEOUT_MAX;
 
 /// The connection timeout, after which the client tries the next node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest answer that the client reads. It is larger than any page of the server.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
-/// The longest timeout. A longer one counts as this one, so that its deadline exists.
-pub const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 /// The default interval of progress notifications on a stream.
 const WATCH_PROGRESS: Duration = Duration::from_secs(10);
 /// Idle connections are closed after this time, earlier than by the node (`http.idle_timeout`). A request therefore

@@ -18,6 +18,11 @@ pub trait Link: fmt::Debug + Send + Sync + 'static {
     /// If the call may have reached a node, a failure is [`ClientError::Unknown`] or the end of the stream.
     fn send(&self, attempt: Attempt) -> BoxStream<'static, Result<Delivery, ClientError>>;
 
+    /// Returns what an error calls the other side, if the link knows more than the name of the endpoint.
+    fn peer(&self) -> Option<String> {
+        None
+    }
+
     /// Fills `bytes` with random numbers.
     ///
     /// # Errors

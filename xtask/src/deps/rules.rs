@@ -28,6 +28,7 @@ const OURS: [(&str, &[&str]); 27] = [
     (
         "concord-handle",
         &[
+            "concord-api",
             "concord-input",
             "concord-value",
             "concord-core",
@@ -152,7 +153,7 @@ const OURS: [(&str, &[&str]); 27] = [
     ("concord-launch", &[]),
     (
         "concord-features",
-        &["concord-handle", "concord-kv", "concord-raft", "concord-server"],
+        &["concord-handle", "concord-kv", "concord-raft", "concord-remote", "concord-server"],
     ),
     (
         "concord-sim",
@@ -306,7 +307,7 @@ const RESTRICTED: [(&str, &[&str]); 29] = [
             "concord-benches",
         ],
     ),
-    ("utoipa", &["concord-api", "concord-http"]),
+    ("utoipa", &["concord-api", "concord-handle", "concord-http"]),
     ("clap", &["concord-cli", "concord-benches"]),
     ("comfy-table", &["concord-cli"]),
     ("rpassword", &["concord-cli"]),

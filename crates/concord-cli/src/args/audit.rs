@@ -118,3 +118,15 @@ impl AuditCommand {
         }
     }
 }
+
+impl AuditCommand {
+    /// Returns the option with the directory of the files, if the command can read them.
+    pub(crate) const fn dir_mut(&mut self) -> Option<&mut Option<PathBuf>> {
+        match self {
+            Self::Query(args) => Some(&mut args.place.dir),
+            Self::Export(args) => Some(&mut args.place.dir),
+            Self::Verify(args) => Some(&mut args.dir),
+            Self::Status(_) => None,
+        }
+    }
+}

@@ -76,10 +76,6 @@ impl Concord {
     }
 
     /// Fails with lost history unless [`Concord::cluster_changes`] is still `changes`.
-    #[cfg_attr(
-        not(feature = "remote"),
-        expect(unused_variables, reason = "a node keeps its cluster")
-    )]
     pub(crate) fn check_cluster(&self, changes: u64) -> Result<(), Error> {
         by_backend!(self, _ => Ok(()), remote => remote.calls.check_cluster(changes))
     }

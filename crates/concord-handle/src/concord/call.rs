@@ -49,6 +49,10 @@ pub(super) const WRITE: u64 = 0;
 /// The number of a watch: its plan, then its request. The answers are its start, then its batches.
 pub(super) const WATCH: u64 = 1;
 
+/// The number of a report: its plan, then the report. It is sent like a row, but with the timeout of its plan.
+#[cfg(feature = "embedded")]
+pub(super) const REPORT: u64 = 120;
+
 /// What a call does, which decides whether a remote handle may send it again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -101,7 +105,6 @@ calls! { local:
         = local.or_archived((plan, [key.clone()], revision), local.exists(plan, key, revision), |one| {
             one.iter().any(Option::is_some)
         });
-    #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a local read borrows its key"))]
     4 Reads ttl[plan](key: Key, revision: Option<Revision>) -> Answer<Option<Remaining>>
         = local.ttl(plan, key, revision);
     5 Reads get_many[plan](keys: Vec<Key>, revision: Option<Revision>) -> Answer<Vec<Option<Entry>>>
@@ -133,7 +136,6 @@ calls! { local:
         = local.subscription(plan, name);
     17 Reads subscriptions[plan]() -> Answer<Vec<SubscriptionInfo>>
         = local.subscriptions(plan);
-    #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a local write needs no id"))]
     18 Reads write_position[plan]() -> Option<LogIndex>
         = later!(local.service().write_position(local.caller(), plan.timeout));
     19 Reads lookup_rows[plan](request: IndexRequest, keys: KeyRange, cursor: Option<IndexCursor>) -> (IndexRules, LookupPage)
@@ -192,7 +194,6 @@ calls! { local:
     55 Keyed delete_tenant(id: String, delete_keys: bool) -> Revision
         = later!(local.delete_tenant(id, delete_keys));
 
-    #[cfg_attr(not(feature = "remote"), expect(dead_code, reason = "a node knows its readiness"))]
     60 Reads ready() -> ()
         = later!(local.wait_until_ready(Duration::ZERO));
     61 Change add_learner(address: String) -> NodeId

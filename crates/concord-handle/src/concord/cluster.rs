@@ -18,7 +18,7 @@ impl Concord {
     /// `not_ready`, with the reason, after the timeout. The error is immediate if the node can never become ready:
     /// the cluster rejected it, or it is stopping.
     pub async fn wait_until_ready(&self, timeout: Duration) -> Result<(), Error> {
-        by_backend! { self,
+        by_backend! { self.answering(),
             local => local.wait_until_ready(timeout).await,
             remote => remote.wait_until_ready(timeout).await,
         }

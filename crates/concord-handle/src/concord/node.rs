@@ -46,9 +46,8 @@ impl Concord {
     }
 
     pub(super) fn local(&self) -> Result<&Local, Error> {
-        match &self.0 {
+        match &self.answering().0 {
             Backend::Local(local) => Ok(local),
-            #[cfg(feature = "remote")]
             Backend::Remote(_) => Err(Error::needs_node()),
         }
     }
@@ -67,6 +66,8 @@ impl Concord {
     /// Returns when the node runs. A node that starts alone is the leader by then. A node that has seeds or joins a
     /// cluster may still wait for other nodes: see [`Concord::wait_until_ready`].
     ///
+    /// With [`Config::shared()`], another process may run the node. The handle is then a [guest](Concord::is_guest).
+    ///
     /// # Errors
     ///
     /// [`OpenError`] if the configuration, the data directory or an address is not usable. No node runs in that case.
@@ -75,7 +76,10 @@ impl Concord {
     ///
     /// Panics in a runtime without timers. `tokio::runtime::Builder` enables them with `enable_all()`.
     pub async fn open(config: impl Into<Config>) -> Result<Self, OpenError> {
-        concord_node::open(config.into()).await.map(Self::from)
+        match config.into() {
+            config if config.shared => super::shared::open(config).await,
+            config => concord_node::open(config).await.map(Self::from),
+        }
     }
 
     /// Returns a handle to the same node that acts for `caller`.
@@ -181,6 +185,9 @@ impl Concord {
     ///
     /// `shutting_down` if the runtime ends during the shutdown of a remote handle.
     pub async fn stopped(&self) -> Result<StopReason, Error> {
+        if let Some(guest) = self.guest() {
+            return Ok(guest.stopped().await);
+        }
         let Ok(node) = self.node() else {
             self.shutdown_begun().await;
             // A second call waits for the first one.

@@ -195,7 +195,7 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Get<'a, K> {
         if revision.is_some() {
             return call::checked(key_of(key), |key| call::get(concord, plan, key, revision));
         }
-        by_backend! { concord,
+        by_backend! { concord.answering(),
             local => local.get(plan, key, revision),
             _ => call::checked(key_of(key), |key| call::get(concord, plan, key, revision)),
         }
@@ -265,7 +265,7 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for Exists<'a, K> {
         if revision.is_some() {
             return call::checked(key_of(key), |key| call::exists(concord, plan, key, revision));
         }
-        by_backend! { concord,
+        by_backend! { concord.answering(),
             local => local.exists(plan, key, revision),
             _ => call::checked(key_of(key), |key| call::exists(concord, plan, key, revision)),
         }
@@ -292,7 +292,7 @@ impl<'a, K: AsRef<[u8]> + Send + 'a> IntoFuture for GetTtl<'a, K> {
             revision,
             plan,
         } = self.0;
-        by_backend! { concord,
+        by_backend! { concord.answering(),
             local => local.ttl(plan, key, revision),
             _ => call::checked(key_of(key), |key| call::ttl(concord, plan, key, revision)),
         }

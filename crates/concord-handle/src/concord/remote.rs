@@ -15,7 +15,9 @@ use concord_core::reply::Reply;
 use concord_core::request::Request;
 use concord_core::wire::Wire;
 use concord_core::{Idempotency, IdempotencyKey, LogIndex, WriteId};
-use concord_remote::{Calls, Effect, RemoteConfig};
+#[cfg(feature = "remote")]
+use concord_remote::RemoteConfig;
+use concord_remote::{Calls, Effect};
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, Id};
 use tokio::time::Instant;
@@ -23,12 +25,15 @@ use tokio::time::Instant;
 pub(super) use self::watch::RemoteWatcher;
 use super::background::Background;
 use super::call::{self, Kind, WRITE};
+#[cfg(feature = "embedded")]
+use super::shared::GuestHandle;
 use super::write::is_repeated_as_it_is;
 use super::{Backend, Concord};
 use crate::error::{Error, ErrorKind};
 use crate::limits;
 
 /// # Remote servers
+#[cfg(feature = "remote")]
 impl Concord {
     /// Returns a handle for the servers of one cluster. Each endpoint is `http://host:port`, `https://host:port`, or
     /// `host:port`. The handle connects at its first operation.
@@ -56,12 +61,7 @@ impl Concord {
 
 impl From<Calls> for Concord {
     fn from(calls: Calls) -> Self {
-        Self(Backend::Remote(Remote {
-            calls,
-            once: None,
-            position: Arc::default(),
-            background: Arc::default(),
-        }))
+        Self(Backend::Remote(Remote::new(calls)))
     }
 }
 
@@ -73,6 +73,9 @@ pub(super) struct Remote {
     /// The caller's idempotency key for a change of the policy.
     once: Option<IdempotencyKey>,
     position: Arc<Mutex<Option<Position>>>,
+    /// Set if the server is the owner of a shared directory.
+    #[cfg(feature = "embedded")]
+    pub(super) guest: Option<Arc<Opaque<GuestHandle>>>,
 }
 
 /// The position of the log that the ids of writes contain.
@@ -107,12 +110,42 @@ impl Position {
 }
 
 impl Remote {
+    fn new(calls: Calls) -> Self {
+        Self {
+            calls,
+            once: None,
+            position: Arc::default(),
+            background: Arc::default(),
+            #[cfg(feature = "embedded")]
+            guest: None,
+        }
+    }
+
+    #[cfg(feature = "embedded")]
+    pub(super) fn of_guest(calls: Calls, guest: GuestHandle) -> Self {
+        Self {
+            guest: Some(Arc::new(guest.into())),
+            ..Self::new(calls)
+        }
+    }
+
+    /// Returns the embedded handle of a guest that has taken over. An idempotency key travels only with a call.
+    pub(super) fn local(&self) -> Option<&Concord> {
+        #[cfg(feature = "embedded")]
+        if let (Some(guest), None) = (&self.guest, &self.once) {
+            return guest.local(&self.calls);
+        }
+        None
+    }
+
     pub(super) fn with_token(&self, token: &str) -> Concord {
         Concord(Backend::Remote(Self {
             calls: self.calls.with_token(token),
             background: Arc::clone(&self.background),
             once: None,
             position: Arc::default(),
+            #[cfg(feature = "embedded")]
+            guest: (self.guest.as_ref()).map(|guest| Arc::new(guest.with_token(token).into())),
         }))
     }
 
@@ -123,8 +156,11 @@ impl Remote {
         }))
     }
 
-    #[expect(clippy::unnecessary_wraps, reason = "the shutdown of a node can fail")]
-    pub(super) fn close(&self) -> Result<(), Error> {
+    pub(super) async fn close(&self) -> Result<(), Error> {
+        #[cfg(feature = "embedded")]
+        if let Some(guest) = &self.guest {
+            return guest.stop().await;
+        }
         self.calls.close();
         Ok(())
     }
@@ -249,7 +285,7 @@ impl Remote {
 }
 
 /// Decodes an answer. If that fails, a write has probably been applied.
-fn decode<T: Wire>(answer: &Bytes, effect: Effect) -> Result<T, Error> {
+pub(super) fn decode<T: Wire>(answer: &Bytes, effect: Effect) -> Result<T, Error> {
     T::from_wire(answer).map_err(|error| {
         let kind = match effect {
             Effect::Reads => ErrorKind::Unsupported,

@@ -52,13 +52,12 @@ concord_core::wire_enums! {
 pub struct Watcher(Open);
 
 #[cfg_attr(
-    all(feature = "embedded", feature = "remote"),
+    feature = "embedded",
     expect(clippy::large_enum_variant, reason = "a local watcher needs no box")
 )]
 enum Open {
     #[cfg(feature = "embedded")]
     Local(super::local::consumer::LocalWatcher),
-    #[cfg(feature = "remote")]
     Remote(super::remote::RemoteWatcher),
 }
 
@@ -68,7 +67,6 @@ macro_rules! either {
         match $open {
             #[cfg(feature = "embedded")]
             Open::Local($watcher) => $with,
-            #[cfg(feature = "remote")]
             Open::Remote($watcher) => $with,
         }
     };
@@ -81,7 +79,7 @@ impl Watcher {
         request: WatchRequest,
     ) -> Operation<'_, Result<Self, Error>> {
         Operation::waiting(async move {
-            Ok(Self(by_backend! { concord,
+            Ok(Self(by_backend! { concord.answering(),
                 local => Open::Local(local.watch(plan, request).await?),
                 remote => Open::Remote(remote.watch(plan, request).await?),
             }))
@@ -141,7 +139,6 @@ impl Watcher {
     pub fn send_to_client(&mut self) {
         match &mut self.0 {
             Open::Local(watcher) => watcher.send_to_client(),
-            #[cfg(feature = "remote")]
             Open::Remote(_) => {}
         }
     }
@@ -153,7 +150,6 @@ impl Watcher {
     ) -> Poll<Option<Result<WatchBatch, Error>>> {
         match &mut self.0 {
             Open::Local(watcher) => watcher.poll_batch(context, may_wait),
-            #[cfg(feature = "remote")]
             Open::Remote(watcher) => watcher.poll_next_unpin(context),
         }
     }
@@ -161,7 +157,6 @@ impl Watcher {
     pub(crate) const fn local(&self) -> Option<&concord_node::watch::Watcher> {
         match &self.0 {
             Open::Local(watcher) => Some(watcher.of_node()),
-            #[cfg(feature = "remote")]
             Open::Remote(_) => None,
         }
     }

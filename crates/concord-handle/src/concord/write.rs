@@ -117,7 +117,7 @@ impl Concord {
     /// Sends a write that is already complete, and has waited for reservations.
     pub(crate) fn send(&self, request: Request, timeout: Duration) -> Operation<'_, Result<Reply, Error>> {
         let packing = CompressionMode::Configured;
-        by_backend! { self,
+        by_backend! { self.answering(),
             local => Operation::waiting(local.service().perform(local.caller(), request, packing, timeout)),
             remote => Operation::waiting(remote.write(request, packing, timeout)),
         }
@@ -237,7 +237,7 @@ fn perform(
         {
             timeout = Box::pin(concord.reservations().delay(&request.command, timeout)).await;
         }
-        by_backend! { concord,
+        by_backend! { concord.answering(),
             local => local.service().perform(local.caller(), request?, packing, timeout).await,
             // Boxed, so that the future of a local write does not grow.
             remote => Box::pin(remote.write(request?, packing, timeout)).await,

@@ -15,6 +15,8 @@ use utoipa::IntoParams;
 use crate::decode::{cut, percent_decode};
 use crate::extract::idempotency::IdempotencyHeader;
 use crate::prometheus::HttpStats;
+use crate::respond::answer::{ok, unversioned};
+use concord_kv::interface::report::Report;
 use crate::respond::error::{ApiError, ApiResult};
 use concord_kv::interface::{ReadPlan, unauthorized};
 use concord_kv::write::Write;
@@ -40,6 +42,15 @@ pub(crate) struct App {
 }
 
 impl App {
+    /// Answers with a report of the node, which may run in another process.
+    pub(crate) async fn report(&self, report: Report, params: Option<&ReadParams>) -> ApiResult {
+        let plan = params.map(|params| self.plan(params)).transpose()?;
+        match self.concord.report(report, plan).await? {
+            (data, Some(revision)) => ok(data, revision),
+            (data, None) => unversioned(data),
+        }
+    }
+
     /// Returns how to perform a read with these parameters.
     pub(crate) fn plan(&self, params: &ReadParams) -> ApiResult<ReadPlan> {
         let max_staleness = params.max_staleness.as_deref().map(max_staleness).transpose()?;

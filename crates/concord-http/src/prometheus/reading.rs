@@ -45,7 +45,7 @@ impl Reading {
     ///
     /// `forbidden` if the caller does not have this permission.
     pub(crate) fn take(concord: &Concord, http: Option<Arc<HttpStats>>) -> Result<Self, Error> {
-        let (status, seen) = concord.service().status(concord.caller())?;
+        let (status, seen) = concord.node()?.service().status(concord.caller())?;
         let view = seen.view().clone();
         Ok(Self {
             is_ready: concord.readiness_of(&status) == Readiness::Ready,

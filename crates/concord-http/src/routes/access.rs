@@ -151,7 +151,7 @@ fn issued(app: &App, token: &IssuedToken) -> ApiResult {
         token: token.secret.expose(),
         id: token.id.to_string(),
         expires_at: token.expires_at.map(concord_core::Timestamp::get),
-        enforced: app.concord.caller().is_restricted(),
+        enforced: app.concord.node().is_ok_and(|node| node.caller().is_restricted()),
         has_password: token.has_password,
     };
     ok(body, app.concord.revision())

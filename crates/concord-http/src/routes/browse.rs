@@ -1,23 +1,13 @@
 //! Lists of keys for people: in folders, or as the result of a search.
 
-use concord_api::RecordBody;
-use concord_auth::Read;
-use concord_core::key::KeyRange;
-use concord_core::view::{Direction, ScanPosition};
-use concord_kv::Error;
-use concord_kv::document::document_to_json;
-use concord_kv::interface::{AuthorizedView, room};
-use concord_kv::limits::PAGE_ROOM_BYTES;
-use concord_query::Cursor;
-use concord_query::browse::{Browse, Item, Listing};
-use concord_query::limits::{BROWSE_LIMIT_DEFAULT, BROWSE_LIMIT_MAX, SEARCH_BYTES_MAX, SEPARATORS_MAX};
-use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
+use concord_kv::interface::report::{BrowseAnswer, BrowseRequest, Report};
+use concord_query::limits::{BROWSE_LIMIT_DEFAULT, BROWSE_LIMIT_MAX};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use crate::extract::app::{App, ReadParams};
 use crate::extract::params::Query;
-use crate::respond::answer::ok;
-use crate::respond::error::{ApiError, ApiResult};
+use crate::respond::error::ApiResult;
 use crate::routes::docs::ReadRefusals;
 use crate::routes::scan::limit;
 
@@ -39,74 +29,6 @@ pub(crate) struct BrowseParams {
     cursor: Option<String>,
 }
 
-/// A page of folders and keys.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct BrowseAnswer<'a> {
-    /// The folders and keys, in order.
-    items: Vec<BrowsedBody<'a>>,
-    /// The `cursor` of the next page. Null on the last page. A page can be short or empty without being the last.
-    next_cursor: Option<String>,
-    /// The number of keys that were read.
-    scanned: u64,
-    /// The revision that this page shows. The next page can show a later one.
-    revision: u64,
-}
-
-/// A folder or a key.
-#[derive(Debug, Serialize, ToSchema)]
-#[serde(tag = "kind", rename_all = "snake_case")]
-enum BrowsedBody<'a> {
-    /// The keys that are equal up to their first separator after the prefix.
-    Folder {
-        /// The common prefix of the keys, with the separator. Missing if it is not UTF-8.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        prefix: Option<&'a str>,
-        /// The prefix in Base64, if it is not UTF-8.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        prefix_base64: Option<String>,
-        /// The number of keys. At most 1,000 are counted.
-        keys: u64,
-        /// Whether the folder can have more keys than were counted.
-        more: bool,
-    },
-    /// A key.
-    Key {
-        /// The record, without its value.
-        record: RecordBody<'a>,
-        /// The size of the value in bytes.
-        value_bytes: usize,
-        /// The part of the value around the text of `search`, if only the value contains that text.
-        #[serde(skip_serializing_if = "Option::is_none")]
-        excerpt: Option<&'a str>,
-    },
-}
-
-impl<'a> BrowsedBody<'a> {
-    fn new(item: &'a Item, seen: &AuthorizedView) -> Self {
-        match item {
-            Item::Folder {
-                prefix,
-                keys,
-                is_counted,
-            } => Self::Folder {
-                prefix: str::from_utf8(prefix).ok(),
-                prefix_base64: RecordBody::of_key(prefix).key_base64,
-                keys: *keys,
-                more: !is_counted,
-            },
-            Item::Key {
-                record,
-                value_bytes,
-                excerpt,
-            } => Self::Key {
-                record: RecordBody::without_value(record).with_ttl(record.expires_at, seen.view().now()),
-                value_bytes: *value_bytes,
-                excerpt: excerpt.as_deref(),
-            },
-        }
-    }
-}
-
 /// Lists keys in folders, or searches keys and values for a text.
 ///
 /// A request reads at most 100,000 keys and 16 MiB. Each page shows the newest revision.
@@ -117,63 +39,13 @@ impl<'a> BrowsedBody<'a> {
         (status = 200, description = "A page of folders and keys", body = crate::respond::answer::Ok<BrowseAnswer>),
         ReadRefusals))]
 pub(crate) async fn browse(app: App, Query(params, common, _): Query<BrowseParams, ReadParams>) -> ApiResult {
-    let cursor = params.cursor.as_deref().map(str::parse::<Cursor>);
-    let cursor = cursor.transpose().map_err(Error::from)?;
-    let mut request = request_of(params)?;
-    let (range, plan) = (KeyRange::prefix(request.prefix.clone()), app.plan(&common)?);
-    let deadline = tokio::time::Instant::now() + plan.timeout;
-    let seen = app.concord.view(&range, |range| Read::Scan(range), &plan).await?;
-    room::enter(PAGE_ROOM_BYTES).await?;
-    if let Some(mut cursor) = cursor {
-        if let Some(seal) = seen.seal() {
-            cursor = cursor.opened(&seal).map_err(Error::from)?;
-        }
-        let position = cursor.position_in(&range, Direction::Ascending);
-        let position = position.ok_or_else(|| invalid("cursor", "belongs to another prefix"))?;
-        request.from = Some(position.key().clone());
-    }
-    let search = seen.search(deadline);
-    let run = move || (request.run(seen.view(), seen.filter()), seen);
-    let (listing, seen) = app.concord.running().searching(search, run).await?;
-    let Listing { items, next, scanned } = listing.map_err(Error::from)?;
-    let revision = seen.view().revision();
-    let next = next.map(|key| Cursor::new(&range, Direction::Ascending, ScanPosition::new(key, revision)));
-    let answer = BrowseAnswer {
-        items: items.iter().map(|item| BrowsedBody::new(item, &seen)).collect(),
-        next_cursor: next.map(|cursor| match seen.seal() {
-            Some(seal) => cursor.sealed(&seal).to_string(),
-            None => cursor.to_string(),
-        }),
-        scanned,
-        revision: revision.get(),
-    };
-    ok(answer, revision)
-}
-
-fn request_of(params: BrowseParams) -> ApiResult<Browse> {
-    if !params.separators.is_ascii() || params.separators.len() > SEPARATORS_MAX {
-        return Err(invalid(
-            "separators",
-            &format!("must be up to {SEPARATORS_MAX} ASCII characters"),
-        ));
-    }
-    if params.search.len() > SEARCH_BYTES_MAX {
-        return Err(invalid(
-            "search",
-            &format!("must have at most {SEARCH_BYTES_MAX} bytes"),
-        ));
-    }
-    Ok(Browse {
-        prefix: params.prefix.into_bytes(),
-        separators: params.separators.into_bytes(),
-        search: params.search,
-        in_values: params.in_values.then_some(document_to_json),
+    let request = BrowseRequest {
         limit: limit(params.limit, BROWSE_LIMIT_DEFAULT, BROWSE_LIMIT_MAX)?,
-        from: None,
-    })
-}
-
-fn invalid(parameter: &str, reason: &str) -> ApiError {
-    let message = format!("query parameter `{parameter}` {reason}");
-    ApiError::invalid_request(message).with("parameter", parameter.to_owned())
+        prefix: params.prefix,
+        separators: params.separators,
+        search: params.search,
+        in_values: params.in_values,
+        cursor: params.cursor,
+    };
+    app.report(Report::Browse(request), Some(&common)).await
 }

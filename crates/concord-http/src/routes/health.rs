@@ -11,7 +11,7 @@ use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::docs::ReadRefusals;
 use concord_kv::ErrorKind;
-use concord_kv::cluster::{HealthLevel, NodeId};
+use concord_kv::interface::report::{ClusterHealth, Report};
 
 const PROBES: [&str; 4] = ["/health", "/ready", "/api/v1/health", "/api/v1/ready"];
 
@@ -64,7 +64,7 @@ pub(crate) async fn api_health(app: App) -> ApiResult {
         (status = 200, description = "Ready", body = crate::respond::answer::Ok<ReadyAnswer>),
         (status = 503, description = "Not ready, with the reason", body = concord_api::ErrorBody)))]
 pub(crate) async fn ready(app: App, uri: Uri) -> ApiResult {
-    readiness(&app, &uri)
+    readiness(&app, &uri).await
 }
 
 /// The same as `/ready`.
@@ -74,7 +74,7 @@ pub(crate) async fn ready(app: App, uri: Uri) -> ApiResult {
         (status = 200, description = "Ready", body = crate::respond::answer::Ok<ReadyAnswer>),
         (status = 503, description = "Not ready, with the reason", body = concord_api::ErrorBody)))]
 pub(crate) async fn api_ready(app: App, uri: Uri) -> ApiResult {
-    readiness(&app, &uri)
+    readiness(&app, &uri).await
 }
 
 fn alive(app: &App) -> ApiResult {
@@ -82,8 +82,12 @@ fn alive(app: &App) -> ApiResult {
 }
 
 /// Other parameters are ignored, because probes add their own.
-fn readiness(app: &App, uri: &Uri) -> ApiResult {
-    let status = app.concord.service().node().status();
+async fn readiness(app: &App, uri: &Uri) -> ApiResult {
+    let Ok(node) = app.concord.node() else {
+        app.concord.wait_until_ready(std::time::Duration::ZERO).await?;
+        return ok(ReadyAnswer { ready: true }, app.concord.revision());
+    };
+    let status = node.service().node().status();
     let must_vote = uri
         .query()
         .is_some_and(|query| query.split('&').any(|part| part == "voter=true"));
@@ -105,47 +109,6 @@ fn readiness(app: &App, uri: &Uri) -> ApiResult {
     }
 }
 
-/// The health of the cluster, as one node sees it.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct ClusterHealth {
-    /// The highest level of the findings: `healthy`, `warning`, `degraded` or `unavailable`.
-    state: &'static str,
-    /// The id of the node that has asked the others.
-    node_id: u64,
-    /// The id of its cluster, 32 hexadecimal digits. Null: the node has not joined a cluster.
-    cluster_id: Option<String>,
-    /// The problems of each check, or one finding that says that it has none.
-    findings: Vec<HealthFinding>,
-    /// The figures of the members that have answered.
-    members: Vec<MemberFigures>,
-}
-
-/// The figures of a member.
-#[derive(Debug, Serialize, ToSchema)]
-struct MemberFigures {
-    /// The id of the member.
-    node_id: u64,
-    /// How many log entries it is behind. Null if the leader has not said that.
-    lag_entries: Option<u64>,
-    /// The memory that it uses. Null if it cannot measure that.
-    memory_bytes: Option<u64>,
-}
-
-/// One result of a check.
-#[derive(Debug, Serialize, ToSchema)]
-struct HealthFinding {
-    /// The name of the check, such as `quorum` or `disk`.
-    check: &'static str,
-    /// `ok`, `warning`, `degraded` or `unavailable`.
-    level: &'static str,
-    /// The member that it concerns. Null: the whole cluster.
-    node_id: Option<u64>,
-    /// What was found.
-    message: String,
-    /// What to do. Null if the level is `ok`.
-    advice: Option<String>,
-}
-
 /// Tries a commit, new connections, the files, the certificates and the backups of the whole cluster.
 ///
 /// The node asks all members, and waits up to 4 seconds for them. Do not use this route as a probe.
@@ -155,30 +118,5 @@ struct HealthFinding {
         (status = 200, description = "The findings, also without a quorum", body = crate::respond::answer::Ok<ClusterHealth>),
         ReadRefusals))]
 pub(crate) async fn cluster_health(app: App, _: NoQuery) -> ApiResult {
-    let health = app.concord.health().await?;
-    let findings = health.findings.into_iter().map(|found| HealthFinding {
-        check: found.check,
-        level: found.level.name(),
-        node_id: found.node_id.map(NodeId::get),
-        message: found.message,
-        advice: found.advice,
-    });
-    let members = health.members.iter().map(|member| MemberFigures {
-        node_id: member.node_id.get(),
-        lag_entries: member.lag_entries,
-        memory_bytes: member.memory_bytes,
-    });
-    let is_healthy = health.level == HealthLevel::Ok;
-    let answer = ClusterHealth {
-        state: if is_healthy {
-            "healthy"
-        } else {
-            health.level.name()
-        },
-        node_id: health.node_id.get(),
-        cluster_id: health.cluster_id.map(|id| format!("{id:032x}")),
-        findings: findings.collect(),
-        members: members.collect(),
-    };
-    ok(answer, app.concord.revision())
+    app.report(Report::Health, None).await
 }

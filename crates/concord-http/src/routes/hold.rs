@@ -32,6 +32,8 @@ use crate::respond::sse;
 use crate::routes::scan::limit;
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use concord_kv::interface::recipes::{Application, Home, Kind, Place, within};
+pub(crate) use concord_kv::interface::report::NamesAnswer;
+use concord_kv::interface::report::{NameBody, Report};
 use concord_kv::lease::Leased;
 use concord_kv::limits::{REQUEST_TIMEOUT_MAX, SCAN_PAGE_DEFAULT, WATCH_PROGRESS_DEFAULT};
 use concord_kv::recipes::Holder;
@@ -149,31 +151,6 @@ pub(crate) struct NamesParams {
     all: bool,
 }
 
-/// A page of names that are held.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct NamesAnswer {
-    /// The names, in order.
-    names: Vec<NameBody>,
-    /// The `after` of the next page. Null on the last page.
-    next: Option<String>,
-}
-
-/// A name that is held.
-#[derive(Debug, Serialize, ToSchema)]
-struct NameBody {
-    /// The name.
-    name: String,
-    /// The lease of its holder.
-    lease: u64,
-    /// The fencing token of its holder.
-    token: u64,
-    /// The number of waiting clients.
-    waiting: u64,
-    /// True for a lock or an election of clients of etcd. Otherwise missing.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    etcd: bool,
-}
-
 /// The parameters of a request for a lock or an election.
 #[derive(Debug)]
 pub(crate) struct Wish {
@@ -269,10 +246,11 @@ pub(crate) async fn keep_alive(app: &App, kind: Kind, name: &str, lease: u64) ->
 /// Returns the error for renewing a lease that neither holds the name nor waits for it, and records it in the audit
 /// log.
 pub(crate) fn keeps_nothing(app: &App, name: &str, lease: LeaseId) -> Error {
-    let (caller, command) = (app.concord.caller(), Command::LeaseKeepAlive { lease });
-    app.concord
-        .service()
-        .refuse(caller, &command, not_held(name, lease))
+    let (command, error) = (Command::LeaseKeepAlive { lease }, not_held(name, lease));
+    match app.concord.node() {
+        Ok(node) => node.service().refuse(node.caller(), &command, error),
+        Err(_) => error,
+    }
 }
 
 /// The result of a release.
@@ -343,7 +321,12 @@ pub(crate) async fn show(app: &App, kind: Kind, name: String, common: &ReadParam
 pub(crate) async fn names(app: &App, kind: Kind, params: NamesParams, common: &ReadParams) -> ApiResult {
     let limit = limit(params.limit, SCAN_PAGE_DEFAULT as u64, SCAN_PAGE_RECORDS_MAX)?;
     if params.all {
-        return everywhere::names(app, kind, params, limit, common).await;
+        let report = Report::Held {
+            is_election: kind == Kind::Election,
+            page: (params.prefix, params.after),
+            limit,
+        };
+        return app.report(report, Some(common)).await;
     }
     let (home, beginning) = Home::of(kind, &params.prefix)?;
     let root = home.root();
@@ -392,25 +375,6 @@ pub(crate) async fn names(app: &App, kind: Kind, params: NamesParams, common: &R
         }
     }
     ok(NamesAnswer { names, next }, revision)
-}
-
-impl NameBody {
-    fn new(name: &str, holder: &Holder) -> Self {
-        Self {
-            name: name.to_owned(),
-            lease: holder.lease.get(),
-            token: holder.token.get(),
-            waiting: 0,
-            etcd: false,
-        }
-    }
-
-    fn join(&mut self, holder: &Holder) {
-        self.waiting = self.waiting.saturating_add(1);
-        if holder.token.get() < self.token {
-            (self.lease, self.token) = (holder.lease.get(), holder.token.get());
-        }
-    }
 }
 
 pub(crate) fn lease_id(id: u64) -> Result<LeaseId, Error> {

@@ -1,20 +1,17 @@
 //! Leases: deadlines that clients renew, with keys attached to them.
 
-mod holder;
-
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use concord_api::{GrantBody, LeaseBody};
-use concord_auth::Read;
 use concord_core::Key;
 use concord_core::ids::{LeaseId, Timestamp};
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use self::holder::LeaseHolder;
+use concord_kv::interface::report::{HOLDERS_MAX, LeaseHolder};
 use crate::extract::app::{App, ReadParams, WriteParams, segment};
 use crate::extract::body::{self, Json};
 use crate::extract::condition::NoConditions;
@@ -277,7 +274,7 @@ impl ListAnswer {
 pub(crate) async fn list(app: App, Query(params, common, _): Query<ListParams, ReadParams>) -> ApiResult {
     let limit = limit(params.limit, SCAN_PAGE_DEFAULT as u64, SCAN_PAGE_RECORDS_MAX)?;
     let limit = if params.with_holders {
-        limit.min(holder::PAGE_MAX)
+        limit.min(HOLDERS_MAX)
     } else {
         limit
     };
@@ -288,11 +285,10 @@ pub(crate) async fn list(app: App, Query(params, common, _): Query<ListParams, R
     let found = list.await?;
     let mut answer = ListAnswer::new(&found, limit);
     if params.with_holders {
-        let plan = app.plan(&common)?;
-        let seen = app.concord.view((), |()| Read::Lease, &plan).await?;
-        room::enter(PAGE_ROOM_BYTES).await?;
-        for listed in &mut answer.leases {
-            listed.holder = LeaseHolder::of(LeaseId::new(listed.lease.id), &seen);
+        let leases = found.iter().map(|(lease, _)| lease.id).collect();
+        let holders = app.concord.lease_holders(leases, app.plan(&common)?).await?;
+        for (listed, holder) in answer.leases.iter_mut().zip(holders) {
+            listed.holder = holder;
         }
     }
     ok(answer, found.revision)

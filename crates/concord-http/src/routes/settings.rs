@@ -1,8 +1,8 @@
 //! The settings that apply to the whole cluster.
 
-use concord_core::ids::{Millis, NodeId};
+use concord_core::ids::Millis;
 use concord_core::settings::{Compaction, Settings};
-use concord_core::view::StoreSize;
+use concord_kv::interface::report::{Report, SizeBody};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -134,37 +134,6 @@ pub(crate) async fn configure(
     ok(SettingsBody::from(settings), revision)
 }
 
-/// The counted size of the store, which estimates its memory, and the limit of this size.
-#[derive(Debug, Serialize, ToSchema)]
-#[schema(as = StoreSize)]
-pub(crate) struct SizeBody {
-    /// The size of keys, values, indexes, leases, subscriptions and the policy, in bytes.
-    data_bytes: u64,
-    /// The part of `data_bytes` that indexes take.
-    index_bytes: u64,
-    /// The size of the history in bytes. It is compacted to make room for data.
-    history_bytes: u64,
-    /// The limit in bytes. Null: there is none.
-    limit_bytes: Option<u64>,
-    /// The voter whose memory decides the limit. Null: an operator has set the limit, or there is none.
-    limited_by: Option<u64>,
-    /// Whether the data has reached the limit, so that new data is rejected.
-    full: bool,
-}
-
-impl From<StoreSize> for SizeBody {
-    fn from(size: StoreSize) -> Self {
-        Self {
-            data_bytes: size.data_bytes,
-            index_bytes: size.index_bytes,
-            history_bytes: size.history_bytes,
-            limit_bytes: size.limit_bytes,
-            limited_by: size.limited_by.map(NodeId::get),
-            full: size.is_full(),
-        }
-    }
-}
-
 /// The size of the store and its limit, as far as this node has applied the log.
 #[utoipa::path(
     get, path = "/api/v1/cluster/limit", tag = "cluster",
@@ -172,7 +141,7 @@ impl From<StoreSize> for SizeBody {
         (status = 200, description = "The size and its limit", body = crate::respond::answer::Ok<SizeBody>),
         ReadRefusals))]
 pub(crate) async fn limit(app: App, _: NoQuery) -> ApiResult {
-    unversioned(SizeBody::from(app.concord.statistics()?.size))
+    app.report(Report::Size, None).await
 }
 
 /// A new limit of the store's size.

@@ -269,7 +269,9 @@ pub(crate) async fn history(
         history = history.after(after);
     }
     let found = history.await?;
-    let answer =
-        HistoryAnswer::with_restores(&found, app.concord.service().node().published().view.restores());
+    let answer = match app.concord.node() {
+        Ok(node) => HistoryAnswer::with_restores(&found, node.service().node().published().view.restores()),
+        Err(_) => HistoryAnswer::with_restores(&found, &app.concord.restores().await?),
+    };
     ok(answer, found.revision)
 }

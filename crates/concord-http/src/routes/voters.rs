@@ -1,6 +1,6 @@
 //! Requests for the number of voters.
 
-use concord_raft::NodeStatus;
+use concord_kv::interface::report::{Report, VotersAnswer};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -12,30 +12,6 @@ use crate::respond::answer::unversioned;
 use crate::respond::error::ApiResult;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 
-/// The voters, as one node sees them.
-#[derive(Debug, Serialize, ToSchema)]
-pub(crate) struct VotersAnswer {
-    /// The number of voters that the leader keeps. Null: every member votes.
-    wanted: Option<u8>,
-    /// The number of members that have a vote.
-    count: usize,
-    /// The number of members that could take a vote now.
-    standbys: usize,
-    /// How many more voters may fail at once before the cluster has no quorum.
-    failures_tolerated: usize,
-}
-
-impl VotersAnswer {
-    pub(crate) fn of(status: &NodeStatus) -> Self {
-        Self {
-            wanted: status.voters_wanted,
-            count: status.voters().count(),
-            standbys: status.learners().filter(|member| member.standby).count(),
-            failures_tolerated: status.failures_tolerated(),
-        }
-    }
-}
-
 /// Returns the number of voters, and how many failures the cluster survives.
 #[utoipa::path(
     get, path = "/api/v1/cluster/voters", tag = "cluster",
@@ -43,7 +19,7 @@ impl VotersAnswer {
         (status = 200, description = "The voters", body = crate::respond::answer::Ok<VotersAnswer>),
         ReadRefusals))]
 pub(crate) async fn get_voters(app: App, _: NoQuery) -> ApiResult {
-    unversioned(VotersAnswer::of(&app.concord.status()?))
+    app.report(Report::Voters, None).await
 }
 
 /// The number of voters that the leader keeps.

@@ -239,7 +239,7 @@ fn origin_of<B>(request: &Request<B>, source: Option<IpAddr>) -> Origin {
 /// Adds the headers that every response has. If the handler read a view, the response already carries the revision of
 /// that view. Otherwise it shows the revision from `before` the request, or a later one, so that a watch that starts
 /// after this revision misses nothing.
-fn stamped(mut response: Response, before: Revision) -> Response {
+pub(super) fn stamped(mut response: Response, before: Revision) -> Response {
     let shown = response
         .extensions()
         .get()

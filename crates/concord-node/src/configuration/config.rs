@@ -133,6 +133,11 @@ pub struct Config {
     pub memory_bytes: Option<u64>,
     /// Whether the node runs outside the runtime of its program: see [`Config::own_thread()`].
     pub own_thread: bool,
+    /// Whether other processes can use the data directory at the same time: see [`Config::shared()`].
+    pub shared: bool,
+    /// Whether the node leaves the machine version as it is: for commands, whose release may be newer than the program's.
+    #[doc(hidden)]
+    pub keeps_machine_version: bool,
     /// Compression of the values that this node receives from clients.
     pub compression: CompressionConfig,
     /// Election and heartbeat times.
@@ -306,6 +311,8 @@ impl Config {
             request_timeout: limits::REQUEST_TIMEOUT,
             value_bytes_max: limits::VALUE_BYTES_MAX,
             own_thread: false,
+            shared: false,
+            keeps_machine_version: false,
             watches_max: limits::WATCHES_MAX,
             memory_bytes: None,
             backup: BackupConfig::default(),
@@ -423,6 +430,18 @@ impl Config {
     #[must_use]
     pub fn own_thread(mut self) -> Self {
         self.own_thread = true;
+        self
+    }
+
+    /// Shares the data directory with the other processes of this machine that open it in this way.
+    ///
+    /// The first process is the owner, and runs the node. The others are its guests: they send their operations over a
+    /// Unix socket in the directory. When the owner ends, a guest takes over, with its own settings and interfaces.
+    /// Writes in flight apply once, and the watches and locks of guests continue. The owner serves its guests until
+    /// `Concord::shutdown`, even if its handles are dropped. On Windows, `Concord::open` fails.
+    #[must_use]
+    pub fn shared(mut self) -> Self {
+        self.shared = true;
         self
     }
 

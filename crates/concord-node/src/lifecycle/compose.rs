@@ -16,7 +16,7 @@ pub(crate) mod certificates;
 mod gossip;
 mod no_transport;
 mod own_address;
-mod own_thread;
+pub(crate) mod own_thread;
 mod reopen;
 mod repair;
 pub(crate) mod start_rules;

@@ -8,6 +8,8 @@
 //! An interface sends requests to a node on behalf of a `Caller`: see `LocalNode::on_behalf_of`. Names in this module
 //! may change in any release.
 
+pub use concord_net::tls::Tls;
+
 pub use crate::configuration::config::interface::{Bound, Interface};
 pub use crate::lifecycle::compose::certificates::warnings as certificate_warnings;
 pub use crate::lifecycle::compose::start_rules::running_majority;

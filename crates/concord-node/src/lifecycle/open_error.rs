@@ -52,6 +52,16 @@ pub enum OpenError {
         "`Concord::open` needs a Tokio runtime: in a program without one, use `concord_kv::blocking::Concord::open`"
     )]
     NoRuntime,
+    /// This process can be neither the owner nor a guest of a shared data directory.
+    #[error("cannot use the data directory {}: {reason}", directory.display())]
+    Shared {
+        /// The directory.
+        directory: std::path::PathBuf,
+        /// The kind of the error.
+        kind: OpenErrorKind,
+        /// The cause, and what to do.
+        reason: String,
+    },
 }
 
 /// The kind of a start error. Stable, unlike the message text.
@@ -81,6 +91,7 @@ impl OpenError {
             Self::Config(_) | Self::Unsupported { .. } | Self::PeersMissing { .. } | Self::NoRuntime => {
                 OpenErrorKind::Config
             }
+            Self::Shared { kind, .. } => *kind,
             Self::Listen { .. } => OpenErrorKind::Address,
             Self::Audit(_) => OpenErrorKind::StorageFailed,
             Self::Storage(error) => storage_kind(error),

@@ -161,6 +161,9 @@ impl<M: Machine> Inner<M> {
         if self.ask_others().await.is_none() || !scene.leads || !self.is_confirmed().await {
             return;
         }
+        if self.formation.rules.keeps_machine_version {
+            return;
+        }
         // I24: no node may join between the answers and the raise.
         let _still = self.members.hold().await;
         let Some(term) = self.engine.leading_since() else {

@@ -113,7 +113,7 @@ async fn serve(settings: &Arc<Settings>, config: Config, again: &mut again::Agai
             systemd.stopping(None).await;
             return Ok(());
         }
-        opened = Concord::open(config) => opened?,
+        opened = open(config) => opened?,
     };
     if let Err(error) = announce::addresses(&concord, &data_dir, format) {
         // The node serves without it, for example while the disk with the output is full.
@@ -160,6 +160,15 @@ async fn serve(settings: &Arc<Settings>, config: Config, again: &mut again::Agai
     }
     tracing::info!("stopped");
     Ok(())
+}
+
+/// Opens the node. If another process owns a shared directory, waits until this one has taken it over.
+async fn open(config: Config) -> Result<Concord, CliError> {
+    let concord = Concord::open(config).await?;
+    if concord.is_guest() {
+        tracing::info!("another process owns the data directory: this one serves when that one has ended");
+    }
+    Ok(concord.into_owner().await)
 }
 
 /// Waits until the node stops by itself, and returns the reason.

@@ -66,7 +66,9 @@ pub(crate) async fn status(session: &mut Session) -> Result<(), CliError> {
         ("log applied", "/log/applied"),
         ("snapshot upto", "/log/snapshot"),
     ];
-    session.out.facts([("endpoint", answer.endpoint)])?;
+    if session.directory.is_none() {
+        session.out.facts([("endpoint", answer.endpoint)])?;
+    }
     let shown = facts.map(|(name, pointer)| (name, plain(status.pointer(pointer))));
     session
         .out

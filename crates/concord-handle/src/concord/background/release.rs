@@ -103,7 +103,7 @@ impl Concord {
 
     /// Stops the node or the connections. Leases remain until they expire, as after a crash.
     pub(crate) async fn stop_backend(&self) -> Result<(), Error> {
-        by_backend!(self, local => local.shutdown().await, remote => remote.close())
+        by_backend!(self, local => local.shutdown().await, remote => remote.close().await)
     }
 
     /// Ends all guards, also later ones, and revokes their leases. A second call waits for the first one.

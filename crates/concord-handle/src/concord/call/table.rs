@@ -13,7 +13,7 @@ macro_rules! calls {
                 $($plan: ReadPlan,)?
                 $($argument: $type),*
             ) -> Operation<'_, Result<$answer, Error>> {
-                by_backend! { concord,
+                by_backend! { concord.answering(),
                     $local => $run,
                     remote => {
                         let call = remote.encode($number, Kind::$kind, &|_out| {

@@ -14,7 +14,7 @@ use concord_query::watch::{Filter, WatchBatch};
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 
 use super::Local;
-use crate::concord::call::{self, Kind, WATCH, WRITE};
+use crate::concord::call::{self, Kind, REPORT, WATCH, WRITE};
 use crate::concord::watch::check_progress;
 use crate::concord::watcher::{Source, WatchRequest};
 use crate::error::{Error, ErrorKind};
@@ -40,6 +40,7 @@ pub async fn answer_call(node: LocalNode, call: Bytes) -> Result<Answered, Error
         // Boxed, because their futures are large and would enlarge every read.
         (WRITE, _) => return Box::pin(Local(node).serve_write(input)).await.map(Answered::once),
         (WATCH, _) => return Box::pin(Local(node).serve_watch(input)).await,
+        (REPORT, _) => return Box::pin(crate::concord::report::serve(Local(node), input)).await,
         (_, Some(Kind::Reads | Kind::Change)) => Local(node),
         (_, Some(Kind::Keyed)) => {
             let key = IdempotencyKey::new(Bytes::read(&mut input).map_err(malformed)?);
@@ -145,7 +146,7 @@ fn check_filter(filter: &Filter) -> Result<(), Error> {
         .map_err(|error| Error::invalid_request(error.to_string()))
 }
 
-fn malformed(error: DecodeError) -> Error {
+pub(in crate::concord) fn malformed(error: DecodeError) -> Error {
     Error::invalid_request(format!("{}: {error}", crate::concord::call::MALFORMED))
 }
 

@@ -99,7 +99,8 @@ impl Concord {
         password: HiddenText,
         ttl: Duration,
     ) -> Result<Option<LoginToken>, Error> {
-        self.service()
+        self.node()?
+            .service()
             .log_in(address, name, password, ttl, self.request_timeout())
             .await
     }

@@ -118,6 +118,20 @@ pub(super) static FAMILIES: &[Family] = &[
         read: |from, out| known(out, etcd(from).map(|(_, most)| number(count(most)))),
     },
     Family {
+        name: "guests",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "Other processes that use the shared data directory of this node",
+        read: |from, out| known(out, guests(from).map(|(open, _)| number(count(open)))),
+    },
+    Family {
+        name: "guests_max",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "Most guests that this node serves at a time",
+        read: |from, out| known(out, guests(from).map(|(_, most)| number(count(most)))),
+    },
+    Family {
         name: "in_flight_bytes",
         kind: Kind::Gauge,
         labels: &["part"],
@@ -164,6 +178,11 @@ pub(super) static FAMILIES: &[Family] = &[
 /// Returns the open connections of the etcd port and their limit, if the node has this port.
 fn etcd(from: &Reading) -> Option<(usize, usize)> {
     from.concord.running().connections("etcd")
+}
+
+/// Returns the guests and their limit, if the data directory is shared.
+fn guests(from: &Reading) -> Option<(usize, usize)> {
+    from.concord.running().connections("guests")
 }
 
 fn each_part(out: &mut Vec<Sample>, of: impl Fn(&room::Usage) -> u64) {

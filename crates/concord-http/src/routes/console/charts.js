@@ -1,6 +1,6 @@
 // Live charts from the metrics of this node. The browser keeps the samples; the node stores none.
 
-import { send } from "./api.js";
+import { send, unless } from "./api.js";
 import { dim, h, svg, tile } from "./dom.js";
 import { bytes, duration, number } from "./format.js";
 
@@ -122,7 +122,10 @@ function figure({ name, of, show, note, limit, height = 1 }) {
 
 /// Takes a sample, and returns the charts with their heading.
 export async function charts(signal) {
-  samples.push(summary(parse(await (await send("GET", "/metrics", { signal })).text())));
+  // `concord console` has no metrics.
+  const answer = await unless(send("GET", "/metrics", { signal }), "unsupported");
+  if (!answer) return [];
+  samples.push(summary(parse(await answer.text())));
   while (samples[0].at < Date.now() - KEPT_MS) samples.shift();
   const span = samples.length > 2 && dim(`the last ${duration(samples.at(-1).at - samples[1].at)}`);
   return [h("div", { class: "row spread" }, h("h2", {}, "Activity"), span), h("div", { class: "tiles charts" }, FIGURES.map(figure))];

@@ -106,7 +106,8 @@ impl Streaming {
     /// Returns an error if the node is not ready. Without a leader it receives no changes, and its clients should use
     /// another node.
     fn lost_cluster(&self) -> Option<Error> {
-        if !self.needs_cluster {
+        // The watch of a guest checks its owner itself.
+        if !self.needs_cluster || self.app.concord.node().is_err() {
             return None;
         }
         let reason = self.app.concord.readiness().reason()?;

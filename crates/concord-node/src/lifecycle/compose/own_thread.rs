@@ -11,15 +11,13 @@ use tokio::runtime::{Builder, Handle};
 use tokio::task::{JoinError, JoinSet};
 
 use crate::configuration::config::ConfigError;
-use crate::lifecycle::local::LocalNode;
 use crate::lifecycle::open_error::OpenError;
 
 static RUNTIME: Mutex<Option<Handle>> = Mutex::new(None);
 
 /// Runs the start of a node on that thread, so that its tasks, timers and sockets belong to it.
-pub(super) async fn run(
-    start: BoxFuture<'static, Result<LocalNode, OpenError>>,
-) -> Result<LocalNode, OpenError> {
+#[doc(hidden)]
+pub async fn run<T: Send + 'static>(start: BoxFuture<'static, Result<T, OpenError>>) -> Result<T, OpenError> {
     let failed = |error| ConfigError::invalid("own_thread", format!("cannot start the thread: {error}"));
     // Dropping the set cancels the start.
     let mut task = JoinSet::new();

@@ -23,6 +23,7 @@ const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 pub(super) fn rules(config: &Config) -> StartRules {
     let mut rules = StartRules::default();
     rules.forms_no_cluster = !config.allow_new_cluster;
+    rules.keeps_machine_version = config.keeps_machine_version;
     rules.cluster_name.clone_from(&config.cluster_name);
     (rules.from_archive, rules.takeover_after) = (config.from_archive, config.takeover_after);
     let Some(peers) = &config.peers else { return rules };

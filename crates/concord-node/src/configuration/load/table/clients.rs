@@ -16,6 +16,8 @@ rows! {
         "time limit of an operation that has no timeout of its own";
     "own_thread": boolean => (node.own_thread),
         "run the node on one thread of its own, outside the runtime of the program that embeds it";
+    "shared": boolean => (node.shared),
+        "let other processes of this machine, and `concord --dir`, use the data directory at the same time";
 
     "auth.mode": choice<AuthMode> => (node.auth),
         "`on`: each request needs a token, which determines its permissions. `off`: every client that reaches a listener may do everything, unless the cluster requires tokens";

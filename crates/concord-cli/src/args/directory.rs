@@ -1,0 +1,39 @@
+//! The option `--dir`, and the arguments of `concord console`.
+
+use std::path::PathBuf;
+
+use clap::{Arg, Args, Command, ValueHint, value_parser};
+
+use super::positive_duration;
+
+/// The id of `--dir` after a client command.
+pub(crate) const DIR: &str = "shared_dir";
+pub(super) const DIR_HELP: &str = "Use this data directory instead of a server. If a program has it open as `shared`, the \
+                                   command goes to that program";
+
+#[derive(Debug, Args)]
+pub(crate) struct ConsoleArgs {
+    /// The data directory.
+    #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
+    pub(crate) dir: Option<PathBuf>,
+    /// The port on 127.0.0.1. 0 selects a free one.
+    #[arg(long, default_value_t = 0)]
+    pub(crate) port: u16,
+    /// The time limit of each request to the program.
+    #[arg(long, default_value = "10s", value_parser = positive_duration)]
+    pub(crate) timeout: std::time::Duration,
+    /// A file with a token, whose permissions the console gets. Without it and `CONCORD_TOKEN`, it has all.
+    #[arg(long, value_name = "PATH")]
+    pub(crate) token_file: Option<PathBuf>,
+}
+
+/// Adds `--dir` to each client command. It is no field of `ClientArgs`, because `audit` has its own.
+pub(super) fn with_dir(command: Command) -> Command {
+    let has = |long| command.get_arguments().any(|arg| arg.get_long() == Some(long));
+    let dir = (has("endpoints") && !has("dir")).then(|| {
+        let arg = Arg::new(DIR).long("dir").value_name("DIR").help(DIR_HELP);
+        let arg = arg.value_parser(value_parser!(PathBuf)).value_hint(ValueHint::DirPath);
+        arg.help_heading("Connection")
+    });
+    command.args(dir).mut_subcommands(with_dir)
+}

@@ -1,0 +1,58 @@
+//! What differs between operating systems: the socket of a shared data directory.
+
+#[cfg(unix)]
+mod unix;
+
+#[cfg(not(unix))]
+pub(crate) use self::other::*;
+#[cfg(unix)]
+pub(crate) use self::unix::*;
+
+/// Whether processes can share a data directory on this system.
+pub(crate) const HAS_SOCKETS: bool = cfg!(unix);
+
+/// Windows would need a named pipe. Nothing here is called, because [`HAS_SOCKETS`] is false.
+#[cfg(not(unix))]
+mod other {
+    use std::io::{ErrorKind::Unsupported, Result};
+    use std::path::Path;
+
+    pub(crate) type Stream = tokio::io::DuplexStream;
+
+    #[derive(Debug)]
+    pub(crate) struct Listener;
+
+    impl Listener {
+        pub(crate) fn bind(_: &Path, _: &str) -> Result<Self> {
+            Err(Unsupported.into())
+        }
+
+        pub(crate) async fn accept(&self) -> Result<Stream> {
+            Err(Unsupported.into())
+        }
+    }
+
+    pub(crate) async fn connect(_: &Path, _: &str) -> Result<Stream> {
+        Err(Unsupported.into())
+    }
+
+    pub(crate) fn follow_permissions(_: &Path, _: &str) -> Result<()> {
+        Err(Unsupported.into())
+    }
+
+    pub(crate) fn check_writable(_: &Path) -> Result<()> {
+        Err(Unsupported.into())
+    }
+
+    pub(crate) const fn peer(_: &Stream) -> Option<(u32, Option<u32>)> {
+        None
+    }
+
+    pub(crate) const fn is_root_in_foreign(_: &Path) -> bool {
+        false
+    }
+
+    pub(crate) const fn boot_id() -> Option<String> {
+        None
+    }
+}

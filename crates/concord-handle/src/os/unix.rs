@@ -1,0 +1,93 @@
+//! Unix sockets in a directory. Every descriptor is closed when a child process starts its program.
+
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+pub(crate) use tokio::net::UnixStream as Stream;
+use tokio::net::{UnixListener, UnixSocket};
+
+/// The number of connections that may wait for the owner.
+const BACKLOG: u32 = 1_024;
+
+/// A socket that accepts connections.
+#[derive(Debug)]
+pub(crate) struct Listener(UnixListener);
+
+impl Listener {
+    /// Binds a new file. No client can connect before the file has its permissions.
+    pub(crate) fn bind(directory: &Path, name: &str) -> io::Result<Self> {
+        let (socket, (path, _open)) = (UnixSocket::new_stream()?, address(directory, name)?);
+        socket.bind(path)?;
+        follow_permissions(directory, name)?;
+        socket.listen(BACKLOG).map(Self)
+    }
+
+    pub(crate) async fn accept(&self) -> io::Result<Stream> {
+        Ok(self.0.accept().await?.0)
+    }
+}
+
+pub(crate) async fn connect(directory: &Path, name: &str) -> io::Result<Stream> {
+    let (path, _open) = address(directory, name)?;
+    Stream::connect(path).await
+}
+
+/// Returns a path that fits into the address of a socket. On Linux, a long one is replaced by that of the open directory.
+fn address(directory: &Path, name: &str) -> io::Result<(PathBuf, Option<File>)> {
+    let path = directory.join(name);
+    if SocketAddr::from_pathname(&path).is_ok() {
+        return Ok((path, None));
+    }
+    let open = File::open(directory)?;
+    let short = PathBuf::from(format!("/proc/self/fd/{}", open.as_raw_fd()));
+    if !short.is_dir() {
+        let reason = "the path is too long for a socket: open the directory through a shorter symbolic link";
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
+    }
+    Ok((short.join(name), Some(open)))
+}
+
+/// Lets those users connect to a socket who may write its directory.
+pub(crate) fn follow_permissions(directory: &Path, name: &str) -> io::Result<()> {
+    let path = directory.join(name);
+    let (wanted, socket) = (fs::metadata(directory)?, fs::symlink_metadata(&path)?);
+    let mut writers = wanted.mode() & 0o222;
+    if writers & 0o020 != 0
+        && socket.gid() != wanted.gid()
+        && std::os::unix::fs::lchown(&path, None, Some(wanted.gid())).is_err()
+    {
+        writers &= !0o020;
+    }
+    let mode = writers | writers << 1;
+    if socket.mode() & 0o777 == mode {
+        return Ok(());
+    }
+    fs::set_permissions(path, Permissions::from_mode(mode))
+}
+
+/// Checks that this process may write a file or a directory.
+pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
+    Ok(rustix::fs::access(path, rustix::fs::Access::WRITE_OK)?)
+}
+
+/// Returns the user at the other end, and its process if this one can see it: a container has its own process ids.
+pub(crate) fn peer(stream: &Stream) -> Option<(u32, Option<u32>)> {
+    let peer = stream.peer_cred().ok()?;
+    let process = peer.pid().and_then(|id| u32::try_from(id).ok());
+    Some((peer.uid(), process.filter(|id| *id != 0)))
+}
+
+/// Returns whether root runs this process, and the file belongs to another user.
+pub(crate) fn is_root_in_foreign(path: &Path) -> bool {
+    rustix::process::geteuid().is_root() && fs::metadata(path).is_ok_and(|file| file.uid() != 0)
+}
+
+/// Returns what tells this run of the kernel from other machines. All its containers have the same. Only on Linux.
+pub(crate) fn boot_id() -> Option<String> {
+    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    Some(id.trim().to_owned())
+}
