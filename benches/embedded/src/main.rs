@@ -1,15 +1,14 @@
 //! Compares a table of Concord with other embedded stores: the same rows and operations, and the stores in turns.
-//!
-//! It uses only what release 0.4 offers, so that it also measures older versions.
 
 mod options;
+mod processes;
 mod stores;
 mod workload;
 
 use std::path::Path;
 use std::process::{Command, ExitCode, Stdio};
 
-use crate::options::{HELP, Kind, Options};
+use crate::options::{HELP, Kind, Options, PROCESSES};
 use crate::stores::{concord, redb, sqlite};
 use crate::workload::{Outcome, measure, operations};
 
@@ -25,18 +24,32 @@ async fn main() -> ExitCode {
 }
 
 async fn compare() -> Outcome<()> {
-    let options = Options::parse(std::env::args().skip(1))?;
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    if words.first().is_some_and(|word| word == processes::WORKER) {
+        return processes::work(&words[1..]).await;
+    }
+    let options = Options::parse(words.into_iter())?;
+    if options.only != PROCESSES {
+        compare_in_one_process(&options).await?;
+    }
+    if options.has_processes() {
+        processes::compare(&options)?;
+    }
+    Ok(())
+}
+
+async fn compare_in_one_process(options: &Options) -> Outcome<()> {
     // For each store and turn, the rate of each operation.
     let mut rates = vec![Vec::new(); options.stores.len()];
     for round in 1..=options.rounds.get() {
         for (kind, turns) in options.stores.iter().zip(&mut rates) {
             eprintln!("{}, turn {round}", kind.name());
             let directory = tempfile::tempdir_in(&options.directory)?;
-            let measured = turn(kind, directory.path(), &options).await;
+            let measured = turn(kind, directory.path(), options).await;
             turns.push(measured.map_err(|error| format!("{}: {error}", kind.name()))?);
         }
     }
-    print_table(&options, &rates);
+    print_table(options, &rates);
     Ok(())
 }
 
@@ -49,6 +62,13 @@ async fn turn(kind: &Kind, directory: &Path, options: &Options) -> Outcome<Vec<f
             for node in nodes {
                 node.shutdown().await?;
             }
+            rates
+        }
+        Kind::Shared => {
+            let users = concord::Users::shared(directory).await?;
+            let db = users.db.clone();
+            let rates = measure(users, only, length).await;
+            db.shutdown().await?;
             rates
         }
         Kind::Redb => measure(redb::Users::open(directory)?, only, length).await,
@@ -73,15 +93,16 @@ fn print_table(options: &Options, rates: &[Vec<Vec<f64>>]) {
     println!("| rows per second | {} | ratio |", names.join(" | "));
     println!("|{}", " --- |".repeat(names.len() + 2));
     for (place, (name, _)) in operations(&options.only).enumerate() {
-        let median = |turns: &Vec<Vec<f64>>| {
-            let mut rates: Vec<_> = turns.iter().map(|turn| turn[place]).collect();
-            rates.sort_by(f64::total_cmp);
-            (rates[(rates.len() - 1) / 2] + rates[rates.len() / 2]) / 2.0
-        };
-        let medians: Vec<_> = rates.iter().map(median).collect();
+        let of_store = |turns: &Vec<Vec<f64>>| median(turns.iter().map(|turn| turn[place]).collect());
+        let medians: Vec<_> = rates.iter().map(of_store).collect();
         let best = medians[1..].iter().copied().reduce(f64::max);
         let ratio = best.map_or_else(String::new, |best| format!("{:.2}", medians[0] / best));
         let cells: Vec<_> = medians.iter().map(|rate| format!("{rate:.0}")).collect();
         println!("| {name} | {} | {ratio} |", cells.join(" | "));
     }
+}
+
+fn median(mut numbers: Vec<f64>) -> f64 {
+    numbers.sort_by(f64::total_cmp);
+    (numbers[(numbers.len() - 1) / 2] + numbers[numbers.len() / 2]) / 2.0
 }

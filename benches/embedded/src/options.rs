@@ -10,14 +10,19 @@ Measures a table of typed rows in Concord, redb and SQLite, in turns. Exits with
 
   --seconds S        the length of each measurement (default: 1)
   --rounds N         how often each store has its turn; the table shows medians (default: 3)
-  --only TEXT        only the operations whose names contain this text, such as \"put, 64\"
-  --stores LIST      some of concord,redb,sqlite; or concord-3 for three nodes
+  --only TEXT        only the operations whose names contain this text, such as \"put, 64\";
+                     or \"processes\" for only the table of eight processes
+  --stores LIST      some of concord,redb,sqlite; concord-3 for three nodes; concord-shared for an owner
   --hiqlite PROGRAM  compares three nodes of Concord with three of hiqlite; xtask supplies the program
   --dir DIRECTORY    for temporary data, on the disk to measure (default: the directory of this program)";
+
+/// The value of `--only` for the table of several processes.
+pub(crate) const PROCESSES: &str = "processes";
 
 #[derive(Clone, Debug)]
 pub(crate) enum Kind {
     Concord { nodes: usize },
+    Shared,
     Redb,
     Sqlite,
     Hiqlite { program: PathBuf },
@@ -28,6 +33,7 @@ impl Kind {
         match name {
             "concord" => Ok(Self::Concord { nodes: 1 }),
             "concord-3" => Ok(Self::Concord { nodes: 3 }),
+            "concord-shared" => Ok(Self::Shared),
             "redb" => Ok(Self::Redb),
             "sqlite" => Ok(Self::Sqlite),
             _ => Err(format!("`{name}` is not a store").into()),
@@ -38,6 +44,7 @@ impl Kind {
         match self {
             Self::Concord { nodes: 1 } => "Concord",
             Self::Concord { .. } => "Concord, three nodes",
+            Self::Shared => "Concord, shared",
             Self::Redb => "redb",
             Self::Sqlite => "SQLite",
             Self::Hiqlite { .. } => "hiqlite, three nodes",
@@ -71,6 +78,12 @@ impl Options {
         Ok(options)
     }
 
+    /// Whether to compare several processes: if they are asked for, or in a whole comparison with SQLite.
+    pub(crate) fn has_processes(&self) -> bool {
+        let has_sqlite = self.stores.iter().any(|kind| matches!(kind, Kind::Sqlite));
+        self.only == PROCESSES || (self.only.is_empty() && has_sqlite)
+    }
+
     fn set(&mut self, flag: &str, value: Option<String>) -> Outcome<()> {
         let value = value.ok_or("the value is missing");
         match flag {
@@ -78,9 +91,9 @@ impl Options {
             "--rounds" => self.rounds = value?.parse()?,
             "--only" => {
                 self.only = value?;
-                operations(&self.only)
-                    .next()
-                    .ok_or("no operation has this text")?;
+                if self.only != PROCESSES && operations(&self.only).next().is_none() {
+                    return Err("no operation has this text".into());
+                }
             }
             "--stores" => self.stores = value?.split(',').map(Kind::parse).collect::<Outcome<_>>()?,
             "--hiqlite" => {

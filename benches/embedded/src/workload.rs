@@ -121,7 +121,7 @@ pub(crate) async fn measure<S: Store>(store: S, only: &str, length: Duration) ->
 }
 
 /// Returns the rows in a fixed random order. Each has another number of visits, so the number identifies it.
-fn shuffled_rows() -> Vec<Row> {
+pub(crate) fn shuffled_rows() -> Vec<Row> {
     let row = |number: usize| {
         let user = User {
             name: format!("User number {number}"),
@@ -140,7 +140,7 @@ fn shuffled_rows() -> Vec<Row> {
     numbers.into_iter().map(row).collect()
 }
 
-async fn gets(store: &impl Store, rows: &[Row], end: Instant) -> Outcome<usize> {
+pub(crate) async fn gets(store: &impl Store, rows: &[Row], end: Instant) -> Outcome<usize> {
     let mut count = 0;
     for step in rows.chunks(GETS_IN_A_STEP).cycle() {
         for (id, user) in step {
@@ -170,7 +170,7 @@ async fn lists(store: &impl Store, sorted: &[Row], end: Instant) -> Outcome<usiz
 }
 
 /// Each caller has its own rows, so their last values are known.
-async fn puts<S: Store>(store: &Arc<S>, rows: &mut Vec<Row>, callers: usize, end: Instant) -> Outcome<usize> {
+pub(crate) async fn puts<S: Store>(store: &Arc<S>, rows: &mut Vec<Row>, callers: usize, end: Instant) -> Outcome<usize> {
     let caller = |left: usize| {
         let (store, mut own) = (Arc::clone(store), rows.split_off(rows.len() - rows.len() / left));
         async move {
@@ -229,7 +229,7 @@ async fn updates<S: Store>(store: &Arc<S>, row: &mut Row, callers: usize, end: I
 }
 
 /// Runs the callers at once. A single one runs in `main`, as in the README's program.
-async fn together<S: Store, T: Send + 'static>(
+pub(crate) async fn together<S: Store, T: Send + 'static>(
     mut callers: Vec<impl Future<Output = Outcome<T>> + Send + 'static>,
 ) -> Outcome<Vec<T>> {
     if callers.len() == 1 {

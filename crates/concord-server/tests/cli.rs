@@ -7,6 +7,7 @@ mod backups;
 mod bench;
 mod compare;
 mod contexts;
+mod directory;
 mod encryption;
 #[cfg(feature = "etcd")]
 mod etcd_check;

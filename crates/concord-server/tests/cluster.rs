@@ -30,6 +30,8 @@ mod operators_day;
 mod recovery;
 mod restores;
 mod self_repair;
+#[cfg(target_os = "linux")]
+mod shared;
 mod slow_links;
 mod store_limit;
 mod watch;

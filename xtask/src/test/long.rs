@@ -7,6 +7,7 @@
 pub(super) const TESTS: &[&str] = &[
     // The server, as processes.
     "cli::backups::",
+    "cli::directory::",
     "cli::encryption::",
     "cli::expressions::",
     "cli::imports::",
@@ -29,6 +30,7 @@ pub(super) const TESTS: &[&str] = &[
     "cluster::operators_day::",
     "cluster::recovery::",
     "cluster::self_repair::",
+    "cluster::shared::",
     "cluster::slow_links::",
     "cluster::store_limit::",
     "health::files::",
@@ -51,6 +53,7 @@ pub(super) const TESTS: &[&str] = &[
     "deep_nesting_is_refused_wherever_a_document_can_stand",
     "poisonous_texts_are_refused_wherever_they_can_stand",
     "every_case_holds_for_three_embedded_nodes",
+    "every_case_holds_for_guests",
     "a_node_joins_a_cluster_through_one_gossip_address",
     "a_change_of_leader_shortens_no_lease",
     "a_held_lease_outlives_its_time_and_ends_when_dropped",

@@ -11,7 +11,7 @@ use crate::workload::{Listed, Outcome, Row, Store, User, free_addresses};
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Users {
-    db: Concord,
+    pub(crate) db: Concord,
     table: Table<User>,
 }
 
@@ -35,6 +35,13 @@ pub(crate) async fn start(directory: &Path, count: usize) -> Outcome<Vec<Concord
 }
 
 impl Users {
+    /// Returns the table of the owner of a shared directory, or of a guest.
+    pub(crate) async fn shared(directory: &Path) -> Outcome<Self> {
+        let db = Concord::open(Config::at(directory).shared()).await?;
+        let table = db.table("user:");
+        Ok(Self { db, table })
+    }
+
     /// Returns the table at the leader, as soon as all nodes vote.
     pub(crate) async fn at_leader(nodes: &[Concord]) -> Outcome<Self> {
         let end = Instant::now() + START_TIMEOUT;

@@ -280,3 +280,18 @@ pub(crate) fn refusal<T>(outcome: Result<T, Error>) -> Error {
     assert!(!error.may_have_written(), "{error}");
     error
 }
+
+#[tokio::test]
+async fn every_case_holds_for_guests_and_for_one_that_has_taken_over() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = concord_kv::Config::at(dir.path()).shared().request_timeout(PATIENCE);
+    let open = async || Concord::open(config.clone()).await.unwrap();
+    let (first, second) = (open().await, open().await);
+    first.shutdown().await.unwrap();
+    second.exists("any").await.unwrap();
+    let guest = open().await;
+    assert!(guest.is_guest() && !second.is_guest());
+    run_all(&guest, &second).await;
+    guest.shutdown().await.unwrap();
+    second.shutdown().await.unwrap();
+}
