@@ -273,8 +273,8 @@ fn operations(lines: &[Value]) -> Vec<Operation> {
             let operation = &mut all[open[&number("process")]];
             (operation.returned_at, operation.revision) = (line["returned"].as_u64(), line["revision"].as_u64());
             operation.outcome = match (operation.action, line["number"].as_i64()) {
-                _ if line["not_applied"] == true => Outcome::NotApplied,
-                (Action::Get, found) => Outcome::Found(found),
+                _ if line["not_applied"] == true => Outcome::Never,
+                (Action::Get, found) => Outcome::Value(found),
                 (_, Some(sum)) => Outcome::Number(sum),
                 (_, None) => Outcome::Stored,
             };
