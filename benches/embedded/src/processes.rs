@@ -20,8 +20,16 @@ const PROCESSES: usize = 8;
 const OPERATIONS: [(&str, &str, std::ops::Range<usize>); 4] = [
     ("get, 1 caller in the second process", "get 1", 1..2),
     ("put, 8 processes with 8 callers each", "put 8", 0..PROCESSES),
-    ("update of one row, 8 processes with 1 caller each", "update 1", 0..PROCESSES),
-    ("update of one row, 8 processes with 8 callers each", "update 8", 0..PROCESSES),
+    (
+        "update of one row, 8 processes with 1 caller each",
+        "update 1",
+        0..PROCESSES,
+    ),
+    (
+        "update of one row, 8 processes with 8 callers each",
+        "update 8",
+        0..PROCESSES,
+    ),
 ];
 
 struct Worker(Child, BufReader<ChildStdout>);
@@ -29,8 +37,17 @@ struct Worker(Child, BufReader<ChildStdout>);
 impl Worker {
     fn start(kind: &Kind, directory: &Path, number: usize, length: Duration) -> Outcome<Self> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.args([WORKER, kind.name(), &number.to_string(), &length.as_secs_f64().to_string()]);
-        let mut child = command.arg(directory).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        command.args([
+            WORKER,
+            kind.name(),
+            &number.to_string(),
+            &length.as_secs_f64().to_string(),
+        ]);
+        let mut child = command
+            .arg(directory)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()?;
         let output = BufReader::new(child.stdout.take().ok_or("no output")?);
         let mut worker = Self(child, output);
         worker.read().map(|_| worker)
@@ -57,12 +74,12 @@ impl Drop for Worker {
 pub(crate) fn compare(options: &Options) -> Outcome<()> {
     let (mut rates, mut pauses) = ([Vec::new(), Vec::new()], Vec::new());
     for round in 1..=options.rounds.get() {
-        for (kind, turns) in [Kind::Shared, Kind::Sqlite].iter().zip(&mut rates) {
+        for (kind, rounds) in [Kind::Shared, Kind::Sqlite].iter().zip(&mut rates) {
             eprintln!("{} in {PROCESSES} processes, turn {round}", kind.name());
             let directory = tempfile::tempdir_in(&options.directory)?;
             let start = |number| Worker::start(kind, directory.path(), number, options.length);
             let mut workers = (0..PROCESSES).map(start).collect::<Outcome<Vec<_>>>()?;
-            turns.push(turn(&mut workers)?);
+            rounds.push(measure(&mut workers)?);
             if matches!(kind, Kind::Shared) {
                 pauses.push(takeover(workers)?.as_secs_f64());
             }
@@ -70,21 +87,28 @@ pub(crate) fn compare(options: &Options) -> Outcome<()> {
     }
     println!("\n| rows per second | Concord, shared | SQLite | ratio |\n| --- | --- | --- | --- |");
     for (at, (name, ..)) in OPERATIONS.iter().enumerate() {
-        let [ours, theirs] = [0, 1].map(|store| crate::median(rates[store].iter().map(|turn| turn[at]).collect()));
+        let [ours, theirs] =
+            [0, 1].map(|store| crate::median(rates[store].iter().map(|round| round[at]).collect()));
         println!("| {name} | {ours:.0} | {theirs:.0} | {:.2} |", ours / theirs);
     }
     let longest = pauses.iter().copied().fold(0.0, f64::max);
     let usual = crate::median(pauses);
-    println!("\nAfter kill -9 of the owner, all guests have written again in {usual:.2} s, and at most in {longest:.2} s.");
+    println!(
+        "\nAfter kill -9 of the owner, all guests have written again in {usual:.2} s, and at most in {longest:.2} s."
+    );
     Ok(())
 }
 
-fn turn(workers: &mut [Worker]) -> Outcome<Vec<f64>> {
+fn measure(workers: &mut [Worker]) -> Outcome<Vec<f64>> {
     let mut rates = Vec::new();
     for (name, command, range) in OPERATIONS {
         let (workers, start) = (&mut workers[range], Instant::now());
         workers.iter_mut().try_for_each(|worker| worker.send(command))?;
-        let mut numbers = workers.iter_mut().map(Worker::read).collect::<Outcome<Vec<_>>>()?.concat();
+        let mut numbers = workers
+            .iter_mut()
+            .map(Worker::read)
+            .collect::<Outcome<Vec<_>>>()?
+            .concat();
         let seconds = start.elapsed().as_secs_f64();
         numbers.sort_unstable();
         let count = match command.starts_with("update") {
@@ -96,7 +120,9 @@ fn turn(workers: &mut [Worker]) -> Outcome<Vec<f64>> {
         };
         eprintln!("  {name}: {count} rows in {seconds:.2} s");
         rates.push(count as f64 / seconds);
-        workers.iter_mut().try_for_each(|worker| worker.send("check 1").and_then(|()| worker.read().map(drop)))?;
+        workers
+            .iter_mut()
+            .try_for_each(|worker| worker.send("check 1").and_then(|()| worker.read().map(drop)))?;
     }
     Ok(rates)
 }
@@ -106,9 +132,13 @@ fn takeover(mut workers: Vec<Worker>) -> Outcome<Duration> {
     let start = Instant::now();
     drop(workers.remove(0));
     workers.iter_mut().try_for_each(|worker| worker.send("once 1"))?;
-    workers.iter_mut().try_for_each(|worker| worker.read().map(drop))?;
+    workers
+        .iter_mut()
+        .try_for_each(|worker| worker.read().map(drop))?;
     let pause = start.elapsed();
-    workers.iter_mut().try_for_each(|worker| worker.send("check 1").and_then(|()| worker.read().map(drop)))?;
+    workers
+        .iter_mut()
+        .try_for_each(|worker| worker.send("check 1").and_then(|()| worker.read().map(drop)))?;
     Ok(pause)
 }
 
@@ -117,7 +147,11 @@ pub(crate) async fn work(words: &[String]) -> Outcome<()> {
     let [kind, number, seconds, directory] = words else {
         return Err("a worker has four arguments".into());
     };
-    let (number, length, directory) = (number.parse()?, Duration::from_secs_f64(seconds.parse()?), Path::new(directory));
+    let (number, length, directory) = (
+        number.parse()?,
+        Duration::from_secs_f64(seconds.parse()?),
+        Path::new(directory),
+    );
     match kind == Kind::Sqlite.name() {
         true => serve(sqlite::Users::open(directory)?, number, length).await,
         false => serve(concord::Users::shared(directory).await?, number, length).await,
@@ -149,7 +183,9 @@ async fn serve<S: Store>(store: S, number: usize, length: Duration) -> Outcome<(
             "get" => vec![gets(&*store, &own, end).await? as u64],
             "put" => vec![puts(&store, &mut own, callers.parse()?, end).await? as u64],
             "once" => vec![puts(&store, &mut own, 1, Instant::now()).await? as u64],
-            "update" => together::<S, _>((0..callers.parse()?).map(update).collect()).await?.concat(),
+            "update" => together::<S, _>((0..callers.parse()?).map(update).collect())
+                .await?
+                .concat(),
             _ => {
                 for (id, user) in &own {
                     if store.get(id).await?.as_ref() != Some(user) {

@@ -170,7 +170,12 @@ async fn lists(store: &impl Store, sorted: &[Row], end: Instant) -> Outcome<usiz
 }
 
 /// Each caller has its own rows, so their last values are known.
-pub(crate) async fn puts<S: Store>(store: &Arc<S>, rows: &mut Vec<Row>, callers: usize, end: Instant) -> Outcome<usize> {
+pub(crate) async fn puts<S: Store>(
+    store: &Arc<S>,
+    rows: &mut Vec<Row>,
+    callers: usize,
+    end: Instant,
+) -> Outcome<usize> {
     let caller = |left: usize| {
         let (store, mut own) = (Arc::clone(store), rows.split_off(rows.len() - rows.len() / left));
         async move {

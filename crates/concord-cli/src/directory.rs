@@ -28,9 +28,16 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    async fn open(path: &Path, timeout: Duration, token_file: Option<&Path>, port: u16) -> Result<Self, CliError> {
+    async fn open(
+        path: &Path,
+        timeout: Duration,
+        token_file: Option<&Path>,
+        port: u16,
+    ) -> Result<Self, CliError> {
         let (token, mut random) = (input::token(token_file)?, [0; 16]);
-        getrandom::fill(&mut random).map_err(|error| CliError::io("cannot make a secret", std::io::Error::other(error.to_string())))?;
+        getrandom::fill(&mut random).map_err(|error| {
+            CliError::io("cannot make a secret", std::io::Error::other(error.to_string()))
+        })?;
         let secret = format!("{:032x}", u128::from_be_bytes(random));
         let timeout = timeout.min(concord_kv::limits::REQUEST_TIMEOUT_MAX);
         // A command blocks on its input and output. If it is the owner, its guests must not wait for that.
@@ -38,7 +45,8 @@ impl Directory {
         let db = token.map_or_else(|| db.clone(), |token| db.as_principal(&token));
         let gateway = Gateway::start(db.clone(), &secret, port).await;
         Ok(Self {
-            gateway: gateway.map_err(|error| CliError::io(format!("cannot listen on 127.0.0.1:{port}"), error))?,
+            gateway: gateway
+                .map_err(|error| CliError::io(format!("cannot listen on 127.0.0.1:{port}"), error))?,
             secret: concord_kv::Secret::new(secret),
             db,
         })
@@ -47,8 +55,16 @@ impl Directory {
     /// Opens the directory of a client command, and returns it with a client of its routes.
     pub(crate) async fn with_client(path: &Path, args: &ClientArgs) -> Result<(Self, Client), CliError> {
         let directory = Self::open(path, args.timeout, args.token_file.as_deref(), 0).await?;
-        let (endpoints, timeout) = ([directory.gateway.address().to_string()], args.timeout.saturating_add(ROUTES_GRACE));
-        let client = Client::secured(endpoints, timeout, &ClientTls::default(), Some(directory.secret.expose()))?;
+        let (endpoints, timeout) = (
+            [directory.gateway.address().to_string()],
+            args.timeout.saturating_add(ROUTES_GRACE),
+        );
+        let client = Client::secured(
+            endpoints,
+            timeout,
+            &ClientTls::default(),
+            Some(directory.secret.expose()),
+        )?;
         Ok((directory, client))
     }
 
@@ -61,7 +77,9 @@ impl Directory {
 /// `concord console`
 pub(crate) async fn console(args: &ConsoleArgs) -> Result<(), CliError> {
     let path = args.dir.as_deref();
-    let path = path.ok_or_else(|| CliError::Usage("`console` needs `--dir`. A server has its console at /console".to_owned()))?;
+    let path = path.ok_or_else(|| {
+        CliError::Usage("`console` needs `--dir`. A server has its console at /console".to_owned())
+    })?;
     let mut signals = Signals::new()?;
     let directory = Directory::open(path, args.timeout, args.token_file.as_deref(), args.port).await?;
     let (address, secret) = (directory.gateway.address(), directory.secret.expose());

@@ -37,7 +37,10 @@ pub fn main(node: NodeCommands) -> ExitCode {
             )))
         });
     args::check_values(&mut shape, &matches, std::env::args_os()).unwrap_or_else(|error| exit(&error));
-    let Cli { mut before, mut command } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit(&error));
+    let Cli {
+        mut before,
+        mut command,
+    } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| exit(&error));
     pass_directory(&mut before, &mut command);
     // For `diff`, the code 1 means that there are differences.
     let is_diff = matches!(command, Command::Diff(_));
@@ -216,16 +219,29 @@ fn client_args(
 
 /// Rejects the options for servers beside `--dir`. Their variables and the current context do not apply to it.
 fn check_no_server(is_option: impl Fn(&str) -> bool) -> Result<(), CliError> {
-    let of_servers = ["context", "endpoints", "ca_cert", "client_cert", "client_key", "user", "password_file"];
+    let of_servers = [
+        "context",
+        "endpoints",
+        "ca_cert",
+        "client_cert",
+        "client_key",
+        "user",
+        "password_file",
+    ];
     match of_servers.into_iter().find(|name| is_option(name)) {
-        Some(name) => Err(CliError::Usage(format!("`--dir` cannot be combined with `--{}`", name.replace('_', "-")))),
+        Some(name) => Err(CliError::Usage(format!(
+            "`--dir` cannot be combined with `--{}`",
+            name.replace('_', "-")
+        ))),
         None => Ok(()),
     }
 }
 
 fn block_on(work: impl Future<Output = Result<(), CliError>>) -> Result<(), CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|e| CliError::io("cannot start", e))?.block_on(work)
+    runtime
+        .map_err(|e| CliError::io("cannot start", e))?
+        .block_on(work)
 }
 
 fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {

@@ -20,6 +20,7 @@ pub mod limits;
 #[cfg(feature = "embedded")]
 mod os;
 mod range_set;
+mod recipe_name;
 
 pub mod cluster;
 pub mod document;

@@ -26,7 +26,6 @@ mod election;
 pub(crate) mod guard;
 mod line;
 mod lock;
-pub(crate) mod name;
 mod own_key;
 pub(crate) mod queue;
 mod rate;
@@ -37,6 +36,8 @@ mod sequence;
 #[cfg(test)]
 mod tests;
 mod transaction;
+
+pub(crate) use crate::recipe_name as name;
 
 pub use self::barrier::{Arrived, Barrier, DoubleBarrier};
 pub use self::election::{Election, Leadership};

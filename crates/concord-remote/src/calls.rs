@@ -243,7 +243,11 @@ impl Calls {
         };
         #[cfg(not(feature = "http"))]
         let sent = None;
-        if sent.is_none() && effect == Effect::Writes && self.endpoints().len() > 1 && !self.shared.order.is_known() {
+        if sent.is_none()
+            && effect == Effect::Writes
+            && self.endpoints().len() > 1
+            && !self.shared.order.is_known()
+        {
             // A call that goes to only one node must not go to a silent one. It reports any failure itself.
             let _ = Box::pin(self.send(Bytes::new(), Effect::Reads, timeout / 2, false, None)).await;
         }

@@ -37,6 +37,9 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// A longer text is no token, so its end is not sent.
 const TOKEN_BYTES_MAX: usize = 4 << 10;
 
+/// The token of a request, if it has one.
+type Token<'a> = Option<&'a [u8]>;
+
 /// What a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -52,7 +55,7 @@ pub enum Step {
 
 impl Step {
     /// Splits the body of a request into its step, its token and its call. `None`: it is malformed.
-    pub fn read(body: &[u8]) -> Option<(Self, Option<&[u8]>, &[u8])> {
+    pub fn read(body: &[u8]) -> Option<(Self, Token<'_>, &[u8])> {
         let (&[step, high, low], rest) = body.split_first_chunk()?;
         let step = *[Self::Call, Self::Open, Self::Next, Self::Cancel].get(usize::from(step))?;
         match usize::from(u16::from_be_bytes([high, low])).checked_sub(1) {
@@ -65,7 +68,12 @@ impl Step {
 
     /// Appends a request.
     pub fn write(self, id: u32, timeout: Duration, token: Option<&str>, call: &[u8], out: &mut Vec<u8>) {
-        let token = token.map(|token| token.as_bytes().get(..TOKEN_BYTES_MAX).unwrap_or(token.as_bytes()));
+        let token = token.map(|token| {
+            token
+                .as_bytes()
+                .get(..TOKEN_BYTES_MAX)
+                .unwrap_or(token.as_bytes())
+        });
         let [high, low] = token
             .map_or(0, |token| u16::try_from(token.len() + 1).unwrap_or(u16::MAX))
             .to_be_bytes();
@@ -187,7 +195,9 @@ impl SocketLink {
         let (bytes, revision) = (Bytes::from(bytes), head.revision);
         if head.id == GREETING && !head.is_error {
             if let Ok(cluster) = bytes.as_ref().try_into() {
-                self.0.observed.saw_cluster(u128::from_be_bytes(cluster), revision);
+                self.0
+                    .observed
+                    .saw_cluster(u128::from_be_bytes(cluster), revision);
             }
             self.0.observed.saw(revision);
         }
@@ -216,7 +226,11 @@ impl Shared {
         }
     }
 
-    fn queue(self: &Arc<Self>, attempt: &Attempt, left: Duration) -> Option<(Sent, oneshot::Receiver<Delivery>)> {
+    fn queue(
+        self: &Arc<Self>,
+        attempt: &Attempt,
+        left: Duration,
+    ) -> Option<(Sent, oneshot::Receiver<Delivery>)> {
         let mut state = self.state.lock();
         if !state.is_connected || state.unsent.len() > QUEUED_BYTES_MAX {
             return None;
@@ -229,7 +243,13 @@ impl Shared {
         state.last_id = id;
         state.open.insert(id, Some(caller));
         let step = if is_watch { Step::Open } else { Step::Call };
-        step.write(id, left, attempt.token.as_deref(), &attempt.call, &mut state.unsent);
+        step.write(
+            id,
+            left,
+            attempt.token.as_deref(),
+            &attempt.call,
+            &mut state.unsent,
+        );
         drop(state);
         self.queued.notify_one();
         let shared = Arc::clone(self);
@@ -304,7 +324,10 @@ mod tests {
         let body = &out[CALL_HEAD_BYTES..];
         assert_eq!(Step::read(body), Some((Step::Open, Some(&b"t"[..]), &b"xy"[..])));
         assert_eq!(Step::read(b"\x03\0\0"), Some((Step::Cancel, None, &b""[..])));
-        assert_eq!(Step::read(b"\0\0\x01"), Some((Step::Call, Some(&b""[..]), &b""[..])));
+        assert_eq!(
+            Step::read(b"\0\0\x01"),
+            Some((Step::Call, Some(&b""[..]), &b""[..]))
+        );
         for malformed in [&b"\x02\0"[..], b"\x04\0\0", b"\0\0\x03t"] {
             assert_eq!(Step::read(malformed), None);
         }

@@ -153,7 +153,13 @@ const OURS: [(&str, &[&str]); 27] = [
     ("concord-launch", &[]),
     (
         "concord-features",
-        &["concord-handle", "concord-kv", "concord-raft", "concord-remote", "concord-server"],
+        &[
+            "concord-handle",
+            "concord-kv",
+            "concord-raft",
+            "concord-remote",
+            "concord-server",
+        ],
     ),
     (
         "concord-sim",

@@ -16,7 +16,9 @@ impl Users {
         connection.busy_timeout(std::time::Duration::from_secs(60))?;
         connection.pragma_update(None, "journal_mode", "WAL")?;
         connection.pragma_update(None, "synchronous", "FULL")?;
-        connection.execute_batch("CREATE TABLE IF NOT EXISTS users (id TEXT PRIMARY KEY, json TEXT) WITHOUT ROWID")?;
+        connection.execute_batch(
+            "CREATE TABLE IF NOT EXISTS users (id TEXT PRIMARY KEY, json TEXT) WITHOUT ROWID",
+        )?;
         Ok(Self(Mutex::new(connection)))
     }
 

@@ -32,7 +32,9 @@ pub(super) fn with_dir(command: Command) -> Command {
     let has = |long| command.get_arguments().any(|arg| arg.get_long() == Some(long));
     let dir = (has("endpoints") && !has("dir")).then(|| {
         let arg = Arg::new(DIR).long("dir").value_name("DIR").help(DIR_HELP);
-        let arg = arg.value_parser(value_parser!(PathBuf)).value_hint(ValueHint::DirPath);
+        let arg = arg
+            .value_parser(value_parser!(PathBuf))
+            .value_hint(ValueHint::DirPath);
         arg.help_heading("Connection")
     });
     command.args(dir).mut_subcommands(with_dir)

@@ -20,7 +20,8 @@ use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use serde_json::value::RawValue;
 
 pub use self::backups::{
-    ArchiveBody, ArchivedBody, BackupBody, BackupsAnswer, CleanUpAnswer, ListedBody, RemovedAnswer, VerifiedAnswer,
+    ArchiveBody, ArchivedBody, BackupBody, BackupsAnswer, CleanUpAnswer, ListedBody, RemovedAnswer,
+    VerifiedAnswer,
 };
 pub use self::browse::{BrowseAnswer, BrowseRequest};
 pub use self::health::ClusterHealth;
@@ -32,7 +33,7 @@ use super::local::serve::malformed;
 use super::remote::decode;
 use super::{Answered, Concord, by_backend};
 use crate::error::{Error, ErrorKind};
-use crate::recipes::name::Kind;
+use crate::recipe_name::Kind;
 
 /// What a node is asked for. A number on the wire never changes its meaning.
 #[derive(Clone, Debug)]
@@ -82,11 +83,17 @@ type Reported = (Box<RawValue>, Option<Revision>);
 type Pieces = BoxStream<'static, Result<Bytes, Error>>;
 
 fn json(answer: &impl serde::Serialize, revision: Option<Revision>) -> Result<Reported, Error> {
-    Ok((serde_json::value::to_raw_value(answer).map_err(unreadable)?, revision))
+    Ok((
+        serde_json::value::to_raw_value(answer).map_err(unreadable)?,
+        revision,
+    ))
 }
 
 fn unreadable(error: serde_json::Error) -> Error {
-    Error::new(ErrorKind::Corrupt, format!("the report is not valid JSON: {error}"))
+    Error::new(
+        ErrorKind::Corrupt,
+        format!("the report is not valid JSON: {error}"),
+    )
 }
 
 impl Report {
@@ -101,10 +108,20 @@ impl Report {
             Self::Status => status::status(node).and_then(|it| json(&it, Some(Revision::new(it.revision)))),
             Self::Members => json(&MembersAnswer::of(&node.status()?), None),
             Self::Voters => json(&VotersAnswer::of(&node.status()?), None),
-            Self::Size => json(&SizeBody::from(Concord::from(node.clone()).statistics()?.size), None),
-            Self::Health => json(&health::answer(node.health().await?), Some(node.service().revision())),
+            Self::Size => json(
+                &SizeBody::from(Concord::from(node.clone()).statistics()?.size),
+                None,
+            ),
+            Self::Health => json(
+                &health::answer(node.health().await?),
+                Some(node.service().revision()),
+            ),
             Self::Browse(request) => browse::browse(node, request, plan).await,
-            Self::Held { is_election, page, limit } => {
+            Self::Held {
+                is_election,
+                page,
+                limit,
+            } => {
                 let kind = if is_election { Kind::Election } else { Kind::Lock };
                 holders::names(node, kind, (page.0, page.1, limit), plan).await
             }
@@ -117,9 +134,10 @@ impl Report {
             }
             Self::VerifyBackup(name) => json(&backups::verify(&backups, &name).await?, None),
             Self::RemoveBackup(name) => json(&backups::remove(&backups, name).await?, None),
-            Self::CleanUpBackups { count, days, dry_run } => {
-                json(&backups::clean_up(&backups, KeepBackups { count, days }, dry_run).await?, None)
-            }
+            Self::CleanUpBackups { count, days, dry_run } => json(
+                &backups::clean_up(&backups, KeepBackups { count, days }, dry_run).await?,
+                None,
+            ),
             Self::StreamBackup(_) => Err(Error::invalid_request("a backup is a stream, not JSON")),
         }
     }
@@ -129,7 +147,11 @@ impl Report {
 #[doc(hidden)]
 impl Concord {
     /// Returns a report of the node, and the revision that it shows. Boxed, so that it is compiled only in this crate.
-    pub fn report(&self, report: Report, plan: Option<ReadPlan>) -> futures::future::BoxFuture<'_, Result<Reported, Error>> {
+    pub fn report(
+        &self,
+        report: Report,
+        plan: Option<ReadPlan>,
+    ) -> futures::future::BoxFuture<'_, Result<Reported, Error>> {
         let plan = plan.unwrap_or_else(|| self.read_plan());
         Box::pin(async move {
             let remote = by_backend!(self.answering(), local => return report.make(local, plan).await, remote => remote);
@@ -156,15 +178,26 @@ impl Concord {
     }
 
     /// Returns what the caller may know about the holders of up to [`HOLDERS_MAX`] leases.
-    pub async fn lease_holders(&self, leases: Vec<LeaseId>, plan: ReadPlan) -> Result<Vec<Option<LeaseHolder>>, Error> {
+    pub async fn lease_holders(
+        &self,
+        leases: Vec<LeaseId>,
+        plan: ReadPlan,
+    ) -> Result<Vec<Option<LeaseHolder>>, Error> {
         let (holders, _) = self.report(Report::Holders(leases), Some(plan)).await?;
         serde_json::from_str(holders.get()).map_err(unreadable)
     }
 
     /// Returns the name, the revision and the pieces of a new backup. The stream has an error if it is incomplete.
-    pub async fn stream_backup(&self, consistency: ReadConsistency) -> Result<(String, Revision, Pieces), Error> {
-        let remote = by_backend!(self.answering(), local => return backup(local, consistency).await, remote => remote);
-        let (call, timeout) = (Report::StreamBackup(consistency).encode(self.read_plan()), self.request_timeout());
+    pub async fn stream_backup(
+        &self,
+        consistency: ReadConsistency,
+    ) -> Result<(String, Revision, Pieces), Error> {
+        let remote =
+            by_backend!(self.answering(), local => return backup(local, consistency).await, remote => remote);
+        let (call, timeout) = (
+            Report::StreamBackup(consistency).encode(self.read_plan()),
+            self.request_timeout(),
+        );
         let (first, answers) = remote.calls.open(call, timeout).await?;
         let (name, revision) = decode(&first, Effect::Reads)?;
         let pieces = stream::try_unfold(answers, move |mut answers| async move {
@@ -191,7 +224,9 @@ pub(super) async fn serve(local: Local, mut input: Input<'_>) -> Result<Answered
     if let Report::StreamBackup(consistency) = report {
         let (name, revision, pieces) = backup(&local, consistency).await?;
         let pieces = pieces.try_filter(|piece| std::future::ready(!piece.is_empty()));
-        let pieces = pieces.map_ok(room::counted).chain(stream::iter([Ok(Bytes::new())]));
+        let pieces = pieces
+            .map_ok(room::counted)
+            .chain(stream::iter([Ok(Bytes::new())]));
         return Ok(Answered {
             first: (name, revision).to_wire(),
             more: Some(pieces.boxed()),

@@ -122,7 +122,8 @@ impl Concord {
     /// Returns whether this handle is a guest: another process runs the node of its shared directory. See
     /// [`Config::shared()`].
     pub fn is_guest(&self) -> bool {
-        self.guest().is_some_and(|it| it.guest.progress.node.get().is_none())
+        self.guest()
+            .is_some_and(|it| it.guest.progress.node.get().is_none())
     }
 
     /// Waits until this process owns the directory, and returns the handle of its node: for interfaces.
@@ -166,7 +167,7 @@ fn open_as(config: Config, role: Role) -> BoxFuture<'static, Result<Concord, Ope
         };
         Ok(match search.first().await? {
             Found::Node(node) if role == Role::Program => node.into(),
-            found => search.follow(found),
+            found @ (Found::Node(_) | Found::Owner(_)) => search.follow(found),
         })
     };
     match has_own_thread {
@@ -231,7 +232,8 @@ impl Search {
                 Ok(Err(failure)) => failure,
                 Err(_) => {
                     let (owner, seconds) = (self.link.peer().unwrap_or_default(), patience.as_secs());
-                    let reason = format!("{owner} has not answered for {seconds} s: resume or stop that process");
+                    let reason =
+                        format!("{owner} has not answered for {seconds} s: resume or stop that process");
                     return Err(self.directory.error(OpenErrorKind::InUse, reason));
                 }
             };
@@ -383,7 +385,10 @@ impl Drop for End {
 }
 
 /// Runs `work` until the flag is set or its sender is dropped.
-async fn unless_stopped<T>(must_stop: &mut watch::Receiver<bool>, work: impl Future<Output = T>) -> Option<T> {
+async fn unless_stopped<T>(
+    must_stop: &mut watch::Receiver<bool>,
+    work: impl Future<Output = T>,
+) -> Option<T> {
     tokio::select! {
         biased;
         // No new work begins after a stop.

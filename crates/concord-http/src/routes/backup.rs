@@ -21,7 +21,9 @@ use crate::respond::answer::with_body;
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use concord_kv::Error;
-use concord_kv::interface::report::{BackupBody, BackupsAnswer, CleanUpAnswer, RemovedAnswer, Report, VerifiedAnswer};
+use concord_kv::interface::report::{
+    BackupBody, BackupsAnswer, CleanUpAnswer, RemovedAnswer, Report, VerifiedAnswer,
+};
 use concord_kv::interface::{blocking, room};
 
 /// The size of one piece of a backup in a streamed response.
@@ -89,7 +91,8 @@ pub(crate) async fn create(
     _: Bare,
     MaybeJson(body): MaybeJson<CreateBody>,
 ) -> ApiResult {
-    app.report(Report::CreateBackup(consistency(body.consistency)), None).await
+    app.report(Report::CreateBackup(consistency(body.consistency)), None)
+        .await
 }
 
 /// Lists the backups in the backup directory or bucket of this node, and describes its continuous archive.

@@ -158,7 +158,10 @@ pub(crate) async fn transfer(
         Some(chosen) => Some(chosen),
         None => {
             let members = app.concord.members().await?;
-            members.iter().find(|member| member.leader).map(|member| member.node_id.get())
+            members
+                .iter()
+                .find(|member| member.leader)
+                .map(|member| member.node_id.get())
         }
     };
     unversioned(TransferAnswer { leader })

@@ -362,15 +362,14 @@ pub(crate) async fn names(app: &App, kind: Kind, params: NamesParams, common: &R
             if !name.starts_with(&params.prefix) {
                 break 'pages;
             }
-            let holder = Holder::new(record.clone());
             let is_full = names.len() == limit;
             match names.last_mut() {
-                Some(last) if last.name == name => last.join(&holder),
+                Some(last) if last.name == name => last.join(&record),
                 Some(last) if is_full => {
                     next = Some(last.name.clone());
                     break 'pages;
                 }
-                Some(_) | None => names.push(NameBody::new(&name, &holder)),
+                Some(_) | None => names.push(NameBody::new(&name, &record)),
             }
         }
     }

@@ -11,7 +11,6 @@ use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use concord_kv::interface::report::{HOLDERS_MAX, LeaseHolder};
 use crate::extract::app::{App, ReadParams, WriteParams, segment};
 use crate::extract::body::{self, Json};
 use crate::extract::condition::NoConditions;
@@ -21,9 +20,9 @@ use crate::respond::answer::ok;
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::scan::limit;
-use concord_kv::interface::room;
+use concord_kv::interface::report::{HOLDERS_MAX, LeaseHolder};
 use concord_kv::lease::{LeaseInfo, Leased};
-use concord_kv::limits::{PAGE_ROOM_BYTES, SCAN_PAGE_DEFAULT};
+use concord_kv::limits::SCAN_PAGE_DEFAULT;
 use concord_kv::{Answer, Error};
 
 /// The id of the lease that the path names.

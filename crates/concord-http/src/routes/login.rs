@@ -66,7 +66,8 @@ pub(crate) async fn login_required(
     _: NoQuery,
     Extension(visitor): Extension<Visitor>,
 ) -> ApiResult {
-    let required = app.concord.node().is_ok_and(|node| node.caller().is_restricted()) && !visitor.has_credentials;
+    let required =
+        app.concord.node().is_ok_and(|node| node.caller().is_restricted()) && !visitor.has_credentials;
     unstored(LoginRequiredAnswer { required })
 }
 

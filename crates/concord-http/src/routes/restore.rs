@@ -15,10 +15,10 @@ use crate::extract::params::{NoQuery, Query};
 use crate::respond::answer::{ok, unversioned};
 use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::backup::PathBackup;
-use concord_kv::interface::report::BackupBody;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use concord_kv::ErrorKind;
 use concord_kv::backup::{AccessChanges, RestoreOptions, RestorePlan, RestoredBackup};
+use concord_kv::interface::report::BackupBody;
 
 /// The maximum pause of a client that sends a backup. After it, the upload fails.
 const SILENCE_MAX: Duration = Duration::from_secs(60);

@@ -30,12 +30,21 @@ use crate::server::pipeline::stamped;
 
 /// The routes that need the files or the counters of the node, and what to use instead.
 const OF_NODE: [(&str, &str); 6] = [
-    ("/api/v1/audit", "read the files of the audit log: `concord audit query --dir DATA_DIR/audit`"),
-    ("/api/v1/backups/restore", "stop all processes, and use `concord backup restore FILE --data-dir DIR`"),
+    (
+        "/api/v1/audit",
+        "read the files of the audit log: `concord audit query --dir DATA_DIR/audit`",
+    ),
+    (
+        "/api/v1/backups/restore",
+        "stop all processes, and use `concord backup restore FILE --data-dir DIR`",
+    ),
     ("/metrics", "give the program an HTTP interface"),
     ("/api/v1/watches", "give the program an HTTP interface"),
     ("/api/v1/calls", "open the directory with `Config::shared()`"),
-    ("/api/v1/cluster/leave", "remove the member with `concord cluster remove`"),
+    (
+        "/api/v1/cluster/leave",
+        "remove the member with `concord cluster remove`",
+    ),
 ];
 
 /// A listener for a guest. Dropping it stops it.
@@ -84,7 +93,10 @@ impl Routes {
     fn admit(&self, request: &Request<Body>) -> Option<Uri> {
         let is_secret = |shown: &str| Sha256::digest(shown)[..] == self.secret_hash;
         let token = request.headers().get(AUTHORIZATION);
-        if token.and_then(|token| token.to_str().ok()?.strip_prefix("Bearer ")).is_some_and(is_secret) {
+        if token
+            .and_then(|token| token.to_str().ok()?.strip_prefix("Bearer "))
+            .is_some_and(is_secret)
+        {
             return Some(request.uri().clone());
         }
         let target = request.uri().path_and_query()?.as_str().strip_prefix('/')?;
@@ -99,10 +111,17 @@ impl Routes {
         };
         progress.trust();
         let is_restore = target.path().starts_with("/api/v1/backups/") && target.path().ends_with("/restore");
-        let path = if is_restore { "/api/v1/backups/restore" } else { target.path() };
+        let path = if is_restore {
+            "/api/v1/backups/restore"
+        } else {
+            target.path()
+        };
         let before = self.app.concord.revision();
         if let Some((_, advice)) = OF_NODE.iter().find(|(route, _)| path.starts_with(route)) {
-            let refusal = Error::new(ErrorKind::Unsupported, format!("{path:.60} is not available with --dir: {advice}"));
+            let refusal = Error::new(
+                ErrorKind::Unsupported,
+                format!("{path:.60} is not available with --dir: {advice}"),
+            );
             return stamped(ApiError::from(refusal).into_response(), before);
         }
         *request.uri_mut() = target;

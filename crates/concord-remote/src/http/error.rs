@@ -155,7 +155,6 @@ impl ClientError {
         // The server verifies the client's certificate only after the client has completed its part of the handshake.
         Self::lost(endpoint, reason, may_write && !tls::is_refused(error))
     }
-
 }
 
 /// Returns the innermost cause, because `connection refused` says more than `error sending request`.

@@ -284,7 +284,9 @@ pub(crate) fn refusal<T>(outcome: Result<T, Error>) -> Error {
 #[tokio::test]
 async fn every_case_holds_for_guests_and_for_one_that_has_taken_over() {
     let dir = tempfile::tempdir().unwrap();
-    let config = concord_kv::Config::at(dir.path()).shared().request_timeout(PATIENCE);
+    let config = concord_kv::Config::at(dir.path())
+        .shared()
+        .request_timeout(PATIENCE);
     let open = async || Concord::open(config.clone()).await.unwrap();
     let (first, second) = (open().await, open().await);
     first.shutdown().await.unwrap();

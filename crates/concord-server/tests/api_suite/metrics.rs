@@ -56,9 +56,11 @@ impl Cluster {
 }
 
 /// Only nodes with TLS or with gossip have these: see the tests of those.
-const ELSEWHERE: [&str; 7] = [
+const ELSEWHERE: [&str; 9] = [
     "etcd_connections",
     "etcd_connections_max",
+    "guests",
+    "guests_max",
     "health_level",
     "gossip_contacts",
     "gossip_packets",

@@ -31,7 +31,11 @@ fn ok(dir: &Path, line: &str) -> String {
 #[track_caller]
 fn fails(dir: &Path, line: &str, said: &str) {
     let output = run(dir, line);
-    assert!(!output.status.success() && stderr(&output).contains(said), "{line}: {}", stderr(&output));
+    assert!(
+        !output.status.success() && stderr(&output).contains(said),
+        "{line}: {}",
+        stderr(&output)
+    );
 }
 
 /// A command that runs until it is dropped.
@@ -40,12 +44,22 @@ struct Running(Child);
 impl Running {
     fn start(dir: &Path, words: &[&str]) -> Self {
         let mut command = concord();
-        Self(command.args(words).arg("--dir").arg(dir).stdout(Stdio::piped()).spawn().unwrap())
+        Self(
+            command
+                .args(words)
+                .arg("--dir")
+                .arg(dir)
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap(),
+        )
     }
 
     fn line(&mut self) -> String {
         let mut line = String::new();
-        BufReader::with_capacity(1, self.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        BufReader::with_capacity(1, self.0.stdout.as_mut().unwrap())
+            .read_line(&mut line)
+            .unwrap();
         line
     }
 }
@@ -84,12 +98,23 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
     assert!(stdout(&run(dir, "health")).contains("quorum"));
     let copy = root.path().join("copy").display().to_string();
     ok(dir, &format!("backup create --to {copy}"));
-    assert!(concord().args(["backup", "verify", &copy]).output().unwrap().status.success());
+    assert!(
+        concord()
+            .args(["backup", "verify", &copy])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    );
     fails(dir, "get k --endpoints 127.0.0.1:1", "cannot be combined");
     fails(dir, "audit status", "not available with --dir");
     let token = root.path().join("token");
     std::fs::write(&token, ok(dir, "token create --role viewer")).unwrap();
-    fails(dir, &format!("put k three --token-file {}", token.display()), "forbidden");
+    fails(
+        dir,
+        &format!("put k three --token-file {}", token.display()),
+        "forbidden",
+    );
 
     // The watch outlasts the program, runs the node meanwhile, and gives it to the next program.
     let from = db.revision().next().to_string();
@@ -100,7 +125,10 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
     ok(dir, "put w between");
     assert!(watch.line().contains("between"));
     let db = Concord::open(config(dir)).await.unwrap();
-    eventually("the program is the owner", async || (!db.is_guest()).then_some(())).await;
+    eventually("the program is the owner", async || {
+        (!db.is_guest()).then_some(())
+    })
+    .await;
     db.put("w", "after").await.unwrap();
     assert!(watch.line().contains("after"));
     drop(watch);
@@ -123,14 +151,20 @@ async fn a_guest_becomes_the_same_member_and_a_command_recovers_its_cluster() {
     guest.put("k", "one").await.unwrap();
     owner.shutdown().await.unwrap();
     guest.put("k", "two").await.unwrap();
-    assert_eq!((guest.node_id(), guest.members().await.unwrap().len()), (node_id, 2));
+    assert_eq!(
+        (guest.node_id(), guest.members().await.unwrap().len()),
+        (node_id, 2)
+    );
 
     other.shutdown().await.unwrap();
     fails(&dirs[1], "get k", "a command never runs");
     // The recovery replaces the node. The guest that waits for the directory does not get it meanwhile.
     let waiting = member(0).await.unwrap();
     eventually("the cluster is recovered", async || {
-        run(&dirs[0], "cluster recover --yes").status.success().then_some(())
+        run(&dirs[0], "cluster recover --yes")
+            .status
+            .success()
+            .then_some(())
     })
     .await;
     assert_eq!(ok(&dirs[0], "get k"), "two\n");
@@ -146,16 +180,28 @@ async fn a_server_waits_for_the_owner_and_then_serves_http_and_guests() {
     let (db, address) = (Concord::open(config(dir.path())).await.unwrap(), free_address());
     db.put("k", "v").await.unwrap();
     let mut command = concord();
-    command.arg("start").env("CONCORD_SHARED", "true").env("CONCORD_DATA_DIR", dir.path());
-    let command = command.env("CONCORD_HTTP_LISTEN", address.to_string()).stderr(Stdio::null());
+    command
+        .arg("start")
+        .env("CONCORD_SHARED", "true")
+        .env("CONCORD_DATA_DIR", dir.path());
+    let command = command
+        .env("CONCORD_HTTP_LISTEN", address.to_string())
+        .stderr(Stdio::null());
     let mut server = Running(command.stdout(Stdio::piped()).spawn().unwrap());
     let is_waiting = async || (db.running().connections("guests")?.0 == 1).then_some(());
     eventually("the server is a guest", is_waiting).await;
     db.shutdown().await.unwrap();
     assert!(server.line().contains("runs as node"));
 
-    let variables = [("CONCORD_DATA_DIR", dir.path().to_str().unwrap()), ("CONCORD_SHARED", "true")];
-    let guest = concord_kv::setup::Setup::from_variables(variables).unwrap().start().await.unwrap();
+    let variables = [
+        ("CONCORD_DATA_DIR", dir.path().to_str().unwrap()),
+        ("CONCORD_SHARED", "true"),
+    ];
+    let guest = concord_kv::setup::Setup::from_variables(variables)
+        .unwrap()
+        .start()
+        .await
+        .unwrap();
     assert!(guest.is_guest() && guest.exists("k").await.unwrap().data);
     let request = concord_server::client::Request::get("/metrics");
     let metrics = crate::process::client(&[address]).send(&request).await.unwrap();
@@ -177,11 +223,17 @@ async fn the_console_needs_its_secret_and_no_route_ends_it() {
     let send = async |method: &str, url: String| {
         let (address, target) = url.trim_start_matches("http://").split_once('/').unwrap();
         let mut stream = std::net::TcpStream::connect(address).unwrap();
-        let head = format!("{method} /{target} HTTP/1.0\r\ncontent-type: application/json\r\ncontent-length: 2\r\n\r\n{{}}");
+        let head = format!(
+            "{method} /{target} HTTP/1.0\r\ncontent-type: application/json\r\ncontent-length: 2\r\n\r\n{{}}"
+        );
         std::io::Write::write_all(&mut stream, head.as_bytes()).unwrap();
         std::io::read_to_string(stream).unwrap()
     };
-    for refused in [format!("{bare}/api/v1/status"), format!("{bare}/console/"), format!("{root}0/api/v1/status")] {
+    for refused in [
+        format!("{bare}/api/v1/status"),
+        format!("{bare}/console/"),
+        format!("{root}0/api/v1/status"),
+    ] {
         assert!(send("GET", refused).await.contains(" 401 "));
     }
     for (path, shown) in [
@@ -205,7 +257,9 @@ async fn the_console_needs_its_secret_and_no_route_ends_it() {
         if path.ends_with("/watch") || path.ends_with("/observe") || path.ends_with("/backups/now") {
             continue;
         }
-        let parts = path.split('/').map(|part| if part.starts_with('{') { "7" } else { part });
+        let parts = path
+            .split('/')
+            .map(|part| if part.starts_with('{') { "7" } else { part });
         let path = parts.collect::<Vec<_>>().join("/");
         for method in item.as_object().unwrap().keys() {
             let answer = send(&method.to_uppercase(), format!("{root}{path}")).await;

@@ -49,7 +49,14 @@ impl Worker {
 
     /// Returns `None` for the errors that a fault of the owner explains.
     fn checked<T>(&self, result: Result<T, Error>) -> Option<T> {
-        let passing = ["outcome_unknown", "no_quorum", "timeout", "not_ready", "shutting_down", "overloaded"];
+        let passing = [
+            "outcome_unknown",
+            "no_quorum",
+            "timeout",
+            "not_ready",
+            "shutting_down",
+            "overloaded",
+        ];
         let noted = result.inspect_err(|error| {
             assert!(passing.contains(&error.code()), "{error}");
             self.note(json!({ "failed": error.to_string() }));
@@ -60,22 +67,38 @@ impl Worker {
     /// Reads and writes a number. The key changes every few seconds, which keeps the search for an order short.
     async fn register(&self) {
         let mut pace = pace();
-        for turn in 0_i64.. {
+        for count in 0_i64.. {
             pace.tick().await;
-            let (called, value) = (now(), (i64::from(self.id) * 10_000 + turn) * 10_000);
-            let (key, kind) = (called >> 31, ["increment", "get", "put", "increment"][usize::try_from(turn % 4).unwrap()]);
+            let (called, value) = (now(), (i64::from(self.id) * 10_000 + count) * 10_000);
+            let (key, kind) = (
+                called >> 31,
+                ["increment", "get", "put", "increment"][usize::try_from(count % 4).unwrap()],
+            );
             self.note(json!({ "called": called, "key": key, "kind": kind, "value": value }));
             let key = format!("register:{key}");
             let result = match kind {
-                "put" => self.db.put(&key, value.to_string()).await.map(|it| (None, it.revision)),
-                "increment" => self.db.increment(&key, 1).await.map(|it| (Some(it.value), it.revision)),
+                "put" => self
+                    .db
+                    .put(&key, value.to_string())
+                    .await
+                    .map(|it| (None, it.revision)),
+                "increment" => self
+                    .db
+                    .increment(&key, 1)
+                    .await
+                    .map(|it| (Some(it.value), it.revision)),
                 _ => self.db.get(&key).await.map(|it| {
-                    (it.data.as_ref().map(|it| concord_checks::register::number_of(it)), it.revision)
+                    (
+                        it.data.as_ref().map(|it| it.text().unwrap().parse().unwrap()),
+                        it.revision,
+                    )
                 }),
             };
             let is_unknown = result.as_ref().is_err_and(Error::may_have_written);
             match self.checked(result) {
-                Some((number, revision)) => self.note(json!({ "returned": now(), "number": number, "revision": revision })),
+                Some((number, revision)) => {
+                    self.note(json!({ "returned": now(), "number": number, "revision": revision }))
+                }
                 None if is_unknown => {}
                 None => self.note(json!({ "returned": now(), "not_applied": true })),
             }
@@ -90,9 +113,16 @@ impl Worker {
             pace.tick().await;
             let transfer = self.db.transaction(async |tx| {
                 let (from, to) = (tx.get(&accounts, "from").await?, tx.get(&accounts, "to").await?);
-                let (from, to, count) = (from.unwrap_or(0), to.unwrap_or(0), tx.get(&accounts, &own).await?.unwrap_or(0));
+                let (from, to, count) = (
+                    from.unwrap_or(0),
+                    to.unwrap_or(0),
+                    tx.get(&accounts, &own).await?.unwrap_or(0),
+                );
                 assert_eq!(from + to, 0);
-                assert!((done..=done + unknown).contains(&count), "{count} of {done} and {unknown}");
+                assert!(
+                    (done..=done + unknown).contains(&count),
+                    "{count} of {done} and {unknown}"
+                );
                 tx.put(&accounts, "from", &(from - 1))?;
                 tx.put(&accounts, "to", &(to + 1))?;
                 tx.put(&accounts, &own, &(count + 1))
@@ -100,7 +130,10 @@ impl Worker {
             let result = transfer.await;
             done += i64::from(result.is_ok());
             unknown += i64::from(result.as_ref().is_err_and(Error::may_have_written));
-            if !result.as_ref().is_err_and(|error| error.code() == "condition_failed") {
+            if !result
+                .as_ref()
+                .is_err_and(|error| error.code() == "condition_failed")
+            {
                 self.checked(result);
             }
         }
@@ -140,7 +173,10 @@ impl Worker {
     }
 
     async fn keep_own_lock(&self) {
-        let lock = self.db.lock(format!("of-{}", self.id)).ttl(Duration::from_secs(300));
+        let lock = self
+            .db
+            .lock(format!("of-{}", self.id))
+            .ttl(Duration::from_secs(300));
         loop {
             if let Some(guard) = self.checked(lock.acquire().await) {
                 guard.lost().await;
@@ -154,12 +190,29 @@ async fn work(root: &Path) {
     let mut stop = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate()).unwrap();
     let mut config = Config::at(root.join("data")).shared().request_timeout(TIMEOUT);
     // A takeover then replays little, also without optimization.
-    (config.log.segment_bytes, config.snapshot.after_entries, config.snapshot.log_entries_kept) = (1 << 20, 300, 0);
-    let db = eventually("the directory opens", async || Concord::open(config.clone()).await.ok()).await;
+    (
+        config.log.segment_bytes,
+        config.snapshot.after_entries,
+        config.snapshot.log_entries_kept,
+    ) = (1 << 20, 300, 0);
+    let db = eventually("the directory opens", async || {
+        Concord::open(config.clone()).await.ok()
+    })
+    .await;
     let log = File::options().append(true).open(root.join("history")).unwrap();
-    let worker = Worker { db, id: std::process::id(), log };
+    let worker = Worker {
+        db,
+        id: std::process::id(),
+        log,
+    };
     let all = async {
-        tokio::join!(worker.register(), worker.transfers(), worker.watch(), worker.contend(), worker.keep_own_lock())
+        tokio::join!(
+            worker.register(),
+            worker.transfers(),
+            worker.watch(),
+            worker.contend(),
+            worker.keep_own_lock()
+        )
     };
     let parent = rustix::process::getppid();
     let orphaned = async {
@@ -197,7 +250,9 @@ impl Drop for Workers {
 impl Workers {
     fn start_one(&mut self) {
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", NAME, "--nocapture"]).env(WORKER, &self.root);
+        command
+            .args(["--exact", NAME, "--nocapture"])
+            .env(WORKER, &self.root);
         let child = command.stdout(Stdio::null()).spawn().unwrap();
         self.running.insert(child.id().into(), child);
     }
@@ -210,36 +265,51 @@ impl Workers {
                 assert_eq!(child.try_wait().unwrap(), None, "a worker has failed");
             }
             while self.history.read_line(&mut self.partial).unwrap() > 0 && self.partial.ends_with('\n') {
-                self.lines.push(serde_json::from_str(&std::mem::take(&mut self.partial)).unwrap());
+                self.lines
+                    .push(serde_json::from_str(&std::mem::take(&mut self.partial)).unwrap());
             }
             self.lines[from..].iter().any(&fits).then_some(())
         })
         .await;
     }
 
-    async fn fault(&mut self, turn: u32) {
+    async fn fault(&mut self, count: u32) {
         let owner = eventually("a worker owns the directory", async || {
-            let record: Value = serde_json::from_slice(&fs::read(self.root.join("data/owner.json")).ok()?).ok()?;
-            let owner = record["process"].as_u64().filter(|_| record["is_starting"] == false);
+            let record: Value =
+                serde_json::from_slice(&fs::read(self.root.join("data/owner.json")).ok()?).ok()?;
+            let owner = record["process"]
+                .as_u64()
+                .filter(|_| record["is_starting"] == false);
             owner.filter(|owner| self.running.contains_key(owner))
         })
         .await;
-        let signal = |signal| kill_process(Pid::from_raw(owner.try_into().unwrap()).unwrap(), signal).unwrap();
-        if turn % 3 == 2 {
+        let signal =
+            |signal| kill_process(Pid::from_raw(owner.try_into().unwrap()).unwrap(), signal).unwrap();
+        if count % 3 == 2 {
             signal(Signal::STOP);
             let (since, named) = (now(), format!("(process {owner})"));
             // Some pauses outlast the timeout of the guests, and the others only the lease of the contended lock.
-            let names_owner = |line: &Value| line["failed"].as_str().is_some_and(|text| text.contains(&named));
-            match turn % 30 == 2 {
+            let names_owner =
+                |line: &Value| line["failed"].as_str().is_some_and(|text| text.contains(&named));
+            match count % 30 == 2 {
                 true => self.wait_for("a guest names its paused owner", names_owner).await,
-                false => eventually("time passes", async || (now() > since + u64::from(turn) * 12_000_000).then_some(())).await,
+                false => {
+                    eventually("time passes", async || {
+                        (now() > since + u64::from(count) * 12_000_000).then_some(())
+                    })
+                    .await
+                }
             }
             signal(Signal::CONT);
         } else {
-            signal(if turn % 3 == 0 { Signal::KILL } else { Signal::TERM });
+            signal(if count.is_multiple_of(3) {
+                Signal::KILL
+            } else {
+                Signal::TERM
+            });
             let child = self.running.get_mut(&owner).unwrap();
             let status = eventually("the owner ends", async || child.try_wait().unwrap()).await;
-            assert_eq!(status.success(), turn % 3 == 1, "{status}");
+            assert_eq!(status.success(), count % 3 == 1, "{status}");
             self.running.remove(&owner);
             self.start_one();
         }
@@ -255,7 +325,9 @@ fn operations(lines: &[Value]) -> Vec<Operation> {
         let number = |name: &str| usize::try_from(line[name].as_u64().unwrap()).unwrap();
         if let Some(called_at) = line["called"].as_u64() {
             let action = match line["kind"].as_str().unwrap() {
-                "put" => Action::Put { value: line["value"].as_i64().unwrap() },
+                "put" => Action::Put {
+                    value: line["value"].as_i64().unwrap(),
+                },
                 "increment" => Action::Increment { delta: 1 },
                 _ => Action::Get,
             };
@@ -271,7 +343,8 @@ fn operations(lines: &[Value]) -> Vec<Operation> {
             });
         } else if line["returned"].is_u64() {
             let operation = &mut all[open[&number("process")]];
-            (operation.returned_at, operation.revision) = (line["returned"].as_u64(), line["revision"].as_u64());
+            (operation.returned_at, operation.revision) =
+                (line["returned"].as_u64(), line["revision"].as_u64());
             operation.outcome = match (operation.action, line["number"].as_i64()) {
                 _ if line["not_applied"] == true => Outcome::Never,
                 (Action::Get, found) => Outcome::Value(found),
@@ -298,21 +371,39 @@ async fn eight_processes_stay_linearizable_through_a_hundred_faults_of_the_owner
         lines: Vec::new(),
     };
     (0..8).for_each(|_| workers.start_one());
-    for turn in 0..100 {
-        workers.fault(turn).await;
-        if turn % 10 == 9 {
-            workers.wait_for("the lock is held again", |line| line["held"].is_array()).await;
-            workers.wait_for("the watches continue", |line| line["watched"].is_u64()).await;
+    for count in 0..100 {
+        workers.fault(count).await;
+        if count % 10 == 9 {
+            workers
+                .wait_for("the lock is held again", |line| line["held"].is_array())
+                .await;
+            workers
+                .wait_for("the watches continue", |line| line["watched"].is_u64())
+                .await;
         }
     }
     let operations = operations(&workers.lines);
     linearizability::check(&operations).unwrap();
-    let held = workers.lines.iter().filter_map(|line| serde_json::from_value(line["held"].clone()).ok());
+    let held = workers
+        .lines
+        .iter()
+        .filter_map(|line| serde_json::from_value(line["held"].clone()).ok());
     let mut held: Vec<[u64; 3]> = held.collect();
     held.sort_unstable();
     for pair in held.windows(2) {
-        assert!(pair[0][1] < pair[1][0] && pair[0][2] < pair[1][2], "two holders: {pair:?}");
+        assert!(
+            pair[0][1] < pair[1][0] && pair[0][2] < pair[1][2],
+            "two holders: {pair:?}"
+        );
     }
-    let watched = workers.lines.iter().filter(|line| line["watched"].is_u64()).count();
-    eprintln!("{} operations, {} holders, {watched} events", operations.len(), held.len());
+    let watched = workers
+        .lines
+        .iter()
+        .filter(|line| line["watched"].is_u64())
+        .count();
+    eprintln!(
+        "{} operations, {} holders, {watched} events",
+        operations.len(),
+        held.len()
+    );
 }

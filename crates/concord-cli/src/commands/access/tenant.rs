@@ -15,7 +15,7 @@ use crate::session::Session;
 
 /// `concord tenant ...`
 pub(crate) async fn run(
-    Session { db, client, out }: &mut Session,
+    Session { db, client, out, .. }: &mut Session,
     command: &TenantCommand,
 ) -> Result<(), CliError> {
     match command {

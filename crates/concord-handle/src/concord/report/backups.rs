@@ -217,7 +217,11 @@ pub(super) async fn remove(backups: &Backups<'_>, name: String) -> Result<Remove
     Ok(RemovedAnswer { name })
 }
 
-pub(super) async fn clean_up(backups: &Backups<'_>, keep: KeepBackups, dry_run: bool) -> Result<CleanUpAnswer, Error> {
+pub(super) async fn clean_up(
+    backups: &Backups<'_>,
+    keep: KeepBackups,
+    dry_run: bool,
+) -> Result<CleanUpAnswer, Error> {
     let cleaned = backups.clean_up(keep, dry_run).await?;
     Ok(CleanUpAnswer {
         removed: cleaned.removed,

@@ -99,7 +99,11 @@ impl<'a> BrowsedBody<'a> {
     }
 }
 
-pub(super) async fn browse(node: &LocalNode, params: BrowseRequest, plan: ReadPlan) -> Result<Reported, Error> {
+pub(super) async fn browse(
+    node: &LocalNode,
+    params: BrowseRequest,
+    plan: ReadPlan,
+) -> Result<Reported, Error> {
     let cursor = params.cursor.as_deref().map(str::parse::<Cursor>);
     let cursor = cursor.transpose().map_err(Error::from)?;
     let mut request = request_of(params)?;

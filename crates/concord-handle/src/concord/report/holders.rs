@@ -19,8 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Reported, json};
 use crate::error::Error;
-use crate::recipes::Holder;
-use crate::recipes::name::{Kind, Place};
+use crate::recipe_name::{Kind, Place};
 
 /// The maximum number of leases on a page with holders.
 pub const HOLDERS_MAX: usize = 1_000;
@@ -81,10 +80,17 @@ impl LeaseHolder {
     }
 }
 
-pub(super) async fn of_leases(node: &LocalNode, leases: &[LeaseId], plan: ReadPlan) -> Result<Reported, Error> {
+pub(super) async fn of_leases(
+    node: &LocalNode,
+    leases: &[LeaseId],
+    plan: ReadPlan,
+) -> Result<Reported, Error> {
     let seen = node.view((), |()| Read::Lease, &plan).await?;
     room::enter(PAGE_ROOM_BYTES).await?;
-    let holders = leases.iter().take(HOLDERS_MAX).map(|id| LeaseHolder::of(*id, &seen));
+    let holders = leases
+        .iter()
+        .take(HOLDERS_MAX)
+        .map(|id| LeaseHolder::of(*id, &seen));
     json(&holders.collect::<Vec<_>>(), None)
 }
 
@@ -117,21 +123,21 @@ pub struct NameBody {
 
 impl NameBody {
     /// Returns a name with its first known client.
-    pub fn new(name: &str, holder: &Holder) -> Self {
+    pub fn new(name: &str, holder: &Record) -> Self {
         Self {
             name: name.to_owned(),
-            lease: holder.lease.get(),
-            token: holder.token.get(),
+            lease: holder.lease.map_or(0, LeaseId::get),
+            token: holder.create_revision.get(),
             waiting: 0,
             etcd: false,
         }
     }
 
     /// Adds a further client.
-    pub fn join(&mut self, holder: &Holder) {
+    pub fn join(&mut self, holder: &Record) {
         self.waiting = self.waiting.saturating_add(1);
-        if holder.token.get() < self.token {
-            (self.lease, self.token) = (holder.lease.get(), holder.token.get());
+        if holder.create_revision.get() < self.token {
+            (self.lease, self.token) = (holder.lease.map_or(0, LeaseId::get), holder.create_revision.get());
         }
     }
 }
@@ -196,19 +202,17 @@ pub(super) async fn names(
     let list = move || {
         let (mut found, mut has_more) = (BTreeMap::<String, [Option<NameBody>; 2]>::new(), false);
         each_client(&seen, kind, &mut |name, etcd, record| {
-            if !name.starts_with(&prefix) || after.as_ref().is_some_and(|after| name <= *after)
-            {
+            if !name.starts_with(&prefix) || after.as_ref().is_some_and(|after| name <= *after) {
                 return;
             }
-            let holder = Holder::new(record);
             let [own, of_etcd] = found.entry(name.clone()).or_default();
             let slot = if etcd { of_etcd } else { own };
             match slot {
-                Some(body) => body.join(&holder),
+                Some(body) => body.join(&record),
                 None => {
                     *slot = Some(NameBody {
                         etcd,
-                        ..NameBody::new(&name, &holder)
+                        ..NameBody::new(&name, &record)
                     })
                 }
             }

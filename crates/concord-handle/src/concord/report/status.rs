@@ -234,7 +234,10 @@ pub struct MembersAnswer {
 
 impl MembersAnswer {
     pub(super) fn of(status: &NodeStatus) -> Self {
-        let members = status.members.iter().map(|member| MemberBody::new(member, status.leader));
+        let members = status
+            .members
+            .iter()
+            .map(|member| MemberBody::new(member, status.leader));
         Self {
             members: members.collect(),
         }

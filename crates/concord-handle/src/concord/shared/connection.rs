@@ -138,7 +138,11 @@ pub(super) async fn serve(
 
 impl Connection {
     /// Returns `None` if the guest has left, stalls or has sent garbage.
-    async fn run(&mut self, stream: impl AsyncRead + AsyncWrite, mut must_close: watch::Receiver<bool>) -> Option<()> {
+    async fn run(
+        &mut self,
+        stream: impl AsyncRead + AsyncWrite,
+        mut must_close: watch::Receiver<bool>,
+    ) -> Option<()> {
         let (reader, mut writer) = tokio::io::split(stream);
         let mut requests = pin!(stream::unfold(BufReader::new(reader), |mut reader| async move {
             Some((read_request(&mut reader).await?, reader))
@@ -191,24 +195,35 @@ impl Connection {
             }
             Step::Next | Step::Cancel => match self.open.remove(&id) {
                 Some(Open::Idle(more)) if step == Step::Next => (0, next(id, more).boxed()),
-                Some(Open::Running(work)) => return Some(work.abort()),
+                Some(Open::Running(work)) => {
+                    work.abort();
+                    return Some(());
+                }
                 Some(Open::Idle(_)) | None => return Some(()),
             },
         };
         self.calls_bytes += bytes;
         if step == Step::Call {
-            self.running.push(work.map(move |done| (bytes, Some(done))).boxed());
+            self.running
+                .push(work.map(move |done| (bytes, Some(done))).boxed());
             return Some(());
         }
         let (work, abort) = abortable(work);
-        self.running.push(work.map(move |done| (bytes, done.ok())).boxed());
+        self.running
+            .push(work.map(move |done| (bytes, done.ok())).boxed());
         // Two watches with one id are garbage.
         self.open.insert(id, Open::Running(abort)).is_none().then_some(())
     }
 
     fn finish(&mut self, bytes: usize, done: Option<Done>) {
         self.calls_bytes -= bytes;
-        let Some(Done { id, answer, more, seat }) = done else {
+        let Some(Done {
+            id,
+            answer,
+            more,
+            seat,
+        }) = done
+        else {
             return;
         };
         if let (Some(_), Some(more)) = (self.open.remove(&id), more) {
@@ -239,37 +254,60 @@ async fn answer(id: u32, node: LocalNode, call: Bytes, upload: Upload) -> Done {
         upload.finish(call.len()).await?;
         match call.is_empty() {
             true => Ok((call, None)),
-            false => answer_call(node, call).await.map(|Answered { first, more }| (first, more)),
+            false => answer_call(node, call)
+                .await
+                .map(|Answered { first, more }| (first, more)),
         }
     };
     let (answer, more, seat) = match room::scope(work).await {
         (Ok((first, more)), seat) => (Ok(first), more, seat),
         (Err(error), seat) => (Err(error), None, seat),
     };
-    Done { id, answer, more, seat }
+    Done {
+        id,
+        answer,
+        more,
+        seat,
+    }
 }
 
 async fn next(id: u32, mut more: More) -> Done {
     let ended = || Err(Error::new(ErrorKind::NotReady, "the stream has ended"));
     let (answer, seat) = (more.next().await.unwrap_or_else(ended), None);
     let more = answer.is_ok().then_some(more);
-    Done { id, answer, more, seat }
+    Done {
+        id,
+        answer,
+        more,
+        seat,
+    }
 }
 
 /// Reads a request. A large one first waits for its memory, and is skipped if it gets none.
 async fn read_request(reader: &mut (impl AsyncRead + Unpin)) -> Option<Request> {
     let mut head = [0; CALL_HEAD_BYTES];
     reader.read_exact(&mut head).await.ok()?;
-    let [id, millis, length] = <[[u8; 4]; 3]>::try_from(head.as_chunks().0).ok()?.map(u32::from_be_bytes);
+    let [id, millis, length] = <[[u8; 4]; 3]>::try_from(head.as_chunks().0)
+        .ok()?
+        .map(u32::from_be_bytes);
     let (length, mut upload) = (usize::try_from(length).ok()?, Upload::default());
     let reserved = match length {
-        ..=BODY_SMALL_BYTES => Ok(()),
+        _ if length <= BODY_SMALL_BYTES => Ok(()),
         ..=REQUEST_BYTES_MAX => room::scope(upload.reserve(length)).await.0,
-        _ => Err(Error::new(ErrorKind::ValueTooLarge, format!("the call is over {BODY_BYTES_MAX} bytes"))),
+        _ => Err(Error::new(
+            ErrorKind::ValueTooLarge,
+            format!("the call is over {BODY_BYTES_MAX} bytes"),
+        )),
     };
-    let (mut body, mut left) = (Vec::with_capacity(reserved.as_ref().map_or(0, |()| length)), length);
+    let (mut body, mut left) = (
+        Vec::with_capacity(reserved.as_ref().map_or(0, |()| length)),
+        length,
+    );
     while left > 0 {
-        let (start, count) = (if reserved.is_ok() { body.len() } else { 0 }, left.min(BODY_SMALL_BYTES));
+        let (start, count) = (
+            if reserved.is_ok() { body.len() } else { 0 },
+            left.min(BODY_SMALL_BYTES),
+        );
         body.resize(start + count, 0);
         let piece = reader.read_exact(body.get_mut(start..)?);
         match length > BODY_SMALL_BYTES {

@@ -98,7 +98,8 @@ impl Directory {
     pub(super) fn record(&self) -> Record {
         let file = fs::File::open(self.0.join(RECORD)).ok();
         let text = file.and_then(|file| io::read_to_string(io::Read::take(file, RECORD_BYTES_MAX)).ok());
-        text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
+        text.and_then(|text| serde_json::from_str(&text).ok())
+            .unwrap_or_default()
     }
 
     pub(super) fn is_starting(&self) -> bool {
@@ -110,15 +111,19 @@ impl Directory {
         let (record, identity) = (self.record(), node_files(&self.0, &OsDisk).join("identity"));
         let is_forbidden = |error: io::Error| error.kind() == io::ErrorKind::PermissionDenied;
         let ids = record.node_id.zip(config.node_id.map(|id| id.get()));
-        let (kind, reason) = if os::is_root_in_foreign(&identity) || os::check_writable(&identity).is_err_and(is_forbidden) {
+        let (kind, reason) = if os::is_root_in_foreign(&identity)
+            || os::check_writable(&identity).is_err_and(is_forbidden)
+        {
             let reason = "its files belong to another user: run this process as that user";
             (OpenErrorKind::Refused, reason.to_owned())
         } else if record.machine_version > MachineVersion::NEWEST.get() {
             let (found, known) = (record.machine_version, MachineVersion::NEWEST.get());
-            let reason = format!("it has machine version {found}, and this release supports {known}: upgrade it");
+            let reason =
+                format!("it has machine version {found}, and this release supports {known}: upgrade it");
             (OpenErrorKind::NewerVersion, reason)
         } else if record.is_member && role == Role::Command {
-            let reason = "it belongs to the member of a cluster, which a command never runs: start its program";
+            let reason =
+                "it belongs to the member of a cluster, which a command never runs: start its program";
             (OpenErrorKind::Refused, reason.to_owned())
         } else if record.is_member && !is_member(config) {
             let reason = format!(
@@ -132,7 +137,10 @@ impl Directory {
         } else {
             return Ok(());
         };
-        Err(self.error(kind, format!("this process cannot be its owner, because {reason}")))
+        Err(self.error(
+            kind,
+            format!("this process cannot be its owner, because {reason}"),
+        ))
     }
 
     /// Names the owner. `process` is its id as the system shows it to this process.
@@ -140,7 +148,9 @@ impl Directory {
         let (path, own_id) = (self.0.display(), self.record().process);
         match process {
             Some(id) => format!("the owner of {path} (process {id})"),
-            None => format!("the owner of {path} (last known as process {own_id}, in its own container if it has one)"),
+            None => format!(
+                "the owner of {path} (last known as process {own_id}, in its own container if it has one)"
+            ),
         }
     }
 

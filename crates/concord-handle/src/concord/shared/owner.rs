@@ -45,7 +45,8 @@ pub(super) async fn open(config: &Config, role: Role, lock: Lock) -> Result<Loca
     }
     opened.map_err(|error| match (role, &error) {
         (Role::Command, OpenError::PeersMissing { .. }) => {
-            let reason = "it belongs to the member of a cluster, which a command never runs: start its program";
+            let reason =
+                "it belongs to the member of a cluster, which a command never runs: start its program";
             directory.error(OpenErrorKind::Refused, reason)
         }
         _ => error,
@@ -56,7 +57,9 @@ pub(super) async fn open(config: &Config, role: Role, lock: Lock) -> Result<Loca
 pub(super) async fn stopped(node: &LocalNode) -> StopReason {
     let mut stopped = node.stopped();
     let reason = stopped.wait_for(Option::is_some).await.ok();
-    reason.and_then(|reason| reason.clone()).unwrap_or(StopReason::Shutdown)
+    reason
+        .and_then(|reason| reason.clone())
+        .unwrap_or(StopReason::Shutdown)
 }
 
 /// The interface for guests. It binds only when the node runs, and so holds both locks.
@@ -130,7 +133,9 @@ fn guests_max(node: &LocalNode) -> usize {
     let by_memory = memory.map(|bytes| MemoryPlan::of(bytes).requests_bytes / GUEST_BYTES as u64);
     let by_files = concord_raft::os::open_files_max().map(|files| files / 2);
     let limits = by_memory.into_iter().chain(by_files);
-    limits.filter_map(|limit| limit.try_into().ok()).fold(GUESTS_MAX, usize::min)
+    limits
+        .filter_map(|limit| limit.try_into().ok())
+        .fold(GUESTS_MAX, usize::min)
 }
 
 /// The running interface, as the node sees it.
@@ -222,12 +227,14 @@ impl Owner {
             match accepted {
                 Ok(mut stream) if connections.len() >= self.guests_max => {
                     let most = self.guests_max;
-                    let message = format!("its owner has {most} guests, which is the limit of its memory and files");
+                    let message =
+                        format!("its owner has {most} guests, which is the limit of its memory and files");
                     connection::refuse(&mut stream, &Error::new(ErrorKind::Overloaded, message)).await;
                 }
                 Ok(stream) => {
                     let origin = os::peer(&stream).map(|(user, process)| Origin::of_guest(user, process));
-                    let serve = connection::serve(self.node.clone(), stream, self.role, must_close.subscribe());
+                    let serve =
+                        connection::serve(self.node.clone(), stream, self.role, must_close.subscribe());
                     connections.spawn(concord_audit::scope(origin, serve));
                 }
                 Err(error) => {

@@ -49,16 +49,27 @@ fn guests(owner: &Concord) -> usize {
 /// Returns a connection that the owner has greeted.
 async fn raw(path: &Path) -> os::Stream {
     let mut stream = os::connect(path, SOCKET).await.unwrap();
-    SocketLink::default().greet(&mut stream, false).await.unwrap().unwrap();
+    SocketLink::default()
+        .greet(&mut stream, false)
+        .await
+        .unwrap()
+        .unwrap();
     stream
 }
 
 #[tokio::test]
 async fn a_guest_keeps_its_writes_watch_mirror_and_lock_through_two_handovers() {
     let dir = tempfile::tempdir().unwrap();
-    let (first, second, third) = (open(dir.path()).await, open(dir.path()).await, open(dir.path()).await);
+    let (first, second, third) = (
+        open(dir.path()).await,
+        open(dir.path()).await,
+        open(dir.path()).await,
+    );
     assert!(!first.is_guest() && second.is_guest() && third.is_guest());
-    let mut watchers = [second.watch().key("n").await.unwrap(), third.watch().key("n").await.unwrap()];
+    let mut watchers = [
+        second.watch().key("n").await.unwrap(),
+        third.watch().key("n").await.unwrap(),
+    ];
     let mirror = second.mirror::<i64>("n").await.unwrap();
     let held = second.lock("l").ttl(PATIENCE).acquire().await.unwrap();
     let other = third.lock("m").ttl(PATIENCE).acquire().await.unwrap();
@@ -77,17 +88,29 @@ async fn a_guest_keeps_its_writes_watch_mirror_and_lock_through_two_handovers() 
             assert_eq!(batch.events[0].record.as_ref().unwrap().version, version);
         }
     }
-    assert_eq!(mirror.reached(third.revision()).await.unwrap().get("").unwrap(), Some(&40));
+    assert_eq!(
+        mirror.reached(third.revision()).await.unwrap().get("").unwrap(),
+        Some(&40)
+    );
 
     // The guest that has taken over has the methods of a node, releases its lock, and hands over in turn.
-    let (owner, last, name) = if third.is_guest() { (second, third, "l") } else { (third, second, "m") };
+    let (owner, last, name) = if third.is_guest() {
+        (second, third, "l")
+    } else {
+        (third, second, "m")
+    };
     assert!(owner.status().is_ok() && last.status().is_err());
     owner.shutdown().await.unwrap();
     assert_eq!(owner.stopped().await.unwrap(), StopReason::Shutdown);
     assert_eq!(owner.get("n").await.unwrap_err().kind(), ErrorKind::ShuttingDown);
     assert!(last.lock(name).try_acquire().await.unwrap().is_some());
     last.shutdown().await.unwrap();
-    Concord::open(Config::at(dir.path())).await.unwrap().shutdown().await.unwrap();
+    Concord::open(Config::at(dir.path()))
+        .await
+        .unwrap()
+        .shutdown()
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
@@ -144,7 +167,11 @@ async fn the_socket_admits_those_who_may_write_the_directory() {
 #[tokio::test(start_paused = true)]
 async fn a_held_lock_without_an_answer_is_never_taken_and_its_holder_is_named() {
     let dir = tempfile::tempdir().unwrap();
-    let lock = Directory::open(dir.path(), Role::Program).unwrap().lock().unwrap().unwrap();
+    let lock = Directory::open(dir.path(), Role::Program)
+        .unwrap()
+        .lock()
+        .unwrap()
+        .unwrap();
     let refusal = async || {
         let refused = Concord::open(config(dir.path())).await.unwrap_err();
         assert_eq!(refused.kind(), OpenErrorKind::InUse);
@@ -154,7 +181,10 @@ async fn a_held_lock_without_an_answer_is_never_taken_and_its_holder_is_named() 
     assert!(refusal().await.contains("another machine"));
     let _paused = os::Listener::bind(dir.path(), SOCKET).unwrap();
     let said = refusal().await;
-    assert!(said.contains(&format!("(process {}) has not answered", std::process::id())), "{said}");
+    assert!(
+        said.contains(&format!("(process {}) has not answered", std::process::id())),
+        "{said}"
+    );
     assert!(dir.path().join(SOCKET).exists() && !dir.path().join("identity").exists());
 }
 
@@ -163,23 +193,36 @@ async fn a_guest_that_cannot_run_the_node_leaves_the_lock_alone_and_says_why() {
     let dir = tempfile::tempdir().unwrap();
     let peers = PeerConfig::new("127.0.0.1:0", Secret::new("only for the tests of this file"));
     let member = config(dir.path()).peers(peers);
-    let (owner, guest) = (Concord::open(member.clone()).await.unwrap(), open(dir.path()).await);
+    let (owner, guest) = (
+        Concord::open(member.clone()).await.unwrap(),
+        open(dir.path()).await,
+    );
     let node_id = owner.node_id();
     guest.put("n", 1).await.unwrap();
     owner.shutdown().await.unwrap();
     until(async || {
-        let error = guest.put("n", 2).timeout(Duration::from_millis(100)).await.unwrap_err();
+        let error = guest
+            .put("n", 2)
+            .timeout(Duration::from_millis(100))
+            .await
+            .unwrap_err();
         !error.may_have_written() && error.message().contains("settings for peers")
     })
     .await;
-    let refused = Concord::open_for_command(Config::at(dir.path())).await.unwrap_err();
+    let refused = Concord::open_for_command(Config::at(dir.path()))
+        .await
+        .unwrap_err();
     assert!(refused.to_string().contains("a command never runs"), "{refused}");
     let owner = Concord::open(member).await.unwrap();
     assert_eq!((owner.node_id(), number(&guest, "n").await), (node_id, 1));
     owner.shutdown().await.unwrap();
     guest.shutdown().await.unwrap();
 
-    fs::write(dir.path().join(RECORD), r#"{"machine_version":255,"of_a_later_release":1}"#).unwrap();
+    fs::write(
+        dir.path().join(RECORD),
+        r#"{"machine_version":255,"of_a_later_release":1}"#,
+    )
+    .unwrap();
     let refused = Concord::open(config(dir.path())).await.unwrap_err();
     assert_eq!(refused.kind(), OpenErrorKind::NewerVersion);
 }
@@ -231,7 +274,9 @@ async fn tokens_apply_before_and_after_a_takeover_and_the_audit_log_names_the_gu
     guest.shutdown().await.unwrap();
 
     let files = fs::read_dir(dir.path().join("audit")).unwrap();
-    let log: String = files.filter_map(|file| fs::read_to_string(file.unwrap().path()).ok()).collect();
+    let log: String = files
+        .filter_map(|file| fs::read_to_string(file.unwrap().path()).ok())
+        .collect();
     let user = fs::metadata(dir.path()).unwrap().uid();
     let named = format!(r#""guest":{{"user":{user},"process":{}}}"#, std::process::id());
     let puts: Vec<bool> = (log.lines().filter(|line| line.contains(r#""operation":"put""#)))
@@ -256,7 +301,12 @@ async fn garbage_and_a_guest_that_stops_reading_end_only_their_own_connections()
     // No step, an unknown step, a token beyond the end, and a length of 4 GiB without its bytes.
     let head = |length: u32| [[0, 0, 0, 1], [0, 0, 1, 0], length.to_be_bytes()].concat();
     let mut streams = Vec::new();
-    for (length, body) in [(0, &b""[..]), (3, b"\x09\0\0"), (4, b"\0\xff\xffx"), (u32::MAX, b"x")] {
+    for (length, body) in [
+        (0, &b""[..]),
+        (3, b"\x09\0\0"),
+        (4, b"\0\xff\xffx"),
+        (u32::MAX, b"x"),
+    ] {
         let mut stream = raw(dir.path()).await;
         stream.write_all(&[&head(length), body].concat()).await.unwrap();
         streams.push(stream);
@@ -264,11 +314,18 @@ async fn garbage_and_a_guest_that_stops_reading_end_only_their_own_connections()
     let (mut deaf, mut calls) = (raw(dir.path()).await, Vec::new());
     let plan = ReadPlan::new(concord_core::options::ReadConsistency::Leader, PATIENCE);
     let plan = (plan.consistency, (plan.min_revision, plan.max_staleness));
-    let get = (2_u64, (plan, (crate::Key::new("large").unwrap(), None::<crate::Revision>))).to_wire();
+    let get = (
+        2_u64,
+        (plan, (crate::Key::new("large").unwrap(), None::<crate::Revision>)),
+    )
+        .to_wire();
     (1..200).for_each(|id| Step::Call.write(id, PATIENCE, None, &get, &mut calls));
     deaf.write_all(&calls).await.unwrap();
 
-    assert_eq!(guest.get("large").await.unwrap().data.unwrap().value.bytes()[..], value[..]);
+    assert_eq!(
+        guest.get("large").await.unwrap().data.unwrap().bytes()[..],
+        value[..]
+    );
     until(async || guests(&owner) == 1).await;
     assert_eq!(guest.increment("n", 1).await.unwrap().value, 1);
     guest.shutdown().await.unwrap();
@@ -278,7 +335,9 @@ async fn garbage_and_a_guest_that_stops_reading_end_only_their_own_connections()
 #[tokio::test]
 async fn the_memory_of_the_node_limits_its_guests() {
     let dir = tempfile::tempdir().unwrap();
-    let owner = Concord::open(config(dir.path()).memory_bytes(128 << 20)).await.unwrap();
+    let owner = Concord::open(config(dir.path()).memory_bytes(128 << 20))
+        .await
+        .unwrap();
     assert_eq!(owner.running().connections("guests"), Some((0, 32)));
     let mut streams = Vec::new();
     for _ in 0..32 {
@@ -322,7 +381,10 @@ async fn a_watch_ends_with_an_error_if_the_next_owner_has_another_store() {
     fs::remove_file(&link).unwrap();
     std::os::unix::fs::symlink(other.path(), &link).unwrap();
     old.shutdown().await.unwrap();
-    assert_eq!(watcher.next().await.unwrap().unwrap_err().kind(), ErrorKind::FutureRevision);
+    assert_eq!(
+        watcher.next().await.unwrap().unwrap_err().kind(),
+        ErrorKind::FutureRevision
+    );
     guest.shutdown().await.unwrap();
     new.shutdown().await.unwrap();
 }
@@ -347,13 +409,21 @@ fn the_bytes_of_reports_stay() {
         Report::Size,
         Report::Health,
         Report::Browse(browse),
-        Report::Held { is_election: true, page, limit: 2 },
+        Report::Held {
+            is_election: true,
+            page,
+            limit: 2,
+        },
         Report::Holders(vec![concord_core::ids::LeaseId::new(9)]),
         Report::Backups,
         Report::CreateBackup(strong),
         Report::VerifyBackup(name()),
         Report::RemoveBackup(name()),
-        Report::CleanUpBackups { count: Some(3), days: None, dry_run: true },
+        Report::CleanUpBackups {
+            count: Some(3),
+            days: None,
+            dry_run: true,
+        },
         Report::StreamBackup(strong),
     ];
     assert_eq!(

@@ -15,7 +15,10 @@ use crate::respond::error::ApiResult;
 
 /// Returns the holder of a lock of etcd and the first of its waiting clients, without their values.
 pub(crate) async fn show_of_etcd(app: &App, name: String, common: &ReadParams) -> ApiResult {
-    let ((seen, search), wanted) = (all_keys(app.concord.node()?, app.plan(common)?).await?, Some((name.clone(), true)));
+    let ((seen, search), wanted) = (
+        all_keys(app.concord.node()?, app.plan(common)?).await?,
+        Some((name.clone(), true)),
+    );
     let (revision, range) = (
         seen.view().revision(),
         KeyRange::prefix(format!("{name}/").into_bytes()),

@@ -61,7 +61,7 @@ impl Kind {
 }
 
 /// Returns the part of a recipe's key that all names of its kind and tenant share, such as `lock:` or `acme:lock:`.
-pub(super) fn root_of(key: &Key) -> &[u8] {
+pub(crate) fn root_of(key: &Key) -> &[u8] {
     let key = key.as_bytes();
     let is_common = Kind::ALL
         .iter()
