@@ -7,6 +7,7 @@ mod backups;
 mod bench;
 mod compare;
 mod contexts;
+#[cfg(target_os = "linux")]
 mod directory;
 mod encryption;
 #[cfg(feature = "etcd")]

@@ -81,7 +81,7 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
     let _held = db.lock("report").acquire().await.unwrap();
     ok(dir, "put k two");
     assert_eq!(db.get("k").await.unwrap().data.unwrap().text(), Some("two"));
-    ok(dir, &format!("rollback k --to {first} --yes"));
+    ok(dir, &format!("rollback k --to-revision {first} --yes"));
     for (line, printed) in [
         ("get k", "one"),
         ("export k", r#""key":"k""#),
@@ -107,6 +107,7 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
             .success()
     );
     fails(dir, "get k --endpoints 127.0.0.1:1", "cannot be combined");
+    fails(dir, "top --once", "needs the metrics");
     fails(dir, "audit status", "not available with --dir");
     let token = root.path().join("token");
     std::fs::write(&token, ok(dir, "token create --role viewer")).unwrap();
@@ -118,7 +119,7 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
 
     // The watch outlasts the program, runs the node meanwhile, and gives it to the next program.
     let from = db.revision().next().to_string();
-    let mut watch = Running::start(dir, &["watch", "w", "--from", &from]);
+    let mut watch = Running::start(dir, &["watch", "w", "--from-revision", &from]);
     db.put("w", "before").await.unwrap();
     assert!(watch.line().contains("before"));
     db.shutdown().await.unwrap();
@@ -134,6 +135,13 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
     drop(watch);
     db.shutdown().await.unwrap();
     assert_eq!(ok(dir, "get w"), "after\n");
+    // The command is the owner here. Its child has neither its locks nor its sockets.
+    let inherited = ok(dir, "lock l -- ls -l /proc/self/fd");
+    assert!(inherited.contains("/fd"), "{inherited}");
+    assert!(
+        !inherited.contains("/data/") && !inherited.contains("socket"),
+        "{inherited}"
+    );
 }
 
 #[tokio::test]

@@ -77,22 +77,17 @@ impl Worker {
             self.note(json!({ "called": called, "key": key, "kind": kind, "value": value }));
             let key = format!("register:{key}");
             let result = match kind {
-                "put" => self
-                    .db
-                    .put(&key, value.to_string())
-                    .await
-                    .map(|it| (None, it.revision)),
+                "put" => self.db.put(&key, value).await.map(|it| (None, it.revision)),
                 "increment" => self
                     .db
                     .increment(&key, 1)
                     .await
                     .map(|it| (Some(it.value), it.revision)),
-                _ => self.db.get(&key).await.map(|it| {
-                    (
-                        it.data.as_ref().map(|it| it.text().unwrap().parse().unwrap()),
-                        it.revision,
-                    )
-                }),
+                _ => self
+                    .db
+                    .get(&key)
+                    .await
+                    .map(|it| (it.data.as_ref().map(|it| it.to_doc().unwrap()), it.revision)),
             };
             let is_unknown = result.as_ref().is_err_and(Error::may_have_written);
             match self.checked(result) {
@@ -373,7 +368,7 @@ async fn eight_processes_stay_linearizable_through_a_hundred_faults_of_the_owner
     (0..8).for_each(|_| workers.start_one());
     for count in 0..100 {
         workers.fault(count).await;
-        if count % 10 == 9 {
+        for _ in (0..8).filter(|_| count % 5 == 4) {
             workers
                 .wait_for("the lock is held again", |line| line["held"].is_array())
                 .await;
