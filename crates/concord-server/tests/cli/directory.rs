@@ -135,6 +135,8 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
     drop(watch);
     db.shutdown().await.unwrap();
     assert_eq!(ok(dir, "get w"), "after\n");
+    let examined = concord().arg("doctor").arg(dir).output().unwrap();
+    assert!(examined.status.success() && !stdout(&examined).contains("not part of"));
     // The command is the owner here. Its child has neither its locks nor its sockets.
     let inherited = ok(dir, "lock l -- ls -l /proc/self/fd");
     assert!(inherited.contains("/fd"), "{inherited}");

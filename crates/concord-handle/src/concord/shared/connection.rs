@@ -1,7 +1,7 @@
 //! Answers the calls of one guest. `concord_remote::socket` has the format.
 //!
 //! A guest that sends too much or reads too little waits, or loses its connection. It holds at most [`GUEST_BYTES`] of
-//! small calls. Large calls and answers use the budget of all clients.
+//! small calls. Large calls and unsent answers use the budget of all clients.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -77,7 +77,7 @@ struct Connection {
     out: Vec<u8>,
     /// The number of bytes of `out` that were sent.
     sent: usize,
-    /// The memory of the large answers in `out`.
+    /// The memory of `out`, once that is large.
     seats: Vec<Seat>,
 }
 
@@ -235,9 +235,8 @@ impl Connection {
         }
         let (before, revision) = (self.out.len(), self.node.service().revision());
         write_frame(&mut self.out, id, revision, answer.as_ref().cloned());
-        let length = self.out.len() - before;
-        if length > ANSWER_SMALL_BYTES {
-            self.seats.extend(Seat::fit(seat, length));
+        if self.out.len() > ANSWER_SMALL_BYTES {
+            self.seats.extend(Seat::fit(seat, self.out.len() - before));
         }
     }
 

@@ -192,7 +192,7 @@ pub fn examine_with_keys(data_dir: &Path, disk: Arc<dyn Disk>, keys: EncryptionK
 }
 
 fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Examination) {
-    const OURS: [&str; 17] = [
+    const OURS: [&str; 20] = [
         LOCK,
         IDENTITY,
         RESTORING,
@@ -210,6 +210,10 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         "audit",
         "backups",
         "lost+found",
+        // Of processes that share the directory.
+        "OWNER",
+        "owner.json",
+        "owner.sock",
     ];
     for name in entries {
         let path = root.join(name);
