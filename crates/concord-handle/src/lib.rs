@@ -17,7 +17,10 @@ mod answer;
 mod concord;
 pub mod error;
 pub mod limits;
+#[cfg(feature = "embedded")]
+mod os;
 mod range_set;
+mod recipe_name;
 
 pub mod cluster;
 pub mod document;
