@@ -15,7 +15,7 @@ use crate::commands::data::{
 };
 use crate::commands::files::{cert, context, doctor, manual, recover};
 use crate::commands::options;
-use crate::commands::recipes::{election, hold, lease, registry};
+use crate::commands::recipes::{election, hold, lease, queue, registry};
 use crate::error::CliError;
 use crate::node::{self, NodeCommands};
 use crate::output::{self, Out};
@@ -237,6 +237,7 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
         | Command::Election(_)
         | Command::Registry(_)
         | Command::Query(_)
+        | Command::Queue(_)
         | Command::Subscription(_)
         | Command::Audit(_)
         | Command::Backup(_)
@@ -291,6 +292,7 @@ async fn ask(mut command: Command, client: Option<ClientArgs>) -> Result<(), Cli
         Command::Lock(args) => hold::lock(s, &args).await,
         Command::Election(command) => election::run(s, &command).await,
         Command::Registry(command) => registry::run(s, &command).await,
+        Command::Queue(command) => queue::run(s, &command).await,
         Command::Subscription(command) => subscription::run(s, &command).await,
         Command::Audit(command) => audit::run(s, &command).await,
         Command::Policy(command) => policy(s, &command, AclOrder::RoleFirst).await,
@@ -386,6 +388,7 @@ impl Command {
             Self::Lock(args) => Some(&args.client),
             Self::Election(command) => Some(command.client_args()),
             Self::Registry(command) => Some(command.client_args()),
+            Self::Queue(command) => Some(command.client_args()),
             Self::Subscription(command) => Some(command.client_args()),
             Self::Audit(command) => Some(command.client_args()),
             Self::Cluster(UnderCluster::Keep { client, .. } | UnderCluster::Recover { client, .. }) => {

@@ -36,6 +36,7 @@ mod ensure_index;
 mod index;
 mod index_value;
 mod query;
+mod table_indexes;
 
 mod changes;
 mod subscription;
@@ -49,6 +50,7 @@ mod node;
 mod remote;
 
 pub mod access;
+mod clock;
 mod cluster;
 mod recovery;
 pub mod tenants;
@@ -119,6 +121,7 @@ use crate::error::Error;
 /// | history | [changes](#recent-changes), [subscriptions](#subscriptions), [undo](#undo) |
 /// | start and stop | [a node](#an-embedded-node), [servers](#remote-servers), [shutdown](Concord::shutdown) |
 /// | administration | [tokens and roles](#tokens-and-roles), [members](#members-of-the-cluster), [recovery](#recovery-of-the-cluster), [tenants](#tenants), [audit log](#audit-log) |
+/// | work | [queues of jobs](#jobs), [the clock](#the-clock) |
 /// | coordination | [barriers](#barriers), [elections](#elections), [rate limiters](#rate-limiters), [services](#service-discovery), [read-write locks](#read-write-locks), [semaphores](#semaphores), [sequences](#sequences) |
 #[derive(Clone)]
 pub struct Concord(Backend);

@@ -18,6 +18,7 @@ mod concord;
 pub mod error;
 pub mod limits;
 mod range_set;
+mod shape;
 
 pub mod cluster;
 pub mod document;
@@ -31,6 +32,7 @@ pub mod watch;
 pub mod write;
 
 pub mod blocking;
+pub mod jobs;
 pub mod mirror;
 pub mod recipes;
 pub mod recovery;
@@ -62,6 +64,7 @@ pub use concord_node::{OpenError, config, telemetry, trace};
 pub use concord_remote::RemoteConfig;
 pub use concord_value::{Doc, ToDoc};
 pub use error::{Error, ErrorKind};
+pub use jobs::{Job, Queue, Schedule};
 pub use mirror::Mirror;
 pub use table::{KeyedTable, Table, Tx};
 pub use watch::Watcher;

@@ -95,6 +95,33 @@ pub const UPDATE_PAUSE_MAX: Duration = Duration::from_millis(64);
 /// How often `ensure_index` reads the progress of an index.
 pub const INDEX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+/// The longest id of a job.
+pub const JOB_ID_BYTES_MAX: usize = 255;
+
+/// The most attempts of a job. A larger number would need more bytes, which a full store refuses.
+pub const JOB_ATTEMPTS_MAX: u32 = 100;
+
+/// A job is dead when this many of its attempts have ended with the loss of their worker.
+pub const JOB_CRASHES_MAX: u32 = 3;
+
+/// The stored part of the error of a job.
+pub const JOB_ERROR_BYTES_MAX: usize = 512;
+
+/// The most jobs that one worker runs at a time.
+pub const JOB_CONCURRENCY_MAX: usize = 10_000;
+
+/// The most dead jobs on a page.
+pub const DEAD_JOBS_PAGE_MAX: usize = 100;
+
+/// The most queues in a list.
+pub const QUEUES_LISTED_MAX: usize = 1_000;
+
+/// The most schedules of a queue.
+pub const SCHEDULES_MAX: u64 = 1_000;
+
+/// The longest name of a schedule, and the longest cron expression.
+pub const SCHEDULE_TEXT_BYTES_MAX: usize = 200;
+
 /// The default limit of a mirror's size: its keys and values, and [`MIRROR_RECORD_BYTES`] for each record.
 pub const MIRROR_BYTES_DEFAULT: usize = 64 << 20;
 

@@ -11,9 +11,11 @@ mod id;
 mod keyed;
 mod many;
 mod migrate;
+mod pages;
 mod rows;
 #[cfg(test)]
 mod tests;
+mod time;
 mod transaction;
 mod watch;
 
@@ -41,23 +43,50 @@ pub use self::id::Id;
 pub use self::keyed::{KeyedRow, KeyedRows, KeyedTable};
 pub use self::many::{Clear, Cleared};
 pub use self::migrate::Migrated;
+pub use self::pages::{Listed, RowPage};
 pub use self::rows::Rows;
+pub use self::time::Time;
 use self::transaction::Update;
-pub(crate) use self::transaction::{Attempts, Holder};
+pub(crate) use self::transaction::{Attempts, Completion, Holder};
 pub use self::transaction::{Committed, Expiry, Tx, TxList, TxLookup};
 pub use self::watch::{RowBatch, RowEvent, RowWatch, RowWatcher};
 use crate::concord::{Concord, Delete, EnsureIndex, Lookup, Put, Query, Scan, Write};
 use crate::error::Error;
+use crate::shape::RowType;
 
 /// The records of one type under one prefix: see [`Concord::table`].
 ///
 /// It writes documents, and reads documents and text as [`ToDoc::parse`](crate::ToDoc::parse) does. A record that does
 /// not fit `T` gives `invalid_value`, with its key and field.
 pub struct Table<T> {
-    concord: Concord,
-    prefix: Arc<str>,
+    untyped: Untyped,
     plan: ReadPlan,
     row: PhantomData<fn() -> T>,
+}
+
+/// A table without its type. Both kinds of table dereference to it, so that they have `ensure_index` for any type.
+#[derive(Clone, Debug)]
+pub struct Untyped {
+    concord: Concord,
+    prefix: Arc<str>,
+}
+
+impl Untyped {
+    /// Does [`Table::ensure_index`] without its checks, for a type that lacks `Serialize` or `Deserialize`.
+    pub fn ensure_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
+        self.concord
+            .ensure_index(name, extractor)
+            .prefix(&*self.prefix)
+            .preferring_json()
+    }
+}
+
+impl<T> Deref for Table<T> {
+    type Target = Untyped;
+
+    fn deref(&self) -> &Untyped {
+        &self.untyped
+    }
 }
 
 /// A record of a table or a mirror. Dereferences to its value.
@@ -85,7 +114,7 @@ impl<T: DeserializeOwned> Row<T> {
     pub(crate) fn read(prefix: &str, record: &Record) -> Result<Self, Error> {
         Ok(Self {
             id: any::id_text(prefix, &record.key)?.to_owned(),
-            value: record.parse()?,
+            value: record.parse().map_err(|error| rows::unreadable(record, error))?,
             create_revision: record.create_revision,
             mod_revision: record.mod_revision,
             version: record.version,
@@ -144,15 +173,17 @@ use read_levels;
 impl<T> Table<T> {
     pub(crate) fn new(concord: &Concord, prefix: impl AsRef<str>) -> Self {
         Self {
-            concord: concord.clone(),
-            prefix: prefix.as_ref().into(),
+            untyped: Untyped {
+                concord: concord.clone(),
+                prefix: prefix.as_ref().into(),
+            },
             plan: concord.read_plan(),
             row: PhantomData,
         }
     }
 
     pub(crate) const fn concord(&self) -> &Concord {
-        &self.concord
+        &self.untyped.concord
     }
 
     read_levels!(plan);
@@ -166,17 +197,6 @@ impl<T> Table<T> {
     pub fn delete(&self, id: impl Display) -> Write<'_, Delete> {
         self.concord.delete(self.key(id))
     }
-
-    /// Does [`Concord::ensure_index`] for the prefix of this table. All tables share one set of index names.
-    ///
-    /// A new index also covers rows that are JSON text. An existing index that covers only documents is accepted with a
-    /// warning in the log, unless you add [`EnsureIndex::json`].
-    pub fn ensure_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
-        self.concord
-            .ensure_index(name, extractor)
-            .prefix(&*self.prefix)
-            .preferring_json()
-    }
 }
 
 impl<T: Serialize> Table<T> {
@@ -184,7 +204,7 @@ impl<T: Serialize> Table<T> {
     ///
     /// Options and errors are those of [`Concord::put`], with `invalid_value` for a float that is not finite.
     pub fn put(&self, id: impl Display, value: &T) -> Write<'_, Put> {
-        self.concord.put(self.key(id), encode::Replacement(value))
+        self.concord.put(self.key(id), encode::Replacement(value)).of_row()
     }
 
     /// Stores a new row. Fails with `condition_failed` if the id exists. Otherwise as [`Table::put`].
@@ -227,9 +247,10 @@ impl<T: DeserializeOwned> Table<T> {
     }
 
     /// Reads rows through an index, without the records of other prefixes that it may contain. Errors and consistency
-    /// are those of [`Concord::lookup`].
+    /// are those of [`Concord::lookup`], with `not_found` if the index has only keys of other prefixes, and
+    /// `invalid_request` for a value that is bytes.
     pub fn lookup(&self, index: impl AsRef<str>) -> Rows<'_, T, Lookup<'_>> {
-        let lookup = self.concord.lookup(index).plan(self.plan);
+        let lookup = self.concord.lookup(index).plan(self.plan).of_table(&self.prefix);
         Rows::new(&self.prefix, lookup, Lookup::limit, |lookup| {
             lookup.records().boxed()
         })
@@ -242,6 +263,18 @@ fn may_be_string<T: DeserializeOwned>() -> bool {
 }
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
+    /// Does [`Concord::ensure_index`] for the prefix of this table. All tables share one set of index names.
+    ///
+    /// It first checks the index against `T`, unless you add [`EnsureIndex::unchecked`]. It fails with
+    /// `invalid_request` if `T` does not have a path, or if the index is unique and cannot compare a field, such as a
+    /// struct. If serde does not show the form of a unique field, this handle rejects rows that have an object there.
+    ///
+    /// A new index also covers rows that are JSON text. An existing index that covers only documents is accepted with a
+    /// warning in the log, unless you add [`EnsureIndex::json`].
+    pub fn ensure_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
+        self.untyped.ensure_index(name, extractor).of_type(RowType::of::<T>())
+    }
+
     /// Reads a row, changes it, and writes it back unless another client has written it meanwhile. In that case it
     /// starts again, so `change` can run several times. Returns the new row, or `None` if the id does not exist.
     ///
@@ -301,15 +334,18 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     ) -> Result<(Row<T>, Option<Value>), Error> {
         let mut row = Row::read(&self.prefix, record)?;
         let value = encode::edited(&record.value, &mut row.value, change);
-        Ok((row, value.map_err(|error| error.of_key(&record.key))?))
+        let value = value.map_err(|error| error.of_key(&record.key))?;
+        if let Some(value) = &value {
+            self.concord.check_row(&record.key, value)?;
+        }
+        Ok((row, value))
     }
 }
 
 impl<T> Clone for Table<T> {
     fn clone(&self) -> Self {
         Self {
-            concord: self.concord.clone(),
-            prefix: Arc::clone(&self.prefix),
+            untyped: self.untyped.clone(),
             ..*self
         }
     }

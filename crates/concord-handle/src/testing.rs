@@ -42,6 +42,10 @@ use concord_node::testing::{Link, Network, TestClock, TestDisk, World};
 /// How long a step of a test may take on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// How long followers wait for a silent leader. A busy machine delays heartbeats by much less, and a failover still ends
+/// within the timeout of a request.
+const SILENCE_MAX: Duration = Duration::from_secs(2);
+
 /// The pause between two checks of the nodes.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -99,7 +103,8 @@ impl Cluster {
         Self::start_with(count, |config| config).await
     }
 
-    /// Does the same with the configuration that `shape` returns for each node.
+    /// Does the same with the configuration that `shape` returns for each node. If it changes `timing`, the nodes keep
+    /// those values. Otherwise they replace a leader after two seconds of silence.
     ///
     /// # Errors
     ///
@@ -127,9 +132,14 @@ impl Cluster {
     }
 
     async fn open(&self, number: usize, mut config: Config) -> Result<Member, OpenError> {
-        config.timing.heartbeat = Duration::from_millis(20);
-        config.timing.election_min = Duration::from_millis(100);
-        config.timing.election_max = Duration::from_millis(200);
+        if config.timing == Config::at("").timing {
+            // These settings must be at least ten election timeouts.
+            let longer = config.remove_dead_after.into_iter().chain(config.takeover_after);
+            let silence = longer.fold(SILENCE_MAX, |silence, time| silence.min(time / 10));
+            config.timing.heartbeat = Duration::from_millis(20);
+            config.timing.election_min = Duration::from_millis(100);
+            config.timing.election_max = silence.max(Duration::from_millis(200));
+        }
         let disk = TestDisk::default();
         let world = World {
             clock: Arc::clone(&self.clock),
@@ -210,10 +220,28 @@ impl Cluster {
             // A leader without a connection to the others reports itself as the leader for a while.
             (status.leader == Some(status.node_id) && status.unready.is_none()).then_some(())
         };
-        let leader = || self.nodes.iter().position(|member| leads(member).is_some());
+        let leader = || {
+            let mut all = self.nodes.iter().enumerate();
+            all.position(|(number, member)| leads(member).is_some() && self.reaches_majority(number))
+        };
         self.wait("no node leads", leader)
             .await
             .map_err(|error| Error::new(error.kind(), format!("{error}: {}", self.reasons())))
+    }
+
+    /// Returns whether a running node is connected to a majority of its voters. Voters of other origin count as connected.
+    fn reaches_majority(&self, number: usize) -> bool {
+        let Ok(status) = self.node(number).status() else {
+            return false;
+        };
+        let is_cut_off = |address: &str| {
+            self.nodes.iter().enumerate().any(|(other, member)| {
+                let has_address = member.config.peers.as_ref().is_some_and(|peers| peers.listen == address);
+                has_address && !self.network.are_connected(number, other)
+            })
+        };
+        let reached = status.voters().filter(|voter| !is_cut_off(&voter.address));
+        reached.count() * 2 > status.voters().count()
     }
 
     /// Returns why each node is not ready.

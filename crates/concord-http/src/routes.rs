@@ -21,6 +21,7 @@ pub(crate) mod lock;
 pub(crate) mod login;
 pub(crate) mod metrics;
 pub(crate) mod queries;
+pub(crate) mod queues;
 mod recovery;
 pub(crate) mod registry;
 pub(crate) mod restore;
@@ -118,11 +119,21 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(cluster::compact))
         .routes(routes!(settings::settings, settings::configure))
         .routes(routes!(settings::limit, settings::set_limit))
+        .merge(jobs())
         .merge(past())
         .merge(administration())
         .split_for_parts();
     docs::complete(&mut document);
     (router, document)
+}
+
+/// Returns the routes for queues of jobs.
+fn jobs() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(queues::queues))
+        .routes(routes!(queues::dead_jobs))
+        .routes(routes!(queues::retry_job))
+        .routes(routes!(queues::delete_job))
 }
 
 /// Returns the routes that show and undo changes.

@@ -24,6 +24,7 @@
 //! | feature | adds | on by default |
 //! | --- | --- | --- |
 //! | `remote` | `Concord::connect`: the same handle for remote servers | no |
+//! | `cron` | schedules by cron expressions, with time zones | no |
 //! | `otlp` | export of spans to an OpenTelemetry collector | no |
 //! | `s3` | backups to an S3 bucket | no |
 //! | `testing` | a cluster for the tests of a program | no |

@@ -49,6 +49,29 @@ step("shows services with the state of their instances", async () => {
   await look("services");
 });
 
+step("shows queues, and retries and deletes dead jobs", async () => {
+  for (const id of ["welcome-ada", "welcome-bob"]) {
+    const state = { format: 1, due: 0, attempts: 10, crashes: 0, error: "<b>no route</b> to the mail server", failed_at: Date.now(), limit_ms: null };
+    await api("PUT", keyPath(`@queue:mail#job#${id}`), { value: { to: id } });
+    await api("PUT", keyPath(`@queue:mail#dead#${id}`), { value: state });
+  }
+  await open("queues");
+  await see("mail002none0", "tbody tr");
+  await look("queues");
+  await press("mail");
+  await see("<b>no route</b> to the mail server", "tbody tr");
+  await look("dead-jobs");
+  await press("Retry", "welcome-ada");
+  await hear("is waiting");
+  await open("queues");
+  await see("mail101none0", "tbody tr");
+  await press("mail");
+  await see("welcome-bob", "tbody tr");
+  await press("Delete", "welcome-bob");
+  await agree("Delete");
+  await see("This queue has no dead jobs");
+});
+
 step("creates, verifies and deletes a backup, and shows the archive", async () => {
   await open("backups");
   await see("revision", ".facts");
@@ -126,7 +149,7 @@ step("creates and revokes tokens and tenants", async () => {
 step("shows each user only what the token allows", async () => {
   const menu = () => all("#pages a").map((link) => link.textContent).join(" ");
   await signIn(await tokenOf("reader", "viewer"));
-  assert(menu() === "Keys Undo Watch Locks Leases Services Cluster", `the menu of a viewer is ${menu()}`);
+  assert(menu() === "Keys Undo Watch Locks Leases Services Queues Cluster", `the menu of a viewer is ${menu()}`);
   await openKey(CONFIG);
   await see("Your token cannot change this key");
   assert(!having("#page button", "Store") && !having("#page button", "Delete"), "a viewer is offered writes");

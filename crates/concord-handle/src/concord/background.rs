@@ -32,6 +32,9 @@ pub(super) struct Background {
     turns: Turns,
     reservations: Reservations,
     chains: Chains,
+    pub(super) table_indexes: super::table_indexes::TableIndexes,
+    /// The number of ids that the handle has made for jobs.
+    pub(super) job_ids: std::sync::atomic::AtomicU64,
     warned_at: Mutex<Option<Instant>>,
     /// When a node that serves calls has last found that it is not cut off.
     #[cfg(feature = "embedded")]
@@ -50,7 +53,7 @@ pub(crate) fn is_history_lost(error: &Error) -> bool {
 }
 
 impl Concord {
-    fn background(&self) -> &Background {
+    pub(super) fn background(&self) -> &Background {
         by_backend!(self, local => local.handle_state(), remote => &remote.background)
     }
 
@@ -68,6 +71,12 @@ impl Concord {
     /// Returns the rows that are being updated.
     pub(crate) fn chains(&self) -> &Chains {
         &self.background().chains
+    }
+
+    /// Returns a number that is greater than the earlier ones of this handle.
+    pub(crate) fn next_job_number(&self) -> u64 {
+        let ids = &self.background().job_ids;
+        ids.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
     }
 
     /// Returns how often another cluster has begun to answer this handle.

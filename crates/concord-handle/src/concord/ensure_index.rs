@@ -1,5 +1,7 @@
 //! An index that a program needs at its start: created if it is missing, compared if it exists, and awaited.
 
+mod typed;
+
 use std::future::IntoFuture;
 use std::time::Duration;
 
@@ -11,6 +13,7 @@ use tokio::time::Instant;
 use super::{Concord, CreateIndex, Operation, Write, WriteKind as _};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{INDEX_POLL_INTERVAL, REQUEST_TIMEOUT_MAX};
+use crate::shape::RowType;
 
 /// # Indexes that a program requires
 impl Concord {
@@ -42,6 +45,7 @@ impl Concord {
             unique: false,
             json: false,
             prefers_json: false,
+            row_type: None,
             timeout: REQUEST_TIMEOUT_MAX,
         }
     }
@@ -58,6 +62,7 @@ pub struct EnsureIndex<'a> {
     unique: bool,
     json: bool,
     prefers_json: bool,
+    row_type: Option<RowType>,
     timeout: Duration,
 }
 
@@ -86,6 +91,18 @@ impl<'a> EnsureIndex<'a> {
         self
     }
 
+    /// Checks the paths of the index against the type of the rows.
+    pub(crate) fn of_type(mut self, row_type: RowType) -> Self {
+        self.row_type = Some(row_type);
+        self
+    }
+
+    /// Skips the check against the type of a table, for example for a field that only another program writes.
+    pub fn unchecked(mut self) -> Self {
+        self.row_type = None;
+        self
+    }
+
     /// Sets how long to wait while the index is being built: 10 minutes by default.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -102,6 +119,10 @@ impl<'a> EnsureIndex<'a> {
     async fn run(self) -> Result<IndexStatus, Error> {
         let Command::CreateIndex { definition, .. } = self.create(self.json).kind.command()? else {
             unreachable!("the builder of an index creates an index");
+        };
+        let opaque = match &self.row_type {
+            Some(row_type) => typed::check(self.concord, &definition, row_type).await?,
+            None => Vec::new(),
         };
         // An expression of the whole `value` reads plain text, which `json` would hide.
         let reads_text = definition
@@ -141,6 +162,7 @@ impl<'a> EnsureIndex<'a> {
                 Some(failure) => return Err(failure),
                 None if found.progress == IndexProgress::Ready => {
                     self.warn_of_omissions(&found, adds_json);
+                    self.concord.guard_unique(&self.name, &self.prefix, opaque);
                     return Ok(found);
                 }
                 None if began.elapsed() >= self.timeout => {

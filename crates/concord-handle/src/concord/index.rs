@@ -9,7 +9,7 @@ use bytes::Bytes;
 use concord_core::command::Command;
 use concord_core::expr::Literal;
 use concord_core::ids::Revision;
-use concord_core::index::{IndexDefinition, IndexField, IndexName, IndexStatus};
+use concord_core::index::{IndexDefinition, IndexField, IndexName, IndexStatus, tuple};
 use concord_core::options::ReadConsistency;
 use concord_core::record::Record;
 use concord_core::reply::Reply;
@@ -72,6 +72,7 @@ impl Concord {
     ///
     /// `not_found` if no index has this name; `forbidden`; otherwise those of [`Concord::put`].
     pub fn drop_index(&self, name: impl AsRef<str>) -> Write<'_, DropIndex> {
+        self.guard_unique(name.as_ref(), &Bytes::new(), Vec::new());
         self.draft(DropIndex { name: name_of(name) })
     }
 
@@ -129,6 +130,9 @@ impl Concord {
             concord: self,
             request,
             leading: None,
+            equal: None,
+            has_bytes: false,
+            table: None,
             keys_only: false,
             cursor: None,
             plan: self.read_plan(),
@@ -320,6 +324,11 @@ pub struct Lookup<'a> {
     concord: &'a Concord,
     request: Result<IndexRequest, Error>,
     leading: Option<Literal>,
+    /// The values of the fields after `leading`.
+    equal: Option<Literal>,
+    has_bytes: bool,
+    /// The prefix of the table that looks up.
+    table: Option<&'a str>,
     keys_only: bool,
     cursor: Option<IndexCursor>,
     plan: ReadPlan,
@@ -372,20 +381,45 @@ impl<'a> Lookup<'a> {
         self
     }
 
-    /// Returns the request with all options so far.
-    pub(crate) fn request(&self) -> Result<IndexRequest, Error> {
-        let request = self.request.clone()?;
-        Ok(match &self.leading {
-            Some(leading) => request.within(leading),
-            None => request,
-        })
+    /// Adds the checks of a table with this prefix.
+    pub(crate) fn of_table(mut self, prefix: &'a str) -> Self {
+        self.table = Some(prefix);
+        self
+    }
+
+    /// Returns the request with all options so far, for the rows of a table.
+    pub(crate) fn request_of_rows(&self) -> Result<IndexRequest, Error> {
+        self.check_no_bytes()?;
+        Ok(narrowed(self.request.clone()?, self.leading.clone(), self.equal.clone()))
+    }
+
+    fn check_no_bytes(&self) -> Result<(), Error> {
+        if self.has_bytes {
+            return Err(Error::invalid_request(
+                "a row holds no bytes: store the field as text, such as a UUID or base64, and look that text up",
+            ));
+        }
+        Ok(())
     }
 
     /// Returns only records with this value, in the order of their keys. In an index of several fields, it is that of the
-    /// first field, or a tuple for the leading ones. For an enum, use [`IndexValue::of`] or [`Lookup::within`].
-    pub fn equal(self, value: impl Into<IndexValue>) -> Self {
+    /// first field, or a tuple for the leading ones. For an enum or a UUID, use [`IndexValue::of`].
+    ///
+    /// A further `equal` or a bound then applies to the next field: `.equal(show).before(price)`. The lookup fails with
+    /// `invalid_request` if the index has no such field, or if a bound precedes `equal`.
+    pub fn equal(mut self, value: impl Into<IndexValue>) -> Self {
         let value = value.into();
-        self.from(value.clone()).upto(value)
+        self.has_bytes |= value.has_bytes();
+        self.request = self.request.and_then(|request| {
+            if (&request.from, &request.to) != (&Bound::Unbounded, &Bound::Unbounded) {
+                return Err(Error::invalid_request(
+                    "`equal` cannot follow a bound: give the values of the leading fields first",
+                ));
+            }
+            self.equal = joined(self.equal.take(), Some(value.literal()?));
+            Ok(request)
+        });
+        self
     }
 
     /// Returns only values from this one (inclusive) on.
@@ -409,8 +443,10 @@ impl<'a> Lookup<'a> {
     }
 
     fn bounded(mut self, value: impl Into<IndexValue>, set: impl FnOnce(&mut IndexRequest, Literal)) -> Self {
+        let value = value.into();
+        self.has_bytes |= value.has_bytes();
         self.request = self.request.and_then(|mut request| {
-            set(&mut request, value.into().literal()?);
+            set(&mut request, value.literal()?);
             Ok(request)
         });
         self
@@ -505,14 +541,35 @@ impl<'a> IntoFuture for Lookup<'a> {
     type IntoFuture = Operation<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let request = if self.leading.is_some() {
-            self.request()
-        } else {
-            self.request
-        };
-        call::checked(request, |request| {
-            call::lookup(self.concord, self.plan, request, self.cursor, self.keys_only)
+        let usable = self.table.map_or(Ok(()), |_| self.check_no_bytes());
+        call::checked(usable.and(self.request), |request| {
+            let (concord, plan) = (self.concord, self.plan);
+            let table = self.table.map(|prefix| (prefix, request.name.clone()));
+            let request = narrowed(request, self.leading, self.equal);
+            let page = call::lookup(concord, plan, request, self.cursor, self.keys_only);
+            match table {
+                Some((prefix, index)) => page.and_then(move |page| {
+                    call::checked(page, |page| concord.if_index_covers(prefix, index, plan, page))
+                }),
+                None => page,
+            }
         })
+    }
+}
+
+/// Returns the fields of both values. A single one stays as it is, because servers before release 0.5.0 know no tuples.
+fn joined(first: Option<Literal>, second: Option<Literal>) -> Option<Literal> {
+    match (first, second) {
+        (Some(first), Some(second)) => Some(tuple(&[first, second])),
+        (first, second) => first.or(second),
+    }
+}
+
+/// Puts the values of the leading fields before the bounds of a request.
+fn narrowed(request: IndexRequest, leading: Option<Literal>, equal: Option<Literal>) -> IndexRequest {
+    match joined(leading, equal) {
+        Some(fields) => request.within(&fields),
+        None => request,
     }
 }
 

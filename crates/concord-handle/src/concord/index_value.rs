@@ -13,7 +13,14 @@ use crate::error::Error;
 ///
 /// `None` finds the records in which a field of such an index is missing or null.
 #[derive(Clone, Debug, PartialEq)]
-pub struct IndexValue(Result<Literal, String>);
+pub struct IndexValue(Result<Literal, String>, Content);
+
+/// Whether a field is bytes. The constant does not show it, because a tuple is bytes too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Content {
+    Json,
+    Bytes,
+}
 
 impl IndexValue {
     /// Converts a value as a row stores it, for example an enum. A tuple or list gives the values of several fields.
@@ -32,13 +39,18 @@ impl IndexValue {
     pub fn of(value: impl Serialize) -> Self {
         let stored = Doc(value).into_value().map_err(unfit);
         let document = stored.and_then(|stored| Document::decode(stored.bytes()).map_err(unfit));
-        Self(document.and_then(|document| {
+        let literal = document.and_then(|document| {
             let Document::Array(fields) = document else {
                 return scalar(document);
             };
             let fields: Result<Vec<_>, _> = fields.into_iter().map(scalar).collect();
             Ok(tuple(&fields?))
-        }))
+        });
+        Self(literal, Content::Json)
+    }
+
+    pub(super) fn has_bytes(&self) -> bool {
+        self.1 == Content::Bytes
     }
 
     pub(crate) fn literal(self) -> Result<Literal, Error> {
@@ -59,7 +71,8 @@ fn scalar(document: Document) -> Result<Literal, String> {
         Document::String(text) => Literal::String(text),
         Document::Array(_) | Document::Object(_) => {
             return Err(
-                "a field of a lookup must be a bool, a number, text or null, not a list or an object".into(),
+                "a field of a lookup must be a bool, a number, text or null, not a list or an object: store a \
+                 time as `table::Time`".into(),
             );
         }
     })
@@ -67,7 +80,7 @@ fn scalar(document: Document) -> Result<Literal, String> {
 
 impl From<Literal> for IndexValue {
     fn from(literal: Literal) -> Self {
-        Self(Ok(literal))
+        Self(Ok(literal), Content::Json)
     }
 }
 
@@ -92,7 +105,7 @@ fn integer(value: impl TryInto<i64> + TryInto<u64> + Copy) -> IndexValue {
     match (TryInto::<i64>::try_into(value), TryInto::<u64>::try_into(value)) {
         (Ok(value), _) => Literal::Integer(value.into()).into(),
         (_, Ok(value)) => Literal::Integer(value.into()).into(),
-        (Err(_), Err(_)) => IndexValue(Err("an integer in a lookup must fit into 64 bits".into())),
+        (Err(_), Err(_)) => IndexValue(Err("an integer in a lookup must fit into 64 bits".into()), Content::Json),
     }
 }
 
@@ -100,7 +113,7 @@ impl From<f64> for IndexValue {
     /// Converts a float. If it is not finite, the lookup fails.
     fn from(value: f64) -> Self {
         let finite = Finite::new(value).map(Literal::Float);
-        Self(finite.ok_or_else(|| "a float in a lookup must be finite".into()))
+        Self(finite.ok_or_else(|| "a float in a lookup must be finite".into()), Content::Json)
     }
 }
 
@@ -124,7 +137,7 @@ impl From<String> for IndexValue {
 
 impl From<&[u8]> for IndexValue {
     fn from(value: &[u8]) -> Self {
-        literal_of_bytes(value).into()
+        Self(Ok(literal_of_bytes(value)), Content::Bytes)
     }
 }
 
@@ -137,8 +150,10 @@ impl<T: Into<Self>> From<Option<T>> for IndexValue {
 /// Collects the values of the leading fields of an index.
 impl FromIterator<Self> for IndexValue {
     fn from_iter<I: IntoIterator<Item = Self>>(fields: I) -> Self {
-        let fields: Result<Vec<_>, _> = fields.into_iter().map(|field| field.0).collect();
-        Self(fields.map(|fields| tuple(&fields)))
+        let mut content = Content::Json;
+        let fields = fields.into_iter().inspect(|field| content = content.max(field.1));
+        let fields: Result<Vec<_>, _> = fields.map(|field| field.0).collect();
+        Self(fields.map(|fields| tuple(&fields)), content)
     }
 }
 

@@ -181,6 +181,17 @@ impl Watch<'_> {
         self
     }
 
+    /// Removes the expression from the watch, and returns it.
+    pub(crate) fn take_predicate(&mut self) -> Result<Option<concord_core::Expression>, Error> {
+        let predicate = self.check()?.predicate;
+        self.predicate = Predicate::default();
+        Ok(predicate)
+    }
+
+    pub(crate) const fn has_previous(&self) -> bool {
+        self.with_previous
+    }
+
     fn check(&self) -> Result<Filter, Error> {
         let selector = self.selector.clone()?;
         if self.after.is_some() && self.plan.min_revision.is_some() {

@@ -331,6 +331,17 @@ impl Put {
 }
 
 impl Write<'_, Put> {
+    /// Rejects a row that a unique index of its table would ignore.
+    #[inline]
+    pub(crate) fn of_row(mut self) -> Self {
+        if let (Ok(key), Ok(value)) = (&self.kind.key, &self.kind.value)
+            && let Err(error) = self.concord.check_row(key, value)
+        {
+            self.kind.value = Err(error);
+        }
+        self
+    }
+
     /// Sets the time to live of the key, in whole milliseconds of the cluster's clock.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.kind.ttl = ttl_millis(ttl).map(Some);

@@ -52,6 +52,7 @@ impl Guard {
             name: self.name(),
             key: self.key(),
             token: self.token(),
+            completion: None,
         };
         Attempts::new(self.concord(), timeout, Some(holder))
     }

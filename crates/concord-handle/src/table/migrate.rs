@@ -134,7 +134,11 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         let mut row = Row::read(&self.prefix, record)?;
         let id = parse_id(&self.prefix, &row.id)?;
         let value = encode::migrated(&record.value, &mut row.value, |row| change(&id, row));
-        Ok(value.map_err(|error| error.of_key(&record.key))?)
+        let value = value.map_err(|error| error.of_key(&record.key))?;
+        if let Some(value) = &value {
+            self.concord.check_row(&record.key, value)?;
+        }
+        Ok(value)
     }
 
     /// Returns whether the row still needed a write.

@@ -25,8 +25,8 @@ const USUAL_ID_BYTES: usize = 36;
 #[must_use = "nothing happens until it is awaited"]
 pub struct Rows<'a, T, R> {
     pub(super) prefix: &'a str,
-    read: R,
-    limit: Option<usize>,
+    pub(super) read: R,
+    pub(super) limit: Option<usize>,
     set_page: fn(R, usize) -> R,
     records: fn(R) -> BoxStream<'a, Result<Record, Error>>,
     /// Returns the read if it is a scan, whose rows an embedded node can read in place.
@@ -107,6 +107,16 @@ impl<'a, T: DeserializeOwned + Send + 'a, R: 'a> Rows<'a, T, R> {
             pages.try_collect().await
         })
     }
+}
+
+/// Returns the error for a record that does not fit its table.
+#[cold]
+pub(super) fn unreadable(record: &Record, error: concord_value::UnfitValue) -> Error {
+    // No stored document is empty.
+    if record.value.bytes().is_empty() && record.value.format() == concord_core::value::ValueFormat::Document {
+        return Error::invalid_request("a read with `keys_only` gives no rows: use it on `Concord::scan`");
+    }
+    error.into()
 }
 
 /// Returns the key of a row. For most ids it allocates once.

@@ -33,7 +33,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::attempts::{Attempts, Holder};
+pub(crate) use self::attempts::{Attempts, Completion, Holder};
 pub use self::list::TxList;
 pub use self::lookup::TxLookup;
 use self::state::{Change, State, exists_already, within};
@@ -191,7 +191,7 @@ impl Tx {
     ) -> Result<(), Error> {
         let key = Key::new(table.key_of(id))?;
         let stored = self.state.lock().visible(&key).flatten();
-        let value = value_of(&key, stored.as_ref(), row)?;
+        let value = self.value_of(&key, stored.as_ref(), row)?;
         self.store(key, value)
     }
 
@@ -214,7 +214,7 @@ impl Tx {
         row: &T,
     ) -> Result<(), Error> {
         let key = Key::new(table.key_of(id))?;
-        let value = value_of(&key, None, row)?;
+        let value = self.value_of(&key, None, row)?;
         let mut state = self.state.lock();
         match state.visible(&key) {
             Some(Some(_)) => Err(exists_already(&key)),
@@ -238,7 +238,7 @@ impl Tx {
         row: &T,
     ) -> Result<(), Error> {
         let key = Key::new(table.key_of(id))?;
-        let value = value_of(&key, None, row)?;
+        let value = self.value_of(&key, None, row)?;
         self.overwrite(key, Change::Put(value))
     }
 
@@ -249,6 +249,22 @@ impl Tx {
     /// `invalid_key`, `batch_too_large`.
     pub fn delete<I>(&self, table: &impl TakesId<I>, id: I) -> Result<(), Error> {
         self.overwrite(Key::new(table.key_of(id))?, Change::Delete)
+    }
+
+    /// Replaces a record that is already encoded.
+    pub(crate) fn set(&self, key: Key, value: Value) -> Result<(), Error> {
+        self.overwrite(key, Change::Put(value))
+    }
+
+    fn value_of<T: Serialize + DeserializeOwned>(
+        &self,
+        key: &Key,
+        stored: Option<&Value>,
+        row: &T,
+    ) -> Result<Value, Error> {
+        let value = encode::changed(stored, row).map_err(|error| error.of_key(key))?;
+        self.concord.check_row(key, &value)?;
+        Ok(value)
     }
 
     fn overwrite(&self, key: Key, change: Change) -> Result<(), Error> {
@@ -379,14 +395,6 @@ fn typed_rows<'a, K: Id + 'a, T: DeserializeOwned + 'a>(
             .map(|(key, value)| Ok((id(key)?, parse(key, value)?)))
             .collect()
     })
-}
-
-fn value_of<T: Serialize + DeserializeOwned>(
-    key: &Key,
-    stored: Option<&Value>,
-    row: &T,
-) -> Result<Value, Error> {
-    Ok(encode::changed(stored, row).map_err(|error| error.of_key(key))?)
 }
 
 impl fmt::Debug for Tx {

@@ -5,10 +5,11 @@ use std::future::IntoFuture;
 use std::marker::PhantomData;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use concord_core::ids::Revision;
+use concord_core::expr::{Expression, Scope};
+use concord_core::ids::{Revision, Timestamp};
 use concord_core::record::Record;
 use concord_value::ToDoc as _;
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
@@ -54,14 +55,21 @@ impl<K: Id, T: DeserializeOwned> KeyedTable<K, T> {
 pub struct RowWatch<'a, K, T> {
     watch: Watch<'a>,
     prefix: &'a Arc<str>,
+    is_filtered: bool,
+    may_be_string: fn() -> bool,
     row: PhantomData<fn() -> (K, T)>,
 }
 
 impl<'a, K, T> RowWatch<'a, K, T> {
-    fn new(table: &'a Table<T>) -> Self {
+    fn new(table: &'a Table<T>) -> Self
+    where
+        T: DeserializeOwned,
+    {
         Self {
             watch: table.concord.watch().prefix(&*table.prefix).plan(table.plan),
             prefix: &table.prefix,
+            is_filtered: false,
+            may_be_string: super::may_be_string::<T>,
             row: PhantomData,
         }
     }
@@ -70,6 +78,20 @@ impl<'a, K, T> RowWatch<'a, K, T> {
     pub fn with(mut self, options: impl FnOnce(Watch<'a>) -> Watch<'a>) -> Self {
         self.watch = options(self.watch);
         self
+    }
+
+    /// Follows the rows for which this expression is true, as [`Table::query`] finds them. If a write makes it false,
+    /// the event has no value, like that of a deleted row. [`Watch::only_where`] reports nothing in that case.
+    ///
+    /// The handle evaluates the expression, so a remote handle receives all changes of the table.
+    pub fn filter(mut self, expression: &str) -> Self {
+        self.is_filtered = true;
+        self.with(|watch| watch.only_where(expression))
+    }
+
+    /// See [`Watch::bind`].
+    pub fn bind(self, name: &str, value: impl serde::Serialize) -> Self {
+        self.with(|watch| watch.bind(name, value))
     }
 
     /// See [`Watch::from_revision`].
@@ -97,9 +119,20 @@ impl<'a, K: 'a, T: 'a> IntoFuture for RowWatch<'a, K, T> {
     type Output = Result<RowWatcher<K, T>, Error>;
     type IntoFuture = Operation<'a, Self::Output>;
 
-    fn into_future(self) -> Self::IntoFuture {
+    fn into_future(mut self) -> Self::IntoFuture {
         Operation::waiting(async move {
+            let (shows_previous, mut filter) = (self.watch.has_previous(), None);
+            if self.is_filtered {
+                filter = self.watch.take_predicate()?;
+                self.watch = self.watch.with_previous();
+            }
             Ok(RowWatcher {
+                filter: filter.map(|filter| match filter.reads_whole_value() && (self.may_be_string)() {
+                    true => filter,
+                    false => filter.reading_json(),
+                }),
+                shows_previous,
+                is_within_revision: false,
                 watcher: self.watch.await?,
                 prefix: Arc::clone(self.prefix),
                 row: PhantomData,
@@ -113,6 +146,10 @@ impl<'a, K: 'a, T: 'a> IntoFuture for RowWatch<'a, K, T> {
 /// A stream of [`RowBatch`]es, which behaves like a [`Watcher`]. A record that does not fit the table does not end it.
 pub struct RowWatcher<K, T> {
     watcher: Watcher,
+    filter: Option<Expression>,
+    shows_previous: bool,
+    /// Whether the last delivered batch has left its revision incomplete.
+    is_within_revision: bool,
     prefix: Arc<str>,
     row: PhantomData<fn() -> (K, T)>,
 }
@@ -147,7 +184,7 @@ pub struct RowEvent<K, T> {
     pub id: K,
     /// The revision of the change.
     pub revision: Revision,
-    /// The written value. `None` if the row was deleted or has expired.
+    /// The written value. `None` if the row was deleted, has expired, or no longer matches [`RowWatch::filter`].
     pub value: Option<T>,
     /// The previous value, if [`RowWatch::with_previous`] has asked for it and the row existed.
     pub previous: Option<T>,
@@ -170,20 +207,31 @@ impl<K: Id, T: DeserializeOwned> RowWatcher<K, T> {
     }
 
     fn batch(&self, batch: &WatchBatch) -> RowBatch<K, T> {
+        let is_shown = |event: &&WatchEvent| {
+            let mut records = event.record.iter().chain(&event.previous);
+            self.filter.is_none() || records.any(|record| self.matches(record))
+        };
         RowBatch {
             revision: batch.revision,
-            events: batch.events.iter().map(|event| self.event(event)).collect(),
+            events: batch.events.iter().filter(is_shown).map(|event| self.event(event)).collect(),
             position: batch.position,
         }
     }
 
+    fn matches(&self, record: &Record) -> bool {
+        let holds = |filter: &Expression| filter.holds(&Scope::of_record(record, Timestamp::new(0)));
+        self.filter.as_ref().is_none_or(holds)
+    }
+
     fn event(&self, event: &WatchEvent) -> Result<RowEvent<K, T>, Error> {
+        let record = event.record.as_ref().filter(|record| self.matches(record));
+        let previous = event.previous.as_ref().filter(|_| self.shows_previous);
         Ok(RowEvent {
             kind: event.kind,
             id: parse_id(&self.prefix, id_text(&self.prefix, &event.key)?)?,
             revision: event.revision,
-            value: event.record.as_ref().map(Record::parse).transpose()?,
-            previous: event.previous.as_ref().map(Record::parse).transpose()?,
+            value: record.map(Record::parse).transpose()?,
+            previous: previous.map(Record::parse).transpose()?,
         })
     }
 }
@@ -192,8 +240,17 @@ impl<K: Id, T: DeserializeOwned> Stream for RowWatcher<K, T> {
     type Item = Result<RowBatch<K, T>, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        let polled = self.watcher.poll_next_unpin(context);
-        polled.map_ok(|batch| self.batch(&batch))
+        loop {
+            let Some(batch) = ready!(self.watcher.poll_next_unpin(context)?) else {
+                return Poll::Ready(None);
+            };
+            let rows = self.batch(&batch);
+            if !rows.events.is_empty() || batch.is_progress() || self.is_within_revision {
+                self.is_within_revision = !rows.is_complete();
+                return Poll::Ready(Some(Ok(rows)));
+            }
+            ready!(tokio::task::coop::poll_proceed(context)).made_progress();
+        }
     }
 }
 

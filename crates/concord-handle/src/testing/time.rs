@@ -22,8 +22,8 @@ impl Cluster {
     /// ignored.
     ///
     /// Holders on those nodes renew their leases meanwhile, so they keep their locks, leaderships and registrations.
-    /// A holder on another node notices its loss before the cluster ends its lease. Remote handles and the timers of
-    /// your program do not follow this clock.
+    /// A holder on another node notices its loss before the cluster ends its lease. [`Concord::now`], jobs and schedules
+    /// follow this clock. Remote handles and the timers of your program do not.
     ///
     /// # Errors
     ///

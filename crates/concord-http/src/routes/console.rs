@@ -41,14 +41,14 @@ macro_rules! pages {
     };
 }
 
-const PAGES: [Page; 33] = pages! {
+const PAGES: [Page; 34] = pages! {
     "": "index.html" "text/html; charset=utf-8",
     "style.css": "style.css" "text/css; charset=utf-8",
     "icon.svg": "icon.svg" "image/svg+xml",
     scripts:
     "actions" "api" "app" "audit" "backups" "caller" "charts" "cluster" "code" "diff" "dom" "drafts"
-    "editor" "format" "history" "indexes" "json" "key" "keys" "leases" "locks" "login" "preview" "progress" "services"
-    "tenants" "tokens" "undo" "value" "watch"
+    "editor" "format" "history" "indexes" "json" "key" "keys" "leases" "locks" "login" "preview" "progress" "queues"
+    "services" "tenants" "tokens" "undo" "value" "watch"
 };
 
 /// Returns the routes of the console. The redirect is relative, so that it also works behind a proxy that adds a path.

@@ -25,6 +25,7 @@ const SLOWNESS_AT: u64 = 15;
 const CROWDS_AT: u64 = 3;
 /// These seeds also have transactions as closures.
 const TRANSACTIONS_AT: u64 = 8;
+pub(crate) const JOBS_AT: u64 = 14;
 
 /// One of this many seeds has read replicas: the one with the remainder [`REPLICAS_AT`].
 const REPLICAS_EVERY: u64 = 32;
@@ -375,6 +376,7 @@ impl Plan {
             ROTTING_AT => self.rot(),
             REMOVALS_AT => self.shrink(),
             TRANSACTIONS_AT => self.add_transactions(),
+            JOBS_AT => (self.nodes, self.workload.has_jobs) = (self.nodes.max(3), true),
             SLOWNESS_AT => self.slow_down(),
             // The watchers must see all changes of a crowd before they are compacted.
             CROWDS_AT => (self.workload.crowds, self.kept_revisions) = (2, 1_000),

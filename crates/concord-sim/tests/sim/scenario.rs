@@ -18,6 +18,7 @@ use crate::panics;
 use crate::plan::Plan;
 use crate::slow;
 use crate::trace::Trace;
+use crate::workload::jobs::JOBS;
 use crate::workload::replica;
 use crate::workload::transactions::TABLES;
 use crate::world::World;
@@ -279,7 +280,7 @@ fn check_requests(world: &World) -> Result<(), String> {
         let compared = stream.check(&format!("of node {seat} {kind}"), &ledger)?;
         trace.mark_times("watch: event compared", compared);
     }
-    let counts = answers::check_beside(&[LOCK, FENCED, ELECTION, TABLES], &requests, &ledger)?;
+    let counts = answers::check_beside(&[LOCK, FENCED, ELECTION, TABLES, JOBS], &requests, &ledger)?;
     let ended = leases::check(&requests, &ledger, &clock)?;
     let in_time = if world.keeps_leases() {
         leases::check_in_time(&requests, &ledger, &seen_ms)?
@@ -293,6 +294,7 @@ fn check_requests(world: &World) -> Result<(), String> {
         "checked: transaction",
         clients.transactions.lock().check(&ledger)?,
     );
+    trace.mark_times("checked: job", clients.jobs.lock().check(&ledger)?);
     for limited in &world.limited {
         trace.mark_times("checked: quota used up", quotas::check(limited, &ledger)?);
         let writes = clients

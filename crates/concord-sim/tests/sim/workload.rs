@@ -4,6 +4,7 @@
 mod crowds;
 pub(crate) mod data;
 mod guarded;
+pub(crate) mod jobs;
 mod queries;
 mod recipes;
 mod requests;
@@ -66,6 +67,8 @@ pub(crate) struct Workload {
     pub(crate) has_election: bool,
     /// Each node has a client of transactions as closures.
     pub(crate) has_transactions: bool,
+    /// Each node has a producer and a worker of one queue.
+    pub(crate) has_jobs: bool,
     /// How often hundreds of callers write at the same moment.
     pub(crate) crowds: u64,
 }
@@ -93,6 +96,7 @@ impl Workload {
             restorers: 0,
             has_election: false,
             has_transactions: false,
+            has_jobs: false,
             crowds: 0,
         }
     }
@@ -103,7 +107,7 @@ impl Workload {
         self.weights = [4, 0, 0, 3, 2, 2, 0];
         self.burst = 1;
         self.restorers = 1;
-        self.has_transactions = false;
+        (self.has_transactions, self.has_jobs) = (false, false);
         (self.has_election, self.crowds) = (false, 0);
     }
 }
@@ -125,6 +129,7 @@ pub(crate) struct Clients {
     pub(crate) streams: Arc<Mutex<BTreeMap<(usize, &'static str), Stream>>>,
     pub(crate) rights: Arc<Mutex<Rights>>,
     pub(crate) transactions: Arc<Mutex<transactions::Outcomes>>,
+    pub(crate) jobs: Arc<Mutex<jobs::Enqueued>>,
 }
 
 /// One client. It runs in the process of a node, and ends with it.
@@ -199,6 +204,7 @@ impl Clients {
             streams: Arc::default(),
             rights: Arc::default(),
             transactions: Arc::default(),
+            jobs: Arc::default(),
         }
     }
 
@@ -287,6 +293,9 @@ impl Client {
         spawn(usize::from(workload.has_transactions), &|client, random| {
             client.run_transactions(random).boxed()
         });
+        let queues = usize::from(workload.has_jobs);
+        spawn(queues, &|client, random| client.run_producer(random).boxed());
+        spawn(queues, &|client, random| client.run_worker(random).boxed());
         for kind in watchers::kinds(self.seat) {
             spawn(1, &|client, random| client.run_watcher(kind, random).boxed());
         }

@@ -1,9 +1,12 @@
 //! Commits the attempts of a transaction, and decides when the next one starts.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use concord_core::command::Lifetime;
 use concord_core::ids::Revision;
 use concord_core::key::Key;
+use concord_core::mutant;
 use concord_core::reply::Reply;
 use concord_core::request::Request;
 use concord_core::txn::{Compare, Keys, Operator, Test};
@@ -11,12 +14,13 @@ use futures::TryFutureExt as _;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::state::{Change, State};
 use super::{Committed, Tx};
 use crate::concord::background::note_failure;
 use crate::concord::{Concord, Reservation, Turn, unexpected_reply, writes_into};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{
-    REQUEST_TIMEOUT_MAX, TRANSACTION_PAUSE_ATTEMPTS, TRANSACTION_PAUSE_MAX, UPDATE_PAUSE_MAX,
+    RECIPE_RETRY_PAUSE, REQUEST_TIMEOUT_MAX, TRANSACTION_PAUSE_ATTEMPTS, TRANSACTION_PAUSE_MAX, UPDATE_PAUSE_MAX,
 };
 use crate::range_set::RangeSet;
 
@@ -29,6 +33,18 @@ pub(crate) struct Holder<'a> {
     pub(crate) name: &'a str,
     pub(crate) key: &'a Key,
     pub(crate) token: Revision,
+    /// Present if the holder is the claim of a job.
+    pub(crate) completion: Option<Completion<'a>>,
+}
+
+/// Lets the commit delete the key of its holder, and that of a job. An unknown outcome can then be resolved.
+#[derive(Clone, Copy)]
+pub(crate) struct Completion<'a> {
+    pub(crate) job: &'a Key,
+    /// While this key exists, no other client deletes that of the holder.
+    pub(crate) worker: &'a Key,
+    /// Set before other code of this process deletes it.
+    pub(crate) has_ended: &'a AtomicBool,
 }
 
 /// One transaction, across its attempts.
@@ -82,10 +98,17 @@ impl<'a> Attempts<'a> {
     }
 
     pub(crate) fn begin(&self) -> Tx {
+        let mut state = State::default();
+        if let Some(Holder { key, completion: Some(completion), .. }) = self.holder {
+            for key in [key, completion.job] {
+                let write = state.writes.entry(key.clone()).or_default();
+                (write.change, write.lifetime) = (Change::Delete, Some(Lifetime::Forever));
+            }
+        }
         Tx {
             concord: self.concord.clone(),
             timeout: self.timeout,
-            state: Mutex::default(),
+            state: Mutex::new(state),
         }
     }
 
@@ -101,8 +124,28 @@ impl<'a> Attempts<'a> {
         }
         match self.write(tx).await {
             Err(error) if error.kind() == ErrorKind::Compacted => Ok(None),
+            Err(error) if error.may_have_written() => match self.holder.as_ref().and_then(|holder| holder.completion) {
+                Some(completion) => Box::pin(self.resolve(tx, completion)).await.map(Some).ok_or(error),
+                None => Err(error),
+            },
             outcome => outcome,
         }
+    }
+
+    /// Repeats a commit whose outcome is unknown. Both delete the key of the holder, so at most one is applied. Returns a
+    /// revision that includes the commit, or `None` if the outcome stays unknown.
+    async fn resolve(&self, tx: &Tx, completion: Completion<'_>) -> Option<Revision> {
+        loop {
+            match self.write(tx).await {
+                // After a conflict, the first request could still arrive when its compares hold again.
+                Ok(revision) => return revision,
+                Err(error) if error.kind() == ErrorKind::ConditionFailed && error.number("token").is_some() => break,
+                Err(error) => self.concord.retry_after("a commit", error, RECIPE_RETRY_PAUSE).await.ok()?,
+            }
+        }
+        let read = || self.concord.get(completion.worker.clone()).strong().into_future();
+        let found = self.concord.patiently(read).await.ok()?;
+        (found.data.is_some() && !completion.has_ended.load(Ordering::SeqCst)).then_some(found.revision)
     }
 
     async fn write(&self, tx: &Tx) -> Result<Option<Revision>, Error> {
@@ -134,7 +177,8 @@ impl<'a> Attempts<'a> {
 
     /// I7: the handle applies its own retries of a request once, so a conflict is never with this commit.
     async fn send(&self, tx: &Tx) -> Result<Option<Revision>, Error> {
-        let fence = self.holder.as_ref().map(|holder| Compare {
+        let is_fenced = |holder: &&Holder<'_>| holder.completion.is_none() || !mutant!("job-completes-without-its-fence");
+        let fence = self.holder.as_ref().filter(is_fenced).map(|holder| Compare {
             keys: Keys::One(holder.key.clone()),
             test: Test::CreateRevision(Operator::Equal, holder.token),
         });
@@ -173,7 +217,7 @@ impl<'a> Attempts<'a> {
     }
 
     async fn check_holder(&self) -> Result<(), Error> {
-        let Some(Holder { name, key, token }) = self.holder else {
+        let Some(Holder { name, key, token, .. }) = self.holder else {
             return Ok(());
         };
         let found = self.concord.get(key.clone()).timeout(self.timeout).await?.data;

@@ -231,7 +231,7 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxLookup<'a, K, T>
         ) -> Operation<'_, Result<Vec<(Key, Value)>, Error>> {
             Operation::waiting(async move { tx.look_up(search?).await })
         }
-        let search = self.lookup.request().map(|request| Search {
+        let search = self.lookup.request_of_rows().map(|request| Search {
             request,
             keys: KeyRange::prefix(self.prefix.clone()),
             limit: self.limit,

@@ -15,6 +15,7 @@ import * as key from "./key.js";
 import * as keys from "./keys.js";
 import * as leases from "./leases.js";
 import * as locks from "./locks.js";
+import * as queues from "./queues.js";
 import * as services from "./services.js";
 import * as tenants from "./tenants.js";
 import * as tokens from "./tokens.js";
@@ -30,6 +31,7 @@ const PAGES = {
   locks: { group: "Coordination", title: "Locks", icon: "lock", show: locks.show },
   leases: { group: "Coordination", title: "Leases", icon: "clock", show: leases.show },
   services: { group: "Coordination", title: "Services", icon: "servers", show: services.show },
+  queues: { group: "Coordination", title: "Queues", icon: "list", show: queues.show },
   cluster: { group: "Operations", title: "Cluster", icon: "pulse", show: cluster.show, needs: "read" },
   backups: { group: "Operations", title: "Backups", icon: "box", show: backups.show, needs: "admin" },
   audit: { group: "Operations", title: "Audit log", icon: "list", show: audit.show, needs: "admin" },

@@ -1,0 +1,208 @@
+//! Checks the index of a table against the type of its rows.
+//!
+//! An index that cannot do what it says is an error. One that works in part gets a warning, because programs rely on it.
+
+use concord_core::document::Document;
+use concord_core::expr::{Expr, Literal, Variable};
+use concord_core::index::{Extractor, IndexDefinition, PathStep};
+use concord_value::ToDoc as _;
+
+use crate::concord::Concord;
+use crate::error::Error;
+use crate::shape::{Form, Found, RowType, has_ignored_value, values_at};
+
+/// The number of stored rows, at each end of the table, that are read where the type leaves a question open.
+const ROWS_READ: usize = 500;
+
+type Path = Vec<PathStep>;
+
+/// The paths of one field of an index.
+#[derive(Default)]
+struct Paths {
+    read: Vec<Path>,
+    /// The paths whose values the index gets as they are.
+    indexed: Vec<Path>,
+    /// Whether the field has a value although some paths are missing, as `has(value.a) ? value.a : value.b` does.
+    has_choice: bool,
+}
+
+/// Returns the paths of a unique index whose values only a write can show.
+pub(super) async fn check(concord: &Concord, index: &IndexDefinition, row: &RowType) -> Result<Vec<Path>, Error> {
+    let mut opaque = Vec::new();
+    for paths in index.extractors().map(Paths::of) {
+        let is_missing = |path: &&Path| matches!(row.at(path).form, Form::Missing(_));
+        let missing: Vec<&Path> = paths.read.iter().filter(is_missing).collect();
+        if !paths.has_choice || missing.len() == paths.read.len() {
+            check_written(concord, index, row, &missing, paths.has_choice).await?;
+        }
+        for path in &paths.indexed {
+            let found = row.at(path);
+            check_form(index, path, &found)?;
+            if index.is_unique() && matches!(found.form, Form::Unknown | Form::Missing(_)) {
+                opaque.push(path.clone());
+            }
+            if index.is_unique() && found.form == Form::Unknown && !paths.has_choice {
+                warn_of_rows(index, path, &stored_rows(concord, index).await?);
+            }
+        }
+        let aliases = paths.read.iter().flat_map(|path| row.aliases(path));
+        for alias in aliases.filter(|alias| !paths.read.contains(alias)) {
+            let alias = text(&alias);
+            tracing::warn!(index = %index.name(), "the index omits rows that store its field as `{alias}`: index both names");
+        }
+    }
+    Ok(opaque)
+}
+
+/// Checks that rows have the paths that the type does not read: because it writes them, or another program has.
+async fn check_written(
+    concord: &Concord,
+    index: &IndexDefinition,
+    row: &RowType,
+    missing: &[&Path],
+    needs_one: bool,
+) -> Result<(), Error> {
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let has = |document: &Document, path: &Path| !values_at(document, path).is_empty();
+    let sample = (row.sample)();
+    let unwritten = |path: &&Path| !sample.as_ref().is_some_and(|sample| has(sample, path));
+    let unwritten: Vec<&Path> = missing.iter().copied().filter(unwritten).collect();
+    if unwritten.is_empty() || needs_one && unwritten.len() < missing.len() {
+        return Ok(());
+    }
+    let rows = stored_rows(concord, index).await?;
+    // Few rows may have the field, and then only the index itself shows them.
+    let has_entries = concord.index(index.name().as_str()).await.is_ok_and(|found| {
+        let is_same = found.definition.extractor_text() == index.extractor_text();
+        is_same && found.definition.prefix() == index.prefix() && found.entries > 0 && index.extractors().count() == 1
+    });
+    for path in unwritten {
+        if !has_entries && !rows.iter().any(|stored| has(stored, path)) {
+            return Err(no_such_path(index, row, path));
+        }
+        let path = text(path);
+        tracing::warn!(index = %index.name(), "stored rows have `{path}`, but rows that `{}` writes do not", row.name);
+    }
+    Ok(())
+}
+
+fn no_such_path(index: &IndexDefinition, row: &RowType, path: &Path) -> Error {
+    let found = row.at(path);
+    let parent = match found.form {
+        Form::Missing(at) => text(path.get(..at).unwrap_or_default()),
+        Form::Unknown | Form::Scalar | Form::Bytes | Form::Tuple | Form::Object | Form::Variants => text(&[]),
+    };
+    let fields = match found.names {
+        [] => format!("`{parent}` has no such part. For the items of a list, write `[*]`"),
+        names => format!("the fields of `{parent}` are `{}`", names.join("`, `")),
+    };
+    rejection(index, &format!("`{}` has no `{}`: {fields}", row.name, text(path)))
+}
+
+fn check_form(index: &IndexDefinition, path: &Path, found: &Found) -> Result<(), Error> {
+    let is = |crates: &[&str]| crates.iter().any(|name| found.type_name.contains(name));
+    let (is_fatal, problem) = match found.form {
+        Form::Object | Form::Tuple if is(&["::SystemTime", "DateTime", "time::date::Date"]) => {
+            (true, "is a time in parts, which the index cannot compare: store it as `table::Time`")
+        }
+        Form::Scalar if is(&["chrono::datetime::", "jiff::timestamp::", "jiff::zoned"]) => {
+            (false, "is a time as text, which is not in the order of time: store it as `table::Time`")
+        }
+        Form::Object => (true, "is an object, which the index ignores: index its fields"),
+        Form::Variants => (
+            true,
+            "has variants with data, which the index ignores: give the enum `#[serde(tag = \"kind\")]`, and index that field",
+        ),
+        Form::Bytes => (true, "is a list of bytes, each of which the index takes alone: store it as text, such as a UUID"),
+        Form::Tuple => (false, "is a list, each item of which the index takes alone: index a struct by its fields"),
+        Form::Unknown | Form::Scalar | Form::Missing(_) => return Ok(()),
+    };
+    let problem = format!("`{}` {problem}", text(path));
+    if is_fatal && index.is_unique() {
+        return Err(rejection(index, &problem));
+    }
+    tracing::warn!(index = %index.name(), "{problem}");
+    Ok(())
+}
+
+fn warn_of_rows(index: &IndexDefinition, path: &Path, rows: &[Document]) {
+    let problem = if rows.iter().any(|row| has_ignored_value(row, path)) {
+        "is an object in some stored rows"
+    } else if !rows.is_empty() && rows.iter().all(|row| values_at(row, path).is_empty()) {
+        "is in none of the stored rows that were read"
+    } else {
+        return;
+    };
+    tracing::warn!(index = %index.name(), "`{}` {problem}, and the unique index ignores these rows", text(path));
+}
+
+/// Returns the first and the last rows of the table.
+async fn stored_rows(concord: &Concord, index: &IndexDefinition) -> Result<Vec<Document>, Error> {
+    let scan = concord.scan().prefix(index.prefix()).limit(ROWS_READ);
+    let (first, last) = (scan.clone().await?, scan.descending().await?);
+    let rows = first.records.iter().chain(&last.records).filter_map(|record| {
+        let from_text = || concord_value::document_from_value(&record.parse().ok()?).ok();
+        record.value.to_document().or_else(from_text)
+    });
+    Ok(rows.collect())
+}
+
+fn rejection(index: &IndexDefinition, problem: &str) -> Error {
+    Error::invalid_request(format!("index {}: {problem}", index.name())).with("index", index.name().to_string())
+}
+
+fn text(path: &[PathStep]) -> String {
+    Extractor::Path(path.to_vec()).to_string()
+}
+
+impl Paths {
+    fn of(extractor: &Extractor) -> Self {
+        let mut paths = Self::default();
+        match extractor {
+            Extractor::Path(path) | Extractor::JsonPath(path) => paths.add(path.clone(), true),
+            Extractor::Expression(expression) => paths.visit(expression.root(), true),
+        }
+        paths
+    }
+
+    fn add(&mut self, path: Path, is_indexed: bool) {
+        self.indexed.extend(is_indexed.then(|| path.clone()));
+        self.read.push(path);
+    }
+
+    fn visit(&mut self, expression: &Expr, is_indexed: bool) {
+        if let Some(path) = path_of(expression) {
+            return self.add(path, is_indexed);
+        }
+        self.has_choice |= matches!(expression, Expr::Has(..) | Expr::Any(_) | Expr::Conditional(_));
+        match expression {
+            Expr::Literal(_) | Expr::Variable(_) => {}
+            Expr::List(items) => items.iter().for_each(|item| self.visit(item, is_indexed)),
+            Expr::All(parts) | Expr::Any(parts) => parts.iter().for_each(|part| self.visit(part, false)),
+            Expr::Unary(_, operand) => self.visit(operand, false),
+            Expr::Has(of, name) => self.visit(&Expr::Index(of.clone(), name.clone()), false),
+            Expr::Index(left, right) | Expr::Binary(_, left, right) => {
+                self.visit(left, false);
+                self.visit(right, false);
+            }
+            Expr::Conditional(parts) => {
+                let [condition, then, otherwise] = &**parts;
+                self.visit(condition, false);
+                self.visit(then, is_indexed);
+                self.visit(otherwise, is_indexed);
+            }
+        }
+    }
+}
+
+/// Returns the path of an expression such as `value.address.city`.
+fn path_of(expression: &Expr) -> Option<Path> {
+    if let Expr::Index(of, name) = expression
+        && let Expr::Literal(Literal::String(name)) = &**name
+    {
+        return Some([path_of(of)?, vec![PathStep::Field(name.clone())]].concat());
+    }
+    matches!(expression, Expr::Variable(Variable::Value | Variable::Json)).then(Vec::new)
+}

@@ -1,0 +1,77 @@
+//! Jobs and schedules: work that any instance of a program does later. See [`Concord::queue`].
+//!
+//! They are built only from keys, leases, transactions and watches. `docs/guide/jobs.md` describes the keys.
+//!
+//! ```text
+//!   enqueue, tick ─▶ waiting ── claim: counts an attempt ─▶ running ── completion ─▶ deleted
+//!                      ▲  ▲                                  │   │
+//!                      │  └── failure, lost worker, stop ────┘   └─ last failure ─▶ dead
+//!                      └──────────────────── retry by hand ──────────────────────────┘
+//! ```
+
+mod attempt;
+mod dead;
+mod dispatch;
+mod enqueue;
+mod schedule;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod worker;
+
+use std::fmt;
+use std::marker::PhantomData;
+
+pub use self::attempt::{Job, JobError};
+pub use self::dead::{DeadJob, DeadJobs, QueueStatus};
+pub use self::enqueue::{Enqueue, Enqueued};
+pub use self::schedule::Schedule;
+use self::stored::Keys;
+pub use self::worker::Worker;
+use crate::concord::Concord;
+use crate::error::Error;
+
+/// # Jobs
+impl Concord {
+    /// Returns a queue of jobs of the type `T`. Its name follows the rules for locks; otherwise its operations fail
+    /// with `invalid_request`.
+    ///
+    /// A job runs at least once, so its effects outside the store can repeat. The writes of [`Job::complete`] happen
+    /// exactly once.
+    pub fn queue<T>(&self, name: impl AsRef<str>) -> Queue<T> {
+        Queue {
+            concord: self.clone(),
+            keys: Keys::new(name.as_ref()),
+            job: PhantomData,
+        }
+    }
+}
+
+/// Jobs of one type: see [`Concord::queue`].
+pub struct Queue<T> {
+    concord: Concord,
+    keys: Result<Keys, Error>,
+    job: PhantomData<fn() -> T>,
+}
+
+impl<T> Queue<T> {
+    fn keys(&self) -> Result<&Keys, Error> {
+        self.keys.as_ref().map_err(Error::clone)
+    }
+}
+
+impl<T> Clone for Queue<T> {
+    fn clone(&self) -> Self {
+        Self {
+            concord: self.concord.clone(),
+            keys: self.keys.clone(),
+            job: PhantomData,
+        }
+    }
+}
+
+impl<T> fmt::Debug for Queue<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Queue").field(&self.keys).finish()
+    }
+}
