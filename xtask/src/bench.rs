@@ -34,7 +34,9 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
         }
         Some("compare") => {
             let with_hiqlite = args.flag("--hiqlite");
-            let program = if args.flag("--embedded") || with_hiqlite {
+            let program = if args.flag("--jobs") {
+                embedded::prepare_jobs()?
+            } else if args.flag("--embedded") || with_hiqlite {
                 embedded::prepare(with_hiqlite)?
             } else {
                 shell::say("Comparing servers. For redb and SQLite, add --embedded; for hiqlite, --hiqlite.");

@@ -67,7 +67,8 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   bench load ARGS           the load generator; `bench load --help` lists its flags
   bench compare ARGS        Concord beside the installed etcd and Redis; `bench compare --help`
   bench compare --embedded ARGS
-                            a table beside redb and SQLite, or with --hiqlite three nodes beside hiqlite
+                            a table beside redb and SQLite, or with --hiqlite three nodes beside hiqlite,
+                            or with --jobs a queue beside apalis
   bench capacity ARGS       memory, disk and restart of large stores, beside etcd; `bench capacity --help`
   bench instructions [--update]
                             counts of instructions, against the committed ones

@@ -86,10 +86,15 @@ impl RowType {
         let mut aliases = Vec::new();
         for end in 1..=path.len() {
             let (upto, rest) = path.split_at(end);
-            let (found, Some((PathStep::Field(own), before))) = (self.probe(upto, 0), upto.split_last()) else {
+            let (found, Some((PathStep::Field(own), before))) = (self.probe(upto, 0), upto.split_last())
+            else {
                 continue;
             };
-            for name in found.names.iter().filter(|name| found.field.is_some() && *name != own) {
+            for name in found
+                .names
+                .iter()
+                .filter(|name| found.field.is_some() && *name != own)
+            {
                 let other = [before, &[PathStep::Field((*name).to_owned())]].concat();
                 if self.probe(&other, 0).field == found.field {
                     aliases.push([&other, rest].concat());
@@ -165,7 +170,11 @@ impl<'a> Probe<'a> {
     fn unwrapped(self) -> Result<Self, Error> {
         self.found.borrow_mut().wrappers += 1;
         let is_endless = self.found.borrow().wrappers > WRAPPERS_MAX;
-        if is_endless { self.end(Form::Unknown) } else { Ok(self) }
+        if is_endless {
+            self.end(Form::Unknown)
+        } else {
+            Ok(self)
+        }
     }
 }
 
@@ -223,7 +232,12 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         self.items(Form::Tuple, visitor)
     }
 
-    fn deserialize_tuple_struct<V: Visitor<'de>>(self, _: &str, _: usize, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        _: usize,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         self.items(Form::Tuple, visitor)
     }
 
@@ -282,7 +296,9 @@ impl<'de> MapAccess<'de> for Entry<'_> {
     type Error = Error;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
-        let Some(name) = self.0.take() else { return Ok(None) };
+        let Some(name) = self.0.take() else {
+            return Ok(None);
+        };
         let key = seed.deserialize(StrDeserializer::<Error>::new(name))?;
         // A derived struct reads a name as a variant of this enum, and an alias as the same variant.
         if type_name::<K::Value>().ends_with("__Field") {
@@ -339,7 +355,11 @@ impl<'de> VariantAccess<'de> for Variant<'_> {
         self.data()?.deserialize_tuple(length, visitor)
     }
 
-    fn struct_variant<V: Visitor<'de>>(self, fields: &'static [&'static str], visitor: V) -> Result<V::Value, Error> {
+    fn struct_variant<V: Visitor<'de>>(
+        self,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         self.data()?.deserialize_struct("", fields, visitor)
     }
 }
@@ -348,9 +368,9 @@ impl<'de> VariantAccess<'de> for Variant<'_> {
 pub(crate) fn values_at<'a>(document: &'a Document, path: &[PathStep]) -> Vec<&'a Document> {
     match (path.split_first(), document) {
         (None, _) => vec![document],
-        (Some((PathStep::Field(name), rest)), Document::Object(fields)) => {
-            fields.get(name).map_or_else(Vec::new, |field| values_at(field, rest))
-        }
+        (Some((PathStep::Field(name), rest)), Document::Object(fields)) => fields
+            .get(name)
+            .map_or_else(Vec::new, |field| values_at(field, rest)),
         (Some((PathStep::Each, rest)), Document::Array(items)) => {
             items.iter().flat_map(|item| values_at(item, rest)).collect()
         }

@@ -204,7 +204,9 @@ impl<T: Serialize> Table<T> {
     ///
     /// Options and errors are those of [`Concord::put`], with `invalid_value` for a float that is not finite.
     pub fn put(&self, id: impl Display, value: &T) -> Write<'_, Put> {
-        self.concord.put(self.key(id), encode::Replacement(value)).of_row()
+        self.concord
+            .put(self.key(id), encode::Replacement(value))
+            .of_row()
     }
 
     /// Stores a new row. Fails with `condition_failed` if the id exists. Otherwise as [`Table::put`].
@@ -272,7 +274,9 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
     /// A new index also covers rows that are JSON text. An existing index that covers only documents is accepted with a
     /// warning in the log, unless you add [`EnsureIndex::json`].
     pub fn ensure_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
-        self.untyped.ensure_index(name, extractor).of_type(RowType::of::<T>())
+        self.untyped
+            .ensure_index(name, extractor)
+            .of_type(RowType::of::<T>())
     }
 
     /// Reads a row, changes it, and writes it back unless another client has written it meanwhile. In that case it

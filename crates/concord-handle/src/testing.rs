@@ -236,7 +236,11 @@ impl Cluster {
         };
         let is_cut_off = |address: &str| {
             self.nodes.iter().enumerate().any(|(other, member)| {
-                let has_address = member.config.peers.as_ref().is_some_and(|peers| peers.listen == address);
+                let has_address = member
+                    .config
+                    .peers
+                    .as_ref()
+                    .is_some_and(|peers| peers.listen == address);
                 has_address && !self.network.are_connected(number, other)
             })
         };

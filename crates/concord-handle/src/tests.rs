@@ -2,8 +2,10 @@
 
 mod background;
 mod backups;
+mod index_checks;
 mod lifecycle;
 pub(crate) mod link;
+mod lookups;
 mod subscriptions;
 mod tables;
 mod telemetry;

@@ -161,3 +161,27 @@ async fn a_follower_with_a_stalled_disk_is_not_ready_and_names_the_disk() {
     node.wait_until_ready(Duration::from_secs(60)).await.unwrap();
     cluster.stop().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_leader_outlasts_a_stall_of_the_process() {
+    let cluster = Cluster::start(3).await.unwrap();
+    let db = cluster.node(cluster.leader().await.unwrap());
+    let term = db.status().unwrap().term;
+    for round in 0..3 {
+        // tidy-allow(sleep): this is the stall, as on a busy machine
+        std::thread::sleep(Duration::from_millis(400));
+        db.put("k", round).timeout(Duration::from_secs(60)).await.unwrap();
+    }
+    assert_eq!(db.status().unwrap().term, term);
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_cluster_keeps_the_timing_of_its_test() {
+    let invalid = Cluster::start_with(1, |mut config| {
+        config.timing.election_max = config.timing.election_min;
+        config
+    });
+    let error = invalid.await.unwrap_err().to_string();
+    assert!(error.contains("timing.election_max"), "{error}");
+}

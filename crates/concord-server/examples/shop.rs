@@ -1,4 +1,6 @@
-//! A shop with axum: accounts, prices, orders, and one instance that ships them.
+//! A shop with axum: accounts, prices, orders, and jobs that ship them.
+
+use std::time::Duration;
 
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -7,7 +9,7 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use concord_kv::mirror::Status;
 use concord_kv::table::{Migrated, Row};
-use concord_kv::{Concord, Error, ErrorKind, Mirror, Table};
+use concord_kv::{Concord, Error, ErrorKind, Mirror, Queue, Schedule, Table};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 #[cfg(unix)]
@@ -16,6 +18,9 @@ use tokio::signal::unix::{SignalKind, signal};
 #[derive(Debug, Serialize, Deserialize)]
 struct Account {
     balance: u64,
+    /// The first version of the shop called this field `mail`.
+    #[serde(alias = "mail")]
+    email: String,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,24 +40,31 @@ struct Shop {
     accounts: Table<Account>,
     orders: Table<Order>,
     prices: Mirror<u64>,
+    /// The ids of the orders to ship.
+    shipments: Queue<String>,
+    /// The names of the accounts to remind.
+    reminders: Queue<String>,
 }
+
+const ADDRESS: &str = "lower(has(value.email) ? value.email : value.mail)";
 
 impl Shop {
     async fn open(db: &Concord) -> Result<Self, Error> {
-        let orders = db.table("order:");
+        let (accounts, orders) = (db.table("account:"), db.table("order:"));
+        accounts
+            .ensure_index("account-by-address", ADDRESS)
+            .unique()
+            .await?;
         let index = orders.ensure_index("order-by-account", "($.account, $.archived)");
         index.await?;
         Ok(Self {
             db: db.clone(),
-            accounts: db.table("account:"),
+            accounts,
             orders,
             prices: db.mirror("price:").await?,
+            shipments: db.queue("shipments"),
+            reminders: db.queue("reminders"),
         })
-    }
-
-    /// The item of each order that has not been shipped, by the id of the order.
-    fn unshipped(&self) -> Table<String> {
-        self.db.table("unshipped:")
     }
 
     /// Returns up to 100 orders that an account has not archived.
@@ -96,10 +108,17 @@ async fn buy(shop: &Shop, id: &str, name: &str, item: &str) -> Result<Order, Sho
         };
         tx.put(&shop.accounts, name, &account)?;
         tx.put(&shop.orders, id, &order)?;
-        tx.put(&shop.unshipped(), id, &order.item)?;
+        tx.enqueue(&shop.shipments, &id.to_owned()).await?;
+        tx.enqueue(&shop.reminders, &order.account).after(WEEK).await?;
         Ok(order)
     });
     bought.await
+}
+
+#[cfg(test)]
+fn ada() -> Account {
+    let email = "ada@example.org".to_owned();
+    Account { balance: 100, email }
 }
 
 #[tokio::test]
@@ -107,7 +126,7 @@ async fn an_order_is_charged_once() -> Result<(), ShopError> {
     let db = Concord::open(concord_kv::Config::temporary()).await.unwrap();
     db.put("price:tea", 60).await?;
     let shop = Shop::open(&db).await?;
-    shop.accounts.insert("ada", &Account { balance: 100 }).await?;
+    shop.accounts.insert("ada", &ada()).await?;
 
     tokio::try_join!(buy(&shop, "1", "ada", "tea"), buy(&shop, "1", "ada", "tea"))?;
     let refused = buy(&shop, "2", "ada", "tea").await;
@@ -201,7 +220,7 @@ fn status_of(kind: ErrorKind) -> StatusCode {
         StatusCode::GATEWAY_TIMEOUT
     } else if kind.is_retryable() {
         StatusCode::SERVICE_UNAVAILABLE
-    } else if kind == ErrorKind::ConditionFailed {
+    } else if kind == ErrorKind::ConditionFailed || kind == ErrorKind::UniqueViolation {
         StatusCode::CONFLICT
     } else if kind == ErrorKind::InvalidKey {
         StatusCode::BAD_REQUEST
@@ -210,25 +229,15 @@ fn status_of(kind: ErrorKind) -> StatusCode {
     }
 }
 
-/// Ships orders whenever this instance leads. Returns only with an error.
+/// Ships orders. Returns only with an error.
 async fn ship(shop: Shop, instance: String) -> Result<(), Error> {
-    let election = shop.db.election("shipping");
-    let shipping = election.run(instance.clone(), async |leader| {
-        let mut waiting = shop.db.mirror::<String>("unshipped:").await?;
-        loop {
-            let ids: Vec<_> = waiting.snapshot().iter().map(|row| row.id.clone()).collect();
-            for id in &ids {
-                let shipped = leader.transaction(async |tx| {
-                    if let Some(mut order) = tx.get(&shop.orders, id).await? {
-                        order.shipped_by.get_or_insert(instance.clone());
-                        tx.put(&shop.orders, id, &order)?;
-                    }
-                    tx.delete(&shop.unshipped(), id)
-                });
-                shipped.await?;
-            }
-            waiting.changed().await?;
-        }
+    let shipping = shop.shipments.worker().run(async move |job| {
+        let shipped = job.complete(async |tx| {
+            let mut order = tx.get(&shop.orders, &job.value).await?.ok_or("no such order")?;
+            order.shipped_by = Some(instance.clone());
+            Ok(tx.put(&shop.orders, &job.value, &order)?)
+        });
+        shipped.await
     });
     shipping.await
 }
@@ -238,7 +247,7 @@ async fn an_order_is_shipped_after_its_node_has_crashed() -> Result<(), ShopErro
     let mut cluster = concord_kv::testing::Cluster::start(3).await.unwrap();
     cluster.node(0).put("price:tea", 60).await?;
     let first = Shop::open(cluster.node(0)).await?;
-    first.accounts.insert("ada", &Account { balance: 100 }).await?;
+    first.accounts.insert("ada", &ada()).await?;
     buy(&first, "1", "ada", "tea").await?;
 
     cluster.kill(0).await?;
@@ -248,6 +257,52 @@ async fn an_order_is_shipped_after_its_node_has_crashed() -> Result<(), ShopErro
 
     let orders = orders.changed().await?;
     assert_eq!(orders.get("1")?.unwrap().shipped_by.as_deref(), Some("second"));
+    Ok(cluster.stop().await?)
+}
+
+const WEEK: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+async fn remind(shop: Shop) -> Result<(), Error> {
+    let reminding = shop.reminders.worker().run(async move |job| {
+        let account = shop.accounts.get(&job.value).await?.ok_or("no such account")?;
+        tracing::info!(to = account.email, "How do you like your order?");
+        Ok(())
+    });
+    reminding.await
+}
+
+async fn report(shop: Shop) -> Result<(), Error> {
+    let (nights, reports) = (shop.db.queue("report"), shop.db.table("report:"));
+    let nightly = Schedule::cron("0 3 * * *", "Europe/Berlin")?;
+    nights.ensure_schedule("nightly", nightly, &()).await?;
+    let reporting = nights.worker().run(async move |job| {
+        let count = shop.orders.count().await?;
+        job.complete(async |tx| Ok(tx.put(&reports, &job.id, &count)?))
+            .await
+    });
+    reporting.await
+}
+
+#[tokio::test]
+async fn a_week_brings_a_reminder_and_a_report() -> Result<(), ShopError> {
+    let cluster = concord_kv::testing::Cluster::start(1).await.unwrap();
+    cluster.node(0).put("price:tea", 60).await?;
+    let shop = Shop::open(cluster.node(0)).await?;
+    shop.accounts.insert("ada", &ada()).await?;
+    let mut changes = shop.db.watch().prefix("@queue:report#schedule#").await?;
+    tokio::spawn(remind(shop.clone()));
+    tokio::spawn(report(shop.clone()));
+    changes.next().await.unwrap()?;
+    buy(&shop, "1", "ada", "tea").await?;
+    assert_eq!(shop.reminders.status().await?.waiting, 1);
+
+    let mut reports = shop.db.mirror::<u64>("report:").await?;
+    let mut reminders = shop.db.mirror::<String>("@queue:reminders#job#").await?;
+    cluster.advance(WEEK).await?;
+    assert!(reminders.changed().await?.is_empty());
+    while !reports.snapshot().iter().any(|report| report.value == 1) {
+        reports.changed().await?;
+    }
     Ok(cluster.stop().await?)
 }
 
@@ -274,16 +329,20 @@ async fn serve(db: &Concord, address: String) -> Result<(), Box<dyn std::error::
         }
     };
     let (shop, listener) = (Shop::open(db).await?, TcpListener::bind(&address).await?);
-    let shipping = tokio::spawn(ship(shop.clone(), address));
+    let mut workers = tokio::task::JoinSet::new();
+    workers.spawn(ship(shop.clone(), address));
+    workers.spawn(remind(shop.clone()));
+    workers.spawn(report(shop.clone()));
     tokio::select! {
         biased;
         served = axum::serve(listener, routes(shop)).with_graceful_shutdown(stop) => Ok(served?),
-        failed = shipping => Ok(failed??),
+        Some(failed) = workers.join_next() => Ok(failed??),
     }
 }
 
-/// Stores each order as this version writes it. It is safe to repeat, and to run while customers order.
+/// Stores each row as this version writes it. It is safe to repeat, and to run while customers order.
 async fn migrate(shop: State<Shop>) -> Reply<Migrated> {
+    shop.accounts.migrate(|_, _| {}).await?;
     Ok(Json(shop.orders.migrate(|_, _| {}).await?))
 }
 
@@ -300,7 +359,7 @@ async fn two_versions_share_the_orders() -> Result<(), ShopError> {
     let old = cluster.node(0).table::<OldOrder>("order:");
     cluster.node(0).put("price:tea", 60).await?;
     let new = State(Shop::open(cluster.node(1)).await?);
-    new.accounts.insert("ada", &Account { balance: 100 }).await?;
+    new.accounts.insert("ada", &ada()).await?;
 
     // Each version takes an order. The old one ships an order while the new one archives it.
     let order = OldOrder {
@@ -324,5 +383,51 @@ async fn two_versions_share_the_orders() -> Result<(), ShopError> {
     assert!(migrated?.changed == 1 && shipped?.is_some());
     let listed = new.orders_of("ada").await?;
     assert!(listed.len() == 1 && listed[0].id == "1" && listed[0].shipped_by.is_some());
+    Ok(cluster.stop().await?)
+}
+
+#[tokio::test]
+async fn an_address_stays_unique_through_its_rename() -> Result<(), ShopError> {
+    #[derive(Serialize, Deserialize)]
+    struct OldAccount {
+        balance: u64,
+        #[serde(alias = "email")]
+        mail: String,
+    }
+    let cluster = concord_kv::testing::Cluster::start(2).await.unwrap();
+    let old = cluster.node(0).table::<OldAccount>("account:");
+    old.ensure_index("account-by-address", ADDRESS).unique().await?;
+    cluster.node(0).put("price:tea", 1).await?;
+    let new = State(Shop::open(cluster.node(1)).await?);
+
+    let mut customers = tokio::task::JoinSet::new();
+    for n in 0..40 {
+        let (old, new) = (old.clone(), new.clone());
+        customers.spawn(async move {
+            let (mail, email) = (format!("{n}@example.org"), format!("{n}@EXAMPLE.org"));
+            let (first, second) = (format!("old-{n}"), format!("new-{n}"));
+            let by_old = old.insert(&first, &OldAccount { balance: 9, mail });
+            let by_new = new.accounts.insert(&second, &Account { balance: 9, email });
+            let (name, refused) = match tokio::join!(by_old, by_new) {
+                (Ok(_), Err(refused)) => (first, refused),
+                (Err(refused), Ok(_)) => (second, refused),
+                both => panic!("exactly one account must be opened: {both:?}"),
+            };
+            assert_eq!(refused.kind(), ErrorKind::UniqueViolation);
+            // Each write stores the field under the name that its version has.
+            let crediting = old.update(&name, |account| account.balance += 2);
+            let (credited, bought) = tokio::join!(crediting, buy(&new, &name, &name, "tea"));
+            assert!(credited.is_ok() && bought.is_ok());
+        });
+    }
+    customers.join_all().await;
+
+    assert_eq!(migrate(new.clone()).await?.read, 40);
+    let renamed = new
+        .accounts
+        .query()
+        .filter("has(value.email) && value.balance == 10");
+    assert_eq!(renamed.count().await?, 40);
+    assert_eq!(new.accounts.lookup("account-by-address").count().await?, 40);
     Ok(cluster.stop().await?)
 }

@@ -6,6 +6,7 @@
 #![doc = include_str!("../../../docs/guide/changing-types.md")]
 #![doc = include_str!("../../../docs/guide/clients.md")]
 #![doc = include_str!("../../../docs/guide/embedding.md")]
+#![doc = include_str!("../../../docs/guide/jobs.md")]
 #![doc = include_str!("../../../docs/guide/recipes.md")]
 #![doc = include_str!("../../../docs/guide/rust.md")]
 #![doc = include_str!("../../../docs/guide/tables.md")]

@@ -24,6 +24,7 @@ mod log;
 mod login;
 mod mistakes;
 mod programs;
+mod queues;
 mod readiness;
 mod recipes;
 mod reference;

@@ -1,4 +1,4 @@
-//! `bench compare --embedded` and `--hiqlite`: builds and runs the programs in `benches/embedded`. They are outside the
+//! `bench compare --embedded`, `--hiqlite` and `--jobs`: builds and runs the programs in `benches/embedded`. They are outside the
 //! workspace, so they are built as a user's program is, and their dependencies stay out of Concord's build.
 
 use std::path::PathBuf;
@@ -8,9 +8,10 @@ use crate::{Failure, shell};
 
 const EMBEDDED: &str = "benches/embedded";
 const HIQLITE: &str = "benches/embedded/hiqlite";
+const JOBS: &str = "benches/embedded/jobs";
 
 /// The directories of the packages.
-pub(crate) const PACKAGES: [&str; 2] = [EMBEDDED, HIQLITE];
+pub(crate) const PACKAGES: [&str; 3] = [EMBEDDED, HIQLITE, JOBS];
 
 /// Builds the programs, and returns the command that compares the stores.
 pub(super) fn prepare(with_hiqlite: bool) -> Result<Command, Failure> {
@@ -19,6 +20,11 @@ pub(super) fn prepare(with_hiqlite: bool) -> Result<Command, Failure> {
         command.arg("--hiqlite").arg(build(HIQLITE, "hiqlite-bench")?);
     }
     Ok(command)
+}
+
+/// Builds the program that compares queues, and returns its command.
+pub(super) fn prepare_jobs() -> Result<Command, Failure> {
+    build(JOBS, "jobs-bench").map(Command::new)
 }
 
 fn build(package: &str, program: &str) -> Result<PathBuf, Failure> {

@@ -390,7 +390,11 @@ impl<'a> Lookup<'a> {
     /// Returns the request with all options so far, for the rows of a table.
     pub(crate) fn request_of_rows(&self) -> Result<IndexRequest, Error> {
         self.check_no_bytes()?;
-        Ok(narrowed(self.request.clone()?, self.leading.clone(), self.equal.clone()))
+        Ok(narrowed(
+            self.request.clone()?,
+            self.leading.clone(),
+            self.equal.clone(),
+        ))
     }
 
     fn check_no_bytes(&self) -> Result<(), Error> {

@@ -105,7 +105,10 @@ fn integer(value: impl TryInto<i64> + TryInto<u64> + Copy) -> IndexValue {
     match (TryInto::<i64>::try_into(value), TryInto::<u64>::try_into(value)) {
         (Ok(value), _) => Literal::Integer(value.into()).into(),
         (_, Ok(value)) => Literal::Integer(value.into()).into(),
-        (Err(_), Err(_)) => IndexValue(Err("an integer in a lookup must fit into 64 bits".into()), Content::Json),
+        (Err(_), Err(_)) => IndexValue(
+            Err("an integer in a lookup must fit into 64 bits".into()),
+            Content::Json,
+        ),
     }
 }
 
@@ -113,7 +116,10 @@ impl From<f64> for IndexValue {
     /// Converts a float. If it is not finite, the lookup fails.
     fn from(value: f64) -> Self {
         let finite = Finite::new(value).map(Literal::Float);
-        Self(finite.ok_or_else(|| "a float in a lookup must be finite".into()), Content::Json)
+        Self(
+            finite.ok_or_else(|| "a float in a lookup must be finite".into()),
+            Content::Json,
+        )
     }
 }
 

@@ -65,14 +65,20 @@ impl Concord {
         if keys.any(|key| key.starts_with(prefix.as_bytes())) {
             return Operation::ready(Ok(page));
         }
-        let (covered, pair) = (&self.background().table_indexes.covered, (index, prefix.to_owned()));
+        let (covered, pair) = (
+            &self.background().table_indexes.covered,
+            (index, prefix.to_owned()),
+        );
         if covered.read().contains(&pair) {
             return Operation::ready(Ok(page));
         }
         Operation::waiting(async move {
             let mut request = IndexRequest::range(pair.0.clone(), Bound::Unbounded, Bound::Unbounded);
             request.limit = 1;
-            match self.lookup_rows(plan, request, KeyRange::prefix(pair.1.clone()), None).await {
+            match self
+                .lookup_rows(plan, request, KeyRange::prefix(pair.1.clone()), None)
+                .await
+            {
                 Err(error) if error.kind() == ErrorKind::NotFound => return Err(error),
                 Err(error) if self.is_passing(&error) => return Ok(page),
                 // A caller that may not read the whole table cannot find out, and neither can that of an old server.
@@ -91,7 +97,10 @@ impl Concord {
 impl TableIndexes {
     fn check_row(&self, key: &Key, row: &Value) -> Result<(), Error> {
         let unique = self.unique.read();
-        for (index, (_, paths)) in unique.iter().filter(|(_, (prefix, _))| key.as_bytes().starts_with(prefix)) {
+        for (index, (_, paths)) in unique
+            .iter()
+            .filter(|(_, (prefix, _))| key.as_bytes().starts_with(prefix))
+        {
             let Some(document) = row.to_document() else { break };
             if let Some(path) = paths.iter().find(|path| has_ignored_value(&document, path)) {
                 let message = format!(

@@ -56,7 +56,13 @@ impl<T> Job<T> {
     pub(super) fn new(claim: Arc<Claim>, value: T) -> Self {
         let Entry { id, state, .. } = &claim.entry;
         let (id, attempt, due) = (id.clone(), state.attempts, system_time(state.due));
-        Self { id, value, attempt, due, claim }
+        Self {
+            id,
+            value,
+            attempt,
+            due,
+            claim,
+        }
     }
 
     /// Runs a [transaction](Concord::transaction) whose commit also completes the job. Its writes happen exactly once,
@@ -71,15 +77,32 @@ impl<T> Job<T> {
     /// - `condition_failed` with the detail `token` if this attempt no longer has the job, or has completed it.
     /// - `outcome_unknown` if the outcome cannot be found out. The job is then complete, or will run again.
     /// - Otherwise those of [`Concord::transaction`].
-    pub async fn complete<R>(&self, body: impl AsyncFnOnce(&Tx) -> Result<R, JobError> + Clone) -> Result<R, JobError> {
-        let Claim { db, entry, job, worker, has_ended, .. } = &*self.claim;
+    pub async fn complete<R>(
+        &self,
+        body: impl AsyncFnOnce(&Tx) -> Result<R, JobError> + Clone,
+    ) -> Result<R, JobError> {
+        let Claim {
+            db,
+            entry,
+            job,
+            worker,
+            has_ended,
+            ..
+        } = &*self.claim;
+        // I28: the commit compares and deletes the claim, so only one can succeed.
         let holder = Holder {
             name: "the claim of the job",
             key: &entry.key,
             token: entry.revision,
-            completion: Some(Completion { job, worker, has_ended }),
+            completion: Some(Completion {
+                job,
+                worker,
+                has_ended,
+            }),
         };
-        let committed = Attempts::new(db, db.request_timeout(), Some(holder)).run(body).await?;
+        let committed = Attempts::new(db, db.request_timeout(), Some(holder))
+            .run(body)
+            .await?;
         self.claim.is_completed.store(true, Ordering::SeqCst);
         Ok(committed.value)
     }
@@ -99,6 +122,9 @@ impl fmt::Debug for Claim {
     }
 }
 
+/// The reason of a failure, and whether the job is dead.
+type Failure<'a> = (&'a str, bool);
+
 /// How an attempt ends.
 pub(super) enum End {
     Done,
@@ -113,10 +139,20 @@ pub(super) enum End {
 impl Shared {
     /// Runs a claimed job, and records its end.
     pub(super) async fn attempt(&self, entry: Entry, worker: Key) -> Result<(), Error> {
-        let limit = entry.state.limit_ms.map_or(self.options.time_limit, Duration::from_millis);
+        let limit = entry
+            .state
+            .limit_ms
+            .map_or(self.options.time_limit, Duration::from_millis);
         let (db, job) = (self.db.clone(), Key::new(self.keys.of(JOB, &entry.id))?);
         let (is_completed, has_ended) = Default::default();
-        let claim = Arc::new(Claim { db, entry, job, worker, is_completed, has_ended });
+        let claim = Arc::new(Claim {
+            db,
+            entry,
+            job,
+            worker,
+            is_completed,
+            has_ended,
+        });
         let work = AssertUnwindSafe(self.work_on(&claim)).catch_unwind();
         let end = tokio::select! {
             biased;
@@ -140,9 +176,17 @@ impl Shared {
 
     async fn work_on(&self, claim: &Arc<Claim>) -> Result<End, Error> {
         if claim.entry.state.format != FORMAT {
-            return Ok(End::Unfit("the state of the job has an unknown format".to_owned()));
+            return Ok(End::Unfit(
+                "the state of the job has an unknown format".to_owned(),
+            ));
         }
-        let read = || self.db.get(claim.job.clone()).eventual().min_revision(claim.entry.revision).into_future();
+        let read = || {
+            self.db
+                .get(claim.job.clone())
+                .eventual()
+                .min_revision(claim.entry.revision)
+                .into_future()
+        };
         let Some(value) = self.db.patiently(read).await?.data else {
             return Ok(End::Unfit("the value of the job was deleted".to_owned()));
         };
@@ -151,9 +195,17 @@ impl Shared {
             Err(unfit) => return Ok(End::Unfit(format!("the job does not fit its type: {unfit}"))),
         };
         drop(value);
-        let Err(error) = work.await else { return Ok(End::Done) };
+        let Err(error) = work.await else {
+            return Ok(End::Done);
+        };
         let causes = std::iter::successors(Some(&*error as &dyn std::error::Error), |error| error.source());
-        Ok(End::Failed(causes.take(8).map(ToString::to_string).collect::<Vec<_>>().join(": ")))
+        Ok(End::Failed(
+            causes
+                .take(8)
+                .map(ToString::to_string)
+                .collect::<Vec<_>>()
+                .join(": "),
+        ))
     }
 
     /// Ends an attempt, unless it has ended already. So it is safe to repeat after an unknown outcome.
@@ -167,7 +219,14 @@ impl Shared {
                 Ok(done) => {
                     if let Some((error, is_dead)) = failure.filter(|_| super::dispatch::succeeded(&done, 0)) {
                         let (queue, attempt) = (&*self.keys.name, entry.state.attempts);
-                        tracing::warn!(queue, id = entry.id, attempt, is_dead, error, "an attempt of a job has failed");
+                        tracing::warn!(
+                            queue,
+                            id = entry.id,
+                            attempt,
+                            is_dead,
+                            error,
+                            "an attempt of a job has failed"
+                        );
                     }
                     return Ok(());
                 }
@@ -175,21 +234,37 @@ impl Shared {
         }
     }
 
-    /// Returns the writes of an end. For a failure, it also returns the reason, and whether the job is dead.
-    fn change<'a>(&self, entry: &Entry, end: &'a End, is_full: bool) -> Result<(Transaction, Option<(&'a str, bool)>), Error> {
-        let (Entry { id, state: before, .. }, now) = (entry, self.db.timestamp());
+    /// Returns the writes of an end.
+    fn change<'a>(
+        &self,
+        entry: &Entry,
+        end: &'a End,
+        is_full: bool,
+    ) -> Result<(Transaction, Option<Failure<'a>>), Error> {
+        let (
+            Entry {
+                id, state: before, ..
+            },
+            now,
+        ) = (entry, self.db.timestamp());
         let mut state = before.clone();
         let (reason, is_final) = match end {
             End::Done => return Ok((entry.removal().then(key(self.keys.of(JOB, id)).delete()), None)),
             End::Released => {
                 state.attempts = state.attempts.saturating_sub(1);
-                return Ok((entry.moved(&self.keys.numbered(WAITING, state.due.get(), id), &state), None));
+                return Ok((
+                    entry.moved(&self.keys.numbered(WAITING, state.due.get(), id), &state),
+                    None,
+                ));
             }
             End::Failed(reason) => (cut(reason, JOB_ERROR_BYTES_MAX), false),
             End::Unfit(reason) => (cut(reason, JOB_ERROR_BYTES_MAX), true),
             End::Crashed => {
                 state.crashes = state.crashes.saturating_add(1);
-                ("worker lost: its process has ended, or could not reach the cluster", state.crashes >= JOB_CRASHES_MAX)
+                (
+                    "worker lost: its process has ended, or could not reach the cluster",
+                    state.crashes >= JOB_CRASHES_MAX,
+                )
             }
         };
         let is_dead = is_final || state.attempts >= self.options.attempts;
@@ -199,14 +274,18 @@ impl Shared {
         state.failed_at = Some(now).filter(|_| !is_full || before.failed_at.is_some());
         let to = match is_dead {
             true => self.keys.of(DEAD, id),
-            false => self.keys.numbered(WAITING, later(now, self.pause(&state, end)?).get(), id),
+            false => self
+                .keys
+                .numbered(WAITING, later(now, self.pause(&state, end)?).get(), id),
         };
         Ok((entry.moved(&to, &state), Some((reason, is_dead))))
     }
 
     fn pause(&self, state: &State, end: &End) -> Result<Duration, Error> {
         let ((first, longest), [share]) = (self.options.backoff, self.db.random()?);
-        let pause = first.saturating_mul(2_u32.saturating_pow(state.attempts.saturating_sub(1))).min(longest);
+        let pause = first
+            .saturating_mul(2_u32.saturating_pow(state.attempts.saturating_sub(1)))
+            .min(longest);
         let is_guarded = matches!(end, End::Crashed) && !self.options.risks_quorum;
         Ok((pause - pause / 1_024 * share.into()).max(if is_guarded { CRASH_PAUSE } else { Duration::ZERO }))
     }

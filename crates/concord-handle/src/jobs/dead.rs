@@ -8,7 +8,9 @@ use concord_value::ToDoc as _;
 
 use super::Queue;
 use super::dispatch::succeeded;
-use super::stored::{DEAD, Entry, FORMAT, JOB, RUNNING, SCHEDULE, State, WAITING, WORKER, root_of, system_time};
+use super::stored::{
+    DEAD, Entry, FORMAT, JOB, RUNNING, SCHEDULE, State, WAITING, WORKER, root_of, system_time,
+};
 use crate::concord::Concord;
 use crate::error::{Error, ErrorKind};
 use crate::limits::{DEAD_JOBS_PAGE_MAX, QUEUES_LISTED_MAX};
@@ -72,9 +74,17 @@ impl Concord {
         let tenant = prefix.strip_suffix(bare).unwrap_or_default();
         let mut range = KeyRange::prefix(format!("{root}{bare}"));
         for _ in 0..QUEUES_LISTED_MAX {
-            let mut records = std::pin::pin!(self.scan().within(range.clone()).keys_only().limit(1).records());
-            let Some(first) = futures::TryStreamExt::try_next(&mut records).await? else { break };
-            let stem = first.key.as_bytes().split(|byte| *byte == b'#').next().unwrap_or_default();
+            let mut records =
+                std::pin::pin!(self.scan().within(range.clone()).keys_only().limit(1).records());
+            let Some(first) = futures::TryStreamExt::try_next(&mut records).await? else {
+                break;
+            };
+            let stem = first
+                .key
+                .as_bytes()
+                .split(|byte| *byte == b'#')
+                .next()
+                .unwrap_or_default();
             let name = String::from_utf8_lossy(stem.get(root.len()..).unwrap_or_default());
             let queue = self.queue::<()>(format!("{tenant}{name}"));
             if queue.keys.is_ok() {
@@ -97,7 +107,12 @@ impl<T> Queue<T> {
         let keys = self.keys()?;
         let count = |part| self.concord.scan().prefix(keys.of(part, "")).count();
         let waiting = count(WAITING).await?;
-        let count = |part| count(part).eventual().min_revision(waiting.revision).revision(waiting.revision);
+        let count = |part| {
+            count(part)
+                .eventual()
+                .min_revision(waiting.revision)
+                .revision(waiting.revision)
+        };
         Ok(QueueStatus {
             name: keys.name.to_string(),
             waiting: waiting.count,
@@ -123,9 +138,20 @@ impl<T> Queue<T> {
             let id = String::from_utf8_lossy(keys.rest(DEAD, &record.key).unwrap_or_default()).into_owned();
             let read = db.get(keys.of(JOB, &id)).eventual().min_revision(page.revision);
             let value = read.await?.data.map(|entry| entry.to_value());
-            let State { attempts, error, failed_at, .. } = record.parse().unwrap_or_default();
+            let State {
+                attempts,
+                error,
+                failed_at,
+                ..
+            } = record.parse().unwrap_or_default();
             bytes += value.as_ref().map_or(0, |value| value.bytes().len());
-            jobs.push(DeadJob { id, value, attempts, error, failed_at: failed_at.map(system_time) });
+            jobs.push(DeadJob {
+                id,
+                value,
+                attempts,
+                error,
+                failed_at: failed_at.map(system_time),
+            });
             if bytes >= PAGE_BYTES {
                 break;
             }
@@ -144,7 +170,15 @@ impl<T> Queue<T> {
         let to = self.keys()?.numbered(WAITING, self.concord.timestamp().get(), id);
         self.change_dead(id, |entry| {
             let State { due, limit_ms, .. } = entry.state;
-            entry.moved(&to, &State { format: FORMAT, due, limit_ms, ..State::default() })
+            entry.moved(
+                &to,
+                &State {
+                    format: FORMAT,
+                    due,
+                    limit_ms,
+                    ..State::default()
+                },
+            )
         })
         .await
     }
@@ -156,7 +190,8 @@ impl<T> Queue<T> {
     /// Those of [`Queue::retry_dead`].
     pub async fn delete_dead(&self, id: &str) -> Result<(), Error> {
         let job = self.keys()?.of(JOB, id);
-        self.change_dead(id, |entry| entry.removal().then(key(&job).delete())).await
+        self.change_dead(id, |entry| entry.removal().then(key(&job).delete()))
+            .await
     }
 
     async fn change_dead(&self, id: &str, change: impl FnOnce(&Entry) -> Transaction) -> Result<(), Error> {
@@ -168,6 +203,9 @@ impl<T> Queue<T> {
                 return Ok(());
             }
         }
-        Err(Error::new(ErrorKind::NotFound, format!("the queue {} has no dead job {id:?}", keys.name)))
+        Err(Error::new(
+            ErrorKind::NotFound,
+            format!("the queue {} has no dead job {id:?}", keys.name),
+        ))
     }
 }

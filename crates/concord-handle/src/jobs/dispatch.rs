@@ -45,7 +45,12 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<(), Error> {
         };
         match served {
             Ok(()) => break,
-            Err(error) if matches!(error.kind(), ErrorKind::LeaseNotFound | ErrorKind::ConditionFailed) => {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::LeaseNotFound | ErrorKind::ConditionFailed
+                ) =>
+            {
                 db.log_retry("a worker", &error);
                 tokio::time::sleep(RECIPE_RETRY_PAUSE).await;
             }
@@ -118,16 +123,28 @@ impl Session {
     /// Does what is due, and waits for a reason to do more.
     async fn step(&mut self) -> Result<(), Error> {
         let shared = Arc::clone(&self.shared);
-        let Shared { db, keys, options, .. } = &*shared;
+        let Shared {
+            db, keys, options, ..
+        } = &*shared;
         if self.written.is_none() || self.is_unsure {
             // After this write, no earlier claim can be applied, and the sweep finds those that were.
             let put = db.put(&self.key, "").lease(self.lease.id());
-            let put = if self.written.is_some() { put.if_present() } else { put };
+            let put = if self.written.is_some() {
+                put.if_present()
+            } else {
+                put
+            };
             (self.written, self.is_unsure, self.next_sweep) = (Some(put.await?.revision), false, NOW);
         }
         if self.changes.is_none() {
-            let added = db.watch().between(keys.of(SCHEDULE, ""), keys.of(WORKER, "~")).kinds(&[ChangeKind::Put]);
-            let lost = db.watch().prefix(keys.of(WORKER, "")).kinds(&[ChangeKind::Delete, ChangeKind::Expire]);
+            let added = db
+                .watch()
+                .between(keys.of(SCHEDULE, ""), keys.of(WORKER, "~"))
+                .kinds(&[ChangeKind::Put]);
+            let lost = db
+                .watch()
+                .prefix(keys.of(WORKER, ""))
+                .kinds(&[ChangeKind::Delete, ChangeKind::Expire]);
             self.changes = Some(stream::select(added.whole().await?, lost.await?).boxed());
             self.next_sweep = NOW;
         }
@@ -145,8 +162,14 @@ impl Session {
 
     async fn wait(&mut self) -> Result<(), Error> {
         let shared = Arc::clone(&self.shared);
-        let Some(mut changes) = self.changes.take() else { return Ok(()) };
-        let next_job = if self.claims.len() < shared.options.concurrency { self.next_job } else { NEVER };
+        let Some(mut changes) = self.changes.take() else {
+            return Ok(());
+        };
+        let next_job = if self.claims.len() < shared.options.concurrency {
+            self.next_job
+        } else {
+            NEVER
+        };
         let (mut batch, mut ended) = (None, None);
         tokio::select! {
             // Whichever comes first, the rest is collected below, so that one claim fills all free slots.
@@ -168,7 +191,12 @@ impl Session {
     }
 
     fn note_end(&mut self, ended: Result<Result<(Key, Revision), Error>, JoinError>) -> Result<(), Error> {
-        let stopped = |error| Error::new(ErrorKind::ShuttingDown, format!("the task of a job has stopped: {error}"));
+        let stopped = |error| {
+            Error::new(
+                ErrorKind::ShuttingDown,
+                format!("the task of a job has stopped: {error}"),
+            )
+        };
         self.claims.remove(&ended.map_err(stopped)??);
         Ok(())
     }
@@ -179,7 +207,9 @@ impl Session {
         for event in &batch.events {
             match &event.record {
                 Some(record) if keys.rest(WAITING, &event.key).is_some() => {
-                    self.next_job = self.next_job.min(Timestamp::new(keys.entry(WAITING, record).number));
+                    self.next_job = self
+                        .next_job
+                        .min(Timestamp::new(keys.entry(WAITING, record).number));
                 }
                 Some(record) if keys.rest(SCHEDULE, &event.key).is_some() => {
                     self.next_tick = self.next_tick.min(schedule::next_of(record));
@@ -194,18 +224,33 @@ impl Session {
         let shared = Arc::clone(&self.shared);
         let Shared { db, keys, .. } = &*shared;
         let workers = db.scan().prefix(keys.of(WORKER, "")).all().await?;
-        let has = |key: &[u8]| workers.records.binary_search_by(|worker| worker.key.as_bytes().cmp(key)).is_ok();
+        let has = |key: &[u8]| {
+            workers
+                .records
+                .binary_search_by(|worker| worker.key.as_bytes().cmp(key))
+                .is_ok()
+        };
         if !has(self.key.as_bytes()) {
-            return Err(Error::new(ErrorKind::LeaseNotFound, "the lease of the worker has ended"));
+            return Err(Error::new(
+                ErrorKind::LeaseNotFound,
+                "the lease of the worker has ended",
+            ));
         }
         // At the same revision: a worker that is missing then never returns.
-        let mut pages = pin!(db.scan().prefix(keys.of(RUNNING, "")).revision(workers.revision).pages());
+        let mut pages = pin!(
+            db.scan()
+                .prefix(keys.of(RUNNING, ""))
+                .revision(workers.revision)
+                .pages()
+        );
         while let Some(page) = pages.try_next().await? {
             let mut ends = Vec::new();
             for entry in page.records.iter().map(|record| keys.entry(RUNNING, record)) {
                 if !has(keys.of(WORKER, &format!("{:016x}", entry.number)).as_bytes()) {
                     ends.push((entry, End::Crashed));
-                } else if entry.number == self.lease.id().get() && !self.claims.contains(&(entry.key.clone(), entry.revision)) {
+                } else if entry.number == self.lease.id().get()
+                    && !self.claims.contains(&(entry.key.clone(), entry.revision))
+                {
                     ends.push((entry, End::Released));
                 }
             }
@@ -218,12 +263,17 @@ impl Session {
 
     /// Returns due jobs for the free slots, or notes when the first one is due.
     async fn candidates(&mut self) -> Result<Vec<Entry>, Error> {
-        let Shared { db, keys, options, .. } = &*self.shared;
+        let Shared {
+            db, keys, options, ..
+        } = &*self.shared;
         let free = (options.concurrency - self.claims.len()).min(TXN_OPERATIONS_MAX);
         // Workers that all took the first jobs would conflict. So each starts at a random one of the first few.
         let window = (free * (self.workers * 2 - 1)).min(SCAN_PAGE_DEFAULT);
         let scan = db.scan().prefix(keys.of(WAITING, "")).limit(window);
-        let (records, now) = (scan.eventual().min_revision(self.seen).await?.records, db.timestamp());
+        let (records, now) = (
+            scan.eventual().min_revision(self.seen).await?.records,
+            db.timestamp(),
+        );
         let all = records.iter().map(|record| keys.entry(WAITING, record));
         let (mut due, future): (Vec<_>, Vec<_>) = all.partition(|entry| entry.number <= now.get());
         if due.is_empty() {
@@ -242,7 +292,10 @@ impl Session {
         let (Shared { db, keys, .. }, Some(written), false) = (&*shared, self.written, due.is_empty()) else {
             return Ok(());
         };
-        let mut txn = db.txn().when(key(&self.key).mod_revision().is(written)).compress(false);
+        let mut txn = db
+            .txn()
+            .when(key(&self.key).mod_revision().is(written))
+            .compress(false);
         let is_careful = due.iter().any(|entry| entry.state.crashes > 0) && needs_this_node(&shared);
         let is_put_off = |entry: &Entry| is_careful && entry.state.crashes > 0;
         for entry in &mut due {
@@ -254,14 +307,22 @@ impl Session {
             txn = txn.then(entry.moved(&to, &entry.state));
             entry.key = Key::new(to)?;
         }
-        let done = txn.await.inspect_err(|error| self.is_unsure = error.may_have_written())?;
+        let done = txn
+            .await
+            .inspect_err(|error| self.is_unsure = error.may_have_written())?;
         (self.seen, self.is_unsure) = (self.seen.max(done.revision), !done.succeeded);
         for (at, mut entry) in due.into_iter().enumerate() {
             if succeeded(&done, at) && !is_put_off(&entry) {
                 entry.revision = done.revision;
-                let (shared, worker, claim) = (Arc::clone(&shared), self.key.clone(), (entry.key.clone(), done.revision));
+                let (shared, worker, claim) = (
+                    Arc::clone(&shared),
+                    self.key.clone(),
+                    (entry.key.clone(), done.revision),
+                );
                 self.claims.insert(claim.clone());
-                self.tasks.spawn(carried(async move { shared.attempt(entry, worker).await.map(|()| claim) }));
+                self.tasks.spawn(carried(async move {
+                    shared.attempt(entry, worker).await.map(|()| claim)
+                }));
             }
         }
         Ok(())
@@ -276,10 +337,14 @@ pub(super) fn succeeded(done: &Transacted, at: usize) -> bool {
 /// Returns whether a job that has crashed must wait, because another crash would end a quorum that normally survives one.
 fn needs_this_node(shared: &Shared) -> bool {
     #[cfg(feature = "embedded")]
-    let is_needed = shared.db.unrestricted().and_then(|db| db.status().ok()).is_some_and(|status| {
-        let votes = status.voters().any(|voter| voter.node_id == status.node_id);
-        votes && status.voters().count() >= 3 && status.failures_tolerated() == 0
-    });
+    let is_needed = shared
+        .db
+        .unrestricted()
+        .and_then(|db| db.status().ok())
+        .is_some_and(|status| {
+            let votes = status.voters().any(|voter| voter.node_id == status.node_id);
+            votes && status.voters().count() >= 3 && status.failures_tolerated() == 0
+        });
     #[cfg(not(feature = "embedded"))]
     let is_needed = false;
     is_needed && !shared.options.risks_quorum

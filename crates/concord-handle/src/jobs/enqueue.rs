@@ -31,7 +31,11 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
 
 impl Tx {
     /// Adds a job if the transaction commits: see [`Queue::enqueue`]. Await it inside the closure.
-    pub fn enqueue<'a, T: Serialize + DeserializeOwned>(&'a self, queue: &'a Queue<T>, job: &T) -> Enqueue<'a> {
+    pub fn enqueue<'a, T: Serialize + DeserializeOwned>(
+        &'a self,
+        queue: &'a Queue<T>,
+        job: &T,
+    ) -> Enqueue<'a> {
         queue.enqueue(job).within(self)
     }
 }
@@ -60,7 +64,14 @@ pub struct Enqueued {
 impl<'a> Enqueue<'a> {
     pub(super) fn new(concord: &'a Concord, job: Result<(&'a Keys, Value), Error>) -> Self {
         let (tx, id, due, limit_ms) = (None, None, concord.timestamp(), None);
-        Self { concord, tx, job, id, due, limit_ms }
+        Self {
+            concord,
+            tx,
+            job,
+            id,
+            due,
+            limit_ms,
+        }
     }
 
     pub(super) fn within(mut self, tx: &'a Tx) -> Self {
@@ -75,9 +86,18 @@ impl<'a> Enqueue<'a> {
     }
 
     /// Makes the job due at this time of `std`, `jiff`, `chrono` or `time`. A time in the past is due at once.
-    pub fn at(mut self, time: impl Into<SystemTime>) -> Self {
-        let since = time.into().duration_since(SystemTime::UNIX_EPOCH);
-        self.due = Timestamp::new(millis(since.unwrap_or_default()));
+    pub fn at(mut self, time: impl TryInto<SystemTime>) -> Self {
+        match time
+            .try_into()
+            .map(|time| time.duration_since(SystemTime::UNIX_EPOCH))
+        {
+            Ok(since) => self.due = Timestamp::new(millis(since.unwrap_or_default())),
+            Err(_) => {
+                self.job = Err(Error::invalid_request(
+                    "this system cannot represent the time of the job",
+                ))
+            }
+        }
         self
     }
 
@@ -102,13 +122,23 @@ impl<'a> Enqueue<'a> {
                 return Err(Error::invalid_request(message));
             }
             // The number keeps the order of the jobs that a handle adds in one millisecond.
-            None => format!("{:010x}{:022x}", db.next_job_number(), u128::from_le_bytes(db.random()?) >> 40),
+            None => format!(
+                "{:010x}{:022x}",
+                db.next_job_number(),
+                u128::from_le_bytes(db.random()?) >> 40
+            ),
         };
         if self.limit_ms == Some(0) {
             return Err(Error::invalid_request("the time limit of a job must not be zero"));
         }
         let (format, due, limit_ms) = (FORMAT, self.due, self.limit_ms);
-        let state = crate::Doc(State { format, due, limit_ms, ..State::default() }).into_value()?;
+        let state = crate::Doc(State {
+            format,
+            due,
+            limit_ms,
+            ..State::default()
+        })
+        .into_value()?;
         let (job, waiting) = (keys.of(JOB, &id), keys.numbered(WAITING, due.get(), &id));
         let is_new = match self.tx {
             None => {
@@ -137,6 +167,8 @@ impl<'a> IntoFuture for Enqueue<'a> {
 
 impl fmt::Debug for Enqueue<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Enqueue").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("Enqueue")
+            .field("id", &self.id)
+            .finish_non_exhaustive()
     }
 }

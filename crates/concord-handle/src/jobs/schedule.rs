@@ -73,17 +73,24 @@ impl Schedule {
     }
 
     /// Returns the first tick after a time, or `None` if the calendar ends before it.
-    pub fn next_after(&self, time: impl Into<SystemTime>) -> Option<SystemTime> {
-        let since = time.into().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        self.0.after(Timestamp::new(since.as_millis().try_into().ok()?)).ok().map(system_time)
+    pub fn next_after(&self, time: SystemTime) -> Option<SystemTime> {
+        let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        self.0
+            .after(Timestamp::new(since.as_millis().try_into().ok()?))
+            .ok()
+            .map(system_time)
     }
 }
 
 impl Rule {
     fn after(&self, time: Timestamp) -> Result<Timestamp, Error> {
         let next = match self {
-            Self::EveryMs(every @ INTERVAL_MS_MIN..) => Ok((time.get() - time.get() % every).saturating_add(*every)),
-            Self::EveryMs(_) => Err(format!("the interval of a schedule must be at least {INTERVAL_MS_MIN} ms")),
+            Self::EveryMs(every @ INTERVAL_MS_MIN..) => {
+                Ok((time.get() - time.get() % every).saturating_add(*every))
+            }
+            Self::EveryMs(_) => Err(format!(
+                "the interval of a schedule must be at least {INTERVAL_MS_MIN} ms"
+            )),
             #[cfg(feature = "cron")]
             Self::Cron { expression, zone } => cron_after(expression, zone, time),
             #[cfg(not(feature = "cron"))]
@@ -97,13 +104,23 @@ impl Rule {
 fn cron_after(expression: &str, zone: &str, time: Timestamp) -> Result<u64, String> {
     use croner::parser::{CronParser, FixedTimeRule, Year};
     if expression.len().max(zone.len()) > SCHEDULE_TEXT_BYTES_MAX {
-        return Err(format!("a cron expression or a time zone has at most {SCHEDULE_TEXT_BYTES_MAX} bytes"));
+        return Err(format!(
+            "a cron expression or a time zone has at most {SCHEDULE_TEXT_BYTES_MAX} bytes"
+        ));
     }
-    let zone = jiff::tz::TimeZone::get(zone).ok().filter(|zone| !zone.is_unknown());
+    let zone = jiff::tz::TimeZone::get(zone)
+        .ok()
+        .filter(|zone| !zone.is_unknown());
     let zone = zone.ok_or("unknown time zone: give a name such as `Europe/Berlin` or `UTC`")?;
-    let parser = CronParser::builder().year(Year::Disallowed).fixed_time_rule(FixedTimeRule::NoWildcard);
-    let cron = parser.build().parse(expression).map_err(|error| format!("invalid cron expression {expression:?}: {error}"))?;
-    let start = jiff::Timestamp::from_second((time.get() / 1_000).cast_signed()).map_err(|error| error.to_string())?;
+    let parser = CronParser::builder()
+        .year(Year::Disallowed)
+        .fixed_time_rule(FixedTimeRule::NoWildcard);
+    let cron = parser
+        .build()
+        .parse(expression)
+        .map_err(|error| format!("invalid cron expression {expression:?}: {error}"))?;
+    let start = jiff::Timestamp::from_second((time.get() / 1_000).cast_signed())
+        .map_err(|error| error.to_string())?;
     let next = cron.find_next_occurrence(&start.to_zoned_datetime(zone), false);
     let next = next.map_err(|_| format!("the cron expression {expression:?} matches no date"))?;
     Ok(next.timestamp().as_millisecond().cast_unsigned())
@@ -119,7 +136,12 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
     ///
     /// `invalid_request` unless the name has 1 to 200 bytes; `quota_exceeded` above 1,000 schedules; otherwise those of
     /// [`Concord::transaction`].
-    pub async fn ensure_schedule(&self, name: &str, schedule: Schedule, job: &T) -> Result<SystemTime, Error> {
+    pub async fn ensure_schedule(
+        &self,
+        name: &str,
+        schedule: Schedule,
+        job: &T,
+    ) -> Result<SystemTime, Error> {
         let job: serde_json::Value = concord_value::row::changed(None, job)?.parse()?;
         if !(1..=SCHEDULE_TEXT_BYTES_MAX).contains(&name.len()) {
             let message = format!("the name of a schedule must have 1 to {SCHEDULE_TEXT_BYTES_MAX} bytes");
@@ -139,7 +161,13 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
                 }
                 Some(_) | None => rule.after(now.max(last))?,
             };
-            let wanted = Stored { format: FORMAT, rule: rule.clone(), next, last, job: job.clone() };
+            let wanted = Stored {
+                format: FORMAT,
+                rule: rule.clone(),
+                next,
+                last,
+                job: job.clone(),
+            };
             if stored.as_ref() != Some(&wanted) {
                 tx.put(&table, name, &wanted)?;
             }
@@ -154,13 +182,20 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
     ///
     /// Those of [`Concord::delete`].
     pub async fn delete_schedule(&self, name: &str) -> Result<bool, Error> {
-        Ok(self.concord.delete(self.keys()?.of(SCHEDULE, name)).await?.existed)
+        Ok(self
+            .concord
+            .delete(self.keys()?.of(SCHEDULE, name))
+            .await?
+            .existed)
     }
 }
 
 /// Returns when a stored schedule is due. One that cannot be read is due, so that its tick reports it.
 pub(super) fn next_of(record: &Record) -> Timestamp {
-    record.parse::<Stored>().map(|stored| stored.next).unwrap_or_default()
+    record
+        .parse::<Stored>()
+        .map(|stored| stored.next)
+        .unwrap_or_default()
 }
 
 /// Makes the ticks that are due, and returns when the next one is. A watch reports the schedules that this advances.
@@ -172,9 +207,13 @@ pub(super) async fn tick_all(db: &Concord, keys: &Keys) -> Result<Timestamp, Err
             next if next > db.timestamp() => first = first.min(next),
             _ => match tick(db, keys, &name).await {
                 Ok(()) => {}
-                Err(error) if db.is_passing(&error) || error.kind() == ErrorKind::ShuttingDown => return Err(error),
+                Err(error) if db.is_passing(&error) || error.kind() == ErrorKind::ShuttingDown => {
+                    return Err(error);
+                }
                 // Such as a full store. The tick stays due, and the next sweep tries again.
-                Err(error) => tracing::warn!(queue = &*keys.name, schedule = &*name, %error, "a schedule cannot tick"),
+                Err(error) => {
+                    tracing::warn!(queue = &*keys.name, schedule = &*name, %error, "a schedule cannot tick")
+                }
             },
         }
     }
@@ -189,10 +228,16 @@ async fn tick(db: &Concord, keys: &Keys, name: &str) -> Result<(), Error> {
             return Ok(());
         };
         if stored.format != FORMAT {
-            return Err(Error::new(ErrorKind::Unsupported, "the schedule has an unknown format"));
+            return Err(Error::new(
+                ErrorKind::Unsupported,
+                "the schedule has an unknown format",
+            ));
         }
         let job = Enqueue::new(db, Ok((keys, crate::Doc(&stored.job).into_value()?))).within(tx);
-        job.id(format!("{name}@{}", stored.next)).at(system_time(stored.next)).await?;
+        job.id(format!("{name}@{}", stored.next))
+            .at(system_time(stored.next))
+            .await?;
+        // I28: another tick of this time has read the same row, so only one of them commits.
         (stored.next, stored.last) = (stored.rule.after(now)?, now);
         tx.put(&table, name, &stored)
     });

@@ -62,7 +62,9 @@ impl Keys {
 
     /// Returns the rest of a key of this part.
     pub(super) fn rest<'a>(&self, part: &str, key: &'a Key) -> Option<&'a [u8]> {
-        key.as_bytes().strip_prefix(self.prefix.as_bytes())?.strip_prefix(part.as_bytes())
+        key.as_bytes()
+            .strip_prefix(self.prefix.as_bytes())?
+            .strip_prefix(part.as_bytes())
     }
 
     /// Reads a waiting or running job. A record that was written by hand gives a job that dies, and blocks no other.
@@ -109,7 +111,9 @@ impl Entry {
     /// Returns a transaction that deletes this entry, and does nothing if another client was faster.
     pub(super) fn removal(&self) -> Transaction {
         let is_unchanged = key(&self.key).mod_revision().is(self.revision);
-        Transaction::new().when(is_unchanged).then(key(&self.key).delete())
+        Transaction::new()
+            .when(is_unchanged)
+            .then(key(&self.key).delete())
     }
 
     pub(super) fn moved(&self, to: &str, state: &State) -> Transaction {
@@ -118,7 +122,8 @@ impl Entry {
 }
 
 pub(super) fn cut(text: &str, bytes_max: usize) -> &str {
-    text.get(..text.floor_char_boundary(bytes_max)).unwrap_or_default()
+    text.get(..text.floor_char_boundary(bytes_max))
+        .unwrap_or_default()
 }
 
 /// Rounds up, so that nothing is early.

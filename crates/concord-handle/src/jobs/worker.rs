@@ -15,7 +15,9 @@ use super::stored::Keys;
 use super::{Queue, dispatch};
 use crate::concord::{Concord, carried};
 use crate::error::{Error, ErrorKind};
-use crate::limits::{JOB_ATTEMPTS_MAX, JOB_CONCURRENCY_MAX, RECIPE_LOOK_PAUSE, RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT};
+use crate::limits::{
+    JOB_ATTEMPTS_MAX, JOB_CONCURRENCY_MAX, RECIPE_LOOK_PAUSE, RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT,
+};
 
 impl<T> Queue<T> {
     /// Returns a worker, which [`Worker::run`] starts. A queue can have any number of them, on any instances.
@@ -113,9 +115,16 @@ impl<T: DeserializeOwned + Send + 'static> Worker<T> {
     ) -> Result<(), Error> {
         let Self(Queue { concord, keys, .. }, options) = self;
         options.check()?;
-        let work: Work = Box::new(move |claim, record| Ok(work.clone()(Job::new(claim, record.parse()?)).boxed()));
+        let work: Work =
+            Box::new(move |claim, record| Ok(work.clone()(Job::new(claim, record.parse()?)).boxed()));
         let (keys, (drain, draining)) = (keys?, watch::channel(false));
-        let shared = Shared { db: concord, keys, options, work, draining };
+        let shared = Shared {
+            db: concord,
+            keys,
+            options,
+            work,
+            draining,
+        };
         // In a task, so that it can return its jobs after this future was dropped.
         let mut task = tokio::spawn(carried(dispatch::run(Arc::new(shared))));
         let ended = tokio::select! {
@@ -126,28 +135,37 @@ impl<T: DeserializeOwned + Send + 'static> Worker<T> {
                 task.await
             }
         };
-        ended.map_err(|error| Error::new(ErrorKind::ShuttingDown, format!("the worker has stopped: {error}")))?
+        ended.map_err(|error| {
+            Error::new(
+                ErrorKind::ShuttingDown,
+                format!("the worker has stopped: {error}"),
+            )
+        })?
     }
 }
 
 impl Options {
     fn check(&self) -> Result<(), Error> {
-        Err(Error::invalid_request(if !(1..=JOB_CONCURRENCY_MAX).contains(&self.concurrency) {
-            format!("the concurrency of a worker must be 1 to {JOB_CONCURRENCY_MAX}")
-        } else if !(1..=JOB_ATTEMPTS_MAX).contains(&self.attempts) {
-            format!("the attempts of a job must be 1 to {JOB_ATTEMPTS_MAX}")
-        } else if self.backoff.0 > self.backoff.1 {
-            "the first pause of a backoff must not exceed the longest one".to_owned()
-        } else if self.time_limit.is_zero() {
-            "the time limit of a job must not be zero".to_owned()
-        } else {
-            return Ok(());
-        }))
+        Err(Error::invalid_request(
+            if !(1..=JOB_CONCURRENCY_MAX).contains(&self.concurrency) {
+                format!("the concurrency of a worker must be 1 to {JOB_CONCURRENCY_MAX}")
+            } else if !(1..=JOB_ATTEMPTS_MAX).contains(&self.attempts) {
+                format!("the attempts of a job must be 1 to {JOB_ATTEMPTS_MAX}")
+            } else if self.backoff.0 > self.backoff.1 {
+                "the first pause of a backoff must not exceed the longest one".to_owned()
+            } else if self.time_limit.is_zero() {
+                "the time limit of a job must not be zero".to_owned()
+            } else {
+                return Ok(());
+            },
+        ))
     }
 }
 
 /// Reads the value of a job, and starts the closure of the program.
-type Work = Box<dyn Fn(Arc<Claim>, &Record) -> Result<BoxFuture<'static, Result<(), JobError>>, UnfitValue> + Send + Sync>;
+type Work = Box<
+    dyn Fn(Arc<Claim>, &Record) -> Result<BoxFuture<'static, Result<(), JobError>>, UnfitValue> + Send + Sync,
+>;
 
 pub(super) struct Shared {
     pub(super) db: Concord,

@@ -41,7 +41,10 @@ impl Sample<'_> {
         visitor.visit_seq(SeqDeserializer::new(std::iter::repeat_n(self.inner()?, length)))
     }
 
-    fn map<'de>(self, names: impl Iterator<Item = &'static str>) -> Result<impl MapAccess<'de, Error = Error>, Error> {
+    fn map<'de>(
+        self,
+        names: impl Iterator<Item = &'static str>,
+    ) -> Result<impl MapAccess<'de, Error = Error>, Error> {
         let value = self.inner()?;
         Ok(MapDeserializer::new(names.map(move |name| (name, value))))
     }
@@ -119,7 +122,12 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         self.list(length, visitor)
     }
 
-    fn deserialize_tuple_struct<V: Visitor<'de>>(self, _: &str, length: usize, visitor: V) -> Result<V::Value, Error> {
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        _: &str,
+        length: usize,
+        visitor: V,
+    ) -> Result<V::Value, Error> {
         self.list(length, visitor)
     }
 
@@ -143,6 +151,8 @@ impl<'de> Deserializer<'de> for Sample<'_> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        visitor.visit_enum(MapAccessDeserializer::new(self.map(variants.iter().copied().take(1))?))
+        visitor.visit_enum(MapAccessDeserializer::new(
+            self.map(variants.iter().copied().take(1))?,
+        ))
     }
 }

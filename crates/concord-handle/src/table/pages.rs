@@ -39,7 +39,9 @@ pub struct RowPage<R, C> {
 
 /// Returns the records of a table. A shared index also has those of others.
 fn own<'a>(prefix: &'a str, records: &'a [Record]) -> impl Iterator<Item = &'a Record> {
-    records.iter().filter(|record| record.key.as_bytes().starts_with(prefix.as_bytes()))
+    records
+        .iter()
+        .filter(|record| record.key.as_bytes().starts_with(prefix.as_bytes()))
 }
 
 fn keyed<K: Id, T>(prefix: &str, rows: Vec<Row<T>>) -> Result<Vec<KeyedRow<K, T>>, Error> {

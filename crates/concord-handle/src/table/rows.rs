@@ -113,7 +113,8 @@ impl<'a, T: DeserializeOwned + Send + 'a, R: 'a> Rows<'a, T, R> {
 #[cold]
 pub(super) fn unreadable(record: &Record, error: concord_value::UnfitValue) -> Error {
     // No stored document is empty.
-    if record.value.bytes().is_empty() && record.value.format() == concord_core::value::ValueFormat::Document {
+    if record.value.bytes().is_empty() && record.value.format() == concord_core::value::ValueFormat::Document
+    {
         return Error::invalid_request("a read with `keys_only` gives no rows: use it on `Concord::scan`");
     }
     error.into()

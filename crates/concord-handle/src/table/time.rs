@@ -24,7 +24,8 @@ use crate::concord::IndexValue;
 pub struct Time(i64);
 
 impl Time {
-    /// Converts a time of `std`, `jiff`, `chrono` or `time`, and rounds it down to a microsecond.
+    /// Converts a time of `std`, `chrono` or `time`, and rounds it down to a microsecond. For one of `jiff`, use
+    /// `Time::from_micros(time.as_microsecond())`.
     pub fn of(time: impl Into<SystemTime>) -> Self {
         let micros = |micros: u128| i64::try_from(micros).unwrap_or(i64::MAX);
         Self(match time.into().duration_since(SystemTime::UNIX_EPOCH) {

@@ -127,10 +127,12 @@ impl<'a, K: 'a, T: 'a> IntoFuture for RowWatch<'a, K, T> {
                 self.watch = self.watch.with_previous();
             }
             Ok(RowWatcher {
-                filter: filter.map(|filter| match filter.reads_whole_value() && (self.may_be_string)() {
-                    true => filter,
-                    false => filter.reading_json(),
-                }),
+                filter: filter.map(
+                    |filter| match filter.reads_whole_value() && (self.may_be_string)() {
+                        true => filter,
+                        false => filter.reading_json(),
+                    },
+                ),
                 shows_previous,
                 is_within_revision: false,
                 watcher: self.watch.await?,
@@ -213,7 +215,12 @@ impl<K: Id, T: DeserializeOwned> RowWatcher<K, T> {
         };
         RowBatch {
             revision: batch.revision,
-            events: batch.events.iter().filter(is_shown).map(|event| self.event(event)).collect(),
+            events: batch
+                .events
+                .iter()
+                .filter(is_shown)
+                .map(|event| self.event(event))
+                .collect(),
             position: batch.position,
         }
     }

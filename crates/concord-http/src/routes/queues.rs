@@ -41,8 +41,25 @@ pub struct QueuesBody {
 
 impl From<Vec<QueueStatus>> for QueuesBody {
     fn from(all: Vec<QueueStatus>) -> Self {
-        let body = |QueueStatus { name, waiting, running, dead, workers, schedules, .. }| QueueBody { name, waiting, running, dead, workers, schedules };
-        Self { queues: all.into_iter().map(body).collect() }
+        let body = |QueueStatus {
+                        name,
+                        waiting,
+                        running,
+                        dead,
+                        workers,
+                        schedules,
+                        ..
+                    }| QueueBody {
+            name,
+            waiting,
+            running,
+            dead,
+            workers,
+            schedules,
+        };
+        Self {
+            queues: all.into_iter().map(body).collect(),
+        }
     }
 }
 
@@ -90,7 +107,13 @@ pub struct DeadJobsBody<'a> {
 
 impl<'a> From<&'a DeadJobs> for DeadJobsBody<'a> {
     fn from(page: &'a DeadJobs) -> Self {
-        let millis = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_millis().try_into().ok();
+        let millis = |time: SystemTime| {
+            time.duration_since(SystemTime::UNIX_EPOCH)
+                .ok()?
+                .as_millis()
+                .try_into()
+                .ok()
+        };
         let jobs = page.jobs.iter().map(|job| DeadJobBody {
             id: &job.id,
             value: job.value.as_ref().map(ValueBody::new),
@@ -98,7 +121,10 @@ impl<'a> From<&'a DeadJobs> for DeadJobsBody<'a> {
             error: &job.error,
             failed_at: job.failed_at.and_then(millis),
         });
-        Self { jobs: jobs.collect(), next: page.next.as_deref() }
+        Self {
+            jobs: jobs.collect(),
+            next: page.next.as_deref(),
+        }
     }
 }
 
@@ -116,8 +142,16 @@ pub(crate) struct DeadJobsParams {
     get, path = "/api/v1/queues/{name}/dead", tag = "queues",
     params(("name" = String, Path, description = "The queue, percent-encoded"), DeadJobsParams),
     responses((status = 200, description = "One page", body = Success<DeadJobsBody>), ReadRefusals))]
-pub(crate) async fn dead_jobs(app: App, PathName(name): PathName, Query(params, ..): Query<DeadJobsParams>) -> ApiResult {
-    let page = app.concord.queue::<()>(name).dead_jobs(params.after.as_deref()).await?;
+pub(crate) async fn dead_jobs(
+    app: App,
+    PathName(name): PathName,
+    Query(params, ..): Query<DeadJobsParams>,
+) -> ApiResult {
+    let page = app
+        .concord
+        .queue::<()>(name)
+        .dead_jobs(params.after.as_deref())
+        .await?;
     unversioned(DeadJobsBody::from(&page))
 }
 
@@ -135,7 +169,13 @@ struct JobIdBody {
         ("name" = String, Path, description = "The queue, percent-encoded"),
         ("id" = String, Path, description = "The job, percent-encoded")),
     responses((status = 200, description = "The job is waiting", body = Success<JobIdBody>), WriteRefusals))]
-pub(crate) async fn retry_job(app: App, PathName(name): PathName, PathInstance(id): PathInstance, _: NoQuery, _: Bare) -> ApiResult {
+pub(crate) async fn retry_job(
+    app: App,
+    PathName(name): PathName,
+    PathInstance(id): PathInstance,
+    _: NoQuery,
+    _: Bare,
+) -> ApiResult {
     app.concord.queue::<()>(name).retry_dead(&id).await?;
     unversioned(JobIdBody { id })
 }
@@ -147,7 +187,13 @@ pub(crate) async fn retry_job(app: App, PathName(name): PathName, PathInstance(i
         ("name" = String, Path, description = "The queue, percent-encoded"),
         ("id" = String, Path, description = "The job, percent-encoded")),
     responses((status = 200, description = "The job is deleted", body = Success<JobIdBody>), WriteRefusals))]
-pub(crate) async fn delete_job(app: App, PathName(name): PathName, PathInstance(id): PathInstance, _: NoQuery, _: Bare) -> ApiResult {
+pub(crate) async fn delete_job(
+    app: App,
+    PathName(name): PathName,
+    PathInstance(id): PathInstance,
+    _: NoQuery,
+    _: Bare,
+) -> ApiResult {
     app.concord.queue::<()>(name).delete_dead(&id).await?;
     unversioned(JobIdBody { id })
 }

@@ -12,7 +12,10 @@ use crate::output::{Out, cell, moment};
 use crate::session::Session;
 
 /// `concord queue ...`
-pub(crate) async fn run(Session { db, out, .. }: &mut Session, command: &QueueCommand) -> Result<(), CliError> {
+pub(crate) async fn run(
+    Session { db, out, .. }: &mut Session,
+    command: &QueueCommand,
+) -> Result<(), CliError> {
     let (verb, count) = match command {
         QueueCommand::List { prefix, .. } => {
             let all = db.queues(prefix.as_deref().unwrap_or_default()).await?;
@@ -21,21 +24,40 @@ pub(crate) async fn run(Session { db, out, .. }: &mut Session, command: &QueueCo
             }
             let rows = all.iter().map(|one| {
                 let counts = [one.waiting, one.running, one.dead, one.workers, one.schedules];
-                [cell(&one.name)].into_iter().chain(counts.map(|count| count.to_string())).collect()
+                [cell(&one.name)]
+                    .into_iter()
+                    .chain(counts.map(|count| count.to_string()))
+                    .collect()
             });
-            return out.table(&["QUEUE", "WAITING", "RUNNING", "DEAD", "WORKERS", "SCHEDULES"], rows);
+            return out.table(
+                &["QUEUE", "WAITING", "RUNNING", "DEAD", "WORKERS", "SCHEDULES"],
+                rows,
+            );
         }
         QueueCommand::Dead { queue, .. } => return list_dead(out, &db.queue(queue)).await,
-        QueueCommand::Retry(args) => ("retried", each(&db.queue(&args.queue), args, Queue::retry_dead).await?),
-        QueueCommand::Delete(args) => ("deleted", each(&db.queue(&args.queue), args, Queue::delete_dead).await?),
+        QueueCommand::Retry(args) => (
+            "retried",
+            each(&db.queue(&args.queue), args, Queue::retry_dead).await?,
+        ),
+        QueueCommand::Delete(args) => (
+            "deleted",
+            each(&db.queue(&args.queue), args, Queue::delete_dead).await?,
+        ),
     };
     out.answer(&json!({ verb: count }), format!("{verb} {count}"))
 }
 
 async fn list_dead(out: &mut Out, queue: &Queue<()>) -> Result<(), CliError> {
     let row = |job: &DeadJob| {
-        let failed_at = job.failed_at.map(|time| Time::of(time).as_micros().unsigned_abs() / 1_000);
-        vec![job.id.clone(), job.attempts.to_string(), moment(failed_at), job.error.clone()]
+        let failed_at = job
+            .failed_at
+            .map(|time| Time::of(time).as_micros().unsigned_abs() / 1_000);
+        vec![
+            job.id.clone(),
+            job.attempts.to_string(),
+            moment(failed_at),
+            job.error.clone(),
+        ]
     };
     let (mut after, mut head) = (None, &["ID", "ATTEMPTS", "FAILED", "ERROR"][..]);
     loop {

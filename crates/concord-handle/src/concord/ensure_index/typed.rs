@@ -27,7 +27,11 @@ struct Paths {
 }
 
 /// Returns the paths of a unique index whose values only a write can show.
-pub(super) async fn check(concord: &Concord, index: &IndexDefinition, row: &RowType) -> Result<Vec<Path>, Error> {
+pub(super) async fn check(
+    concord: &Concord,
+    index: &IndexDefinition,
+    row: &RowType,
+) -> Result<Vec<Path>, Error> {
     let mut opaque = Vec::new();
     for paths in index.extractors().map(Paths::of) {
         let is_missing = |path: &&Path| matches!(row.at(path).form, Form::Missing(_));
@@ -76,7 +80,10 @@ async fn check_written(
     // Few rows may have the field, and then only the index itself shows them.
     let has_entries = concord.index(index.name().as_str()).await.is_ok_and(|found| {
         let is_same = found.definition.extractor_text() == index.extractor_text();
-        is_same && found.definition.prefix() == index.prefix() && found.entries > 0 && index.extractors().count() == 1
+        is_same
+            && found.definition.prefix() == index.prefix()
+            && found.entries > 0
+            && index.extractors().count() == 1
     });
     for path in unwritten {
         if !has_entries && !rows.iter().any(|stored| has(stored, path)) {
@@ -98,25 +105,36 @@ fn no_such_path(index: &IndexDefinition, row: &RowType, path: &Path) -> Error {
         [] => format!("`{parent}` has no such part. For the items of a list, write `[*]`"),
         names => format!("the fields of `{parent}` are `{}`", names.join("`, `")),
     };
-    rejection(index, &format!("`{}` has no `{}`: {fields}", row.name, text(path)))
+    rejection(
+        index,
+        &format!("`{}` has no `{}`: {fields}", row.name, text(path)),
+    )
 }
 
 fn check_form(index: &IndexDefinition, path: &Path, found: &Found) -> Result<(), Error> {
     let is = |crates: &[&str]| crates.iter().any(|name| found.type_name.contains(name));
     let (is_fatal, problem) = match found.form {
-        Form::Object | Form::Tuple if is(&["::SystemTime", "DateTime", "time::date::Date"]) => {
-            (true, "is a time in parts, which the index cannot compare: store it as `table::Time`")
-        }
-        Form::Scalar if is(&["chrono::datetime::", "jiff::timestamp::", "jiff::zoned"]) => {
-            (false, "is a time as text, which is not in the order of time: store it as `table::Time`")
-        }
+        Form::Object | Form::Tuple if is(&["::SystemTime", "DateTime", "time::date::Date"]) => (
+            true,
+            "is a time in parts, which the index cannot compare: store it as `table::Time`",
+        ),
+        Form::Scalar if is(&["chrono::datetime::", "jiff::timestamp::", "jiff::zoned"]) => (
+            false,
+            "is a time as text, which is not in the order of time: store it as `table::Time`",
+        ),
         Form::Object => (true, "is an object, which the index ignores: index its fields"),
         Form::Variants => (
             true,
             "has variants with data, which the index ignores: give the enum `#[serde(tag = \"kind\")]`, and index that field",
         ),
-        Form::Bytes => (true, "is a list of bytes, each of which the index takes alone: store it as text, such as a UUID"),
-        Form::Tuple => (false, "is a list, each item of which the index takes alone: index a struct by its fields"),
+        Form::Bytes => (
+            true,
+            "is a list of bytes, each of which the index takes alone: store it as text, such as a UUID",
+        ),
+        Form::Tuple => (
+            false,
+            "is a list, each item of which the index takes alone: index a struct by its fields",
+        ),
         Form::Unknown | Form::Scalar | Form::Missing(_) => return Ok(()),
     };
     let problem = format!("`{}` {problem}", text(path));
@@ -150,7 +168,8 @@ async fn stored_rows(concord: &Concord, index: &IndexDefinition) -> Result<Vec<D
 }
 
 fn rejection(index: &IndexDefinition, problem: &str) -> Error {
-    Error::invalid_request(format!("index {}: {problem}", index.name())).with("index", index.name().to_string())
+    Error::invalid_request(format!("index {}: {problem}", index.name()))
+        .with("index", index.name().to_string())
 }
 
 fn text(path: &[PathStep]) -> String {

@@ -20,7 +20,8 @@ use crate::concord::background::note_failure;
 use crate::concord::{Concord, Reservation, Turn, unexpected_reply, writes_into};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{
-    RECIPE_RETRY_PAUSE, REQUEST_TIMEOUT_MAX, TRANSACTION_PAUSE_ATTEMPTS, TRANSACTION_PAUSE_MAX, UPDATE_PAUSE_MAX,
+    RECIPE_RETRY_PAUSE, REQUEST_TIMEOUT_MAX, TRANSACTION_PAUSE_ATTEMPTS, TRANSACTION_PAUSE_MAX,
+    UPDATE_PAUSE_MAX,
 };
 use crate::range_set::RangeSet;
 
@@ -99,7 +100,12 @@ impl<'a> Attempts<'a> {
 
     pub(crate) fn begin(&self) -> Tx {
         let mut state = State::default();
-        if let Some(Holder { key, completion: Some(completion), .. }) = self.holder {
+        if let Some(Holder {
+            key,
+            completion: Some(completion),
+            ..
+        }) = self.holder
+        {
             for key in [key, completion.job] {
                 let write = state.writes.entry(key.clone()).or_default();
                 (write.change, write.lifetime) = (Change::Delete, Some(Lifetime::Forever));
@@ -124,10 +130,15 @@ impl<'a> Attempts<'a> {
         }
         match self.write(tx).await {
             Err(error) if error.kind() == ErrorKind::Compacted => Ok(None),
-            Err(error) if error.may_have_written() => match self.holder.as_ref().and_then(|holder| holder.completion) {
-                Some(completion) => Box::pin(self.resolve(tx, completion)).await.map(Some).ok_or(error),
-                None => Err(error),
-            },
+            Err(error) if error.may_have_written() => {
+                match self.holder.as_ref().and_then(|holder| holder.completion) {
+                    Some(completion) => Box::pin(self.resolve(tx, completion))
+                        .await
+                        .map(Some)
+                        .ok_or(error),
+                    None => Err(error),
+                }
+            }
             outcome => outcome,
         }
     }
@@ -139,8 +150,16 @@ impl<'a> Attempts<'a> {
             match self.write(tx).await {
                 // After a conflict, the first request could still arrive when its compares hold again.
                 Ok(revision) => return revision,
-                Err(error) if error.kind() == ErrorKind::ConditionFailed && error.number("token").is_some() => break,
-                Err(error) => self.concord.retry_after("a commit", error, RECIPE_RETRY_PAUSE).await.ok()?,
+                Err(error)
+                    if error.kind() == ErrorKind::ConditionFailed && error.number("token").is_some() =>
+                {
+                    break;
+                }
+                Err(error) => self
+                    .concord
+                    .retry_after("a commit", error, RECIPE_RETRY_PAUSE)
+                    .await
+                    .ok()?,
             }
         }
         let read = || self.concord.get(completion.worker.clone()).strong().into_future();
@@ -177,7 +196,8 @@ impl<'a> Attempts<'a> {
 
     /// I7: the handle applies its own retries of a request once, so a conflict is never with this commit.
     async fn send(&self, tx: &Tx) -> Result<Option<Revision>, Error> {
-        let is_fenced = |holder: &&Holder<'_>| holder.completion.is_none() || !mutant!("job-completes-without-its-fence");
+        let is_fenced =
+            |holder: &&Holder<'_>| holder.completion.is_none() || !mutant!("job-completes-without-its-fence");
         let fence = self.holder.as_ref().filter(is_fenced).map(|holder| Compare {
             keys: Keys::One(holder.key.clone()),
             test: Test::CreateRevision(Operator::Equal, holder.token),

@@ -475,6 +475,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "phantoms under repeatable read",
     ),
     mutant(
+        "job-completes-without-its-fence",
+        "a worker completes a job that has gone to another one",
+        "a lock without a fencing token",
+    ),
+    mutant(
         "transaction-ignores-index-phantoms",
         "a closure commits although a lookup that it has made has a new match",
         "phantoms in an index without predicate locks",

@@ -34,14 +34,19 @@ impl Client {
                 sleep(random.millis(1..600)).await;
                 let (id, seed, delay) = (self.new_value(), random.bits(), random.millis(0..300));
                 let revision: Result<_, Error> = if random.chance(50) {
-                    let add = self.local.transaction_with_revision(async |tx| tx.enqueue(&queue, &seed).id(id).after(delay).await);
+                    let add = self.local.transaction_with_revision(async |tx| {
+                        tx.enqueue(&queue, &seed).id(id).after(delay).await
+                    });
                     add.await.map(|done| done.revision)
                 } else if queue.enqueue(&seed).id(id).await.is_ok() {
                     self.local.get(RECEIPTS).await.map(|read| read.revision)
                 } else {
                     continue;
                 };
-                self.jobs.lock().0.extend(revision.map(|revision| (id.to_string(), revision.get())));
+                self.jobs
+                    .lock()
+                    .0
+                    .extend(revision.map(|revision| (id.to_string(), revision.get())));
             }
         };
         self.until_stopped(work).await;
@@ -51,10 +56,22 @@ impl Client {
     pub(super) async fn run_worker(self, mut random: Random) {
         let work = async {
             loop {
-                let worker = self.local.queue::<u64>("q").worker().concurrency(1 + random.index(4));
-                let worker = worker.ttl(random.millis(200..1_000)).time_limit(random.millis(500..4_000));
-                let worker = worker.attempts(5).backoff(random.millis(1..50), Duration::from_millis(200));
-                let worker = if random.chance(80) { worker.risk_quorum() } else { worker };
+                let worker = self
+                    .local
+                    .queue::<u64>("q")
+                    .worker()
+                    .concurrency(1 + random.index(4));
+                let worker = worker
+                    .ttl(random.millis(200..1_000))
+                    .time_limit(random.millis(500..4_000));
+                let worker = worker
+                    .attempts(5)
+                    .backoff(random.millis(1..50), Duration::from_millis(200));
+                let worker = if random.chance(80) {
+                    worker.risk_quorum()
+                } else {
+                    worker
+                };
                 let (receipts, trace) = (self.local.table::<i64>(RECEIPTS), self.trace.clone());
                 let running = worker.run(async move |job| {
                     let mut random = Random::new(job.value ^ u64::from(job.attempt));
@@ -64,8 +81,13 @@ impl Client {
                         return Err("the job has failed".into());
                     }
                     // Without a read, only the fence stops a second completion.
-                    job.complete(async |tx| Ok(tx.add(&receipts, &job.id, 1)?)).await?;
-                    trace.mark(if job.id.starts_with("tick") { "tick completed" } else { "job completed" });
+                    job.complete(async |tx| Ok(tx.add(&receipts, &job.id, 1)?))
+                        .await?;
+                    trace.mark(if job.id.starts_with("tick") {
+                        "tick completed"
+                    } else {
+                        "job completed"
+                    });
                     Ok(())
                 });
                 drop(tokio::time::timeout(random.millis(1_000..10_000), running).await);
@@ -90,14 +112,20 @@ impl Enqueued {
     pub(crate) fn check(&self, ledger: &Ledger) -> Result<u64, String> {
         let mut completed = 0;
         for revision in 1..=ledger.last() {
-            let Some(state) = ledger.state(revision) else { continue };
+            let Some(state) = ledger.state(revision) else {
+                continue;
+            };
             let acknowledged = self.0.iter().filter(|(_, since)| **since <= revision);
-            let mut jobs: BTreeMap<&str, Traces> = acknowledged.map(|(id, _)| (id.as_str(), Traces::default())).collect();
+            let mut jobs: BTreeMap<&str, Traces> = acknowledged
+                .map(|(id, _)| (id.as_str(), Traces::default()))
+                .collect();
             for record in state.values() {
                 let key = record.key.as_str().unwrap_or_default();
                 if let Some(id) = key.strip_prefix(RECEIPTS) {
                     jobs.entry(id).or_default().completions = record.parse().expect("a receipt is a number");
-                } else if let Some((part, id)) = key.strip_prefix(QUEUE).and_then(|rest| rest.rsplit_once('#')) {
+                } else if let Some((part, id)) =
+                    key.strip_prefix(QUEUE).and_then(|rest| rest.rsplit_once('#'))
+                {
                     match part {
                         "worker" | "schedule" => {}
                         "job" => jobs.entry(id).or_default().values += 1,
@@ -105,9 +133,12 @@ impl Enqueued {
                     }
                 }
             }
-            let is_right = |job: &Traces| matches!((job.values, job.states, job.completions), (1, 1, 0) | (0, 0, 1));
+            let is_right =
+                |job: &Traces| matches!((job.values, job.states, job.completions), (1, 1, 0) | (0, 0, 1));
             if let Some((id, job)) = jobs.iter().find(|(_, job)| !is_right(job)) {
-                return Err(format!("I28: at revision {revision}, job {id} is lost or repeated: {job:?}"));
+                return Err(format!(
+                    "I28: at revision {revision}, job {id} is lost or repeated: {job:?}"
+                ));
             }
             completed = jobs.values().filter(|job| job.completions == 1).count() as u64;
         }
@@ -129,7 +160,12 @@ fn i28_no_job_is_lost_and_none_completes_twice_during_faults() {
             *marks.entry(mark.to_string()).or_default() += times;
         }
     }
-    for mark in ["job completed", "tick completed", "job attempted again", "checked: job"] {
+    for mark in [
+        "job completed",
+        "tick completed",
+        "job attempted again",
+        "checked: job",
+    ] {
         assert!(marks.get(mark) > Some(&0), "{mark} never happened: {marks:?}");
     }
 }

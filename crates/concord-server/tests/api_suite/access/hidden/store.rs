@@ -184,7 +184,10 @@ impl Store {
         root(&url, "POST", &format!("/locks/{name}"), &bare).await;
         root(&url, "POST", &format!("/elections/{name}"), &valued).await;
         root(&url, "PUT", &format!("/services/{name}/instances/i"), &valued).await;
-        self.db.put(format!("@queue:{name}#dead#{LEASE}"), "v").await.unwrap();
+        self.db
+            .put(format!("@queue:{name}#dead#{LEASE}"), "v")
+            .await
+            .unwrap();
     }
 
     /// Lets another tenant with the id `a` write, and then restores the first one. Returns the revision of that write.
