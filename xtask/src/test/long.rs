@@ -98,6 +98,7 @@ pub(super) const TESTS: &[&str] = &[
     "a_restore_during_faults_is_complete_or_has_no_effect",
     "a_snapshot_is_safe_while_the_log_is_not_synced",
     "all_seeds_hold",
+    "i28_no_job_is_lost_and_none_completes_twice_during_faults",
     "the_instances_survive_each_outage",
     "transactions_of_both_handles_are_serializable_during_faults",
 ];

@@ -78,6 +78,11 @@ impl Client {
                     trace.mark_times("job attempted again", u64::from(job.attempt > 1));
                     sleep(random.millis(0..400)).await;
                     if random.chance(15) {
+                        // As in a paused process, the attempt goes on after its end.
+                        tokio::spawn(async move {
+                            sleep(random.millis(0..400)).await;
+                            drop(job.complete(async |tx| Ok(tx.add(&receipts, &job.id, 1)?)).await);
+                        });
                         return Err("the job has failed".into());
                     }
                     // Without a read, only the fence stops a second completion.
@@ -152,9 +157,12 @@ fn i28_no_job_is_lost_and_none_completes_twice_during_faults() {
     let mut marks = BTreeMap::<String, u64>::new();
     for seed in 0..crate::tests::setting("CONCORD_SIM_JOB_SEEDS").unwrap_or(2) {
         let mut plan = Plan::from_seed(seed * 16 + crate::plan::JOBS_AT);
-        (plan.workload.data, plan.workload.has_election) = (super::Data::none(), false);
-        (plan.nodes, plan.spares, plan.clients_per_node) = (3, 0, 0);
-        plan.faults = vec![Fault::Kill, Fault::IsolateLeader, Fault::Transfer, Fault::Resets];
+        // Further seeds run as in a campaign.
+        if seed < 2 {
+            (plan.workload.data, plan.workload.has_election) = (super::Data::none(), false);
+            (plan.nodes, plan.spares, plan.clients_per_node) = (3, 0, 0);
+            plan.faults = vec![Fault::Kill, Fault::IsolateLeader, Fault::Transfer, Fault::Resets];
+        }
         let report = crate::scenario::run(plan).unwrap_or_else(|violation| panic!("{violation}"));
         for (mark, times) in report.trace.marks() {
             *marks.entry(mark.to_string()).or_default() += times;
