@@ -299,7 +299,7 @@ async fn a_week_brings_a_reminder_and_a_report() -> Result<(), ShopError> {
     let mut reports = shop.db.mirror::<u64>("report:").await?;
     let mut reminders = shop.db.mirror::<String>("@queue:reminders#job#").await?;
     cluster.advance(WEEK).await?;
-    assert!(reminders.changed().await?.is_empty());
+    assert_eq!(reminders.changed().await?.iter().count(), 0);
     while !reports.snapshot().iter().any(|report| report.value == 1) {
         reports.changed().await?;
     }

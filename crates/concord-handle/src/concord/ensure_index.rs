@@ -121,8 +121,8 @@ impl<'a> EnsureIndex<'a> {
             unreachable!("the builder of an index creates an index");
         };
         let opaque = match &self.row_type {
-            Some(row_type) => typed::check(self.concord, &definition, row_type).await?,
-            None => Vec::new(),
+            Some(row_type) => Some(typed::check(self.concord, &definition, row_type).await?),
+            None => None,
         };
         // An expression of the whole `value` reads plain text, which `json` would hide.
         let reads_text = definition
@@ -162,7 +162,9 @@ impl<'a> EnsureIndex<'a> {
                 Some(failure) => return Err(failure),
                 None if found.progress == IndexProgress::Ready => {
                     self.warn_of_omissions(&found, adds_json);
-                    self.concord.guard_unique(&self.name, &self.prefix, opaque);
+                    if let Some(paths) = opaque {
+                        self.concord.guard_unique(&self.name, &self.prefix, paths);
+                    }
                     return Ok(found);
                 }
                 None if began.elapsed() >= self.timeout => {

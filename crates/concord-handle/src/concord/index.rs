@@ -22,7 +22,7 @@ use serde::Serialize;
 use super::operation::Operation;
 use super::read::{read_options, takes_plan};
 use super::write::{Write, WriteKind};
-use super::{Concord, IndexValue, call};
+use super::{Concord, IndexValue, by_backend, call};
 use crate::answer::Answer;
 use crate::error::{Error, ErrorKind};
 use crate::limits;
@@ -72,7 +72,10 @@ impl Concord {
     ///
     /// `not_found` if no index has this name; `forbidden`; otherwise those of [`Concord::put`].
     pub fn drop_index(&self, name: impl AsRef<str>) -> Write<'_, DropIndex> {
-        self.guard_unique(name.as_ref(), &Bytes::new(), Vec::new());
+        // The server of an embedded node has the same state, and its callers may lack the right to drop.
+        if by_backend!(self, local => !local.caller().is_restricted(), _ => true) {
+            self.guard_unique(name.as_ref(), &Bytes::new(), Vec::new());
+        }
         self.draft(DropIndex { name: name_of(name) })
     }
 

@@ -158,14 +158,15 @@ impl Shared {
             biased;
             // First, because a shutdown also fails the requests of the job, which must not count.
             () = self.cancelled() => End::Released,
+            // Before the work, which could use up the budget of the task in each poll.
+            () = self.db.sleep_until(later(self.db.timestamp(), limit)) => {
+                End::Failed(format!("the time limit of {limit:?} has passed"))
+            }
             ended = work => ended.unwrap_or_else(|panic| {
                 let text = panic.downcast_ref::<String>().map(String::as_str);
                 let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
                 Ok(End::Failed(format!("panicked: {text}")))
             })?,
-            () = self.db.sleep_until(later(self.db.timestamp(), limit)) => {
-                End::Failed(format!("the time limit of {limit:?} has passed"))
-            }
         };
         claim.has_ended.store(true, Ordering::SeqCst);
         match claim.is_completed.load(Ordering::SeqCst) {

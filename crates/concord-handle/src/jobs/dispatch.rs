@@ -11,6 +11,7 @@ use std::time::Duration;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::Key;
 use concord_core::limits::TXN_OPERATIONS_MAX;
+use concord_core::record::Record;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use tokio::task::{JoinError, JoinSet};
@@ -207,9 +208,7 @@ impl Session {
         for event in &batch.events {
             match &event.record {
                 Some(record) if keys.rest(WAITING, &event.key).is_some() => {
-                    self.next_job = self
-                        .next_job
-                        .min(Timestamp::new(keys.entry(WAITING, record).number));
+                    self.next_job = self.next_job.min(Timestamp::new(keys.parse(WAITING, record).0));
                 }
                 Some(record) if keys.rest(SCHEDULE, &event.key).is_some() => {
                     self.next_tick = self.next_tick.min(schedule::next_of(record));
@@ -270,20 +269,21 @@ impl Session {
         // Workers that all took the first jobs would conflict. So each starts at a random one of the first few.
         let window = (free * (self.workers * 2 - 1)).min(SCAN_PAGE_DEFAULT);
         let scan = db.scan().prefix(keys.of(WAITING, "")).limit(window);
-        let (records, now) = (
-            scan.eventual().min_revision(self.seen).await?.records,
-            db.timestamp(),
-        );
-        let all = records.iter().map(|record| keys.entry(WAITING, record));
-        let (mut due, future): (Vec<_>, Vec<_>) = all.partition(|entry| entry.number <= now.get());
+        let records = scan.eventual().min_revision(self.seen).await?.records;
+        let now = db.timestamp();
+        let due_at = |record: &Record| Timestamp::new(keys.parse(WAITING, record).0);
+        let mut due: Vec<_> = records.iter().filter(|record| due_at(record) <= now).collect();
         if due.is_empty() {
-            self.next_job = future.first().map_or(NEVER, |entry| Timestamp::new(entry.number));
+            self.next_job = records.first().map_or(NEVER, due_at);
         } else if due.len() > free {
             let start = usize::from(u16::from_le_bytes(db.random()?)) % due.len();
             due.rotate_left(start);
-            due.truncate(free);
         }
-        Ok(due)
+        Ok(due
+            .iter()
+            .take(free)
+            .map(|record| keys.entry(WAITING, record))
+            .collect())
     }
 
     /// Claims jobs with one request. Each has a compare of its own, so a job that another worker has taken costs no other.

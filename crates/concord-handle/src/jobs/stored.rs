@@ -67,12 +67,17 @@ impl Keys {
             .strip_prefix(part.as_bytes())
     }
 
-    /// Reads a waiting or running job. A record that was written by hand gives a job that dies, and blocks no other.
-    pub(super) fn entry(&self, part: &str, record: &Record) -> Entry {
-        let rest = String::from_utf8_lossy(self.rest(part, &record.key).unwrap_or_default());
+    /// Returns the number and the id in the key of a job. A key that was written by hand gives a job that dies, and blocks
+    /// no other.
+    pub(super) fn parse<'a>(&self, part: &str, record: &'a Record) -> (u64, &'a str) {
+        let rest = str::from_utf8(self.rest(part, &record.key).unwrap_or_default()).unwrap_or_default();
         let numbered = rest.split_once('#').filter(|(number, _)| number.len() == 16);
         let numbered = numbered.and_then(|(number, id)| Some((u64::from_str_radix(number, 16).ok()?, id)));
-        let (number, id) = numbered.unwrap_or((0, &rest));
+        numbered.unwrap_or((0, rest))
+    }
+
+    pub(super) fn entry(&self, part: &str, record: &Record) -> Entry {
+        let (number, id) = self.parse(part, record);
         Entry {
             key: record.key.clone(),
             revision: record.mod_revision,
