@@ -31,7 +31,7 @@ mod time;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 
 use crate::concord::Concord;
 use crate::config::{Config, PeerConfig, Secret};
@@ -330,12 +330,21 @@ impl Cluster {
     /// # Errors
     ///
     /// `storage_failed` if a log could not be closed.
-    pub async fn stop(mut self) -> Result<(), Error> {
+    pub async fn stop(self) -> Result<(), Error> {
         (0..self.nodes.len()).for_each(|number| self.release_disk(number));
-        for member in &mut self.nodes {
-            if let Some(node) = member.node.take() {
-                node.shutdown().await?;
-            }
+        // Guards need the quorum.
+        join_all(self.running().map(Concord::release_guards)).await;
+        // A leader waits for a successor, unless all others still run and say that they stop.
+        let mut nodes: Vec<&Concord> = self.running().collect();
+        nodes
+            .iter()
+            .for_each(|node| node.service().node().announce_stop());
+        nodes.sort_by_cached_key(|node| {
+            node.status()
+                .is_ok_and(|status| status.leader != Some(status.node_id))
+        });
+        for node in nodes {
+            node.shutdown().await?;
         }
         Ok(())
     }
