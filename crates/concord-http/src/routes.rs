@@ -119,8 +119,7 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(cluster::compact))
         .routes(routes!(settings::settings, settings::configure))
         .routes(routes!(settings::limit, settings::set_limit))
-        .merge(jobs())
-        .merge(past())
+        .merge(past().merge(jobs()))
         .merge(administration())
         .split_for_parts();
     docs::complete(&mut document);

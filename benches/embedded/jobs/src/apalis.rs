@@ -8,8 +8,8 @@ use sqlx::sqlite::{SqliteJournalMode, SqliteSynchronous};
 
 use crate::{JOBS, Outcome, Runs};
 
-/// Returns the completed jobs per second.
-pub(crate) async fn rate(workers: usize, concurrency: usize) -> Outcome<f64> {
+/// Returns the completed jobs per second. Without statistics, SQLite reads all jobs of a worker for each acknowledgement.
+pub(crate) async fn rate(workers: usize, concurrency: usize, analyzes: bool) -> Outcome<f64> {
     let directory = tempfile::tempdir()?;
     let options = SqliteConnectOptions::new()
         .filename(directory.path().join("jobs"))
@@ -23,6 +23,12 @@ pub(crate) async fn rate(workers: usize, concurrency: usize) -> Outcome<f64> {
     let config = Config::default().queue("q").batch_size(concurrency);
     let storage = |pool: &SqlitePool| SqliteStorage::<u32>::new(pool).with_config(config.clone());
     storage(&pool).push_bulk(vec![0; JOBS]).await?;
+    if analyzes {
+        // The samples of `sqlite_stat4` show no locked job, and would keep the slow plans.
+        sqlx::raw_sql("ANALYZE; DELETE FROM sqlite_stat4")
+            .execute(&pool)
+            .await?;
+    }
     pool.close().await;
 
     let (pool, runs, began) = (

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-const JOBS: usize = 10_000;
+const JOBS: usize = 4_000;
 const ROUNDS: usize = 3;
 
 /// Counts the runs of jobs.
@@ -45,17 +45,21 @@ fn median(mut figures: Vec<f64>) -> f64 {
 
 #[tokio::main]
 async fn main() -> Outcome<()> {
-    println!("Jobs per second, medians of {ROUNDS} rounds of {JOBS} jobs:");
-    for (workers, concurrency) in [(1, 64), (64, 1)] {
-        let (mut one, mut other) = (Vec::new(), Vec::new());
-        for _ in 0..ROUNDS {
-            one.push(concord::rate(1, workers, concurrency).await?);
-            other.push(apalis::rate(workers, concurrency).await?);
+    println!("Jobs per second, medians of up to {ROUNDS} rounds of {JOBS} jobs:");
+    // With 64 workers, a round of apalis takes a minute.
+    for (workers, concurrency, rounds) in [(1, 64, ROUNDS), (64, 1, 1)] {
+        let mut rates = [Vec::new(), Vec::new(), Vec::new()];
+        for _ in 0..rounds {
+            rates[0].push(concord::rate(1, workers, concurrency).await?);
+            rates[1].push(apalis::rate(workers, concurrency, false).await?);
+            rates[2].push(apalis::rate(workers, concurrency, true).await?);
         }
-        let (one, other) = (median(one), median(other));
-        let ratio = one / other;
+        let [own, plain, analyzed] = rates.map(median);
+        println!("{workers} x {concurrency} at a time: Concord {own:.0}");
+        println!("  apalis {plain:.0}, ratio {:.1}", own / plain);
         println!(
-            "{workers} x {concurrency} at a time: Concord {one:.0}, apalis {other:.0}, ratio {ratio:.1}"
+            "  apalis with statistics {analyzed:.0}, ratio {:.1}",
+            own / analyzed
         );
     }
     let mut three = Vec::new();
