@@ -21,6 +21,7 @@ pub mod limits;
 mod os;
 mod range_set;
 mod recipe_name;
+mod shape;
 
 pub mod cluster;
 pub mod document;
@@ -34,6 +35,7 @@ pub mod watch;
 pub mod write;
 
 pub mod blocking;
+pub mod jobs;
 pub mod mirror;
 pub mod recipes;
 pub mod recovery;
@@ -65,6 +67,7 @@ pub use concord_node::{OpenError, config, telemetry, trace};
 pub use concord_remote::RemoteConfig;
 pub use concord_value::{Doc, ToDoc};
 pub use error::{Error, ErrorKind};
+pub use jobs::{Job, Queue, Schedule};
 pub use mirror::Mirror;
 pub use table::{KeyedTable, Table, Tx};
 pub use watch::Watcher;

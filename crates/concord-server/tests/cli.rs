@@ -26,6 +26,7 @@ mod log;
 mod login;
 mod mistakes;
 mod programs;
+mod queues;
 mod readiness;
 mod recipes;
 mod reference;
