@@ -352,7 +352,8 @@ async fn future_jobs_cause_no_requests() {
     let node = open().await;
     let (sender, mut calls) = mpsc::unbounded_channel();
     let db = crate::tests::link::remote_with(&node, move |_| {
-        std::future::ready(sender.send(()).unwrap_or_default())
+        _ = sender.send(());
+        async {}
     });
     node.queue("q").enqueue(&0).after(HOUR).await.unwrap();
     let mut puppet = Puppet::start(worker(&db.queue::<u32>("q")));

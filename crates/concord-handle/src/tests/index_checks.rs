@@ -177,6 +177,12 @@ async fn each_path_gets_its_documented_verdict() {
             );
         }
     }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn times_in_parts_are_rejected_also_beside_a_flattened_field() {
+    let db = open().await;
     assert!(
         verdict::<Event>(&db, "$.at", true)
             .await

@@ -20,6 +20,29 @@ struct Booking<F> {
     field: F,
 }
 
+/// Inserts rows, of which the index must reject exactly the duplicates. Returns the others in order.
+async fn fill<'a, S: Ord + Debug, F: Serialize + DeserializeOwned>(
+    table: &crate::KeyedTable<u32, Booking<F>>,
+    sources: &'a [S],
+    rows: Vec<(u8, usize)>,
+    stored: impl Fn(&S) -> F,
+) -> Vec<(u8, &'a S, u32)> {
+    let mut model: Vec<(u8, &S, u32)> = Vec::new();
+    for (id, (room, at)) in (0..).zip(rows) {
+        let (source, field) = (&sources[at], stored(&sources[at]));
+        let is_taken = model.iter().any(|row| (row.0, row.1) == (room, source));
+        let inserted = table.insert(id, &Booking { room, field }).await;
+        assert_eq!(
+            inserted.err().map(|error| error.code()),
+            is_taken.then_some("unique_violation"),
+            "{source:?}"
+        );
+        model.extend((!is_taken).then_some((room, source, id)));
+    }
+    model.sort();
+    model
+}
+
 /// Compares an index of `($.room, path)` with a model. `sources` are in the order that the manual promises.
 async fn check_form<S: Ord + Debug, F: Serialize + DeserializeOwned + Send>(
     db: &Concord,
@@ -36,24 +59,8 @@ async fn check_form<S: Ord + Debug, F: Serialize + DeserializeOwned + Send>(
         .unwrap();
     let runner = &mut TestRunner::deterministic();
     let place = || (0..3_u8, 0..sources.len());
-    let mut model: Vec<(u8, &S, u32)> = Vec::new();
-    for (id, (room, at)) in (0..).zip(
-        prop::collection::vec(place(), 25)
-            .new_tree(runner)
-            .unwrap()
-            .current(),
-    ) {
-        let (source, field) = (&sources[at], stored(&sources[at]));
-        let is_taken = model.iter().any(|row| (row.0, row.1) == (room, source));
-        let inserted = table.insert(id, &Booking { room, field }).await;
-        assert_eq!(
-            inserted.err().map(|error| error.code()),
-            is_taken.then_some("unique_violation"),
-            "{source:?}"
-        );
-        model.extend((!is_taken).then_some((room, source, id)));
-    }
-    model.sort();
+    let rows = prop::collection::vec(place(), 25).new_tree(runner).unwrap();
+    let model = fill(&table, sources, rows.current(), stored).await;
     let cases = prop::collection::vec((place(), 0..sources.len(), 0..5_u8, 1..4_usize), 30);
     for ((room, low), high, kind, size) in cases.new_tree(runner).unwrap().current() {
         let (low, high) = (&sources[low], &sources[high]);
@@ -92,24 +99,13 @@ async fn check_form<S: Ord + Debug, F: Serialize + DeserializeOwned + Send>(
             narrowed!(table.lookup("i")).count().await.unwrap(),
             expected.len() as u64
         );
-        let in_tx = db
-            .transaction(async |tx| narrowed!(tx.lookup(&table, "i")).await)
-            .await;
-        assert!(
-            in_tx
-                .unwrap()
-                .iter()
-                .map(|row| row.0)
-                .eq(expected.iter().copied())
-        );
+        let in_tx = db.transaction(async |tx| narrowed!(tx.lookup(&table, "i")).await);
+        let in_tx: Vec<_> = in_tx.await.unwrap().iter().map(|row| row.0).collect();
+        assert_eq!(in_tx, expected);
         let (mut paged, mut cursor) = (Vec::new(), None::<IndexCursor>);
         loop {
-            let page = narrowed!(table.lookup("i"))
-                .limit(size)
-                .cursor(cursor)
-                .page()
-                .await
-                .unwrap();
+            let lookup = narrowed!(table.lookup("i")).limit(size);
+            let page = lookup.cursor(cursor).page().await.unwrap();
             assert!(page.rows.len() <= size);
             paged.extend(page.rows.iter().map(|row| row.id));
             let Some(next) = page.cursor else { break };

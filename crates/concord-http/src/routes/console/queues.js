@@ -28,7 +28,7 @@ function showDead(root, name, signal) {
       const { jobs, next } = await get(path, { after }, signal);
       return { items: jobs, next };
     },
-    draw: (jobs) => table(["Job", "Value", ["Attempts", "number"], ["Error", "grow"], "Failed", "Actions"], jobs.map(cells), "This queue has no dead jobs."),
+    draw: (jobs) => table([["Job", "roomy"], ["Value", "roomy"], ["Attempts", "number"], ["Error", "grow"], "Failed", "Actions"], jobs.map(cells), "This queue has no dead jobs."),
   });
 }
 
