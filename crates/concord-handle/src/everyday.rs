@@ -170,7 +170,7 @@ impl Concord {
     /// }
     ///
     /// let jobs = db.table::<Job>("job:");
-    /// jobs.ensure_index("job-by-state", "$.state").await?;
+    /// jobs.ensure_typed_index("job-by-state", "$.state").await?;
     /// jobs.insert(7, &Job { state: "queued".to_owned(), tries: 0 }).await?;
     /// for job in jobs.lookup("job-by-state").equal("queued").limit(10).await? {
     ///     jobs.update(&job.id, |job| job.tries += 1).await?;

@@ -59,34 +59,10 @@ use crate::shape::RowType;
 /// It writes documents, and reads documents and text as [`ToDoc::parse`](crate::ToDoc::parse) does. A record that does
 /// not fit `T` gives `invalid_value`, with its key and field.
 pub struct Table<T> {
-    untyped: Untyped,
-    plan: ReadPlan,
-    row: PhantomData<fn() -> T>,
-}
-
-/// A table without its type. Both kinds of table dereference to it, so that they have `ensure_index` for any type.
-#[derive(Clone, Debug)]
-pub struct Untyped {
     concord: Concord,
     prefix: Arc<str>,
-}
-
-impl Untyped {
-    /// Does [`Table::ensure_index`] without its checks, for a type that lacks `Serialize` or `Deserialize`.
-    pub fn ensure_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
-        self.concord
-            .ensure_index(name, extractor)
-            .prefix(&*self.prefix)
-            .preferring_json()
-    }
-}
-
-impl<T> Deref for Table<T> {
-    type Target = Untyped;
-
-    fn deref(&self) -> &Untyped {
-        &self.untyped
-    }
+    plan: ReadPlan,
+    row: PhantomData<fn() -> T>,
 }
 
 /// A record of a table or a mirror. Dereferences to its value.
@@ -173,17 +149,15 @@ use read_levels;
 impl<T> Table<T> {
     pub(crate) fn new(concord: &Concord, prefix: impl AsRef<str>) -> Self {
         Self {
-            untyped: Untyped {
-                concord: concord.clone(),
-                prefix: prefix.as_ref().into(),
-            },
+            concord: concord.clone(),
+            prefix: prefix.as_ref().into(),
             plan: concord.read_plan(),
             row: PhantomData,
         }
     }
 
     pub(crate) const fn concord(&self) -> &Concord {
-        &self.untyped.concord
+        &self.concord
     }
 
     read_levels!(plan);
@@ -196,6 +170,21 @@ impl<T> Table<T> {
     /// Deletes a row. Options and errors are those of [`Concord::delete`].
     pub fn delete(&self, id: impl Display) -> Write<'_, Delete> {
         self.concord.delete(self.key(id))
+    }
+
+    /// Does [`Concord::ensure_index`] for the prefix of this table. All tables share one set of index names.
+    ///
+    /// **Prefer [`Table::ensure_typed_index`]**: this method accepts any `T`, so it cannot find a misspelled field. For a
+    /// unique index, it warns if the stored rows lack the field. This handle then rejects rows that have an object there.
+    ///
+    /// A new index also covers rows that are JSON text. An existing index that covers only documents is accepted with a
+    /// warning in the log, unless you add [`EnsureIndex::json`].
+    pub fn ensure_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
+        self.concord
+            .ensure_index(name, extractor)
+            .prefix(&*self.prefix)
+            .preferring_json()
+            .of_type(RowType::of::<serde_json::Value>())
     }
 }
 
@@ -265,18 +254,13 @@ fn may_be_string<T: DeserializeOwned>() -> bool {
 }
 
 impl<T: Serialize + DeserializeOwned> Table<T> {
-    /// Does [`Concord::ensure_index`] for the prefix of this table. All tables share one set of index names.
+    /// Does [`Table::ensure_index`], and first checks the index against `T`.
     ///
-    /// It first checks the index against `T`, unless you add [`EnsureIndex::unchecked`]. It fails with
-    /// `invalid_request` if `T` does not have a path, or if the index is unique and cannot compare a field, such as a
-    /// struct. If serde does not show the form of a unique field, this handle rejects rows that have an object there.
-    ///
-    /// A new index also covers rows that are JSON text. An existing index that covers only documents is accepted with a
-    /// warning in the log, unless you add [`EnsureIndex::json`].
-    pub fn ensure_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
-        self.untyped
-            .ensure_index(name, extractor)
-            .of_type(RowType::of::<T>())
+    /// It fails with `invalid_request` if `T` does not have a path, or if the index is unique and cannot compare a field,
+    /// such as a struct. If serde does not show the form of a unique field, this handle rejects rows that have an object
+    /// there.
+    pub fn ensure_typed_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
+        self.ensure_index(name, extractor).of_type(RowType::of::<T>())
     }
 
     /// Reads a row, changes it, and writes it back unless another client has written it meanwhile. In that case it
@@ -349,7 +333,8 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
 impl<T> Clone for Table<T> {
     fn clone(&self) -> Self {
         Self {
-            untyped: self.untyped.clone(),
+            concord: self.concord.clone(),
+            prefix: Arc::clone(&self.prefix),
             ..*self
         }
     }

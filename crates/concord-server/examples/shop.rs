@@ -52,10 +52,10 @@ impl Shop {
     async fn open(db: &Concord) -> Result<Self, Error> {
         let (accounts, orders) = (db.table("account:"), db.table("order:"));
         accounts
-            .ensure_index("account-by-address", ADDRESS)
+            .ensure_typed_index("account-by-address", ADDRESS)
             .unique()
             .await?;
-        let index = orders.ensure_index("order-by-account", "($.account, $.archived)");
+        let index = orders.ensure_typed_index("order-by-account", "($.account, $.archived)");
         index.await?;
         Ok(Self {
             db: db.clone(),
@@ -396,7 +396,9 @@ async fn an_address_stays_unique_through_its_rename() -> Result<(), ShopError> {
     }
     let cluster = concord_kv::testing::Cluster::start(2).await.unwrap();
     let old = cluster.node(0).table::<OldAccount>("account:");
-    old.ensure_index("account-by-address", ADDRESS).unique().await?;
+    old.ensure_typed_index("account-by-address", ADDRESS)
+        .unique()
+        .await?;
     cluster.node(0).put("price:tea", 1).await?;
     let new = State(Shop::open(cluster.node(1)).await?);
 

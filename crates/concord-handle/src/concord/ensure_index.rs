@@ -97,7 +97,7 @@ impl<'a> EnsureIndex<'a> {
         self
     }
 
-    /// Skips the check against the type of a table, for example for a field that only another program writes.
+    /// Skips the checks of a table, for example for a field that only another program writes.
     pub fn unchecked(mut self) -> Self {
         self.row_type = None;
         self

@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 use super::any::{id_range, parse_id};
 use super::as_id::{Borrowed, One};
 use super::rows::{all_options, options};
-use super::{Id, IdPrefix, Row, Rows, Table, Untyped, read_levels};
+use super::{Id, IdPrefix, Row, Rows, Table, read_levels};
 use crate::concord::{Delete, EnsureIndex, IndexValue, Lookup, Operation, Put, Query, Scan, Write};
 use crate::error::Error;
 
@@ -110,13 +110,10 @@ impl<K: Id, T> KeyedTable<K, T> {
     pub fn delete(&self, id: impl Borrow<K>) -> Write<'_, Delete> {
         self.table.delete(id.borrow().to_key_text())
     }
-}
 
-impl<K, T> Deref for KeyedTable<K, T> {
-    type Target = Untyped;
-
-    fn deref(&self) -> &Untyped {
-        &self.table
+    /// Creates a missing index: see [`Table::ensure_index`].
+    pub fn ensure_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
+        self.table.ensure_index(name, extractor)
     }
 }
 
@@ -168,9 +165,9 @@ impl<A: Id, B: Id, T: DeserializeOwned> KeyedTable<(A, B), T> {
 }
 
 impl<K: Id, T: Serialize + DeserializeOwned> KeyedTable<K, T> {
-    /// Creates a missing index: see [`Table::ensure_index`].
-    pub fn ensure_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
-        self.table.ensure_index(name, extractor)
+    /// Creates a missing index, after a check against `T`: see [`Table::ensure_typed_index`].
+    pub fn ensure_typed_index(&self, name: impl AsRef<str>, extractor: &str) -> EnsureIndex<'_> {
+        self.table.ensure_typed_index(name, extractor)
     }
 
     /// Stores a row, and replaces any stored one: see [`Table::put`].

@@ -1,4 +1,4 @@
-//! Tests of what `ensure_index` of a table accepts, rejects and warns of.
+//! Tests of what the checks of an index accept, reject and warn of.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -90,7 +90,7 @@ impl std::io::Write for Log {
 /// Ensures an index and drops it. Returns its error, its warnings, or `ok`.
 async fn verdict<T: Serialize + DeserializeOwned>(db: &Concord, extractor: &str, is_unique: bool) -> String {
     let (table, log) = (db.table::<T>("t:"), Log::default());
-    let (ensure, writer) = (table.ensure_index("i", extractor), log.clone());
+    let (ensure, writer) = (table.ensure_typed_index("i", extractor), log.clone());
     let subscriber = tracing_subscriber::fmt()
         .with_max_level(tracing::Level::WARN)
         .with_writer(move || writer.clone());
@@ -208,7 +208,7 @@ async fn a_program_whose_index_works_still_starts() {
     generic(db.table::<Opaque>("t:")).await;
     let addresses = db.table::<Address>("t:");
     addresses
-        .ensure_index("unchecked", "$.zip")
+        .ensure_typed_index("unchecked", "$.zip")
         .unchecked()
         .await
         .unwrap();
@@ -256,7 +256,7 @@ async fn no_write_stores_an_object_that_a_unique_index_would_ignore() {
     }
     db.table("other:").put("b", &json!({"state": {}})).await.unwrap();
     db.drop_index("by-state").await.unwrap();
-    rows.ensure_index("by-kind", "$.state.kind")
+    rows.ensure_typed_index("by-kind", "$.state.kind")
         .unique()
         .await
         .unwrap();

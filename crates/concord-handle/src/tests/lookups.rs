@@ -53,7 +53,7 @@ async fn check_form<S: Ord + Debug, F: Serialize + DeserializeOwned + Send>(
 ) {
     let table = db.table::<Booking<F>>("b:").keyed::<u32>();
     table
-        .ensure_index("i", &format!("($.room, {path})"))
+        .ensure_typed_index("i", &format!("($.room, {path})"))
         .unique()
         .await
         .unwrap();
@@ -230,7 +230,7 @@ async fn a_lookup_that_cannot_mean_anything_fails() {
     let node = open().await;
     for db in [node.clone(), remote(&node)] {
         let (users, orders) = (db.table::<u32>("user:"), db.table::<u32>("order:"));
-        users.ensure_index("users", "$").await.unwrap();
+        users.ensure_typed_index("users", "$").await.unwrap();
         users.put("ada", &1).await.unwrap();
         assert!(users.lookup("users").equal(2).await.unwrap().is_empty());
         for value in [1, 2] {

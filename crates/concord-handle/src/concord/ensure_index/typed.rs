@@ -46,7 +46,12 @@ pub(super) async fn check(
                 opaque.push(path.clone());
             }
             if index.is_unique() && found.form == Form::Unknown && !paths.has_choice {
-                warn_of_rows(index, path, &stored_rows(concord, index).await?);
+                // The caller may lack the right to read rows.
+                warn_of_rows(
+                    index,
+                    path,
+                    &stored_rows(concord, index).await.unwrap_or_default(),
+                );
             }
         }
         let aliases = paths.read.iter().flat_map(|path| row.aliases(path));
