@@ -237,7 +237,7 @@ def outage(fleet: Fleet, load: FleetLoad, takeover: bool) -> str:
 
 
 def upgrade(fleet: Fleet, load: FleetLoad) -> str:
-    """Replaces the instances of the previous release one at a time. That release then continues what this one has closed."""
+    """Replaces the instances of the previous release one at a time. That release then continues the closed record."""
 
     def start_old(count: int) -> list[Instance]:
         instances = [fleet.prepare(SERVER, fleet.settings) for _ in range(count)]
