@@ -9,6 +9,9 @@ mod windows;
 
 use std::fs::File;
 use std::io;
+use std::time::Duration;
+
+use tokio::time::timeout;
 
 #[cfg(unix)]
 pub(crate) use self::unix::*;
@@ -16,29 +19,76 @@ pub(crate) use self::unix::*;
 pub(crate) use self::windows::*;
 use crate::error::CliError;
 
-/// A request to end, with its number in POSIX.
+/// How often a job is killed, and how long it gets to end each time.
+const KILLS_MAX: usize = 50;
+pub(crate) const KILL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A signal that this program handles.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[cfg_attr(windows, expect(dead_code, reason = "Windows has only the requests to end"))]
 pub(crate) enum Signal {
-    Hangup = 1,
-    Interrupt = 2,
-    Quit = 3,
-    Terminate = 15,
+    Hangup,
+    Interrupt,
+    Quit,
+    Terminate,
+    User1,
+    User2,
+    Alarm,
+}
+
+impl Signal {
+    pub(crate) const fn asks_to_end(self) -> bool {
+        matches!(
+            self,
+            Self::Hangup | Self::Interrupt | Self::Quit | Self::Terminate
+        )
+    }
 }
 
 impl Signals {
+    /// Listens for the requests to end.
     pub(crate) fn new() -> Result<Self, CliError> {
-        Self::listen().map_err(|error| CliError::io("cannot listen for signals", error))
+        Self::listen().map_err(not_listening)
     }
 
-    pub(crate) async fn next(&mut self) -> Signal {
-        tokio::select! {
-            biased;
-            // The order does not matter. The next call returns another pending signal.
-            _ = self.terminate.recv() => Signal::Terminate,
-            _ = self.interrupt.recv() => Signal::Interrupt,
-            _ = self.hangup.recv() => Signal::Hangup,
-            _ = self.quit.recv() => Signal::Quit,
+    /// Listens for the signals that are forwarded to a job. An ignored signal stays ignored, and the job inherits that.
+    pub(crate) fn for_job() -> Result<Self, CliError> {
+        Self::listen_for_job().map_err(not_listening)
+    }
+}
+
+fn not_listening(error: io::Error) -> CliError {
+    CliError::io("cannot listen for signals", error)
+}
+
+/// How a process has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Exited(u8),
+    /// By the signal with this number.
+    Killed(u8),
+}
+
+impl Outcome {
+    /// Returns the exit code as shells report it.
+    pub(crate) const fn code(self) -> u8 {
+        match self {
+            Self::Exited(code) => code,
+            Self::Killed(signal) => signal.saturating_add(128),
         }
+    }
+}
+
+impl Job {
+    /// Kills the job repeatedly, because it can start processes meanwhile. Returns whether it has ended.
+    pub(crate) async fn kill_all(&mut self) -> bool {
+        for _ in 0..KILLS_MAX {
+            self.kill();
+            if timeout(KILL_INTERVAL, self.ended()).await.is_ok() {
+                return true;
+            }
+        }
+        false
     }
 }
 

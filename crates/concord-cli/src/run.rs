@@ -24,6 +24,9 @@ use concord_auth::without_secrets;
 
 /// Runs the command line of this process. `node` contains the commands that need the settings of a node.
 pub fn main(node: NodeCommands) -> ExitCode {
+    if let Some(code) = crate::os::run_if_guard() {
+        return code;
+    }
     node::provide(node);
     crate::os::prepare_terminal();
     let mut shape = shape();

@@ -12,6 +12,7 @@ pub(super) const TESTS: &[&str] = &[
     "cli::imports::",
     "cli::jobs::",
     "cli::leases::",
+    "cli::locked_jobs::no_process_outlives",
     "cli::programs::",
     "cli::recipes::",
     "cli::reference::",

@@ -13,7 +13,8 @@ pub(crate) struct HoldArgs {
     /// Wait up to this time, for example 5m or 0s. Without it, wait without limit.
     #[arg(long, value_parser = any_duration)]
     pub(crate) wait: Option<std::time::Duration>,
-    /// How long the command and its processes may take to exit after the loss, before they are killed.
+    /// How long the command and its processes may take to exit after SIGTERM, before they are killed. That applies
+    /// after the loss, and to processes that outlast the command after a signal.
     #[arg(long, default_value = "5s", value_parser = any_duration)]
     pub(crate) grace: std::time::Duration,
 }

@@ -1,6 +1,7 @@
 //! Open files, the terminal and signals on Linux and macOS.
 
 mod descendants;
+mod guard;
 mod job;
 
 use std::fs::File;
@@ -8,14 +9,18 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
+use std::task::Poll;
 
 use concord_input::path::FileId;
+use rustix::process;
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{Signal as Listener, SignalKind, signal};
 
+pub(crate) use self::guard::run_if_guard;
 pub(crate) use self::job::Job;
+use super::Signal;
 
 /// The variable that names the home directory.
 pub(crate) const HOME: &str = "HOME";
@@ -112,21 +117,71 @@ impl Resizes {
 
 /// The signals that end a command or are forwarded to its job.
 #[derive(Debug)]
-pub(crate) struct Signals {
-    pub(super) interrupt: Listener,
-    pub(super) quit: Listener,
-    pub(super) terminate: Listener,
-    pub(super) hangup: Listener,
-}
+pub(crate) struct Signals(Vec<(Signal, Listener)>);
 
 impl Signals {
+    const ALL: [Signal; 7] = [
+        Signal::Terminate,
+        Signal::Interrupt,
+        Signal::Hangup,
+        Signal::Quit,
+        Signal::User1,
+        Signal::User2,
+        Signal::Alarm,
+    ];
+
     pub(super) fn listen() -> io::Result<Self> {
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            quit: signal(SignalKind::quit())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
+        Self::listen_for(|kind| kind.asks_to_end())
+    }
+
+    pub(super) fn listen_for_job() -> io::Result<Self> {
+        let ignored = ignored_signals().unwrap_or(0);
+        Self::listen_for(|kind| ignored & (1 << (kind.number() - 1)) == 0)
+    }
+
+    fn listen_for(is_wanted: impl Fn(&Signal) -> bool) -> io::Result<Self> {
+        let listen = |kind: Signal| Ok((kind, signal(SignalKind::from_raw(kind.number().into()))?));
+        let listeners: io::Result<_> = Self::ALL.into_iter().filter(is_wanted).map(listen).collect();
+        listeners.map(Self)
+    }
+
+    /// Waits for a signal. If several are pending, later calls return the others.
+    pub(crate) async fn next(&mut self) -> Signal {
+        std::future::poll_fn(|context| {
+            for (kind, listener) in &mut self.0 {
+                if listener.poll_recv(context).is_ready() {
+                    return Poll::Ready(*kind);
+                }
+            }
+            Poll::Pending
         })
+        .await
+    }
+}
+
+/// Returns a bit for each signal that this process ignores. Only Linux tells this to safe code.
+fn ignored_signals() -> Option<u128> {
+    let status = std::fs::read("/proc/self/status").ok()?;
+    let status = String::from_utf8_lossy(&status);
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
+    u128::from_str_radix(mask.trim(), 16).ok()
+}
+
+impl Signal {
+    pub(crate) fn number(self) -> u8 {
+        u8::try_from(system_signal(self).as_raw()).expect("the standard signals have numbers below 32")
+    }
+}
+
+const fn system_signal(signal: Signal) -> process::Signal {
+    match signal {
+        Signal::Hangup => process::Signal::HUP,
+        Signal::Interrupt => process::Signal::INT,
+        Signal::Quit => process::Signal::QUIT,
+        Signal::Terminate => process::Signal::TERM,
+        Signal::User1 => process::Signal::USR1,
+        Signal::User2 => process::Signal::USR2,
+        Signal::Alarm => process::Signal::ALARM,
     }
 }
 

@@ -7,11 +7,13 @@ use std::io::{self, Seek as _, SeekFrom};
 use std::os::windows::fs::FileExt as _;
 use std::os::windows::io::AsHandle;
 use std::path::{Component, Path, Prefix};
+use std::process::ExitCode;
 
 use tokio::signal::windows as events;
 use winapi_util::{HandleRef, console};
 
 pub(crate) use self::job::Job;
+use super::Signal;
 
 pub(crate) const HOME: &str = "USERPROFILE";
 
@@ -105,10 +107,10 @@ impl Resizes {
 
 #[derive(Debug)]
 pub(crate) struct Signals {
-    pub(super) interrupt: events::CtrlC,
-    pub(super) quit: events::CtrlBreak,
-    pub(super) terminate: events::CtrlShutdown,
-    pub(super) hangup: events::CtrlClose,
+    interrupt: events::CtrlC,
+    quit: events::CtrlBreak,
+    terminate: events::CtrlShutdown,
+    hangup: events::CtrlClose,
 }
 
 impl Signals {
@@ -120,6 +122,41 @@ impl Signals {
             hangup: events::ctrl_close()?,
         })
     }
+
+    pub(super) fn listen_for_job() -> io::Result<Self> {
+        Self::listen()
+    }
+
+    pub(crate) async fn next(&mut self) -> Signal {
+        tokio::select! {
+            biased;
+            // The order does not matter. The next call returns another pending signal.
+            _ = self.terminate.recv() => Signal::Terminate,
+            _ = self.interrupt.recv() => Signal::Interrupt,
+            _ = self.hangup.recv() => Signal::Hangup,
+            _ = self.quit.recv() => Signal::Quit,
+        }
+    }
+}
+
+impl Signal {
+    /// The numbers are those of Linux.
+    pub(crate) fn number(self) -> u8 {
+        match self {
+            Self::Hangup => 1,
+            Self::Interrupt => 2,
+            Self::Quit => 3,
+            Self::User1 => 10,
+            Self::User2 => 12,
+            Self::Alarm => 14,
+            Self::Terminate => 15,
+        }
+    }
+}
+
+/// A job object needs no guard.
+pub(crate) fn run_if_guard() -> Option<ExitCode> {
+    None
 }
 
 pub(crate) fn host_name() -> String {

@@ -2,16 +2,17 @@
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::Child;
+use std::process::{Child, Command};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, geteuid, getsid, kill_process, kill_process_group};
 
 use super::recipes::{Running, shown};
 use super::{fails, ok, top};
-use crate::process::{Cluster, Node, concord, retry};
+use crate::process::{Cluster, Node, concord, eventually, retry, run_with_input};
 
 const TRY_LOCK: [&str; 6] = ["lock", "job", "--wait", "0s", "--", "true"];
 
@@ -28,6 +29,159 @@ fn exists(pid: &str) -> bool {
     Path::new("/proc")
         .join(pid.parse::<u32>().unwrap().to_string())
         .exists()
+}
+
+/// What ends a job.
+#[derive(Clone, Copy, Debug)]
+enum Cause {
+    Signal(Signal),
+    LostLock,
+    HolderKilled,
+    GroupKilled,
+    GuardKilled,
+}
+
+/// Returns a command that runs a script as `su` does: in a new session, and with a parent that waits.
+fn su() -> &'static str {
+    let su = "su -s /bin/sh nobody -c";
+    let works = || {
+        let output = Command::new("sh").args(["-c", &format!("{su} true")]).output();
+        output.is_ok_and(|output| output.status.success())
+    };
+    // Other users would need a password.
+    match geteuid().is_root() && works() {
+        true => su,
+        false => "setsid --fork --wait sh -c",
+    }
+}
+
+#[tokio::test]
+async fn no_process_outlives_a_signal_or_the_lock() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let signals = [
+        Signal::HUP,
+        Signal::INT,
+        Signal::QUIT,
+        Signal::TERM,
+        Signal::USR1,
+        Signal::USR2,
+        Signal::ALARM,
+    ];
+    let others = [
+        Cause::LostLock,
+        Cause::HolderKilled,
+        Cause::GroupKilled,
+        Cause::GuardKilled,
+    ];
+    let causes = signals.map(Cause::Signal).into_iter().chain(others);
+    let starters = [su(), "setsid sh -c", "setsid --fork sh -c", "nohup sh -c"];
+    let cases = causes.flat_map(|cause| starters.map(|starter| (cause, starter)));
+    for (number, (cause, starter)) in cases.enumerate() {
+        // Only SIGKILL or the end of the test ends this worker.
+        let worker = r#"trap "" HUP INT QUIT TERM USR1 USR2 ALRM; echo $$; read x"#;
+        let script = format!("ulimit -c 0; echo $PPID; exec 3<&0; {starter} '{worker}' <&3 & exec cat");
+        let name = format!("job{number}");
+        let words = [
+            "lock", &name, "--ttl", "1h", "--grace", "20ms", "--", "sh", "-c", &script,
+        ];
+        // `setsid` gives the holder a process group of its own.
+        let mut held = Running::start_through(&["setsid"], node, &words);
+        let (guard, worker) = (held.line(), held.line());
+        assert!(exists(&worker), "{cause:?}, {starter}");
+        let code = match cause {
+            Cause::Signal(signal) => {
+                held.signal(signal);
+                Some(128 + signal.as_raw())
+            }
+            Cause::LostLock => {
+                let key = shown(node, &format!("locks/{name}")).await["holder"]["key"].clone();
+                ok(node, &["delete", key.as_str().unwrap()]);
+                Some(3)
+            }
+            Cause::HolderKilled => {
+                held.signal(Signal::KILL);
+                None
+            }
+            Cause::GroupKilled => {
+                let has_left = || getsid(Some(pid(&guard))) == Ok(pid(&guard));
+                eventually("the guard leaves the group", async || has_left().then_some(())).await;
+                kill_process_group(held.pid(), Signal::KILL).unwrap();
+                None
+            }
+            Cause::GuardKilled => {
+                kill_process(pid(&guard), Signal::KILL).unwrap();
+                Some(137)
+            }
+        };
+        assert_eq!(held.exit_code().await, code, "{cause:?}, {starter}");
+        let is_gone = || !exists(&worker);
+        if code.is_none() {
+            eventually(&format!("{cause:?}, {starter}"), async || is_gone().then_some(())).await;
+        }
+        assert!(is_gone(), "{cause:?}, {starter}");
+        let holder = &shown(node, &format!("locks/{name}")).await["holder"];
+        assert_eq!(holder.is_null(), code.is_some(), "{cause:?}, {starter}");
+    }
+}
+
+fn pid(text: &str) -> Pid {
+    Pid::from_raw(text.parse().unwrap()).unwrap()
+}
+
+#[tokio::test]
+async fn a_job_keeps_its_lock_through_signals_that_it_handles_or_ignores() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    // `cat` would die of each of these signals. Each signal ends one `wait`.
+    let script = r#"for name in USR1 USR2 ALRM; do trap "echo $name" $name; done
+        exec 3<&0; cat <&3 & kill -HUP $$; kill -USR1 $PPID; while kill -0 $!; do wait; done; true"#;
+    let words = ["lock", "job", "--ttl", "1h", "--", "sh", "-c", script];
+    let mut held = Running::start_through(&["setsid", "nohup"], node, &words);
+    assert_eq!(held.line(), "USR1");
+    kill_process_group(held.pid(), Signal::HUP).unwrap();
+    for (signal, name) in [
+        (Signal::USR1, "USR1"),
+        (Signal::USR2, "USR2"),
+        (Signal::ALARM, "ALRM"),
+    ] {
+        held.write("alive\n");
+        assert_eq!(held.line(), "alive");
+        held.signal(signal);
+        assert_eq!(held.line(), name);
+    }
+    fails(node, &TRY_LOCK, 5, "condition_failed");
+    held.end_input();
+    assert_eq!(held.exit_code().await, Some(0));
+}
+
+#[tokio::test]
+async fn a_script_needs_no_interpreter_line() {
+    let cluster = Cluster::start(1).await;
+    let (node, desk) = (&cluster.nodes[0], tempfile::tempdir().unwrap());
+    let file = desk.path().join("a job");
+    let path = file.to_str().unwrap();
+    // If this process wrote the file, a child of another test could still have it open, and it could not be run.
+    let write = ["-c", r#"echo 'echo "$CONCORD_LOCK_NAME $1"' > "$0""#, path];
+    assert!(Command::new("sh").args(write).status().unwrap().success());
+    std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o700)).unwrap();
+    assert_eq!(ok(node, &["lock", "job", "--", path, "$a; b"]), "job $a; b\n");
+}
+
+#[tokio::test]
+async fn a_full_store_names_the_ttl_that_works() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let filled = run_with_input(node, &["put", "large", "-"], &vec![b'x'; 2 << 20]);
+    assert!(filled.status.success(), "{filled:?}");
+    ok(node, &["cluster", "limit", "1MiB"]);
+    fails(
+        node,
+        &["lock", "job", "--ttl", "601s", "--", "true"],
+        9,
+        "--ttl 10m",
+    );
+    ok(node, &["lock", "job", "--ttl", "10m", "--", "true"]);
 }
 
 #[tokio::test]
@@ -80,18 +234,21 @@ async fn a_background_process_holds_the_lock_and_a_daemon_does_not() {
     held.end_input();
     assert_eq!(held.exit_code().await, Some(7));
 
-    let mut held = start(node, "0s", "exec 3<&0; setsid cat <&3 & echo $!");
-    let daemon = held.line();
+    let mut held = start(node, "0s", "exec 3<&0; setsid cat <&3 & echo $PPID");
+    let guard = held.line();
     assert_eq!(held.exit_code().await, Some(0));
-    assert!(exists(&daemon));
+    assert!(!exists(&guard));
+    held.write("the daemon lives\n");
+    assert_eq!(held.line(), "the daemon lives");
 }
 
 #[tokio::test]
 async fn a_waiting_process_names_the_process_that_holds_the_lock() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
-    let mut held = start(node, "0s", "echo $PPID; cat");
-    let holder = format!("`process {} on ", held.line());
+    let mut held = start(node, "0s", "echo in; cat");
+    assert_eq!(held.line(), "in");
+    let holder = format!("`process {} on ", held.pid().as_raw_pid());
     fails(node, &TRY_LOCK, 5, &format!("the holder is {holder}"));
     let mut waiting = start(node, "0s", "true");
     let note = waiting.error_line();
@@ -113,8 +270,8 @@ struct Shell {
 impl Shell {
     fn start(node: &Node) -> Self {
         let (keys, theirs) = top::terminal();
-        let child = concord_launch::isolated("setsid")
-            .args(["--ctty", "sh", "-i"])
+        let child = concord_launch::isolated("env")
+            .args(["--default-signal", "setsid", "--ctty", "sh", "-i"])
             .env("PS1", "ready>")
             .env("PROGRAM", concord().get_program())
             .env("CONCORD_CONTEXTS", "")

@@ -26,8 +26,22 @@ impl Running {
         Self::start_at(&node.http.to_string(), words)
     }
 
+    /// Starts the program through others that replace themselves with it, such as `nohup`.
+    pub(crate) fn start_through(launchers: &[&str], node: &Node, words: &[&str]) -> Self {
+        Self::spawn(launchers, &node.http.to_string(), words)
+    }
+
     fn start_at(endpoints: &str, words: &[&str]) -> Self {
-        let mut child = concord()
+        Self::spawn(&[], endpoints, words)
+    }
+
+    fn spawn(launchers: &[&str], endpoints: &str, words: &[&str]) -> Self {
+        let mut child = concord_launch::isolated("env")
+            // Tests that run in the background of a script ignore some signals, and the program would inherit that.
+            .args(cfg!(target_os = "linux").then_some("--default-signal"))
+            .args(launchers)
+            .arg(concord().get_program())
+            .env("CONCORD_CONTEXTS", "")
             .env("CONCORD_ENDPOINTS", endpoints)
             .args(words)
             .stdin(Stdio::piped())
@@ -45,9 +59,12 @@ impl Running {
         line.trim_end().to_owned()
     }
 
+    pub(crate) fn pid(&self) -> Pid {
+        Pid::from_child(&self.child)
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap()).unwrap();
-        kill_process(pid, signal).unwrap();
+        kill_process(self.pid(), signal).unwrap();
     }
 
     /// Returns the next line of standard error.
@@ -55,6 +72,10 @@ impl Running {
         let bytes = std::io::Read::bytes(BufReader::with_capacity(1, self.child.stderr.as_mut().unwrap()));
         let line = bytes.map(Result::unwrap).take_while(|byte| *byte != b'\n');
         String::from_utf8(line.collect()).unwrap()
+    }
+
+    pub(crate) fn write(&mut self, text: &str) {
+        std::io::Write::write_all(self.child.stdin.as_mut().unwrap(), text.as_bytes()).unwrap();
     }
 
     /// Closes standard input.

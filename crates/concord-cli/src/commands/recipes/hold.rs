@@ -19,16 +19,15 @@ use tokio::time::{sleep, timeout};
 
 use crate::args::{HoldArgs, LockArgs};
 use crate::error::CliError;
-use crate::os::{Job, Signal, Signals, host_name};
+use crate::os::{Job, KILL_INTERVAL, Outcome, Signal, Signals, host_name};
 use crate::output::note;
 use crate::output::records::value_cell;
 use crate::session::Session;
 
 /// How long a wait for the name, or for the rest of a job, may take before a note says why.
 const NOTE_DELAY: Duration = Duration::from_secs(1);
-/// How often a job is killed, and how long it gets to end each time.
-const KILLS_MAX: usize = 50;
-const KILL_INTERVAL: Duration = Duration::from_millis(100);
+/// The longest lease that a full store grants.
+const FULL_STORE_TTL_MAX: Duration = Duration::from_secs(600);
 
 /// `concord lock`
 pub(crate) async fn lock(session: &mut Session, args: &LockArgs) -> Result<(), CliError> {
@@ -57,7 +56,8 @@ pub(super) async fn hold(
 ) -> Result<(), CliError> {
     let mut application = Application::new(db, Place::new(kind, name));
     application.ttl = ttl_text(&args.ttl)?;
-    let lease = db.lease(application.ttl).await?;
+    let lease = db.lease(application.ttl).await;
+    let lease = lease.map_err(|error| with_shorter_ttl(error, application.ttl))?;
     (application.value, application.lease) = (Ok(Value::text(value)), Some(lease.id()));
     let claim = async {
         match args.wait {
@@ -66,7 +66,7 @@ pub(super) async fn hold(
         }
     };
     let outcome = async {
-        let mut signals = Signals::new()?;
+        let mut signals = Signals::for_job()?;
         let guard = tokio::select! {
             biased;
             // Without its lease, the wait can no longer succeed.
@@ -76,7 +76,7 @@ pub(super) async fn hold(
                 return Err(CliError::request("lease_not_found", message));
             }
             kind = signals.next() => {
-                return Err(CliError::Exited(128 + kind as u8));
+                return Err(CliError::Exited(Outcome::Killed(kind.number()).code()));
             }
             claim = claim => match claim {
                 Ok(claim) => claim.into(),
@@ -95,6 +95,16 @@ pub(super) async fn hold(
     // If this fails, the lease expires after its TTL.
     lease.revoke().await.ok();
     outcome
+}
+
+/// Adds to the error of a full store that a shorter lease can work.
+fn with_shorter_ttl(error: Error, ttl: Duration) -> CliError {
+    if error.kind() != ErrorKind::QuotaExceeded || ttl <= FULL_STORE_TTL_MAX {
+        return error.into();
+    }
+    let hint = "a full store still grants a lease with --ttl 10m or less".to_owned();
+    let error = Box::new(error.into());
+    CliError::Stopped { error, hint }
 }
 
 /// Describes the client that holds the name. `None` if that is this process, no client, or unknown.
@@ -165,7 +175,7 @@ impl Held<'_> {
         ] {
             command.env(format!("CONCORD_{variables}_{fact}"), value);
         }
-        let mut job = Job::spawn(command).map_err(|source| CliError::NotRun {
+        let mut job = Job::spawn(command).await.map_err(|source| CliError::NotRun {
             program: program.display().to_string(),
             source,
         })?;
@@ -173,7 +183,12 @@ impl Held<'_> {
             Ok(0) => Ok(()),
             Ok(code) => Err(CliError::Exited(code)),
             Err(lost) => {
-                stop(&mut job, grace).await;
+                job.terminate();
+                if timeout(grace, job.ended()).await.is_err() && !job.kill_all().await {
+                    note(
+                        "a process of the command cannot be killed, and still runs: it may belong to another user",
+                    );
+                }
                 Err(lost)
             }
         }
@@ -181,35 +196,62 @@ impl Held<'_> {
 
     /// Forwards signals until the job has ended. Returns the exit code of the command. Fails if the name is lost.
     async fn follow(&mut self, job: &mut Job, grace: Duration) -> Result<u8, CliError> {
-        let mut had_signal = false;
-        let code = loop {
+        let mut stage = Stage::Running;
+        let outcome = loop {
             tokio::select! {
                 biased;
                 // Ctrl-C reaches the command at the same time, and must be noticed before its exit.
                 signal = self.signals.next() => {
-                    had_signal = true;
+                    if signal.asks_to_end() {
+                        stage = Stage::Signalled;
+                    }
                     job.forward(signal);
                 }
                 // A result that is ready is used, even if the name is lost at the same time.
-                code = job.exited() => break code,
+                outcome = job.exited() => break outcome,
                 lost = lost(&self.guard, self.lease) => return Err(lost),
             }
         };
-        // Background processes of a script ignore Ctrl-C, and a signal can miss a process that is just starting.
-        let mut must_end = had_signal && code != 0;
-        let (mut grace, mut delay) = (pin!(sleep(grace)), pin!(sleep(NOTE_DELAY)));
+        if let Outcome::Killed(_) = outcome {
+            stage = Stage::Signalled;
+        }
+        // This lets the runtime deliver a signal that came together with the exit.
+        tokio::task::yield_now().await;
+        self.follow_rest(job, stage, grace).await?;
+        Ok(outcome.code())
+    }
+
+    /// Waits for the processes that outlast the command. After a signal, it ends them.
+    async fn follow_rest(
+        &mut self,
+        job: &mut Job,
+        mut stage: Stage,
+        grace: Duration,
+    ) -> Result<(), CliError> {
+        let (mut timer, mut delay) = (pin!(sleep(grace)), pin!(sleep(NOTE_DELAY)));
         let mut is_noted = false;
         loop {
             tokio::select! {
                 biased;
-                () = job.ended() => return Ok(code),
-                signal = self.signal() => {
-                    signal?;
+                // A signal comes first, because it decides whether daemons may stay.
+                signal = self.signals.next() => if signal.asks_to_end() {
                     job.terminate();
-                }
-                () = &mut grace, if must_end => {
-                    must_end = false;
-                    job.terminate();
+                    if stage != Stage::Terminated {
+                        stage = Stage::Terminated;
+                        timer.set(sleep(grace));
+                    }
+                },
+                () = ended(job, stage) => return Ok(()),
+                lost = lost(&self.guard, self.lease) => return Err(lost),
+                () = &mut timer, if stage != Stage::Running => {
+                    if stage == Stage::Terminated {
+                        job.kill();
+                        timer.set(sleep(KILL_INTERVAL));
+                    } else {
+                        job.terminate();
+                        stage = Stage::Terminated;
+                        timer.set(sleep(grace));
+                    }
                 }
                 () = &mut delay, if !is_noted => {
                     is_noted = true;
@@ -218,6 +260,24 @@ impl Held<'_> {
                 }
             }
         }
+    }
+}
+
+/// How far the end of a job has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Running,
+    /// SIGTERM is next. Background processes of a script ignore Ctrl-C, and a signal can miss a process that is starting.
+    Signalled,
+    /// SIGKILL is next.
+    Terminated,
+}
+
+/// Waits for the end of a job. Only a job without a signal may leave daemons behind.
+async fn ended(job: &mut Job, stage: Stage) {
+    match stage {
+        Stage::Running => job.ended_except_daemons().await,
+        Stage::Signalled | Stage::Terminated => job.ended().await,
     }
 }
 
@@ -231,18 +291,4 @@ async fn lost(guard: &Guard, lease: &HeldLease) -> CliError {
     }
     let message = format!("{} is no longer held: its lease ended", guard.name());
     CliError::request("lease_not_found", message)
-}
-
-/// Asks the job to exit, and kills it after the grace period.
-async fn stop(job: &mut Job, grace: Duration) {
-    job.terminate();
-    timeout(grace, job.ended()).await.ok();
-    for _ in 0..KILLS_MAX {
-        if !job.is_running() {
-            return;
-        }
-        job.kill();
-        timeout(KILL_INTERVAL, job.ended()).await.ok();
-    }
-    note("a process of the command cannot be killed, and still runs: it may belong to another user");
 }

@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use rustix::process::{Pid, getpid};
 
-/// The descendants that started after [`Descendants::adopt`], without those that began a session, as daemons do.
+/// The descendants that started after [`Descendants::adopt`].
 #[derive(Debug)]
 pub(super) struct Descendants {
     session: i32,
@@ -35,7 +35,7 @@ impl Descendants {
             session: Process::read(own)?.session,
             inherited: Vec::new(),
         };
-        descendants.inherited = descendants.list().ok()?;
+        descendants.inherited = descendants.all().ok()?;
         Some(descendants)
     }
 
@@ -45,13 +45,22 @@ impl Descendants {
     }
 
     /// Lists parents before their children. In this order, a script gets a signal before it can start its next line.
-    pub(super) fn list(&self) -> io::Result<Vec<Pid>> {
+    pub(super) fn all(&self) -> io::Result<Vec<Pid>> {
+        self.list(|_| true)
+    }
+
+    /// Leaves out the processes that began a session, as daemons do, and their descendants.
+    pub(super) fn without_daemons(&self) -> io::Result<Vec<Pid>> {
+        self.list(|process| process.session == self.session)
+    }
+
+    fn list(&self, is_wanted: impl Fn(&Process) -> bool) -> io::Result<Vec<Pid>> {
         let mut children: BTreeMap<i32, Vec<Pid>> = BTreeMap::new();
         for entry in fs::read_dir("/proc")? {
             let name = entry?.file_name();
             if let Some(pid) = name.to_str().and_then(|name| Pid::from_raw(name.parse().ok()?))
                 && let Some(process) = Process::read(pid)
-                && process.session == self.session
+                && is_wanted(&process)
                 && !self.inherited.contains(&pid)
             {
                 children.entry(process.parent).or_default().push(pid);
@@ -65,6 +74,11 @@ impl Descendants {
         }
         Ok(found)
     }
+}
+
+/// Returns whether the process table shows a process with this id.
+pub(super) fn is_listed(pid: Pid) -> bool {
+    Process::read(pid).is_some()
 }
 
 impl Process {

@@ -1,7 +1,8 @@
 //! A command and the processes that it starts, on Linux and macOS.
 //!
-//! On a terminal, the job stays in the process group of this process. So input, Ctrl-C, Ctrl-Z and pipelines work as they
-//! do without `concord` (ADR 96). This module reaps all children of the process.
+//! On a terminal, the job stays in the process group of the holder. So input, Ctrl-C, Ctrl-Z and pipelines work as they
+//! do without `concord` (ADR 96). This module reaps all children of the process. The holder and its guard each have a
+//! [`Job`], so each can end the job without the other.
 
 use std::fs::File;
 use std::io;
@@ -15,19 +16,27 @@ use rustix::termios::tcgetpgrp;
 use tokio::signal::unix::{Signal as Listener, SignalKind, signal};
 use tokio::time::timeout;
 
-use super::descendants::Descendants;
-use crate::os::Signal;
+use super::descendants::{Descendants, is_listed};
+use super::guard::{Guard, Report};
+use super::system_signal;
+use crate::os::{Outcome, Signal};
+use crate::output::note;
 
-/// How often the rest of a job is checked. A process that becomes a daemon leaves the job without a signal.
+/// How often the rest of a job is checked. No signal says that a process has become a daemon.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The outcome of a command whose guard was killed.
+const GUARD_KILLED: Outcome = Outcome::Killed(9);
 
 /// A running command and the processes that it has started.
 #[derive(Debug)]
 pub(crate) struct Job {
-    command: Pid,
-    code: Option<u8>,
+    command: Option<Pid>,
+    outcome: Option<Outcome>,
     members: Members,
     exits: Listener,
+    guard: Option<Guard>,
+    /// Whether the guard has reported this.
+    has_only_daemons: bool,
 }
 
 /// How the processes of the job are found. The first way that works is used.
@@ -40,51 +49,140 @@ enum Members {
 }
 
 impl Job {
-    pub(crate) fn spawn(mut command: Command) -> io::Result<Self> {
-        let exits = signal(SignalKind::child())?;
-        let members = match Descendants::adopt() {
-            Some(descendants) => Members::Descendants(descendants),
-            None if File::open("/dev/tty").is_ok() => Members::CommandOnly,
-            None => {
-                command.process_group(0);
-                Members::Group
+    /// Starts a command, under a guard if the system allows it.
+    pub(crate) async fn spawn(command: Command) -> io::Result<Self> {
+        let mut job = Self::new()?;
+        if let Members::Descendants(_) = job.members {
+            match Guard::start(&command).await {
+                Ok(Ok(guard)) => return job.guarded_by(guard).await,
+                Ok(Err(outcome)) => {
+                    job.outcome = Some(outcome);
+                    return Ok(job);
+                }
+                Err(error) => note(&format!(
+                    "cannot start the guard of the job: {error}; if this process is killed, the job continues"
+                )),
             }
-        };
+        }
+        job.start(command).map(|_| job)
+    }
+
+    /// Returns a job without a command.
+    pub(super) fn new() -> io::Result<Self> {
         Ok(Self {
-            command: Pid::from_child(&command.spawn()?),
-            code: None,
-            members,
-            exits,
+            command: None,
+            outcome: None,
+            exits: signal(SignalKind::child())?,
+            members: match Descendants::adopt() {
+                Some(descendants) => Members::Descendants(descendants),
+                None if File::open("/dev/tty").is_ok() => Members::CommandOnly,
+                None => Members::Group,
+            },
+            guard: None,
+            has_only_daemons: false,
         })
     }
 
-    /// Waits for the command itself. Returns its exit code as shells do: 128 plus the signal that has ended it.
-    pub(crate) async fn exited(&mut self) -> u8 {
-        loop {
-            self.reap();
-            if let Some(code) = self.code {
-                return code;
+    /// Starts the command as a child of this process.
+    pub(super) fn start(&mut self, mut command: Command) -> io::Result<Pid> {
+        let spawn = |command: &mut Command| {
+            if let Members::Group = self.members {
+                command.process_group(0);
             }
-            self.exits.recv().await;
+            command.spawn()
+        };
+        let child = match spawn(&mut command) {
+            // A shell runs a script without `#!`, and rejects a program for another machine.
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => {
+                let mut shell = Command::new("/bin/sh");
+                shell.args(["-c", r#"exec "$0" "$@""#]);
+                spawn(&mut started_by(shell, &command))
+            }
+            other => other,
+        };
+        Ok(*self.command.insert(Pid::from_child(&child?)))
+    }
+
+    async fn guarded_by(mut self, mut guard: Guard) -> io::Result<Self> {
+        let report = guard.next().await;
+        if let Some(Report::Failed(number)) = report {
+            guard.join();
+            return Err(io::Error::from_raw_os_error(number));
+        }
+        self.guard = Some(guard);
+        self.handle_report(report);
+        Ok(self)
+    }
+
+    /// Waits for the command itself.
+    pub(crate) async fn exited(&mut self) -> Outcome {
+        loop {
+            if let Some(outcome) = self.outcome {
+                return outcome;
+            }
+            self.changed().await;
         }
     }
 
     /// Waits until no process of the job is left.
     pub(crate) async fn ended(&mut self) {
-        while self.is_running() {
-            timeout(CHECK_INTERVAL, self.exits.recv()).await.ok();
+        while self.guard.is_some() || self.is_running(Descendants::all) {
+            self.changed().await;
         }
     }
 
-    /// Returns whether a process of the job may be left.
-    pub(crate) fn is_running(&mut self) -> bool {
+    /// Waits until only daemons are left, and lets them outlive this process.
+    pub(crate) async fn ended_except_daemons(&mut self) {
+        while self.guard.is_some() || self.is_running(Descendants::without_daemons) {
+            if let Some(guard) = &mut self.guard
+                && self.has_only_daemons
+            {
+                guard.release().await;
+                self.has_only_daemons = false;
+            }
+            self.changed().await;
+        }
+    }
+
+    /// Returns whether a process may be left.
+    fn is_running(&mut self, list: fn(&Descendants) -> io::Result<Vec<Pid>>) -> bool {
         self.reap();
-        self.code.is_none()
+        self.outcome.is_none()
             || match &self.members {
-                Members::Descendants(all) => !all.list().is_ok_and(|list| list.is_empty()),
-                Members::Group => process::test_kill_process_group(self.command) != Err(Errno::SRCH),
+                Members::Descendants(all) => !list(all).is_ok_and(|list| list.is_empty()),
+                Members::Group => self
+                    .command
+                    .is_some_and(|group| process::test_kill_process_group(group) != Err(Errno::SRCH)),
                 Members::CommandOnly => false,
             }
+    }
+
+    /// Waits until the state of the job may have changed.
+    async fn changed(&mut self) {
+        match &mut self.guard {
+            Some(guard) => tokio::select! {
+                biased;
+                // The order does not matter.
+                report = guard.next() => self.handle_report(report),
+                _ = self.exits.recv() => {}
+            },
+            None => drop(timeout(CHECK_INTERVAL, self.exits.recv()).await),
+        }
+        self.reap();
+    }
+
+    fn handle_report(&mut self, report: Option<Report>) {
+        match report {
+            Some(Report::Started(command)) => self.command = Some(command),
+            Some(Report::Exited(outcome)) => self.outcome = Some(outcome),
+            Some(Report::OnlyDaemonsLeft) => self.has_only_daemons = true,
+            Some(Report::Failed(_)) | None => {
+                if let Some(guard) = self.guard.take() {
+                    guard.join();
+                }
+                self.outcome.get_or_insert(GUARD_KILLED);
+            }
+        }
     }
 
     /// Forwards a signal that this process has received, unless it can be a key of the terminal at standard input. The
@@ -92,16 +190,20 @@ impl Job {
     pub(crate) fn forward(&mut self, signal: Signal) {
         let is_foreground = || {
             let group = tcgetpgrp(io::stdin()).ok();
-            group.is_some_and(|group| process::getpgid(Some(self.command)) == Ok(group))
+            group.is_some_and(|group| process::getpgid(self.command) == Ok(group))
         };
-        let signal = match signal {
-            Signal::Interrupt | Signal::Quit if is_foreground() => return,
-            Signal::Interrupt => process::Signal::INT,
-            Signal::Quit => process::Signal::QUIT,
-            Signal::Hangup => process::Signal::HUP,
-            Signal::Terminate => process::Signal::TERM,
-        };
-        self.send(signal);
+        match signal {
+            Signal::Interrupt | Signal::Quit if is_foreground() => {}
+            Signal::Interrupt | Signal::Quit | Signal::Hangup | Signal::Terminate => {
+                self.send(system_signal(signal));
+            }
+            // Such a signal would kill the processes that do not expect it.
+            Signal::User1 | Signal::User2 | Signal::Alarm => {
+                if let Some(command) = self.running_command(&self.list()) {
+                    process::kill_process(command, system_signal(signal)).ok();
+                }
+            }
+        }
     }
 
     /// Asks all processes to exit.
@@ -116,32 +218,56 @@ impl Job {
 
     /// Errors are ignored: a process has exited, or belongs to another user and is waited for.
     fn send(&self, signal: process::Signal) {
-        let mut others = match &self.members {
-            Members::Descendants(all) => all.list().unwrap_or_default(),
-            Members::Group => {
-                process::kill_process_group(self.command, signal).ok();
-                return;
-            }
-            Members::CommandOnly => Vec::new(),
-        };
-        // The command belongs to the job even if it has begun a session.
-        let command = self.code.is_none().then_some(self.command);
-        others.retain(|pid| Some(*pid) != command);
+        if let (Members::Group, Some(group)) = (&self.members, self.command) {
+            process::kill_process_group(group, signal).ok();
+            return;
+        }
+        let mut others = self.list();
+        let (command, guard) = (self.running_command(&others), self.guard.as_ref().map(Guard::pid));
+        others.retain(|pid| ![command, guard].contains(&Some(*pid)));
         for pid in command.into_iter().chain(others) {
             process::kill_process(pid, signal).ok();
         }
     }
 
+    fn list(&self) -> Vec<Pid> {
+        match &self.members {
+            Members::Descendants(all) => all.all().unwrap_or_default(),
+            Members::Group | Members::CommandOnly => Vec::new(),
+        }
+    }
+
+    /// The guard may have reaped the command, and another process may have its id. But `/proc` can also hide a command
+    /// such as `sudo`.
+    fn running_command(&self, descendants: &[Pid]) -> Option<Pid> {
+        let is_ours = |pid: &Pid| self.guard.is_none() || descendants.contains(pid) || !is_listed(*pid);
+        self.command.filter(|pid| self.outcome.is_none() && is_ours(pid))
+    }
+
     fn reap(&mut self) {
         while let Ok(Some((child, status))) = process::wait(WaitOptions::NOHANG) {
-            if child == self.command && self.code.is_none() {
-                let by_signal = status.terminating_signal().map(|signal| 128 + signal);
-                let code = status.exit_status().or(by_signal);
-                self.code = Some(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX));
+            if Some(child) == self.command && self.outcome.is_none() {
+                let byte = |number: Option<i32>| u8::try_from(number?).ok();
+                let killed = byte(status.terminating_signal()).map(Outcome::Killed);
+                self.outcome = killed.or(Some(Outcome::Exited(
+                    byte(status.exit_status()).unwrap_or(u8::MAX),
+                )));
             }
             if let Members::Descendants(all) = &mut self.members {
                 all.forget(child);
             }
         }
     }
+}
+
+/// Appends a command to the arguments of a program that will start it.
+pub(super) fn started_by(mut launcher: Command, command: &Command) -> Command {
+    let variables = command
+        .get_envs()
+        .filter_map(|(name, value)| Some((name, value?)));
+    launcher
+        .arg(command.get_program())
+        .args(command.get_args())
+        .envs(variables);
+    launcher
 }

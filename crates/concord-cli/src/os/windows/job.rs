@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::process::Child;
 use win32job::ExtendedLimitInfo;
 
-use crate::os::Signal;
+use crate::os::{Outcome, Signal};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -19,7 +19,7 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    pub(crate) fn spawn(command: Command) -> io::Result<Self> {
+    pub(crate) async fn spawn(command: Command) -> io::Result<Self> {
         let mut limits = ExtendedLimitInfo::new();
         // A daemon may ask to leave the job.
         limits.limit_kill_on_job_close().limit_breakaway_ok();
@@ -37,9 +37,9 @@ impl Job {
         Ok(Self { command, object })
     }
 
-    pub(crate) async fn exited(&mut self) -> u8 {
+    pub(crate) async fn exited(&mut self) -> Outcome {
         let code = self.command.wait().await.ok().and_then(|status| status.code());
-        code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
+        Outcome::Exited(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX))
     }
 
     pub(crate) async fn ended(&mut self) {
@@ -49,7 +49,12 @@ impl Job {
         }
     }
 
-    pub(crate) fn is_running(&mut self) -> bool {
+    /// A daemon has left the job object.
+    pub(crate) async fn ended_except_daemons(&mut self) {
+        self.ended().await;
+    }
+
+    fn is_running(&mut self) -> bool {
         let is_used =
             |object: &win32job::Job| !object.query_process_id_list().is_ok_and(|ids| ids.is_empty());
         matches!(self.command.try_wait(), Ok(None)) || self.object.as_ref().is_some_and(is_used)
