@@ -117,6 +117,7 @@ fn an_import_ignores_no_option() {
         "--dry-run",
         "--etcd-snapshot s.db --if-absent",
         "--etcd-snapshot s.db --prune",
+        "--etcd-snapshot s.db --trim",
         "--etcd-snapshot s.db --to-prefix a",
     ] {
         assert!(parse(&format!("concord import {options}")).is_err(), "{options}");

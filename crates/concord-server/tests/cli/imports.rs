@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{fails, ok, stderr, stdout};
-use crate::process::{Cluster, run_with_input};
+use crate::process::{Cluster, run, run_with_input};
 
 #[tokio::test]
 async fn a_file_is_read_in_the_format_of_its_name() {
@@ -47,6 +47,114 @@ async fn a_file_is_read_in_the_format_of_its_name() {
             "{done:?}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_message_names_the_line_and_the_option_that_reads_it() {
+    let cluster = Cluster::start(1).await;
+    let (node, desk) = (&cluster.nodes[0], tempfile::tempdir().unwrap());
+    for (name, text, line, option, value) in [
+        (
+            "a.tsv",
+            "key\tvalue\nk\ta\\nb\nl\t\\N\n",
+            2,
+            "--format tsv-escaped",
+            "a\nb",
+        ),
+        (
+            "b.tsv",
+            "key\tvalue\nk\t\"dark\"\n",
+            2,
+            "--format tsv-plain",
+            "\"dark\"",
+        ),
+        ("c.csv", "key, value\nk, \"a b\"\n", 2, "--trim", "a b"),
+        ("d.csv", "key,value,note\nk,1,x\n", 1, "--skip-column note", "1"),
+        ("e.env", "k=my\\ shop\n", 1, "--format env-shell", "my shop"),
+        ("f.env", "k='it\\'s'\n", 1, "--format env-python", "it's"),
+        ("g.env", "\nk=${PATH}\n", 2, "--keep-variables", "${PATH}"),
+    ] {
+        let file = desk.path().join(name);
+        std::fs::write(&file, text).unwrap();
+        let words = ["import", file.to_str().unwrap()];
+        let first = run(node, &words);
+        let message = stderr(&first);
+        assert_eq!(message.lines().count(), 1, "{message}");
+        assert!(message.contains(&format!("line {line}")), "{message}");
+        assert!(message.contains(option.trim_end_matches(" note")), "{message}");
+        ok(
+            node,
+            &words.into_iter().chain(option.split(' ')).collect::<Vec<_>>(),
+        );
+        assert_eq!(ok(node, &["get", "--raw", "k"]), value);
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_file_that_exceeds_the_memory_is_refused_with_the_limit() {
+    let cluster = Cluster::start(1).await;
+    let (node, file) = (&cluster.nodes[0], tempfile::NamedTempFile::new().unwrap());
+    let import = |format: &str, text: &str| {
+        std::fs::write(file.path(), text).unwrap();
+        let mut command = concord_launch::isolated("prlimit");
+        command
+            .arg("--data=268435456")
+            .arg(crate::process::concord().get_program());
+        command.args([
+            "import",
+            "--format",
+            format,
+            "--endpoints",
+            &node.http.to_string(),
+        ]);
+        command
+            .arg(file.path())
+            .env("CONCORD_CONTEXTS", "")
+            .output()
+            .unwrap()
+    };
+    let numbered = |count: usize, line: fn(usize) -> String| (0..count).map(line).collect::<String>();
+    let record = "has more than 16777216 bytes, the limit with 256 MiB of memory";
+    let whole = "the limit is 256 MiB";
+    let check = |format: &str, text: String, limit: &str| {
+        let refused = import(format, &text);
+        assert_eq!(refused.status.code(), Some(4), "{format}: {}", stderr(&refused));
+        assert!(stderr(&refused).contains(limit), "{format}: {}", stderr(&refused));
+    };
+    let unclosed = format!("key,value\na,\"1\n{}", "bbbb,2222\n".repeat(10_000_000));
+    check(
+        "csv",
+        unclosed,
+        &format!("line 2: the row {record}; a closing quote"),
+    );
+    check("csv", format!("key,value\na,{}", "x".repeat(60 << 20)), record);
+    check(
+        "csv",
+        format!("key,value\na,{}", "\u{1}".repeat(15 << 20)),
+        record,
+    );
+    check(
+        "json",
+        format!(r#"{{"key":"a","value":"{}"}}"#, "x".repeat(60 << 20)),
+        record,
+    );
+    check("toml", numbered(700_000, |n| format!("k{n}=1\n")), whole);
+    check(
+        "toml",
+        numbered(20_000, |n| format!("k{n}{}=1\n", ".a".repeat(40))),
+        whole,
+    );
+    check("env", numbered(700_000, |n| format!("k{n}=1\n")), whole);
+    check(
+        "object",
+        format!("{{{}\"z\":1}}", numbered(700_000, |n| format!("\"{n}\":1,"))),
+        whole,
+    );
+    check("toml", "x".repeat(9 << 20), "can have 8388608 bytes");
+    assert_eq!(ok(node, &["query", "--count"]), "0\n");
+    let fitting = import("toml", &numbered(1_000, |n| format!("k{n}=1\n")));
+    assert_eq!(stdout(&fitting), "wrote 1000 records\n", "{fitting:?}");
 }
 
 #[tokio::test]

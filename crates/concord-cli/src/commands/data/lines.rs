@@ -5,6 +5,7 @@ mod csv;
 mod deadline;
 mod env;
 mod foreign;
+mod limits;
 mod nested;
 mod pages;
 mod selection;
@@ -53,6 +54,8 @@ pub(crate) struct Lines {
     /// The number of records that were left out for their lease. `None`: such records are added.
     pub(crate) leased: Option<u64>,
     pub(crate) blank: Blank,
+    /// The notes that were printed. Each is printed only for its first record.
+    notes: Vec<&'static str>,
 }
 
 /// Where a record starts in the input, counted from 1.
@@ -141,6 +144,10 @@ impl Lines {
             self.blank.end_answer();
             return Ok(false);
         };
+        if let Some(note) = found.note.filter(|note| !self.notes.contains(note)) {
+            crate::output::note(&format!("{}, and perhaps later lines: {note}", found.place));
+            self.notes.push(note);
+        }
         let Some((record, deadline)) = record(&found).map_err(invalid)? else {
             return Ok(true);
         };

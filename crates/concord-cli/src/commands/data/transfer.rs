@@ -99,7 +99,7 @@ async fn write_all(
     args: &ImportArgs,
     mut prune: Option<&mut Prune>,
 ) -> Result<Done, CliError> {
-    let (mut records, total) = Records::open(path, args.format, args.from_line)?;
+    let (mut records, total) = Records::open(path, &args.read, args.from_line)?;
     let mut progress = Progress::new("importing", total);
     let (mut sender, mut done) = (Sender::new(), Done::default());
     let at = |error, written, line| interrupted(error, written, line, args);

@@ -1,15 +1,19 @@
 //! Reads a table of any length whose columns are the fields of a record. A value is text, unless its `format` says otherwise.
 
+mod cell;
+
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, Cursor, Read as _};
 
-use concord_input::text;
-use concord_kv::limits::BODY_BYTES_MAX;
 use csv_core::{ReadFieldResult, Reader, ReaderBuilder};
 use serde_json::value::{RawValue, to_raw_value};
 
+pub(super) use self::cell::Dialect;
+use self::cell::{Cell, json_bytes};
+use super::limits::check_record;
 use super::split::Found;
 use super::{Text, invalid, unreadable};
+use crate::args::ReadArgs;
 use crate::error::CliError;
 
 const SEPARATORS: &[u8] = b",;\t|";
@@ -34,7 +38,14 @@ const IGNORED: [&str; 3] = ["create_revision", "mod_revision", "version"];
 pub(super) struct Table {
     source: std::io::Chain<Cursor<Vec<u8>>, Text>,
     parser: Reader,
-    columns: Vec<String>,
+    dialect: Dialect,
+    separator: u8,
+    /// Whether blanks around cells are removed.
+    trims: bool,
+    /// The name of each column, or `None` if it is ignored.
+    columns: Vec<Option<String>>,
+    /// The note about the last row.
+    note: Option<&'static str>,
     /// Whether the names of the columns have spaces around them. Such spaces in a cell may then be no part of it.
     is_padded: bool,
     /// The line of the next byte, and the one in which the last row starts.
@@ -46,16 +57,31 @@ pub(super) struct Table {
 
 impl Table {
     /// Reads the line with the names of the columns.
-    pub(super) fn open(mut source: Text) -> Result<Self, CliError> {
+    pub(super) fn open(mut source: Text, dialect: Dialect, options: &ReadArgs) -> Result<Self, CliError> {
         let mut head = Vec::new();
         (&mut source)
             .take(HEAD_BYTES)
             .read_to_end(&mut head)
             .map_err(unreadable)?;
         // No name of a column contains a separator.
-        let separator = head.iter().copied().find(|byte| SEPARATORS.contains(byte));
+        let separator = match dialect {
+            Dialect::Csv => head
+                .iter()
+                .copied()
+                .find(|byte| SEPARATORS.contains(byte))
+                .unwrap_or(b','),
+            Dialect::Quoted | Dialect::Escaped | Dialect::Plain => b'\t',
+        };
+        let has_quotes = matches!(dialect, Dialect::Csv | Dialect::Quoted);
         let mut table = Self {
-            parser: ReaderBuilder::new().delimiter(separator.unwrap_or(b',')).build(),
+            parser: ReaderBuilder::new()
+                .delimiter(separator)
+                .quoting(has_quotes)
+                .build(),
+            dialect,
+            separator,
+            trims: options.trim,
+            note: None,
             source: Cursor::new(head).chain(source),
             columns: Vec::new(),
             is_padded: false,
@@ -69,8 +95,8 @@ impl Table {
         if names.first().is_some_and(|first| first == "sep=") {
             names = table.row(1)?.unwrap_or_default();
         }
-        table.columns = columns(&names).map_err(|reason| table.error(&reason))?;
-        table.is_padded = has_padding(&names);
+        table.columns = columns(&names, &options.skip_column).map_err(|reason| table.error(&reason))?;
+        table.is_padded = !options.trim && has_padding(&names);
         Ok(table)
     }
 
@@ -89,11 +115,12 @@ impl Table {
         };
         if self.is_padded && has_padding(&cells) {
             return Err(
-                self.error("a cell has spaces around it, as the first line has: remove them from both")
+                self.error("a cell has spaces around it, as the first line has: remove them from both, or use `concord import --trim`")
             );
         }
         let record = record(&self.columns, &cells).map_err(|reason| self.error(&reason))?;
-        Ok(Some(Found::converted(self.start, record)))
+        let (note, record) = (self.note, Found::converted(self.start, record));
+        Ok(Some(Found { note, ..record }))
     }
 
     fn error(&self, reason: &str) -> CliError {
@@ -103,17 +130,21 @@ impl Table {
     /// Returns the cells of the next row that is not blank. Earlier rows than `from_line` are not checked.
     fn row(&mut self, from_line: usize) -> Result<Option<Vec<String>>, CliError> {
         loop {
-            self.skip_line_ends()?;
-            self.start = self.line;
-            let (mut cells, mut is_last, begin) = (Vec::new(), false, self.bytes_read);
+            // The parser would skip empty lines too, but a row must know its first line.
+            self.skip(b"\r\n")?;
+            (self.start, self.note) = (self.line, None);
+            let (mut cells, mut is_last, mut row_bytes) = (Vec::new(), false, 0);
             while !is_last {
-                let (mut written, mut cell) = (Vec::new(), Vec::new());
-                let Some(ends_row) = self.cell(&mut written, &mut cell, begin)? else {
+                let Some((cell, ends_row)) = self.cell(&mut row_bytes)? else {
                     return Ok(None);
                 };
                 is_last = ends_row;
                 if self.start >= from_line {
-                    cells.push(checked(&written, &cell).map_err(|reason| self.error(reason))?);
+                    let text = cell.into_text(self.dialect, self.separator);
+                    let (text, note) = text.map_err(|reason| self.error(&reason))?;
+                    let is_ignored = matches!(self.columns.get(cells.len()), Some(None));
+                    self.note = self.note.or(note.filter(|_| !is_ignored));
+                    cells.push(text);
                 }
                 if cells.len() > COLUMNS_MAX {
                     return Err(self.error(&format!("the row has more than {COLUMNS_MAX} cells")));
@@ -125,39 +156,47 @@ impl Table {
         }
     }
 
-    /// The parser would skip empty lines too, but a row must know its first line.
-    fn skip_line_ends(&mut self) -> Result<(), CliError> {
-        while let Some(&byte @ (b'\r' | b'\n')) = self.source.fill_buf().map_err(unreadable)?.first() {
+    /// Skips these bytes, and blanks if they are removed.
+    fn skip(&mut self, bytes: &[u8]) -> Result<(), CliError> {
+        while let Some(&byte) = self.source.fill_buf().map_err(unreadable)?.first()
+            && (bytes.contains(&byte)
+                || (self.trims && matches!(byte, b' ' | b'\t') && byte != self.separator))
+        {
             self.advance(&[byte]);
         }
         Ok(())
     }
 
-    /// Reads a cell as it is written and as it is meant. Returns whether it ends its row, or `None` at the end.
-    fn cell(
-        &mut self,
-        written: &mut Vec<u8>,
-        cell: &mut Vec<u8>,
-        row_begin: u64,
-    ) -> Result<Option<bool>, CliError> {
-        let mut piece = [0; 1024];
+    /// Returns the next cell and whether it ends its row, or `None` at the end.
+    fn cell(&mut self, row_bytes: &mut usize) -> Result<Option<(Cell, bool)>, CliError> {
+        self.skip(b"")?;
+        let (mut cell, mut piece) = (Cell::default(), [0; 1024]);
         loop {
             let input = self.source.fill_buf().map_err(unreadable)?;
             let (result, used, produced) = self.parser.read_field(input, &mut piece);
-            written.extend_from_slice(input.split_at(used).0);
-            cell.extend_from_slice(piece.split_at(produced).0);
-            self.advance(written.split_at(written.len() - used).1);
+            let input = input.split_at(used).0;
+            *row_bytes += json_bytes(input);
+            check_record("row", self.start, *row_bytes).map_err(|error| match cell.written.first() {
+                Some(b'"') => CliError::Stopped {
+                    error: Box::new(error),
+                    hint: "a closing quote may be missing".to_owned(),
+                },
+                _ => error,
+            })?;
+            cell.written.extend_from_slice(input);
+            cell.parsed.extend_from_slice(piece.split_at(produced).0);
+            self.advance(cell.written.split_at(cell.written.len() - used).1);
             match result {
-                ReadFieldResult::Field { record_end } => return Ok(Some(record_end)),
+                ReadFieldResult::Field { record_end } => {
+                    // Only the end of the input ends a cell without a byte.
+                    cell.written.truncate(cell.written.len() - used.min(1));
+                    if self.trims {
+                        cell.trim_end();
+                    }
+                    return Ok(Some((cell, record_end)));
+                }
                 ReadFieldResult::End => return Ok(None),
                 ReadFieldResult::InputEmpty | ReadFieldResult::OutputFull => {}
-            }
-            if self.bytes_read - row_begin > BODY_BYTES_MAX as u64 {
-                let message = format!(
-                    "line {}: the row has more than {BODY_BYTES_MAX} bytes",
-                    self.start
-                );
-                return Err(CliError::request("value_too_large", message));
             }
         }
     }
@@ -172,20 +211,6 @@ impl Table {
     }
 }
 
-/// Returns a cell as text. The parser accepts any quotes, so one without its end would swallow the following rows.
-fn checked(written: &[u8], cell: &[u8]) -> Result<String, &'static str> {
-    let cell = text::checked(cell)
-        .map_err(|_| "a character is neither UTF-8 nor UTF-16: save the table as CSV in UTF-8")?;
-    if written.starts_with(b"\"")
-        && !written.starts_with(format!("\"{}\"", cell.replace('"', "\"\"")).as_bytes())
-    {
-        return Err(
-            "a cell starts with a quote, but does not end with it: write a quote within quotes twice",
-        );
-    }
-    Ok(cell.to_owned())
-}
-
 fn has_padding(cells: &[String]) -> bool {
     cells
         .iter()
@@ -193,20 +218,23 @@ fn has_padding(cells: &[String]) -> bool {
 }
 
 /// Checks the names of the columns. A column without a name must stay empty.
-fn columns(names: &[String]) -> Result<Vec<String>, String> {
-    let columns: Vec<String> = names
+fn columns(names: &[String], skipped: &[String]) -> Result<Vec<Option<String>>, String> {
+    let normal = |name: &String| name.trim().to_ascii_lowercase();
+    let skipped: Vec<String> = skipped.iter().map(normal).collect();
+    let is_read = |name: &String| !IGNORED.contains(&name.as_str()) && !skipped.contains(name);
+    let columns: Vec<_> = names
         .iter()
-        .map(|name| name.trim().to_ascii_lowercase())
+        .map(|name| Some(normal(name)).filter(is_read))
         .collect();
-    let count = |wanted: &str| columns.iter().filter(|name| *name == wanted).count();
+    let count = |wanted: &str| columns.iter().flatten().filter(|name| *name == wanted).count();
     if count("value") == 0 || count("key") + count("key_base64") == 0 {
         return Err("the first line must name the columns, for example `key,value`".to_owned());
     }
-    for name in columns.iter().filter(|name| !name.is_empty()) {
-        if !COLUMNS.contains(&name.as_str()) && !IGNORED.contains(&name.as_str()) {
+    for name in columns.iter().flatten().filter(|name| !name.is_empty()) {
+        if !COLUMNS.contains(&name.as_str()) {
             let known = COLUMNS.join(", ");
             return Err(format!(
-                "the column `{name:.40}` would be lost: remove it. A record has {known}"
+                "the column `{name:.40}` would be lost: remove it, or name it in `concord import --skip-column`. A record has {known}"
             ));
         }
         if count(name) > 1 {
@@ -217,22 +245,28 @@ fn columns(names: &[String]) -> Result<Vec<String>, String> {
 }
 
 /// Returns a row as JSON.
-fn record(columns: &[String], cells: &[String]) -> Result<String, String> {
-    let is_name =
-        |(name, cell): (&String, &String)| cell.trim_start_matches('\u{feff}').eq_ignore_ascii_case(name);
+fn record(columns: &[Option<String>], cells: &[String]) -> Result<String, String> {
+    let is_name = |(name, cell): (&Option<String>, &String)| {
+        name.as_ref()
+            .is_none_or(|name| cell.trim_start_matches('\u{feff}').eq_ignore_ascii_case(name))
+    };
     if cells.len() == columns.len() && columns.iter().zip(cells).all(is_name) {
         return Err("this row repeats the names of the columns: remove it".to_owned());
     }
     let mut named = BTreeMap::new();
     for (place, cell) in cells.iter().enumerate() {
-        match columns.get(place).map(String::as_str) {
-            Some(name) if IGNORED.contains(&name) => {}
+        let name = match columns.get(place) {
+            Some(None) => continue,
+            Some(name) => name.as_deref(),
+            None => None,
+        };
+        match name {
             // An empty cell after the last column can be the end of a value such as `a,`.
             Some("") if cell.is_empty() => {}
             Some("") | None => {
                 return Err(
                     "the row has more cells than there are columns: put a value that contains the \
-                            separator in quotes"
+                            separator in quotes, or leave out columns without a name with `concord import --skip-column ''`"
                         .to_owned(),
                 );
             }

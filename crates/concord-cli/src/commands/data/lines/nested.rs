@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use concord_input::value::hidden_in;
-use concord_kv::limits::BODY_BYTES_MAX;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use serde_json::{Number, Value, json};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::limits::record_bytes_max;
 use super::split::Found;
 
 /// Stands between the name of a table and the names in it.
@@ -26,6 +26,25 @@ impl LineEnds {
 
     fn line(&self, offset: usize) -> usize {
         1 + self.0.partition_point(|end| *end < offset)
+    }
+}
+
+/// Estimates the memory for a byte of a JSON object.
+pub(super) const fn cost_in_object(byte: u8) -> usize {
+    match byte {
+        b':' => 500,
+        b'\n' => 40,
+        _ => 10,
+    }
+}
+
+/// Estimates the memory for a byte of TOML. The parser keeps all tokens, and each table has a map of its own.
+pub(super) const fn cost_in_toml(byte: u8) -> usize {
+    match byte {
+        b'.' | b'[' | b'{' => 1_500,
+        b'=' | b',' => 500,
+        b'\n' | b'\r' | b']' | b'}' | b'#' | b' ' | b'\t' | b'"' | b'\'' => 150,
+        _ => 16,
     }
 }
 
@@ -119,9 +138,10 @@ impl Walk {
                 self.ends.line(name.span().start),
             );
             self.key_bytes += key.len();
-            if self.key_bytes > BODY_BYTES_MAX / 2 {
+            if self.key_bytes > record_bytes_max() / 2 {
                 return Err(format!(
-                    "line {line}: the keys are too large together: split the file"
+                    "line {line}: the keys have more than {} bytes together: split the file",
+                    record_bytes_max() / 2
                 ));
             }
             if let Some(inner) = value.get_ref().as_table() {

@@ -5,16 +5,15 @@ use std::path::Path;
 
 use concord_input::text::{self, TextReader};
 
-use super::csv::Table;
+use super::csv::{self, Table};
+use super::limits::{WHOLE_BYTES_MAX, check_memory};
 use super::split::{Found, Split};
 use super::{Text, env, invalid, nested, unreadable};
-use crate::args::InputFormat;
+use crate::args::{InputFormat, ReadArgs};
 use crate::error::CliError;
 use crate::input::{self, Binary};
 use crate::output::note;
 
-/// The largest file of a format that is read whole.
-const WHOLE_BYTES_MAX: u64 = 8 << 20;
 /// How much of a file is read to see whether it is JSON in spite of its name.
 const SAMPLE_BYTES: u64 = 1 << 10;
 
@@ -37,7 +36,7 @@ impl Records {
     /// Opens a file or standard input. Also returns its size in bytes, if it is known.
     pub(crate) fn open(
         path: &Path,
-        format: Option<InputFormat>,
+        options: &ReadArgs,
         from_line: usize,
     ) -> Result<(Self, Option<u64>), CliError> {
         let failed = |error| CliError::io(input::name_of(path), error);
@@ -46,7 +45,7 @@ impl Records {
         if let Some(binary) = Binary::of(&head) {
             return Err(binary.refusal(path));
         }
-        let format = match (format, format_by_name(path)) {
+        let format = match (options.format, format_by_name(path)) {
             (Some(format), _) => format,
             (None, Some(named)) => {
                 (&file)
@@ -58,23 +57,40 @@ impl Records {
             (None, None) => InputFormat::Json,
         };
         let size = file.metadata().ok().filter(std::fs::Metadata::is_file);
-        let records = Self::of(io::Cursor::new(head).chain(file), format, from_line)?;
+        let records = Self::of(io::Cursor::new(head).chain(file), format, options, from_line)?;
         Ok((records, size.map(|facts| facts.len())))
     }
 
     pub(super) fn of(
         source: impl Read + 'static,
         format: InputFormat,
+        options: &ReadArgs,
         from_line: usize,
     ) -> Result<Self, CliError> {
+        options.check(format)?;
         let source: Box<dyn Read> = Box::new(source);
         let source = BufReader::new(TextReader::new(source).map_err(unreadable)?);
+        let table = |source, dialect| {
+            Table::open(source, dialect, options)
+                .map(Box::new)
+                .map(Reader::Csv)
+        };
+        let env = |source, dialect| {
+            whole(source, env::cost, |text| {
+                env::records(text, dialect, options.keep_variables)
+            })
+        };
         let reader = match format {
             InputFormat::Json => Reader::Json(Box::new(Split::new(source, from_line))),
-            InputFormat::Csv => Reader::Csv(Box::new(Table::open(source)?)),
-            InputFormat::Env => whole(source, env::records)?,
-            InputFormat::Toml => whole(source, nested::of_toml)?,
-            InputFormat::Object => whole(source, nested::of_object)?,
+            InputFormat::Csv => table(source, csv::Dialect::Csv)?,
+            InputFormat::TsvQuoted => table(source, csv::Dialect::Quoted)?,
+            InputFormat::TsvEscaped => table(source, csv::Dialect::Escaped)?,
+            InputFormat::TsvPlain => table(source, csv::Dialect::Plain)?,
+            InputFormat::Env => env(source, env::Dialect::Common)?,
+            InputFormat::EnvShell => env(source, env::Dialect::Shell)?,
+            InputFormat::EnvPython => env(source, env::Dialect::Python)?,
+            InputFormat::Toml => whole(source, nested::cost_in_toml, nested::of_toml)?,
+            InputFormat::Object => whole(source, nested::cost_in_object, nested::of_object)?,
         };
         Ok(Self {
             reader,
@@ -147,20 +163,25 @@ fn is_json(head: &[u8]) -> bool {
 }
 
 /// Reads and checks a whole file, so that an error in it stops the import before the first write.
-fn whole(source: Text, parse: fn(&str) -> Result<Vec<Found>, String>) -> Result<Reader, CliError> {
+fn whole(
+    source: Text,
+    cost: fn(u8) -> usize,
+    parse: impl FnOnce(&str) -> Result<Vec<Found>, String>,
+) -> Result<Reader, CliError> {
     let mut bytes = Vec::new();
     let size = source
-        .take(WHOLE_BYTES_MAX + 1)
+        .take(WHOLE_BYTES_MAX as u64 + 1)
         .read_to_end(&mut bytes)
-        .map_err(unreadable)? as u64;
+        .map_err(unreadable)?;
     if size > WHOLE_BYTES_MAX {
         let message =
             format!("a file of this format can have {WHOLE_BYTES_MAX} bytes: use records in JSON or CSV");
         return Err(CliError::request("value_too_large", message));
     }
+    check_memory(&bytes, cost)?;
     let text =
         text::checked(&bytes).map_err(|place| CliError::request("invalid_value", place.to_string()))?;
     // A file from Windows gives the same values of several lines.
     let records = parse(&text.replace("\r\n", "\n").replace('\r', "\n")).map_err(invalid)?;
-    Ok(Reader::Whole(records.into_iter(), size))
+    Ok(Reader::Whole(records.into_iter(), size as u64))
 }

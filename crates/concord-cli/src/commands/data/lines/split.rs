@@ -5,8 +5,8 @@
 use std::io::{BufRead as _, Read as _};
 
 use concord_input::text;
-use concord_kv::limits::BODY_BYTES_MAX;
 
+use super::limits::check_record;
 use super::pages::Pages;
 use super::{Place, Text, foreign, invalid, unreadable};
 use crate::error::CliError;
@@ -35,6 +35,8 @@ pub(crate) struct Found {
     pub(super) is_etcd: bool,
     /// Changes at the start and at the end of each page.
     pub(super) answer: u64,
+    /// Says that the record may not be what its writer meant.
+    pub(super) note: Option<&'static str>,
 }
 
 impl Found {
@@ -45,6 +47,7 @@ impl Found {
             text,
             is_etcd: false,
             answer: 0,
+            note: None,
         }
     }
 }
@@ -163,6 +166,7 @@ impl Split {
             text: text.trim_end().to_owned(),
             is_etcd: self.within == Within::EtcdPage,
             answer: self.answer,
+            note: None,
         }))
     }
 
@@ -242,16 +246,9 @@ impl Split {
         Ok(self.source.fill_buf().map_err(unreadable)?.first().copied())
     }
 
-    /// Moves bytes of the buffer into a record, which must not exceed the maximum size of a request.
+    /// Moves bytes of the buffer into a record, which must not exceed its limit.
     fn copy(&mut self, count: usize, bytes: &mut Vec<u8>) -> Result<(), CliError> {
-        if bytes.len() > BODY_BYTES_MAX {
-            let message = format!(
-                "line {}: the record has more than {BODY_BYTES_MAX} bytes",
-                self.line
-            );
-            let code = "value_too_large";
-            return Err(CliError::Request { code, message });
-        }
+        check_record("record", self.line, bytes.len() + count)?;
         bytes.extend_from_slice(self.source.buffer().get(..count).unwrap_or_default());
         self.advance(count);
         Ok(())

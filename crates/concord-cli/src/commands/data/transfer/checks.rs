@@ -23,7 +23,7 @@ pub(super) fn look_ahead(session: &mut Session, path: &Path, args: &ImportArgs) 
     if !args.prune || is_standard(path) || !path.is_file() {
         return Ok(());
     }
-    let (mut records, _) = Records::open(path, args.format, 1)?;
+    let (mut records, _) = Records::open(path, &args.read, 1)?;
     while records.take()?.is_some() {}
     check_whole(session, records.gap(), args)
 }

@@ -45,7 +45,7 @@ pub(super) async fn show(
     let prefix = selection.to.clone();
     let check = |record: &PutRecord| Key::copy_of(&record.key).map(|_| ()).map_err(Error::from);
     let mut lines = checks::lines(selection, args);
-    let (input, _) = Records::open(path, args.format, args.from_line)?;
+    let (input, _) = Records::open(path, &args.read, args.from_line)?;
     let (records, gap) = compare::of_file(input, &mut lines, check)?;
     checks::check_whole(session, gap, args)?;
     checks::may_write(session, &mut lines, args).await?;

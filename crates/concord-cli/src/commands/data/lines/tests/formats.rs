@@ -1,12 +1,24 @@
 //! Tests that .env, TOML, CSV and JSON objects keep every value, or are rejected with their line.
 
 use super::*;
-use crate::args::InputFormat::{Csv, Env, Object, Toml};
+use crate::args::InputFormat::{
+    Csv, Env, EnvPython, EnvShell, Object, Toml, TsvEscaped, TsvPlain, TsvQuoted,
+};
 
 /// Returns the values by their keys.
 fn stored(format: InputFormat, bytes: &[u8], from_line: usize) -> Result<Value, String> {
+    stored_with(format, &ReadArgs::default(), bytes, from_line).map(|(values, _)| values)
+}
+
+/// Also returns the notes.
+fn stored_with(
+    format: InputFormat,
+    options: &ReadArgs,
+    bytes: &[u8],
+    from_line: usize,
+) -> Result<(Value, String), String> {
     let read = || {
-        let mut records = Records::of(std::io::Cursor::new(bytes.to_vec()), format, from_line)?;
+        let mut records = Records::of(std::io::Cursor::new(bytes.to_vec()), format, options, from_line)?;
         let mut lines = Lines::default();
         while lines.read(&mut records)? {}
         Ok::<_, CliError>(lines)
@@ -23,7 +35,7 @@ fn stored(format: InputFormat, bytes: &[u8], from_line: usize) -> Result<Value, 
             record["value"].clone(),
         )
     };
-    Ok(records.map(pair).collect())
+    Ok((records.map(pair).collect(), lines.notes.concat()))
 }
 
 #[track_caller]
@@ -64,6 +76,94 @@ export=1.10
 }
 
 #[test]
+fn each_program_has_a_format_and_other_readings_get_a_note() {
+    for (format, written, value, note) in [
+        (Env, r"'it'\''s'", "it's", ""),
+        (Env, r"''\'''\'''", "''", ""),
+        (Env, r#"'it'"'"'s'"#, "it's", ""),
+        (Env, r"C:\new", r"C:\new", ""),
+        (Env, r"my\ shop", r"my\ shop", "env-shell"),
+        (Env, r"$'a\nb'", r"$'a\nb'", "env-shell"),
+        (Env, r"'C:\\new'", r"C:\\new", "env-python"),
+        (EnvPython, r"'it\'s C:\\new\a'", r"it's C:\new\a", ""),
+        (EnvShell, r"my\ \#1\ \$a\\ # b", r"my #1 $a\", ""),
+        (EnvShell, r"$'a\n\'\303\244\E'", "a\n'ä\u{1b}", ""),
+        (EnvShell, "a\\\nb'\\\\'\"\\n\\`$\"", r"ab\\\n`$", ""),
+        (Csv, r#""dark""#, "dark", "tsv-plain"),
+        (Csv, r#""a ""b""""#, r#"a "b""#, ""),
+        (Csv, r"C:\data", r"C:\data", ""),
+        (Csv, r"one\ntwo", r"one\ntwo", "tsv-escaped"),
+        (Csv, r"\N", r"\N", "tsv-escaped"),
+        (TsvQuoted, r#""C:\\new""#, r"C:\\new", ""),
+        (TsvEscaped, r#""C:\\new"\n\t,"#, "\"C:\\new\"\n\t,", ""),
+        (TsvEscaped, r"\N", "", "NULL"),
+        (TsvPlain, r#""dark" C:\new"#, r#""dark" C:\new"#, ""),
+    ] {
+        let is_env = [Env, EnvShell, EnvPython].contains(&format);
+        let text = format!("{}{written}\n", if is_env { "a=" } else { "key\tvalue\na\t" });
+        check_in_every_encoding(format, &text, &json!({ "a": value }));
+        let (_, notes) = stored_with(format, &ReadArgs::default(), text.as_bytes(), 1).unwrap();
+        assert!(
+            notes.contains(note) && notes.is_empty() == note.is_empty(),
+            "{text}: {notes}"
+        );
+    }
+}
+
+#[test]
+fn variables_of_earlier_lines_are_expanded_within_a_limit() {
+    let text = "APP='${x}'\nA=\"${APP} $APP\"\nB=a${APP}\n";
+    check_in_every_encoding(Env, text, &json!({"APP": "${x}", "A": "${x} $APP", "B": "a${x}"}));
+    check_in_every_encoding(
+        EnvShell,
+        text,
+        &json!({"APP": "${x}", "A": "${x} ${x}", "B": "a${x}"}),
+    );
+    let options = ReadArgs {
+        keep_variables: true,
+        ..ReadArgs::default()
+    };
+    let (kept, _) = stored_with(Env, &options, b"A=1\nB=\"${A}${C:-2}\"", 1).unwrap();
+    assert_eq!(kept["B"], "${A}${C:-2}");
+    assert!(
+        stored_with(Toml, &options, b"", 1)
+            .unwrap_err()
+            .contains("is for .env files")
+    );
+
+    let doubling: String = (1..64)
+        .map(|n| format!("V{n}=${{V{0}}}${{V{0}}}\n", n - 1))
+        .collect();
+    let error = stored(Env, format!("V0=x\n{doubling}").as_bytes(), 1).unwrap_err();
+    assert!(
+        error.starts_with("line 23: `V22`: variables add more than 4194304"),
+        "{error}"
+    );
+}
+
+#[test]
+fn options_remove_columns_and_spaces() {
+    let skip_column = vec!["note".to_owned(), String::new()];
+    let options = ReadArgs {
+        skip_column,
+        trim: true,
+        ..ReadArgs::default()
+    };
+    let text =
+        ", key , Note, \"value\"\r\n  \n0, a , x, 1 \r\n1, b, \"y,z\", \" 2, 3 \" \n2, c, , \n3,d,,\"4\" ";
+    for separator in [",", "\t"] {
+        let found = stored_with(Csv, &options, text.replace(',', separator).as_bytes(), 1);
+        let expected = json!({"a": "1", "b": format!(" 2{separator} 3 "), "c": "", "d": "4"});
+        assert_eq!(found.unwrap().0, expected);
+    }
+    assert!(
+        stored_with(Env, &options, b"", 1)
+            .unwrap_err()
+            .contains("are for tables")
+    );
+}
+
+#[test]
 fn toml_tables_become_prefixes() {
     let text = "title = \"Shop\"\n[db]\nhost = 'a'\nport = 0x10\nid = 9_007_199_254_740_993\n[cache]\nhost = \"\"\"\nb\nc\"\"\"\n\
                 on.since = 2020-01-31\nshare = -0.5\n[[users]]\nadmin = true\n";
@@ -101,7 +201,19 @@ fn ambiguous_input_is_rejected_with_its_line() {
         (Env, "A='1\n2'\n[db]\nhost=a", "line 3: expected NAME=VALUE"),
         (Env, "A=\"1\nB=2", "line 1: `A`: the closing quote"),
         (Env, "A=\"1\nB=\"2\"", "line 1: `A`: text follows"),
-        (Env, "\nURL=http://${HOST}", "line 2: `URL`: `${`"),
+        (Env, "\nURL=http://${HOST}", "line 2: `URL`: `$` starts"),
+        (Env, "A=${B}\nB=1", "line 1: `A`: `$` starts"),
+        (Env, "A=\nB=${A:-1}", "line 2: `B`: `$` starts"),
+        (Env, "A='it''s'", "line 1: `A`: text follows"),
+        (Env, r"A='it\'s'", "line 1: `A`: text follows"),
+        (EnvShell, "A=$PATH", "line 1: `A`: `$` starts"),
+        (EnvShell, "A=\"$(date)\"", "line 1: `A`: `$` starts"),
+        (EnvShell, "A=`date`", "line 1: `A`: a backquote"),
+        (EnvShell, "A=b c", "line 1: `A`: a space"),
+        (EnvShell, "A=b;", "line 1: `A`: one of"),
+        (EnvShell, r"A=$'\377'", "line 1: `A`: the escapes"),
+        (EnvShell, r"A=$'\q'", "line 1: `A`: a backslash"),
+        (TsvEscaped, "key\tvalue\na\tC:\\data", "line 2: a backslash"),
         (Env, "A=\"C:\\data\"", "line 1: `A`: a backslash"),
         (Env, "A=“b”", "line 1: `A`: only"),
         (Env, "A=b\u{a0}", "line 1: `A`: the value starts or ends"),
