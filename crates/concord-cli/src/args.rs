@@ -77,7 +77,7 @@ pub(crate) use self::suggest::{suggest_command, suggest_separator};
 pub(crate) use self::tenant::{CreateTenantArgs, ExportFormat, QuotaName, TenantCommand};
 pub(crate) use self::tls::{TlsArgs, TlsBeforeArgs};
 pub(crate) use self::top::TopArgs;
-pub(crate) use self::transfer::{ExportArgs, ImportArgs, InputFormat, ReadArgs};
+pub(crate) use self::transfer::{ExportArgs, ImportArgs, InputArgs, InputFormat};
 pub(crate) use self::undo::{ChangesArgs, RevertArgs, RollbackArgs, UndoArgs};
 pub(crate) use self::user::UserArgs;
 pub(crate) use self::watch::{SelectionArgs, WatchArgs};

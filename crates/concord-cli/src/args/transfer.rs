@@ -37,7 +37,7 @@ pub(crate) enum InputFormat {
 
 /// How a file is read. The default is for commands that lack these options.
 #[derive(Debug, Default, Args)]
-pub(crate) struct ReadArgs {
+pub(crate) struct InputArgs {
     /// The format of the file. Without it, names that end in .csv, .tsv, .env and .toml give the format, and all other
     /// input is JSON.
     #[arg(long, value_enum, conflicts_with = "etcd_snapshot")]
@@ -53,7 +53,7 @@ pub(crate) struct ReadArgs {
     pub(crate) keep_variables: bool,
 }
 
-impl ReadArgs {
+impl InputArgs {
     /// Rejects an option that has no effect on this format.
     pub(crate) fn check(&self, format: InputFormat) -> Result<(), CliError> {
         use InputFormat::{Csv, Env, EnvPython, EnvShell, TsvEscaped, TsvPlain, TsvQuoted};
@@ -77,7 +77,7 @@ pub(crate) struct ImportArgs {
     #[arg(value_hint = ValueHint::FilePath, required_unless_present = "etcd_snapshot")]
     pub(crate) file: Option<PathBuf>,
     #[command(flatten)]
-    pub(crate) read: ReadArgs,
+    pub(crate) read: InputArgs,
     /// Start with this line. A failed import prints the line to continue from.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) from_line: usize,

@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::compare::{self, Entries, Entry, Pair, Pairs};
 use super::lines::{Lines, Records, Selection};
 use super::rights::warn_if_partial;
-use crate::args::{ClientArgs, DiffArgs, ReadArgs, TlsArgs};
+use crate::args::{ClientArgs, DiffArgs, InputArgs, TlsArgs};
 use crate::commands::files::context;
 use crate::commands::options::{self, Given as _};
 use crate::error::CliError;
@@ -123,7 +123,7 @@ impl<'a> Side<'a> {
         let all = match self {
             Self::File(path) => {
                 let mut lines = Lines::of(keys);
-                let read = Records::open(&path, &ReadArgs::default(), 1)
+                let read = Records::open(&path, &InputArgs::default(), 1)
                     .and_then(|(records, _)| compare::of_file(records, &mut lines, |_| Ok(())));
                 let in_file = |error| CliError::Stopped {
                     error: Box::new(error),

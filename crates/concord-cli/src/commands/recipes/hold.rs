@@ -175,10 +175,12 @@ impl Held<'_> {
         ] {
             command.env(format!("CONCORD_{variables}_{fact}"), value);
         }
-        let mut job = Job::spawn(command).await.map_err(|source| CliError::NotRun {
-            program: program.display().to_string(),
-            source,
-        })?;
+        let mut job = Job::spawn(command, note)
+            .await
+            .map_err(|source| CliError::NotRun {
+                program: program.display().to_string(),
+                source,
+            })?;
         match self.follow(&mut job, grace).await {
             Ok(0) => Ok(()),
             Ok(code) => Err(CliError::Exited(code)),

@@ -20,7 +20,6 @@ use super::descendants::{Descendants, is_listed};
 use super::guard::{Guard, Report};
 use super::system_signal;
 use crate::os::{Outcome, Signal};
-use crate::output::note;
 
 /// How often the rest of a job is checked. No signal says that a process has become a daemon.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -49,8 +48,8 @@ enum Members {
 }
 
 impl Job {
-    /// Starts a command, under a guard if the system allows it.
-    pub(crate) async fn spawn(command: Command) -> io::Result<Self> {
+    /// Starts a command, under a guard if the system allows it. `note` says why a guard has failed to start.
+    pub(crate) async fn spawn(command: Command, note: fn(&str)) -> io::Result<Self> {
         let mut job = Self::new()?;
         if let Members::Descendants(_) = job.members {
             match Guard::start(&command).await {

@@ -19,7 +19,7 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    pub(crate) async fn spawn(command: Command) -> io::Result<Self> {
+    pub(crate) async fn spawn(command: Command, _note: fn(&str)) -> io::Result<Self> {
         let mut limits = ExtendedLimitInfo::new();
         // A daemon may ask to leave the job.
         limits.limit_kill_on_job_close().limit_breakaway_ok();

@@ -13,7 +13,7 @@ use self::cell::{Cell, json_bytes};
 use super::limits::check_record;
 use super::split::Found;
 use super::{Text, invalid, unreadable};
-use crate::args::ReadArgs;
+use crate::args::InputArgs;
 use crate::error::CliError;
 
 const SEPARATORS: &[u8] = b",;\t|";
@@ -57,7 +57,7 @@ pub(super) struct Table {
 
 impl Table {
     /// Reads the line with the names of the columns.
-    pub(super) fn open(mut source: Text, dialect: Dialect, options: &ReadArgs) -> Result<Self, CliError> {
+    pub(super) fn open(mut source: Text, dialect: Dialect, options: &InputArgs) -> Result<Self, CliError> {
         let mut head = Vec::new();
         (&mut source)
             .take(HEAD_BYTES)

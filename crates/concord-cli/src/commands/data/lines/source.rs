@@ -9,7 +9,7 @@ use super::csv::{self, Table};
 use super::limits::{WHOLE_BYTES_MAX, check_memory};
 use super::split::{Found, Split};
 use super::{Text, env, invalid, nested, unreadable};
-use crate::args::{InputFormat, ReadArgs};
+use crate::args::{InputArgs, InputFormat};
 use crate::error::CliError;
 use crate::input::{self, Binary};
 use crate::output::note;
@@ -36,7 +36,7 @@ impl Records {
     /// Opens a file or standard input. Also returns its size in bytes, if it is known.
     pub(crate) fn open(
         path: &Path,
-        options: &ReadArgs,
+        options: &InputArgs,
         from_line: usize,
     ) -> Result<(Self, Option<u64>), CliError> {
         let failed = |error| CliError::io(input::name_of(path), error);
@@ -64,7 +64,7 @@ impl Records {
     pub(super) fn of(
         source: impl Read + 'static,
         format: InputFormat,
-        options: &ReadArgs,
+        options: &InputArgs,
         from_line: usize,
     ) -> Result<Self, CliError> {
         options.check(format)?;

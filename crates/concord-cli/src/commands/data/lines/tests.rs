@@ -4,7 +4,7 @@ use concord_input::text::Encoding;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::args::{InputFormat, ReadArgs};
+use crate::args::{InputArgs, InputFormat};
 
 mod formats;
 
@@ -12,7 +12,7 @@ fn read(bytes: &[u8], from_line: usize) -> Result<Lines, String> {
     let mut records = Records::of(
         std::io::Cursor::new(bytes.to_vec()),
         InputFormat::Json,
-        &ReadArgs::default(),
+        &InputArgs::default(),
         from_line,
     )
     .unwrap();
@@ -226,7 +226,7 @@ fn lines_before_the_first_wanted_one_may_have_anything() {
 fn another_prefix_keeps_the_digits_of_values_and_the_bytes_of_keys() {
     let text = r#"{"key":"a/x","value":12345678901234567890123} {"key":"b","value":1}
         {"key_base64":"YS//","value":1.50} {"kvs":[{"key":"YS/+","value":"eA=="}]}"#;
-    let mut records = Records::of(text.as_bytes(), InputFormat::Json, &ReadArgs::default(), 1).unwrap();
+    let mut records = Records::of(text.as_bytes(), InputFormat::Json, &InputArgs::default(), 1).unwrap();
     let mut lines = Lines::of(Selection::new(Some("a/"), Some("new/")));
     while lines.read(&mut records).unwrap() {}
     let expected = [

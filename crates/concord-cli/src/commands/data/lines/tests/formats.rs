@@ -7,13 +7,13 @@ use crate::args::InputFormat::{
 
 /// Returns the values by their keys.
 fn stored(format: InputFormat, bytes: &[u8], from_line: usize) -> Result<Value, String> {
-    stored_with(format, &ReadArgs::default(), bytes, from_line).map(|(values, _)| values)
+    stored_with(format, &InputArgs::default(), bytes, from_line).map(|(values, _)| values)
 }
 
 /// Also returns the notes.
 fn stored_with(
     format: InputFormat,
-    options: &ReadArgs,
+    options: &InputArgs,
     bytes: &[u8],
     from_line: usize,
 ) -> Result<(Value, String), String> {
@@ -102,7 +102,7 @@ fn each_program_has_a_format_and_other_readings_get_a_note() {
         let is_env = [Env, EnvShell, EnvPython].contains(&format);
         let text = format!("{}{written}\n", if is_env { "a=" } else { "key\tvalue\na\t" });
         check_in_every_encoding(format, &text, &json!({ "a": value }));
-        let (_, notes) = stored_with(format, &ReadArgs::default(), text.as_bytes(), 1).unwrap();
+        let (_, notes) = stored_with(format, &InputArgs::default(), text.as_bytes(), 1).unwrap();
         assert!(
             notes.contains(note) && notes.is_empty() == note.is_empty(),
             "{text}: {notes}"
@@ -119,9 +119,9 @@ fn variables_of_earlier_lines_are_expanded_within_a_limit() {
         text,
         &json!({"APP": "${x}", "A": "${x} ${x}", "B": "a${x}"}),
     );
-    let options = ReadArgs {
+    let options = InputArgs {
         keep_variables: true,
-        ..ReadArgs::default()
+        ..InputArgs::default()
     };
     let (kept, _) = stored_with(Env, &options, b"A=1\nB=\"${A}${C:-2}\"", 1).unwrap();
     assert_eq!(kept["B"], "${A}${C:-2}");
@@ -144,10 +144,10 @@ fn variables_of_earlier_lines_are_expanded_within_a_limit() {
 #[test]
 fn options_remove_columns_and_spaces() {
     let skip_column = vec!["note".to_owned(), String::new()];
-    let options = ReadArgs {
+    let options = InputArgs {
         skip_column,
         trim: true,
-        ..ReadArgs::default()
+        ..InputArgs::default()
     };
     let text =
         ", key , Note, \"value\"\r\n  \n0, a , x, 1 \r\n1, b, \"y,z\", \" 2, 3 \" \n2, c, , \n3,d,,\"4\" ";
