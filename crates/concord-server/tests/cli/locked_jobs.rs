@@ -172,7 +172,10 @@ async fn a_script_needs_no_interpreter_line() {
 async fn a_full_store_names_the_ttl_that_works() {
     let cluster = Cluster::start(1).await;
     let node = &cluster.nodes[0];
-    let filled = run_with_input(node, &["put", "large", "-"], &vec![b'x'; 2 << 20]);
+    // The store would compress a regular value.
+    let (random, mut value) = (File::open("/dev/urandom").unwrap(), Vec::new());
+    random.take(2 << 20).read_to_end(&mut value).unwrap();
+    let filled = run_with_input(node, &["put", "large", "-"], &value);
     assert!(filled.status.success(), "{filled:?}");
     ok(node, &["cluster", "limit", "1MiB"]);
     fails(
