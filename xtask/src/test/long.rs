@@ -57,7 +57,7 @@ pub(super) const TESTS: &[&str] = &[
     "deep_nesting_is_refused_wherever_a_document_can_stand",
     "poisonous_texts_are_refused_wherever_they_can_stand",
     "every_case_holds_for_three_embedded_nodes",
-    "every_case_holds_for_guests",
+    "every_case_holds_for_guests_and_for_one_that_has_taken_over",
     "a_node_joins_a_cluster_through_one_gossip_address",
     "a_change_of_leader_shortens_no_lease",
     "a_held_lease_outlives_its_time_and_ends_when_dropped",
