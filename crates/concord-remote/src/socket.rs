@@ -42,6 +42,7 @@ type Token<'a> = Option<&'a [u8]>;
 
 /// What a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Step {
     /// The answer to a call.
     Call = 0,

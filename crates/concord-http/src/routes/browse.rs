@@ -39,13 +39,12 @@ pub(crate) struct BrowseParams {
         (status = 200, description = "A page of folders and keys", body = crate::respond::answer::Ok<BrowseAnswer>),
         ReadRefusals))]
 pub(crate) async fn browse(app: App, Query(params, common, _): Query<BrowseParams, ReadParams>) -> ApiResult {
-    let request = BrowseRequest {
-        limit: limit(params.limit, BROWSE_LIMIT_DEFAULT, BROWSE_LIMIT_MAX)?,
-        prefix: params.prefix,
-        separators: params.separators,
-        search: params.search,
-        in_values: params.in_values,
-        cursor: params.cursor,
-    };
+    let mut request = BrowseRequest::default();
+    request.limit = limit(params.limit, BROWSE_LIMIT_DEFAULT, BROWSE_LIMIT_MAX)?;
+    request.prefix = params.prefix;
+    request.separators = params.separators;
+    request.search = params.search;
+    request.in_values = params.in_values;
+    request.cursor = params.cursor;
     app.report(Report::Browse(request), Some(&common)).await
 }

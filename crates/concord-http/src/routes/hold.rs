@@ -373,7 +373,7 @@ pub(crate) async fn names(app: &App, kind: Kind, params: NamesParams, common: &R
             }
         }
     }
-    ok(NamesAnswer { names, next }, revision)
+    ok(NamesAnswer::new(names, next), revision)
 }
 
 pub(crate) fn lease_id(id: u64) -> Result<LeaseId, Error> {

@@ -18,8 +18,9 @@ use crate::document::document_to_json;
 use crate::error::Error;
 
 /// The parameters of `GET /api/v1/browse`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 #[expect(missing_docs, reason = "the route describes them")]
+#[non_exhaustive]
 pub struct BrowseRequest {
     pub prefix: String,
     pub separators: String,

@@ -97,11 +97,19 @@ pub(super) async fn of_leases(
 /// A page of names that are held.
 #[derive(Debug, Serialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[non_exhaustive]
 pub struct NamesAnswer {
     /// The names, in order.
     pub names: Vec<NameBody>,
     /// The `after` of the next page. Null on the last page.
     pub next: Option<String>,
+}
+
+impl NamesAnswer {
+    /// Returns a page with these names.
+    pub const fn new(names: Vec<NameBody>, next: Option<String>) -> Self {
+        Self { names, next }
+    }
 }
 
 /// A name that is held.

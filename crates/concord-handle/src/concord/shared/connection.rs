@@ -201,6 +201,7 @@ impl Connection {
                 }
                 Some(Open::Idle(_)) | None => return Some(()),
             },
+            _ => return None,
         };
         self.calls_bytes += bytes;
         if step == Step::Call {
