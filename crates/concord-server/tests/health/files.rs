@@ -239,7 +239,7 @@ pub(super) async fn epoch(line: Line) -> Verified {
     let settings = |scene: &Scene, _| {
         in_place(
             scene,
-            "archive_interval = \"200ms\"\n[cluster]\nfrom_archive = true",
+            "archive_interval = \"200ms\"\n[cluster]\nfrom_archive = true\nclose_timeout = \"14s\"",
         )
     };
     let mut scene = Scene::of(1).start(settings).await;
