@@ -13,7 +13,7 @@ pub(super) const TESTS: &[&str] = &[
     "cli::imports::",
     "cli::jobs::",
     "cli::leases::",
-    "cli::locked_jobs::no_process_outlives",
+    "cli::locked_jobs::no_process_outlives_a_signal_or_the_lock",
     "cli::programs::",
     "cli::recipes::",
     "cli::reference::",
