@@ -55,8 +55,8 @@ fn yields(own: &History, other: &History, relation: Relation) -> bool {
         (true, false, true) => return !old_node_yields(other, own, relation),
         (false, ..) | (true, false, false) => {}
     }
-    if own.has_writes != other.has_writes && !mutant!("empty-cluster-outranks-data") {
-        return other.has_writes;
+    if own.has_writes != other.has_writes {
+        return other.has_writes != mutant!("empty-cluster-outranks-data");
     }
     if !can_both_serve && !mutant!("leftover-member-outranks-a-cluster") {
         return other.has_quorum && !own.has_writes;

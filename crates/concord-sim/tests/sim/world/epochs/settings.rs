@@ -15,8 +15,8 @@ impl Site<'_> {
         self.settle(&[0, 1, 2])?;
         self.stop_all()?;
         self.configure = match self.world.random.chance(50) {
-            true => |config| config.from_archive = false,
-            false => |config| (config.from_archive, config.backup.continuous) = (false, true),
+            true => |config| (config.from_archive, config.backup.continuous) = (false, true),
+            false => |config| config.from_archive = false,
         };
         (0..3).for_each(|number| self.start_with_its_disk(number));
         self.until("liveness: the instances serve without the setting", |site| {
@@ -27,7 +27,7 @@ impl Site<'_> {
             let status = self.status(*number);
             status.is_some_and(|status| status.voters().any(|voter| voter.node_id == status.node_id))
         };
-        let first = (0..3).find(|number| !votes(number)).unwrap_or(0);
+        let first = (0..3).find(|number| !votes(number)).unwrap_or(1);
         self.kill(0..3);
         let written = self.keys_until(self.world.now_ms);
         self.configure = |_| ();
