@@ -18,7 +18,7 @@ pub fn key(number: usize) -> String {
     key_of(number).iter().copied().map(char::from).collect()
 }
 
-/// A value of 100 letters, half of which nobody could leave out: hexadecimal digits without any order.
+/// A value of 100 random hexadecimal digits, which compresses to about half.
 #[must_use]
 pub fn value(number: usize) -> Vec<u8> {
     let parts = (0..4).map(|part| key_of(number.wrapping_mul(4).wrapping_add(part)));

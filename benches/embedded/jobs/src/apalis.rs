@@ -54,6 +54,7 @@ pub(crate) async fn rate(workers: usize, concurrency: usize, analyzes: bool) -> 
     }
     let done =
         || sqlx::query_scalar::<_, i64>("SELECT count(*) FROM Jobs WHERE status = 'Done'").fetch_one(&pool);
+    // apalis records a completion after the job has returned, and reports no event for it.
     while done().await? < JOBS as i64 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }

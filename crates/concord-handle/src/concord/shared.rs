@@ -43,7 +43,7 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// How long a command leaves the lock to programs, and how long a process that cannot own waits for one that can.
 const PROGRAMS_FIRST: Duration = Duration::from_secs(1);
 /// The shortest wait for an owner. It needs a second to replace a socket that was deleted.
-const PATIENCE_MIN: Duration = Duration::from_secs(3);
+const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 /// The buffer between a guest and the node in its own process.
 const PIPE_BYTES: usize = 64 << 10;
 
@@ -224,14 +224,14 @@ impl Search {
     /// Finds the owner, or becomes it, within a limited time.
     async fn first(&self) -> Result<Found, OpenError> {
         let (began, mut pause) = (Instant::now(), PAUSE_FIRST);
-        let patience = self.config.request_timeout.max(PATIENCE_MIN);
-        let mut deadline = began + patience;
+        let open_timeout = self.config.request_timeout.max(OPEN_TIMEOUT_MIN);
+        let mut deadline = began + open_timeout;
         loop {
             let failure = match timeout_at(deadline, self.connect()).await {
                 Ok(Ok(greeted)) => return greeted.map(Found::Owner),
                 Ok(Err(failure)) => failure,
                 Err(_) => {
-                    let (owner, seconds) = (self.link.peer().unwrap_or_default(), patience.as_secs());
+                    let (owner, seconds) = (self.link.peer().unwrap_or_default(), open_timeout.as_secs());
                     let reason =
                         format!("{owner} has not answered for {seconds} s: resume or stop that process");
                     return Err(self.directory.error(OpenErrorKind::InUse, reason));
@@ -242,7 +242,7 @@ impl Search {
                     Some(node) => return Ok(Found::Node(node)),
                     // It may replay a long log.
                     None if self.directory.is_starting() && began.elapsed() < SETUP_READY_TIMEOUT => {
-                        deadline = Instant::now() + patience;
+                        deadline = Instant::now() + open_timeout;
                     }
                     None => {}
                 },

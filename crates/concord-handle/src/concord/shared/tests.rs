@@ -16,10 +16,10 @@ use super::directory::{RECORD, SOCKET};
 use super::*;
 use crate::concord::report::Report;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn config(path: &Path) -> Config {
-    let mut config = Config::at(path).shared().request_timeout(PATIENCE);
+    let mut config = Config::at(path).shared().request_timeout(TIMEOUT);
     config.log.segment_bytes = 1 << 20;
     config
 }
@@ -35,7 +35,7 @@ async fn until(mut holds: impl AsyncFnMut() -> bool) {
             ticks.tick().await;
         }
     };
-    tokio::time::timeout(PATIENCE, polling).await.unwrap();
+    tokio::time::timeout(TIMEOUT, polling).await.unwrap();
 }
 
 async fn number(db: &Concord, key: &str) -> i64 {
@@ -71,8 +71,8 @@ async fn a_guest_keeps_its_writes_watch_mirror_and_lock_through_two_handovers() 
         third.watch().key("n").await.unwrap(),
     ];
     let mirror = second.mirror::<i64>("n").await.unwrap();
-    let held = second.lock("l").ttl(PATIENCE).acquire().await.unwrap();
-    let other = third.lock("m").ttl(PATIENCE).acquire().await.unwrap();
+    let held = second.lock("l").ttl(TIMEOUT).acquire().await.unwrap();
+    let other = third.lock("m").ttl(TIMEOUT).acquire().await.unwrap();
     let count = async |db: &Concord| {
         for _ in 0..20 {
             db.increment("n", 1).await.unwrap();
@@ -312,14 +312,14 @@ async fn garbage_and_a_guest_that_stops_reading_end_only_their_own_connections()
         streams.push(stream);
     }
     let (mut deaf, mut calls) = (raw(dir.path()).await, Vec::new());
-    let plan = ReadPlan::new(concord_core::options::ReadConsistency::Leader, PATIENCE);
+    let plan = ReadPlan::new(concord_core::options::ReadConsistency::Leader, TIMEOUT);
     let plan = (plan.consistency, (plan.min_revision, plan.max_staleness));
     let get = (
         2_u64,
         (plan, (crate::Key::new("large").unwrap(), None::<crate::Revision>)),
     )
         .to_wire();
-    (1..200).for_each(|id| Step::Call.write(id, PATIENCE, None, &get, &mut calls));
+    (1..200).for_each(|id| Step::Call.write(id, TIMEOUT, None, &get, &mut calls));
     deaf.write_all(&calls).await.unwrap();
 
     assert_eq!(
