@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::testing::Cluster;
-use crate::tests::link::{TIMEOUT, open, remote};
+use crate::tests::link::{PATIENCE, open, remote};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -68,7 +68,7 @@ async fn until<T>(queue: &Queue<T>, counts: [u64; 3]) {
 }
 
 async fn cluster(nodes: usize) -> Cluster {
-    Cluster::start_with(nodes, |config| config.request_timeout(TIMEOUT))
+    Cluster::start_with(nodes, |config| config.request_timeout(PATIENCE))
         .await
         .unwrap()
 }
