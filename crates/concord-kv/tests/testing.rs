@@ -137,6 +137,21 @@ async fn three_nodes_are_ready_within_300_ms() {
     panic!("none of {STARTS} starts was quick enough: {times:?}");
 }
 
+/// A caller that writes alone syncs in its own thread. The test could then not release the disk.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lone_write_to_a_stalled_disk_of_a_test_times_out() {
+    let cluster = Cluster::start(1).await.unwrap();
+    for _ in 0..100 {
+        cluster.node(0).put("before", "x").await.unwrap();
+    }
+    cluster.stall_disk(0);
+    let put = cluster.node(0).put("during", "x").into_future();
+    let ended = tokio::time::timeout(Duration::from_millis(100), put).await;
+    cluster.release_disk(0);
+    assert!(ended.is_err());
+    cluster.stop().await.unwrap();
+}
+
 #[tokio::test]
 async fn a_follower_with_a_stalled_disk_is_not_ready_and_names_the_disk() {
     let cluster = Cluster::start(3).await.unwrap();

@@ -21,6 +21,9 @@ pub const LOG_SEGMENT_BYTES_MAX: u64 = 1 << 30;
 /// The number of requests that may wait for the log writer. Further requests wait for a free place.
 pub const LOG_QUEUE_REQUESTS: usize = 1024;
 
+/// The largest entry that a caller syncs and applies in its own thread.
+pub(crate) const LONE_WRITE_BYTES_MAX: usize = 32 << 10;
+
 /// The log writer closes a frame at this size. A larger entry gets a frame of its own.
 pub const LOG_FRAME_BYTES: usize = 4 << 20;
 

@@ -20,6 +20,7 @@ mod freshness;
 mod full_disk;
 mod inbound;
 mod inquire;
+mod lone_write;
 mod lost_files;
 mod member_lifecycle;
 mod old_views;
@@ -94,6 +95,7 @@ struct Inner<M: Machine> {
     /// Becomes true when proposals and reads must end.
     quit: watch::Sender<bool>,
     log: LogHandle,
+    lone_writes: lone_write::LoneWrites,
     lost_files: tokio::sync::Mutex<lost_files::LostFiles>,
     unread: Option<committed::Unread>,
     /// The tasks that serve proposals and reads.
@@ -194,6 +196,7 @@ impl<M: Machine> Node<M> {
         let clients = vec![engine.tasks.spawn(proposing), engine.tasks.spawn(reading)];
         let node = Self {
             inner: Arc::new(Inner {
+                lone_writes: lone_write::LoneWrites::new::<M>(config.host),
                 config,
                 engine,
                 formation,
@@ -270,7 +273,13 @@ impl<M: Machine> Node<M> {
         } else if self.inner.expects_first_upgrade() {
             Box::pin(self.inner.wait_for_first_upgrade(deadline)).await;
         }
-        let outcome = self.inner.server.proposer.propose(request, deadline).await;
+        let is_lone = self.inner.is_lone_write(request.len());
+        let proposal = std::pin::pin!(self.inner.server.proposer.propose(request, deadline));
+        let outcome = if is_lone {
+            self.inner.lead(proposal).await
+        } else {
+            proposal.await
+        };
         // I27: the process may have been paused since the first check.
         if outcome.is_ok()
             && self.inner.engine.lifecycle.has_lease_ended()

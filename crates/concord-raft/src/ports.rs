@@ -76,7 +76,7 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// This matters on copy-on-write file systems. It is a hint: the caller does not learn whether it took effect.
     fn overwrite_in_place(&self, _directory: &Path) {}
     /// Returns whether a write would not complete now. Only a simulated disk knows that. It cannot block the runtime of
-    /// [`Host::Task`](crate::log::Host::Task), so the log waits in its place.
+    /// [`Host::Task`](crate::log::Host::Task), so the log waits in its place. Nor does a caller then sync its own write.
     fn is_stalled(&self) -> bool {
         false
     }

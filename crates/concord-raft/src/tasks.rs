@@ -12,6 +12,8 @@
 //! in one step.
 //!
 //! The tasks of a group delay each other. A task that may compute for long calls `leave` first.
+//!
+//! A caller that writes alone runs the group too (`TaskGroup::lead`). The task that applies entries then returns to the group.
 
 mod signal;
 #[cfg(test)]
@@ -23,7 +25,7 @@ use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Wake, Waker, ready};
 
 use futures::future::{BoxFuture, select};
@@ -46,8 +48,22 @@ tokio::task_local! {
 }
 
 thread_local! {
-    /// Whether the task of a group that is being polled wants to leave. `None` while no such task is polled.
-    static LEAVES: Cell<Option<bool>> = const { Cell::new(None) };
+    /// The way that the task which is being polled can move.
+    static MAY_MOVE: Cell<Move> = const { Cell::new(Move::None) };
+    /// Whether this thread is in [`TaskGroup::lead`].
+    static LEADS: Cell<bool> = const { Cell::new(false) };
+    /// Whether this thread has run the [`Driver`] of a group.
+    static HAS_DRIVEN: Cell<bool> = const { Cell::new(false) };
+}
+
+/// A move of a task between its group and the runtime.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Move {
+    None,
+    Leave,
+    Return,
+    /// The task has asked for its move.
+    Requested,
 }
 
 /// Spawns a task in the group of the calling task. Outside a group, spawns a task of the runtime.
@@ -74,15 +90,33 @@ fn spawn_boxed(task: BoxFuture<'static, ()>) -> JoinHandle<()> {
 
 /// Continues the calling task as a task of its own, which another thread can run. Has no effect outside a group.
 pub(crate) async fn leave() {
-    poll_fn(|_| {
-        if LEAVES.get().is_none() {
+    request(Move::Leave).await;
+}
+
+/// Continues the calling task in the group that it has left, if a caller has [led](TaskGroup::lead) the group since.
+pub(crate) async fn return_if_led() {
+    request(Move::Return).await;
+}
+
+fn request(wanted: Move) -> impl Future<Output = ()> {
+    poll_fn(move |_| {
+        if MAY_MOVE.get() != wanted {
             return Poll::Ready(());
         }
-        // No waker is needed: the new task begins with a poll.
-        LEAVES.set(Some(true));
+        // No waker is needed: a moved task begins with a poll.
+        MAY_MOVE.set(Move::Requested);
         Poll::Pending
     })
-    .await;
+}
+
+/// Returns whether the calling task runs in [`TaskGroup::lead`].
+pub(crate) fn is_led() -> bool {
+    LEADS.get()
+}
+
+/// Returns whether a runtime has run a group in the calling thread.
+pub(crate) fn has_driven_a_group() -> bool {
+    HAS_DRIVEN.get()
 }
 
 /// A group of tasks. Cheap to clone. Its tasks continue when it is dropped.
@@ -94,6 +128,8 @@ struct Shared {
     /// The tasks that run. The thread that polls them holds the lock.
     running: Mutex<Option<Running>>,
     signal: Arc<Signal>,
+    /// Whether a caller has led the group since a task last left it.
+    was_led: AtomicBool,
     /// The source of the seeds that openraft takes its random numbers from.
     seed: u64,
     seeds_used: AtomicU64,
@@ -119,6 +155,7 @@ impl TaskGroup {
             queue: Mutex::default(),
             running: Mutex::default(),
             signal: Arc::default(),
+            was_led: AtomicBool::new(false),
             seed,
             seeds_used: AtomicU64::new(0),
         }))
@@ -190,6 +227,37 @@ impl TaskGroup {
         }
     }
 
+    /// Calls `write`, which returns whether it has run this group for a write of the calling thread.
+    pub(crate) fn lead(&self, write: impl FnOnce() -> bool) -> bool {
+        struct Restore(bool);
+
+        impl Drop for Restore {
+            fn drop(&mut self) {
+                LEADS.set(self.0);
+            }
+        }
+
+        let _outer = Restore(LEADS.replace(true));
+        let has_led = write();
+        self.0.was_led.fetch_or(has_led, Ordering::Relaxed);
+        has_led
+    }
+
+    /// Continues a task that has left this group as a task of the runtime, until it ends or returns.
+    fn run_outside(&self, task: BoxFuture<'static, ()>) {
+        self.0.was_led.store(false, Ordering::Relaxed);
+        let (group, mut task) = (Arc::downgrade(&self.0), Member(Some(task)));
+        let outside = poll_fn(move |context| {
+            let wanted_by = group.upgrade().filter(|group| group.was_led.load(Ordering::Relaxed));
+            let may_move = wanted_by.as_ref().map_or(Move::None, |_| Move::Return);
+            if let (Some(task), Some(group)) = (ready!(task.poll_moving(context, may_move)), wanted_by) {
+                Self(group).add(task);
+            }
+            Poll::Ready(())
+        });
+        tokio::spawn(Runtime::scope(self.next_seed(), outside));
+    }
+
     /// Returns a seed that was not returned before.
     fn next_seed(&self) -> u64 {
         // Odd multiples of the golden ratio give very different seeds for consecutive numbers.
@@ -208,6 +276,7 @@ struct Driver {
 impl Driver {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let shared = &*self.group.0;
+        HAS_DRIVEN.set(true);
         shared.signal.register(context.waker());
         let mut place = shared.running.lock();
         ready!(place.get_or_insert_with(|| Running::new(&self.group)).poll());
@@ -271,7 +340,7 @@ fn poll_rounds(
         tasks.extend(queue.lock().new.drain(..).map(|task| Member(Some(task))));
         while let Poll::Ready(ended) = tasks.poll_next_unpin(context) {
             match ended {
-                Some(Some(left)) => drop(tokio::spawn(Runtime::scope(group.next_seed(), left))),
+                Some(Some(left)) => group.run_outside(left),
                 Some(None) => {}
                 None => return Poll::Ready(()),
             }
@@ -284,22 +353,28 @@ fn poll_rounds(
     Poll::Pending
 }
 
-/// A task in a group. Its result is the task itself, if it leaves the group.
+/// A task of a group. Its result is the task itself, if it moves.
 struct Member(Option<BoxFuture<'static, ()>>);
 
 impl Future for Member {
     type Output = Option<BoxFuture<'static, ()>>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        self.poll_moving(context, Move::Leave)
+    }
+}
+
+impl Member {
+    fn poll_moving(&mut self, context: &mut Context<'_>, may_move: Move) -> Poll<Option<BoxFuture<'static, ()>>> {
         let Some(task) = &mut self.0 else {
             return Poll::Ready(None);
         };
-        let outer = LEAVES.replace(Some(false));
+        let outer = MAY_MOVE.replace(may_move);
         // Like a task of the runtime, a task that panics does not end the others.
         let polled = catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context)));
-        let leaves = LEAVES.replace(outer) == Some(true);
+        let moves = MAY_MOVE.replace(outer) == Move::Requested;
         match polled {
-            Ok(Poll::Pending) if leaves => Poll::Ready(self.0.take()),
+            Ok(Poll::Pending) if moves => Poll::Ready(self.0.take()),
             Ok(Poll::Pending) => Poll::Pending,
             Ok(Poll::Ready(())) | Err(_) => Poll::Ready(None),
         }

@@ -16,6 +16,7 @@ mod full_disk;
 mod harness;
 mod images;
 mod life_cycle;
+mod lone_write;
 mod loss;
 mod membership;
 mod moved;

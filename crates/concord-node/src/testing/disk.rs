@@ -93,6 +93,10 @@ impl Disk for TestDisk {
     fn free_bytes(&self, path: &Path) -> Option<u64> {
         OsDisk.free_bytes(path)
     }
+
+    fn is_stalled(&self) -> bool {
+        *self.0.is_stalled.lock()
+    }
 }
 
 impl DiskFile for TestFile {

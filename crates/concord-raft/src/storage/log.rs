@@ -10,6 +10,7 @@
 //!                 State: newest entries, positions of the older ones <── LogReader (many)
 //! ```
 //!
+//! - A caller that writes alone can use the writer itself, while the queue is empty: see `shared_writer.rs`.
 //! - An entry can be read when `append` returns. It is acknowledged when it is durable (I12).
 //! - After a failed write or sync, the log acknowledges nothing more. To continue, the log must be opened again,
 //!   which reads what the disk really holds.
@@ -30,6 +31,7 @@ mod record;
 mod recover;
 mod scan;
 mod segment;
+mod shared_writer;
 mod state;
 mod store;
 #[cfg(test)]
@@ -38,7 +40,7 @@ mod verify;
 mod writer;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::FutureExt as _;
@@ -57,6 +59,7 @@ use crate::stats::LogStats;
 use crate::storage_error::StorageError;
 use crate::types::LogPosition;
 use preallocator::{Maker, Preallocator};
+use shared_writer::{Router, SharedWriter};
 use state::Shared;
 use writer::{Request, Writer};
 
@@ -117,6 +120,8 @@ pub struct LogHandle {
     closed: watch::Receiver<()>,
     /// Weak, because the writer ends with [`LogStore`].
     queue: mpsc::WeakSender<Request>,
+    router: Arc<Router>,
+    writer: Weak<SharedWriter>,
 }
 
 impl LogHandle {
@@ -173,7 +178,7 @@ impl LogHandle {
     pub(crate) async fn end_segment(&self, number: u64) -> Option<u64> {
         if let Some(queue) = self.queue.upgrade() {
             let (done, ended) = oneshot::channel();
-            let sent = queue.send(Request::EndSegment { number, done }).await;
+            let sent = self.router.send(&queue, Request::EndSegment { number, done }).await;
             drop(queue);
             if sent.is_ok() {
                 // It is dropped when the segment has ended.
@@ -182,6 +187,12 @@ impl LogHandle {
         }
         let state = self.shared.state.lock();
         state.segments.get(&number).and_then(|kept| kept.last_index)
+    }
+
+    /// Calls `append`, and syncs its entry in the calling thread: see [`SharedWriter::write_in_caller`].
+    pub(crate) fn write_in_caller(&self, append: &mut dyn FnMut()) -> bool {
+        let writer = self.writer.upgrade();
+        writer.is_some_and(|writer| writer.write_in_caller(append))
     }
 
     /// Sets how many bytes of the disk must stay free when a segment is created in advance. A snapshot needs this
@@ -271,12 +282,16 @@ pub fn open(
         shared: Arc::clone(&shared),
         _alive: alive,
     };
-    run_writer(options.host, directory, disk, writer, requests, end)?;
+    let router = Arc::new(Router::default());
+    let writer = Arc::new(SharedWriter::new(writer, Arc::clone(&router), disk));
+    let weak_writer = Arc::downgrade(&writer);
+    run_writer(options.host, directory, writer, requests, end)?;
     let reader = LogReader::new(Arc::clone(&shared), options.host);
     Ok((
         LogStore {
             reader,
             queue,
+            router: Arc::clone(&router),
             ticket: 0,
         },
         LogHandle {
@@ -284,6 +299,8 @@ pub fn open(
             health,
             closed,
             queue: weak_queue,
+            router,
+            writer: weak_writer,
         },
     ))
 }
@@ -305,13 +322,12 @@ impl Drop for WriterEnd {
 fn run_writer(
     host: Host,
     directory: &Path,
-    disk: Arc<dyn Disk>,
-    writer: Writer,
+    writer: Arc<SharedWriter>,
     queue: mpsc::Receiver<Request>,
     end: WriterEnd,
 ) -> Result<(), StorageError> {
     let run = async move {
-        write_requests(host, &*disk, &end.shared, writer, queue).await;
+        write_requests(host, &end.shared, writer, queue).await;
         drop(end);
     };
     if host == Host::Task {
@@ -333,9 +349,8 @@ fn run_writer(
 /// Gives the writer all requests that have arrived, until the queue is closed.
 async fn write_requests(
     host: Host,
-    disk: &dyn Disk,
     shared: &Shared,
-    mut writer: Writer,
+    writer: Arc<SharedWriter>,
     mut queue: mpsc::Receiver<Request>,
 ) {
     let mut requests = Vec::with_capacity(limits::LOG_QUEUE_REQUESTS);
@@ -348,17 +363,15 @@ async fn write_requests(
         };
         let received = match soon {
             Some(received) => received,
-            None => {
-                writer.rest();
-                queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS).await
-            }
+            None if writer.rest() => queue.recv_many(&mut requests, limits::LOG_QUEUE_REQUESTS).await,
+            None => continue,
         };
         if received == 0 {
             return writer.finish();
         }
-        if host == Host::Task && disk.is_stalled() {
+        if host == Host::Task && writer.disk().is_stalled() {
             shared.note_busy(true);
-            while disk.is_stalled() {
+            while writer.disk().is_stalled() {
                 tokio::time::sleep(REST_AFTER).await;
             }
         }
@@ -378,7 +391,13 @@ async fn write_requests(
             }
             tokio::time::sleep(LOST_PAUSE).await;
         }
-        writer.drain(&mut requests);
+        let gather = |requests: &mut Vec<Request>| {
+            let room = limits::LOG_QUEUE_REQUESTS - requests.len();
+            requests.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
+        };
+        if !writer.drain(&mut requests, gather) {
+            return;
+        }
         if host == Host::Thread {
             // The answers may have run tasks of consensus. Those that have yielded must not wait for the next sync.
             tokio::task::yield_now().await;

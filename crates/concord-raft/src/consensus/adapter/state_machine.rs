@@ -520,8 +520,10 @@ impl<M: Machine> RaftStateMachine<TypeConfig<M>> for StateMachine<M> {
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig<M>>, io::Error>> + Unpin + OptionalSend,
     {
-        // An entry can take long, and heartbeats must not wait for it.
-        crate::tasks::leave().await;
+        // An entry can take long, and heartbeats must not wait for it. A lone write is short, and has no followers to wait.
+        if !crate::tasks::is_led() {
+            crate::tasks::leave().await;
+        }
         let mut burst = Burst::new();
         while let Some(entry) = entries.next().await {
             let (entry, responder) = entry?;
@@ -566,6 +568,7 @@ impl<M: Machine> RaftStateMachine<TypeConfig<M>> for StateMachine<M> {
         if burst.entries > 0 {
             self.publish(&mut burst);
         }
+        crate::tasks::return_if_led().await;
         Ok(())
     }
 

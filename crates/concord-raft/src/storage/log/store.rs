@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Range, RangeBounds};
+use std::sync::Arc;
 
 use concord_core::machine::Machine;
 use futures::Stream;
@@ -14,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::reader::{LogReader, bounds};
 use super::record::entry_bytes;
+use super::shared_writer::Router;
 use super::writer::{Done, Request};
 use crate::limits;
 use crate::mutants::mutant;
@@ -27,6 +29,7 @@ use crate::types::{Entry, LeaderId, LogId, TypeConfig, Vote};
 pub struct LogStore {
     pub(super) reader: LogReader,
     pub(super) queue: mpsc::Sender<Request>,
+    pub(super) router: Arc<Router>,
     /// The number of the last append.
     pub(super) ticket: u64,
 }
@@ -155,7 +158,7 @@ impl LogStore {
 
     async fn send(&self, request: Request) -> Result<(), StorageError> {
         self.reader.shared.check()?;
-        self.queue.send(request).await.map_err(|_| StorageError::Closed)
+        self.router.send(&self.queue, request).await
     }
 }
 

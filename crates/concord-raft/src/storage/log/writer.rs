@@ -8,6 +8,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -50,6 +51,10 @@ pub(super) enum Request {
 const SMALL_RECORD_BYTES: usize = RECORD_HEADER_BYTES + 96;
 /// The buffer is written, without a sync, when it reaches this size.
 const BUFFER_BYTES: usize = 2 * limits::LOG_FRAME_BYTES;
+/// A sync up to this time is short. With longer ones, switches between threads are a small part of a write.
+const SHORT_SYNC: Duration = Duration::from_millis(1);
+/// How many syncs in a row must have been short, before the next one is expected to be.
+const SHORT_SYNCS_IN_A_ROW: u8 = 4;
 
 /// The frame that is being built.
 #[derive(Clone, Copy, Debug)]
@@ -82,6 +87,8 @@ pub(super) struct Writer {
     ticket: u64,
     /// The highest log index written to the segment since it was opened.
     segment_last_index: Option<u64>,
+    /// How many of the last syncs were short.
+    short_syncs: u8,
 }
 
 impl Writer {
@@ -113,6 +120,7 @@ impl Writer {
             marks: Vec::new(),
             ticket: 0,
             segment_last_index: None,
+            short_syncs: 0,
         };
         writer.preallocator.prepare(&writer.segment);
         if writer.offset == HEADER_BYTES {
@@ -122,6 +130,13 @@ impl Writer {
         }
         writer.put_seal()?;
         Ok(writer)
+    }
+
+    /// Returns whether a small entry would be stored soon. It must not wait for the next segment, or for a lost one (I12).
+    pub(super) fn expects_short_write(&self) -> bool {
+        self.short_syncs >= SHORT_SYNCS_IN_A_ROW
+            && self.has_room(limits::LONE_WRITE_BYTES_MAX + 2 * SMALL_RECORD_BYTES)
+            && self.shared.loss().is_none()
     }
 
     /// Handles one round: stores all requests and answers them in order.
@@ -391,7 +406,9 @@ impl Writer {
             .file
             .sync_data()
             .map_err(self.segment.io("sync", self.offset))?;
-        self.shared.stats.sync_micros.record_time(began.elapsed());
+        let took = began.elapsed();
+        self.shared.stats.sync_micros.record_time(took);
+        self.short_syncs = if took <= SHORT_SYNC { self.short_syncs.saturating_add(1) } else { 0 };
         self.durable = self.sequence;
         Ok(())
     }

@@ -1,0 +1,193 @@
+//! The lone write, with real threads and real time: who leads a write, and that leading loses nothing.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::thread::{self, ThreadId};
+
+use concord_raft::log::Host;
+use concord_raft::observe::{AppliedEntry, Observer, SnapshotTaken, Standing};
+use concord_raft::sim_disk::Operation;
+use concord_raft::StartMode;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use tokio::runtime::Builder;
+use tokio::time::Instant;
+
+use crate::cluster::harness::{Cluster, PATIENCE, put};
+
+/// Records the thread that has applied each entry, and the number of its requests.
+#[derive(Debug, Default)]
+struct Applied(Mutex<Vec<(ThreadId, usize)>>);
+
+impl Observer for Applied {
+    fn entry(&self, entry: &AppliedEntry) {
+        self.0.lock().push((thread::current().id(), entry.requests));
+    }
+
+    fn snapshot(&self, _: &SnapshotTaken) {}
+
+    fn standing(&self, _: Standing) {}
+}
+
+impl Applied {
+    fn count_here(&self) -> usize {
+        let here = thread::current().id();
+        self.0.lock().iter().filter(|(thread, _)| *thread == here).count()
+    }
+}
+
+async fn start(voters: usize) -> (Cluster, Arc<Applied>) {
+    let (mut cluster, applied) = (Cluster::new(voters), Arc::new(Applied::default()));
+    for node in &mut cluster.nodes {
+        node.config.host = Host::Thread;
+        node.config.log.segment_bytes = 256 << 10;
+        node.config.observer = Some(Arc::clone(&applied) as _);
+    }
+    cluster.form_all().await;
+    (cluster, applied)
+}
+
+/// Writes until the calling thread has led this many more writes. Returns the number of writes.
+async fn lead(cluster: &Cluster, applied: &Applied, writes: usize) -> usize {
+    let (wanted, deadline) = (applied.count_here() + writes, Instant::now() + 4 * PATIENCE);
+    let mut written = 0;
+    while applied.count_here() < wanted {
+        assert!(Instant::now() < deadline, "none of {written} writes was led");
+        cluster.put(0, "last", &written.to_string()).await;
+        written += 1;
+    }
+    written
+}
+
+async fn crash_and_start(cluster: &mut Cluster) {
+    cluster.crash(0).await;
+    cluster.start(0).await.unwrap();
+    cluster.node(0).form(StartMode::Seeds(cluster.addresses())).await.unwrap();
+    cluster.leader().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn i12_a_write_that_its_caller_has_led_survives_a_power_cut() {
+    let (mut cluster, applied) = start(1).await;
+    for writes in [1, 2, 3, 50] {
+        let written = lead(&cluster, &applied, writes).await;
+        crash_and_start(&mut cluster).await;
+        assert_eq!(cluster.get(0, "last").await, Some((written - 1).to_string()));
+    }
+    cluster.stop(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn i12_a_write_is_not_acknowledged_after_its_sync_has_failed() {
+    let (mut cluster, applied) = start(1).await;
+    lead(&cluster, &applied, 3).await;
+    let disk = &cluster.nodes[0].disk;
+    disk.fail(Operation::Sync, 0, u64::MAX, ErrorKind::Other);
+    for _ in 0..2 {
+        assert!(cluster.try_put(0, "lost", "x").await.is_err());
+    }
+    let view = &cluster.node(0).published().view;
+    assert!(view.get_pinned(b"lost").is_none());
+    cluster.stop(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn writes_of_tasks_and_of_a_leading_caller_keep_their_order_across_segments() {
+    let (mut cluster, applied) = start(1).await;
+    let mut revisions = Vec::new();
+    for round in 0..60 {
+        let (node, request) = (cluster.node(0).clone(), put("task", &format!("{round:4000}")));
+        lead(&cluster, &applied, 1).await;
+        let task = tokio::spawn(async move { node.propose(request, Instant::now() + PATIENCE).await });
+        while !task.is_finished() {
+            revisions.push(cluster.put(0, "main", &revisions.len().to_string()).await);
+        }
+        task.await.unwrap().unwrap();
+    }
+    assert!(revisions.is_sorted_by(|earlier, later| earlier < later));
+    let before = (cluster.get(0, "main").await, cluster.get(0, "task").await);
+    assert_eq!(before.1, Some(format!("{:4000}", 59)));
+    crash_and_start(&mut cluster).await;
+    assert_eq!((cluster.get(0, "main").await, cluster.get(0, "task").await), before);
+    cluster.stop(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_writes_of_one_caller_are_not_led_one_by_one() {
+    let (mut cluster, applied) = start(1).await;
+    lead(&cluster, &applied, 3).await;
+    let before = applied.count_here();
+    join_all((0..200).map(|_| cluster.put(0, "many", "x"))).await;
+    assert!(applied.count_here() <= before + 1);
+    cluster.stop(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_write_is_not_led() {
+    let (mut cluster, applied) = start(1).await;
+    lead(&cluster, &applied, 3).await;
+    let before = applied.count_here();
+    let noise: Vec<String> = (0..10_000_u64).map(|n| format!("{:x}", n * 2_654_435_761)).collect();
+    cluster.put(0, "large", &noise.concat()).await;
+    assert_eq!(applied.count_here(), before);
+    cluster.stop(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_write_of_a_cluster_is_led() {
+    let (mut cluster, applied) = start(3).await;
+    let leader = cluster.leader().await;
+    for _ in 0..200 {
+        cluster.put(leader, "key", "x").await;
+    }
+    assert_eq!(applied.count_here(), 0);
+    for n in 0..3 {
+        cluster.stop(n).await;
+    }
+}
+
+#[tokio::test]
+async fn a_thread_that_runs_tasks_does_not_write_the_log() {
+    let (mut cluster, _) = start(1).await;
+    let (writers, here) = (Arc::new(Mutex::new(Vec::new())), thread::current().id());
+    let seen = Arc::clone(&writers);
+    let disk = &cluster.nodes[0].disk;
+    disk.observe(move |_| seen.lock().push(thread::current().id()));
+    for _ in 0..100 {
+        cluster.put(0, "key", "x").await;
+    }
+    let writers = writers.lock().clone();
+    assert!(writers.len() >= 200 && !writers.contains(&here));
+    cluster.stop(0).await;
+}
+
+#[test]
+fn a_thread_that_waits_for_the_runtime_of_another_thread_leads_its_writes() {
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let handle = runtime.handle().clone();
+    let (done, ended) = tokio::sync::oneshot::channel::<()>();
+    let driver = thread::spawn(move || drop(runtime.block_on(ended)));
+    handle.block_on(async {
+        let (mut cluster, applied) = start(1).await;
+        let written = lead(&cluster, &applied, 10).await;
+        assert_eq!(cluster.get(0, "last").await, Some((written - 1).to_string()));
+        cluster.stop(0).await;
+    });
+    drop(done);
+    driver.join().unwrap();
+}
+
+/// The log's thread records the commit index and seals the last frame, although it has not written that frame.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_log_is_sealed_after_the_last_write_that_was_led() {
+    let (mut cluster, applied) = start(1).await;
+    let (wrote, mut writes) = tokio::sync::watch::channel(thread::current().id());
+    lead(&cluster, &applied, 3).await;
+    let disk = &cluster.nodes[0].disk;
+    disk.observe(move |_| { wrote.send_replace(thread::current().id()); });
+    lead(&cluster, &applied, 1).await;
+    let here = thread::current().id();
+    let sealed = tokio::time::timeout(PATIENCE, writes.wait_for(|thread| *thread != here));
+    assert!(sealed.await.unwrap().is_ok());
+    cluster.stop(0).await;
+}
