@@ -378,6 +378,19 @@ pub(crate) fn values_at<'a>(document: &'a Document, path: &[PathStep]) -> Vec<&'
     }
 }
 
+/// Returns the fields of an object on a path that lacks the next step. A null or an empty list lacks nothing.
+pub(crate) fn fields_instead<'a>(document: &'a Document, path: &[PathStep]) -> Option<Vec<&'a str>> {
+    path.iter().enumerate().find_map(|(at, step)| {
+        let parents = values_at(document, path.get(..at)?);
+        parents.into_iter().find_map(|parent| match (step, parent) {
+            (PathStep::Field(name), Document::Object(fields)) if !fields.contains_key(name) => {
+                Some(fields.keys().map(String::as_str).collect())
+            }
+            _ => None,
+        })
+    })
+}
+
 /// Returns whether a document has a value at a path that an index ignores: an object, or a list in a list.
 pub(crate) fn has_ignored_value(document: &Document, path: &[PathStep]) -> bool {
     let is_nested = |item: &Document| matches!(item, Document::Object(_) | Document::Array(_));

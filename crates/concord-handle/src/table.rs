@@ -174,8 +174,9 @@ impl<T> Table<T> {
 
     /// Does [`Concord::ensure_index`] for the prefix of this table. All tables share one set of index names.
     ///
-    /// **Prefer [`Table::ensure_typed_index`]**: this method accepts any `T`, so it cannot find a misspelled field. For a
-    /// unique index, it warns if the stored rows lack the field. This handle then rejects rows that have an object there.
+    /// **Prefer [`Table::ensure_typed_index`]**: this method accepts any `T`, so it cannot refuse a misspelled field. For a
+    /// unique index, it warns if the stored rows lack the field, or else the first row that this handle writes. The handle
+    /// also rejects rows that have an object there.
     ///
     /// A new index also covers rows that are JSON text. An existing index that covers only documents is accepted with a
     /// warning in the log, unless you add [`EnsureIndex::json`].

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use concord_core::document::Document;
 use concord_core::index::{Extractor, IndexName, PathStep};
 use concord_core::key::{Key, KeyRange};
 use concord_core::options::ReadPlan;
@@ -14,12 +15,47 @@ use parking_lot::RwLock;
 
 use super::{Concord, LookupPage, Operation};
 use crate::error::{Error, ErrorKind};
-use crate::shape::has_ignored_value;
+use crate::shape::{fields_instead, has_ignored_value, values_at};
 
 /// The most pairs of a table and an index that a handle remembers.
 const COVERED_MAX: usize = 1_024;
 
-type Paths = Vec<Vec<PathStep>>;
+type Paths = Vec<GuardedPath>;
+
+/// A path of a unique index whose values only a write can show.
+pub(super) struct GuardedPath {
+    steps: Vec<PathStep>,
+    /// Whether no row has shown yet if the path exists.
+    is_unproven: AtomicBool,
+}
+
+impl GuardedPath {
+    pub(super) const fn new(steps: Vec<PathStep>, is_unproven: bool) -> Self {
+        Self {
+            steps,
+            is_unproven: AtomicBool::new(is_unproven),
+        }
+    }
+
+    /// Warns if the first row that can show it lacks the path. This is no error: other rows may have an optional field.
+    fn prove(&self, index: &str, row: &Document) {
+        if !self.is_unproven.load(Ordering::Relaxed) {
+            return;
+        }
+        if !values_at(row, &self.steps).is_empty() {
+            self.is_unproven.store(false, Ordering::Relaxed);
+        } else if let Some(fields) = fields_instead(row, &self.steps)
+            && self.is_unproven.swap(false, Ordering::Relaxed)
+        {
+            tracing::warn!(
+                index,
+                ?fields,
+                "a written row has no `{}`, so the unique index ignores it: check the spelling against its fields",
+                Extractor::Path(self.steps.clone())
+            );
+        }
+    }
+}
 
 #[derive(Default)]
 pub(super) struct TableIndexes {
@@ -102,10 +138,11 @@ impl TableIndexes {
             .filter(|(_, (prefix, _))| key.as_bytes().starts_with(prefix))
         {
             let Some(document) = row.to_document() else { break };
-            if let Some(path) = paths.iter().find(|path| has_ignored_value(&document, path)) {
+            paths.iter().for_each(|path| path.prove(index, &document));
+            if let Some(path) = paths.iter().find(|path| has_ignored_value(&document, &path.steps)) {
                 let message = format!(
                     "{key}: `{}` is an object, which the unique index `{index}` would ignore: index its fields",
-                    Extractor::Path(path.clone())
+                    Extractor::Path(path.steps.clone())
                 );
                 return Err(Error::new(ErrorKind::InvalidValue, message).with("index", index.clone()));
             }

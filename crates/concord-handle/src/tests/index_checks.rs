@@ -267,3 +267,39 @@ async fn no_write_stores_an_object_that_a_unique_index_would_ignore() {
     );
     db.shutdown().await.unwrap();
 }
+
+/// Ensures a unique index without a type, on an empty table. Returns the warnings of the writes of these rows.
+async fn warnings_of_writes(db: &Concord, extractor: &str, rows: &[serde_json::Value]) -> Vec<String> {
+    let (table, log) = (db.table("t:"), Log::default());
+    table.ensure_index("i", extractor).unique().await.unwrap();
+    let writer = log.clone();
+    let subscriber = tracing_subscriber::fmt()
+        .with_max_level(tracing::Level::WARN)
+        .with_writer(move || writer.clone());
+    let write = async {
+        for row in rows {
+            table.put("a", row).await.unwrap();
+        }
+    };
+    write.with_subscriber(subscriber.finish()).await;
+    table.delete("a").await.unwrap();
+    db.drop_index("i").await.unwrap();
+    let log = String::from_utf8(log.0.lock().clone()).unwrap();
+    log.lines().map(str::to_owned).collect()
+}
+
+#[tokio::test]
+async fn the_first_write_names_a_misspelled_path_that_no_type_or_stored_row_has_shown() {
+    let db = open().await;
+    let empty = json!({"userName": null, "home": null, "tags": []});
+    let full = json!({"userName": "ada", "home": {"city": "Bonn"}, "tags": [{"name": "x"}]});
+    let rows = [empty, full.clone(), full, json!({})];
+    for (extractor, field) in [("$.user_name", "userName"), ("lower($.home.town)", "city"), ("$.tags[*].id", "name")] {
+        let warnings = warnings_of_writes(&db, extractor, &rows).await;
+        assert!(matches!(&warnings[..], [only] if only.contains(field)), "{extractor}: {warnings:?}");
+    }
+    for extractor in ["$.userName", "lower($.home.city)", "$.tags[*].name"] {
+        assert_eq!(warnings_of_writes(&db, extractor, &rows).await, [""; 0], "{extractor}");
+    }
+    db.shutdown().await.unwrap();
+}

@@ -8,6 +8,7 @@ use concord_core::index::{Extractor, IndexDefinition, PathStep};
 use concord_value::ToDoc as _;
 
 use crate::concord::Concord;
+use crate::concord::table_indexes::GuardedPath;
 use crate::error::Error;
 use crate::shape::{Form, Found, RowType, has_ignored_value, values_at};
 
@@ -31,7 +32,7 @@ pub(super) async fn check(
     concord: &Concord,
     index: &IndexDefinition,
     row: &RowType,
-) -> Result<Vec<Path>, Error> {
+) -> Result<Vec<GuardedPath>, Error> {
     let mut opaque = Vec::new();
     for paths in index.extractors().map(Paths::of) {
         let is_missing = |path: &&Path| matches!(row.at(path).form, Form::Missing(_));
@@ -42,16 +43,15 @@ pub(super) async fn check(
         for path in &paths.indexed {
             let found = row.at(path);
             check_form(index, path, &found)?;
-            if index.is_unique() && matches!(found.form, Form::Unknown | Form::Missing(_)) {
-                opaque.push(path.clone());
-            }
+            let mut is_unproven = false;
             if index.is_unique() && found.form == Form::Unknown && !paths.has_choice {
                 // The caller may lack the right to read rows.
-                warn_of_rows(
-                    index,
-                    path,
-                    &stored_rows(concord, index).await.unwrap_or_default(),
-                );
+                let rows = stored_rows(concord, index).await.unwrap_or_default();
+                warn_of_rows(index, path, &rows);
+                is_unproven = rows.is_empty();
+            }
+            if index.is_unique() && matches!(found.form, Form::Unknown | Form::Missing(_)) {
+                opaque.push(GuardedPath::new(path.clone(), is_unproven));
             }
         }
         let aliases = paths.read.iter().flat_map(|path| row.aliases(path));
