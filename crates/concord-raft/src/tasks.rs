@@ -248,7 +248,9 @@ impl TaskGroup {
         self.0.was_led.store(false, Ordering::Relaxed);
         let (group, mut task) = (Arc::downgrade(&self.0), Member(Some(task)));
         let outside = poll_fn(move |context| {
-            let wanted_by = group.upgrade().filter(|group| group.was_led.load(Ordering::Relaxed));
+            let wanted_by = group
+                .upgrade()
+                .filter(|group| group.was_led.load(Ordering::Relaxed));
             let may_move = wanted_by.as_ref().map_or(Move::None, |_| Move::Return);
             if let (Some(task), Some(group)) = (ready!(task.poll_moving(context, may_move)), wanted_by) {
                 Self(group).add(task);
@@ -365,7 +367,11 @@ impl Future for Member {
 }
 
 impl Member {
-    fn poll_moving(&mut self, context: &mut Context<'_>, may_move: Move) -> Poll<Option<BoxFuture<'static, ()>>> {
+    fn poll_moving(
+        &mut self,
+        context: &mut Context<'_>,
+        may_move: Move,
+    ) -> Poll<Option<BoxFuture<'static, ()>>> {
         let Some(task) = &mut self.0 else {
             return Poll::Ready(None);
         };

@@ -139,7 +139,10 @@ impl TableIndexes {
         {
             let Some(document) = row.to_document() else { break };
             paths.iter().for_each(|path| path.prove(index, &document));
-            if let Some(path) = paths.iter().find(|path| has_ignored_value(&document, &path.steps)) {
+            if let Some(path) = paths
+                .iter()
+                .find(|path| has_ignored_value(&document, &path.steps))
+            {
                 let message = format!(
                     "{key}: `{}` is an object, which the unique index `{index}` would ignore: index its fields",
                     Extractor::Path(path.steps.clone())

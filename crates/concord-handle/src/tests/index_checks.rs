@@ -294,12 +294,23 @@ async fn the_first_write_names_a_misspelled_path_that_no_type_or_stored_row_has_
     let empty = json!({"userName": null, "home": null, "tags": []});
     let full = json!({"userName": "ada", "home": {"city": "Bonn"}, "tags": [{"name": "x"}]});
     let rows = [empty, full.clone(), full, json!({})];
-    for (extractor, field) in [("$.user_name", "userName"), ("lower($.home.town)", "city"), ("$.tags[*].id", "name")] {
+    for (extractor, field) in [
+        ("$.user_name", "userName"),
+        ("lower($.home.town)", "city"),
+        ("$.tags[*].id", "name"),
+    ] {
         let warnings = warnings_of_writes(&db, extractor, &rows).await;
-        assert!(matches!(&warnings[..], [only] if only.contains(field)), "{extractor}: {warnings:?}");
+        assert!(
+            matches!(&warnings[..], [only] if only.contains(field)),
+            "{extractor}: {warnings:?}"
+        );
     }
     for extractor in ["$.userName", "lower($.home.city)", "$.tags[*].name"] {
-        assert_eq!(warnings_of_writes(&db, extractor, &rows).await, [""; 0], "{extractor}");
+        assert_eq!(
+            warnings_of_writes(&db, extractor, &rows).await,
+            [""; 0],
+            "{extractor}"
+        );
     }
     db.shutdown().await.unwrap();
 }

@@ -74,7 +74,11 @@ impl LoneWrites {
     fn count(&self, has_others: bool) -> bool {
         let is_alone = !has_others && !self.has_leader.load(Ordering::Relaxed);
         let before = self.alone_in_a_row.load(Ordering::Relaxed);
-        let now = if is_alone { ALONE_IN_A_ROW.min(before + 1) } else { 0 };
+        let now = if is_alone {
+            ALONE_IN_A_ROW.min(before + 1)
+        } else {
+            0
+        };
         self.alone_in_a_row.store(now, Ordering::Relaxed);
         now == ALONE_IN_A_ROW
     }

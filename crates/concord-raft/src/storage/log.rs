@@ -178,7 +178,10 @@ impl LogHandle {
     pub(crate) async fn end_segment(&self, number: u64) -> Option<u64> {
         if let Some(queue) = self.queue.upgrade() {
             let (done, ended) = oneshot::channel();
-            let sent = self.router.send(&queue, Request::EndSegment { number, done }).await;
+            let sent = self
+                .router
+                .send(&queue, Request::EndSegment { number, done })
+                .await;
             drop(queue);
             if sent.is_ok() {
                 // It is dropped when the segment has ended.

@@ -4,10 +4,10 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::thread::{self, ThreadId};
 
+use concord_raft::StartMode;
 use concord_raft::log::Host;
 use concord_raft::observe::{AppliedEntry, Observer, SnapshotTaken, Standing};
 use concord_raft::sim_disk::Operation;
-use concord_raft::StartMode;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::runtime::Builder;
@@ -62,7 +62,11 @@ async fn lead(cluster: &Cluster, applied: &Applied, writes: usize) -> usize {
 async fn crash_and_start(cluster: &mut Cluster) {
     cluster.crash(0).await;
     cluster.start(0).await.unwrap();
-    cluster.node(0).form(StartMode::Seeds(cluster.addresses())).await.unwrap();
+    cluster
+        .node(0)
+        .form(StartMode::Seeds(cluster.addresses()))
+        .await
+        .unwrap();
     cluster.leader().await;
 }
 
@@ -108,7 +112,10 @@ async fn writes_of_tasks_and_of_a_leading_caller_keep_their_order_across_segment
     let before = (cluster.get(0, "main").await, cluster.get(0, "task").await);
     assert_eq!(before.1, Some(format!("{:4000}", 59)));
     crash_and_start(&mut cluster).await;
-    assert_eq!((cluster.get(0, "main").await, cluster.get(0, "task").await), before);
+    assert_eq!(
+        (cluster.get(0, "main").await, cluster.get(0, "task").await),
+        before
+    );
     cluster.stop(0).await;
 }
 
@@ -127,7 +134,9 @@ async fn a_large_write_is_not_led() {
     let (mut cluster, applied) = start(1).await;
     lead(&cluster, &applied, 3).await;
     let before = applied.count_here();
-    let noise: Vec<String> = (0..10_000_u64).map(|n| format!("{:x}", n * 2_654_435_761)).collect();
+    let noise: Vec<String> = (0..10_000_u64)
+        .map(|n| format!("{:x}", n * 2_654_435_761))
+        .collect();
     cluster.put(0, "large", &noise.concat()).await;
     assert_eq!(applied.count_here(), before);
     cluster.stop(0).await;
@@ -184,7 +193,9 @@ async fn the_log_is_sealed_after_the_last_write_that_was_led() {
     let (wrote, mut writes) = tokio::sync::watch::channel(thread::current().id());
     lead(&cluster, &applied, 3).await;
     let disk = &cluster.nodes[0].disk;
-    disk.observe(move |_| { wrote.send_replace(thread::current().id()); });
+    disk.observe(move |_| {
+        wrote.send_replace(thread::current().id());
+    });
     lead(&cluster, &applied, 1).await;
     let here = thread::current().id();
     let sealed = tokio::time::timeout(PATIENCE, writes.wait_for(|thread| *thread != here));

@@ -408,7 +408,11 @@ impl Writer {
             .map_err(self.segment.io("sync", self.offset))?;
         let took = began.elapsed();
         self.shared.stats.sync_micros.record_time(took);
-        self.short_syncs = if took <= SHORT_SYNC { self.short_syncs.saturating_add(1) } else { 0 };
+        self.short_syncs = if took <= SHORT_SYNC {
+            self.short_syncs.saturating_add(1)
+        } else {
+            0
+        };
         self.durable = self.sequence;
         Ok(())
     }
