@@ -374,3 +374,40 @@ async fn future_jobs_cause_no_requests() {
     assert!(count <= 5, "{count} calls");
     node.shutdown().await.unwrap();
 }
+
+/// Never change these records: release 0.6.0 stores them.
+#[tokio::test]
+async fn the_jobs_and_schedules_of_format_1_run() {
+    use serde_json::json;
+    let db = open().await;
+    let state = json!({"format": 1, "due": 5_000, "attempts": 1, "crashes": 0, "error": "failed", "failed_at": 6_000, "limit_ms": 600_000});
+    let schedule = |rule, job| json!({"format": 1, "rule": rule, "next": 7_000, "last": 0, "job": job});
+    let cron = json!({"cron": {"expression": "0 0 29 2 *", "zone": "Europe/Berlin"}});
+    for (rest, value) in [
+        ("job#a", json!(1)),
+        ("waiting#0000000000001b58#a", state.clone()),
+        ("job#b", json!(2)),
+        ("running#00000000000fffff#b", state.clone()),
+        (
+            "schedule#every",
+            schedule(json!({"every_ms": 10_000_000_000_000_u64}), 3),
+        ),
+        ("schedule#cron", schedule(cron, 4)),
+        ("job#c", json!(5)),
+        ("dead#c", state),
+    ] {
+        db.table("@queue:q#").put(rest, &value).await.unwrap();
+    }
+    let queue = db.queue::<u32>("q");
+    let mut puppet = Puppet::start(worker(&queue).backoff(Duration::ZERO, Duration::ZERO));
+    let mut ran = BTreeSet::new();
+    while ran.len() < 4 {
+        let job = puppet.next().await.0;
+        ran.insert((job.value, job.attempt));
+    }
+    assert_eq!(ran, [(1, 2), (2, 2), (3, 1), (4, 1)].into());
+    let dead = queue.dead_jobs(None).await.unwrap().jobs;
+    assert!(matches!(&dead[..], [only] if only.id == "c" && only.attempts == 1 && only.error == "failed"));
+    puppet.task.abort();
+    db.shutdown().await.unwrap();
+}
