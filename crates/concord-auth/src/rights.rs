@@ -203,6 +203,34 @@ impl Rights {
         self.everywhere.covers(needed)
     }
 
+    /// Returns whether these rights certainly include `other`. A pattern such as `a*b` is included only by the same
+    /// pattern, or by rights on all keys with its literal prefix.
+    pub(crate) fn includes(&self, other: &Self) -> bool {
+        let ends = other.segments.iter().skip(1).map(Some).chain([None]);
+        let has_segment = |(segment, next): (&Segment, Option<&Segment>)| {
+            let from = other.text(segment.from).to_vec();
+            let range = match next {
+                Some(next) => KeyRange::between(from, other.text(next.from).to_vec()),
+                None => KeyRange::from(from),
+            };
+            self.over(&range).covers(segment.permissions)
+        };
+        let has_globs = |start: &Start| {
+            let literal = other.text(start.literal);
+            let below = self.over(&KeyRange::prefix(literal.to_vec()));
+            let same = self.starts_of(literal).find(|(_, rest)| rest.is_empty());
+            let own = same.map_or(&[][..], |(start, _)| self.globs_of(start));
+            other.globs_of(start).iter().all(|glob| {
+                let same = own.iter().find(|it| self.text(it.tail) == other.text(glob.tail));
+                let granted = same.map_or(below, |it| below.union(it.permissions));
+                granted.covers(glob.permissions)
+            })
+        };
+        self.everywhere.covers(other.everywhere)
+            && other.segments.iter().zip(ends).all(has_segment)
+            && other.starts.iter().all(has_globs)
+    }
+
     /// Returns whether a key of a range may be readable. A pattern such as `a*b` counts for all keys with its literal
     /// prefix, so `false` is certain.
     pub(crate) fn reads_part_of(&self, range: &KeyRange) -> bool {
@@ -486,6 +514,23 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(2_000))]
 
         /// The layout grants the same as the rule applied pattern by pattern.
+        #[test]
+        fn included_rights_allow_nothing_more(
+            scoped in vec((arb_pattern(), 0..16_u8), 0..6),
+            kept in 0..6_usize,
+            keys in vec(arb_text(5), 1..24),
+        ) {
+            let scoped = scoped
+                .into_iter()
+                .filter_map(|(pattern, bits)| Some((pattern?, Permissions::from_bits(bits)?)));
+            let all = Rights::new(Permissions::NONE, scoped.clone());
+            let part = Rights::new(Permissions::NONE, scoped.take(kept));
+            prop_assert!(all.includes(&part));
+            if part.includes(&all) {
+                prop_assert!(keys.iter().all(|key| part.at(key) == all.at(key)));
+            }
+        }
+
         #[test]
         fn rights_are_the_union_of_what_matches(
             everywhere in 0..16_u8,

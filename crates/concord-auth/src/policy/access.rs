@@ -195,8 +195,16 @@ impl<R: Records> Policy<R> {
     }
 
     pub(super) fn rights(&self, token: &StoredToken) -> Result<Rights, PolicyError> {
-        let (mut everywhere, mut scoped) = (token.permissions, Vec::new());
-        for (name, born) in &token.roles {
+        self.rights_of_roles(token.permissions, &token.roles)
+    }
+
+    pub(super) fn rights_of_roles(
+        &self,
+        own: Permissions,
+        roles: &[(Name, u64)],
+    ) -> Result<Rights, PolicyError> {
+        let (mut everywhere, mut scoped) = (own, Vec::new());
+        for (name, born) in roles {
             let Some(role) = self.stored_role(name)?.filter(|role| role.born == *born) else {
                 continue;
             };

@@ -1,4 +1,4 @@
-//! Finds the credentials that work again, or no longer, if the policy of a backup replaces the current one.
+//! Finds the credentials and rights that return, or end, if the policy of a backup replaces the current one.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,8 @@ use super::access::has_ended;
 use super::stored::{self, StoredToken};
 use super::{Policy, PolicyError, Records};
 use crate::name::Name;
+use crate::permission::Permissions;
+use crate::rights::Rights;
 use crate::token::TokenId;
 
 /// What a restore does to tokens. Each token appears under its name, or under its id if it has no name.
@@ -20,7 +22,14 @@ pub struct TokenChanges {
     pub old_secrets: Vec<String>,
     /// The tokens that are valid before the restore, and not after it.
     pub ended: Vec<String>,
+    /// The tokens that stay valid, and get a right that they do not have before the restore.
+    pub gained_rights: Vec<String>,
+    /// The tokens that stay valid, and lose a right.
+    pub lost_rights: Vec<String>,
 }
+
+/// What the rights of a token come from: its own permissions, and its roles.
+type Grants = (u8, Vec<(Name, u64)>);
 
 /// The valid secrets of a token.
 #[derive(Default)]
@@ -28,6 +37,8 @@ struct Valid {
     name: Option<Name>,
     /// The id of each secret, and the time at which it expires.
     secrets: Vec<(TokenId, u64)>,
+    /// The grants of all these secrets together.
+    grants: Grants,
 }
 
 impl<R: Records> Policy<R> {
@@ -42,6 +53,8 @@ impl<R: Records> Policy<R> {
         now: Timestamp,
     ) -> Result<TokenChanges, PolicyError> {
         let (mut before, mut changes) = (self.valid_tokens(now)?, TokenChanges::default());
+        // Many tokens share their roles, and a role can have a thousand ACLs.
+        let mut compared = BTreeMap::new();
         for (id, after) in restored.valid_tokens(now)? {
             let Some(before) = before.remove(&id) else {
                 changes.revived.push(after.label(id));
@@ -54,12 +67,35 @@ impl<R: Records> Policy<R> {
             if is_old_password || after.outlasts(&before) {
                 changes.old_secrets.push(after.label(id));
             }
+            let label = after.label(id);
+            let (gains, loses) =
+                *compared
+                    .entry((before.grants, after.grants))
+                    .or_insert_with_key(|(before, after)| {
+                        let (before, after) = (self.granted(before), restored.granted(after));
+                        (!before.includes(&after), !after.includes(&before))
+                    });
+            changes.gained_rights.extend(gains.then(|| label.clone()));
+            changes.lost_rights.extend(loses.then_some(label));
         }
         changes.ended = before.iter().map(|(id, token)| token.label(*id)).collect();
-        for names in [&mut changes.revived, &mut changes.old_secrets, &mut changes.ended] {
+        for names in [
+            &mut changes.revived,
+            &mut changes.old_secrets,
+            &mut changes.ended,
+            &mut changes.gained_rights,
+            &mut changes.lost_rights,
+        ] {
             names.sort();
         }
         Ok(changes)
+    }
+
+    /// A role that cannot be read lets its tokens do nothing.
+    fn granted(&self, (permissions, roles): &Grants) -> Rights {
+        let permissions = Permissions::from_bits(*permissions).unwrap_or(Permissions::NONE);
+        self.rights_of_roles(permissions, roles)
+            .unwrap_or_else(|_| Rights::everywhere(Permissions::NONE))
     }
 
     fn valid_tokens(&self, now: Timestamp) -> Result<BTreeMap<TokenId, Valid>, PolicyError> {
@@ -73,6 +109,8 @@ impl<R: Records> Policy<R> {
                 let end = secret.expires_at.map_or(u64::MAX, Timestamp::get);
                 token.secrets.push((secret.hash.id(), end));
                 token.name = token.name.take().or(secret.name);
+                token.grants.0 |= secret.permissions.bits();
+                token.grants.1.extend(secret.roles);
             }
             Ok(())
         })?;

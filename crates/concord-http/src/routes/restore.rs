@@ -69,6 +69,10 @@ pub(crate) struct AccessBody {
     old_secrets: Vec<String>,
     /// The tokens that are valid before the restore, and not after it.
     ended_tokens: Vec<String>,
+    /// The tokens that stay valid, and get a right that they do not have before the restore.
+    gained_rights: Vec<String>,
+    /// The tokens that stay valid, and lose a right.
+    lost_rights: Vec<String>,
     /// Whether the credentials of this request no longer have the permission `admin` afterwards.
     caller_loses_access: bool,
     /// Whether clients need a token before the restore, and not after it.
@@ -83,6 +87,8 @@ impl From<AccessChanges> for AccessBody {
             revived_tokens: changes.tokens.revived,
             old_secrets: changes.tokens.old_secrets,
             ended_tokens: changes.tokens.ended,
+            gained_rights: changes.tokens.gained_rights,
+            lost_rights: changes.tokens.lost_rights,
             caller_loses_access: changes.caller_loses_access,
             ends_authentication: changes.ends_authentication,
             other_tenants: changes.other_tenants,

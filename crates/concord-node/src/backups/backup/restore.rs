@@ -266,11 +266,13 @@ impl Backups<'_> {
             .await?;
         tracing::warn!(name, %revision, "restored a backup: the cluster now has the data of the backup");
         let (revived, old_secrets) = (access.tokens.revived.len(), access.tokens.old_secrets.len());
-        if revived + old_secrets > 0 {
+        let gained_rights = access.tokens.gained_rights.len();
+        if revived + old_secrets + gained_rights > 0 {
             tracing::warn!(
                 revived,
                 old_secrets,
-                "the restore has made tokens or their old secrets valid again"
+                gained_rights,
+                "the restore has made tokens, their old secrets or their old rights valid again"
             );
         }
         let service = self.node()?.service();

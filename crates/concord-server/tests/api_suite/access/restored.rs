@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use concord_core::Revision;
+use concord_server::access::{Permission, Permissions};
 use concord_server::{Concord, ErrorKind, RestoreOptions};
 use tempfile::TempDir;
 
@@ -145,5 +146,29 @@ async fn a_plan_says_what_the_restore_then_does_to_tokens() {
     for (caller, works) in [(steady, true), (intern, true), (leaked, true), (late, false)] {
         assert_eq!(caller.whoami().await.is_ok(), works);
     }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_plan_names_the_tokens_whose_rights_change() {
+    let (dir, db) = open().await;
+    for (name, role) in [
+        ("same", "admin"),
+        ("demoted", "viewer"),
+        ("promoted", "none"),
+        ("narrowed", "editor"),
+    ] {
+        db.create_token().name(name).role(role).await.unwrap();
+    }
+    let file = backup(&dir, &db).await;
+    db.take_role("demoted", "viewer").await.unwrap();
+    db.grant_role("promoted", "viewer").await.unwrap();
+    db.grant_role("same", "viewer").await.unwrap();
+    let read = Permissions::of(&[Permission::Read]);
+    db.set_acl("editor", "a:*", read).await.unwrap();
+
+    let plan = db.backups().plan_restore_file(&file, REPLACE).await.unwrap();
+    assert_eq!(plan.access.tokens.gained_rights, ["demoted", "narrowed"]);
+    assert_eq!(plan.access.tokens.lost_rights, ["promoted"]);
     db.shutdown().await.unwrap();
 }

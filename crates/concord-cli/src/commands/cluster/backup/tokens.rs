@@ -12,7 +12,7 @@ use concord_raft::ports::Clock as _;
 use serde::Deserialize;
 
 const NAMED_MAX: usize = 20;
-const UNKNOWN: &str = "tokens of the backup are valid, even if they were revoked or rotated since";
+const UNKNOWN: &str = "tokens of the backup are valid with the rights that they had then, even if they were revoked or rotated since";
 
 /// What a restore does to access, as a node reports it.
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
@@ -21,6 +21,8 @@ pub(super) struct Access {
     revived_tokens: Vec<String>,
     old_secrets: Vec<String>,
     ended_tokens: Vec<String>,
+    gained_rights: Vec<String>,
+    lost_rights: Vec<String>,
     caller_loses_access: bool,
     ends_authentication: bool,
     other_tenants: Vec<String>,
@@ -32,6 +34,8 @@ impl Access {
             revived_tokens: changes.revived,
             old_secrets: changes.old_secrets,
             ended_tokens: changes.ended,
+            gained_rights: changes.gained_rights,
+            lost_rights: changes.lost_rights,
             ..Self::default()
         }
     }
@@ -57,6 +61,12 @@ impl Access {
                 &self.ended_tokens,
                 "",
             ),
+            (
+                "the restore returns rights to tokens",
+                &self.gained_rights,
+                ". Take them again if necessary, or use --keep-policy",
+            ),
+            ("the restore takes rights from tokens", &self.lost_rights, ""),
             (tenants, &self.other_tenants, ""),
         ];
         let named = lists
