@@ -16,6 +16,8 @@ use futures::future::{BoxFuture, FutureExt as _, ready};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use crate::key_id::KeyId;
+
 /// All ports of one node.
 #[derive(Clone, Debug)]
 pub struct Ports {
@@ -93,6 +95,10 @@ pub trait ReadAt: Debug + Send + Sync {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
     /// Returns the time of the last write, if it is known.
     fn written_at(&self) -> Option<Timestamp> {
+        None
+    }
+    /// Returns the key with which the stored bytes are encrypted, if this reader decrypts them.
+    fn key_id(&self) -> Option<KeyId> {
         None
     }
 }

@@ -306,13 +306,13 @@ fn at(offset: u64) -> impl Display {
     })
 }
 
-/// Says which keys the caller has, and what to do.
+/// Says which keys the caller has, and what to do. They may come from a file or from a variable.
 fn key_advice(given: &[KeyId]) -> String {
     let ids: Vec<String> = given.iter().map(KeyId::to_string).collect();
     match ids.is_empty() {
-        true => "no key is set: name its file in backup.encryption_key_file".to_owned(),
+        true => "no key is set: set backup.encryption_key_file or backup.encryption_key".to_owned(),
         false => format!(
-            "the key file has only {}: add the key to that file",
+            "the given keys are only {}: add the missing key to them",
             ids.join(", ")
         ),
     }

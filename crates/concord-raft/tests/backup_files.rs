@@ -336,7 +336,33 @@ fn d_bak_5_a_clean_up_keeps_what_satisfies_both_bounds_and_the_newest() {
     assert_eq!(names(&disk), made[3..]);
 }
 
-/// Damaged backups do not count, and are kept. Each backup is read once.
+/// This disk has no modification times, so nothing but the bytes shows the damage.
+#[test]
+fn a_backup_that_has_rotted_since_it_was_read_removes_no_older_one() {
+    for rotted in [1, 2] {
+        let disk = SimDisk::new(1);
+        let made: Vec<BackupName> = (1..=3).map(|day| write(&disk, day * DAY).unwrap()).collect();
+        let backups = directory(&disk);
+        for name in &made {
+            backups.verify(name).unwrap();
+        }
+        let middle = disk.contents(&path(&made[rotted])).unwrap().len() as u64 / 2;
+        assert!(disk.flip(&path(&made[rotted]), middle, 1));
+        let retention = Retention {
+            keep_count: Some(2),
+            keep_for: None,
+        };
+        let cleaned = backups
+            .clean_up(retention, Timestamp::new(5 * DAY), false)
+            .unwrap();
+        assert_eq!(
+            (cleaned.removed, cleaned.damaged),
+            (vec![], vec![made[rotted].clone()])
+        );
+    }
+}
+
+/// Damaged backups do not count, and are kept. A damaged one is read once.
 #[test]
 fn a_clean_up_counts_only_intact_backups() {
     let disk = SimDisk::new(1);

@@ -106,6 +106,7 @@ pub struct BackupFile {
     header: Arc<BackupHeader>,
     file_bytes: u64,
     written_at: Option<Timestamp>,
+    key_id: Option<KeyId>,
 }
 
 /// Inputs about a backup that was verified completely.
@@ -142,7 +143,7 @@ impl BackupFile {
         let file_bytes = bytes
             .size_bytes()
             .map_err(|e| StorageError::io("measure", path, 0, e))?;
-        let written_at = bytes.written_at();
+        let (written_at, key_id) = (bytes.written_at(), bytes.key_id());
         let (head, _) = BlockReader::over(bytes, path, header::KIND)?;
         let header = BackupHeader::decode(&head, path)?;
         Ok(Self {
@@ -150,6 +151,7 @@ impl BackupFile {
             source,
             file_bytes,
             written_at,
+            key_id,
         })
     }
 
@@ -161,6 +163,11 @@ impl BackupFile {
     /// Returns the location of the backup.
     pub fn path(&self) -> &Path {
         self.source.location()
+    }
+
+    /// Returns the key with which the stored file is encrypted. `None`: it is plain.
+    pub const fn key_id(&self) -> Option<KeyId> {
+        self.key_id
     }
 
     /// Returns the size of the file in bytes, without what encryption adds.

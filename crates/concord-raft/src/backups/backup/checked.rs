@@ -1,4 +1,4 @@
-//! Remembers which backups are intact, as far as this process has read them completely. Each backup is read once.
+//! Remembers which backups are intact, as far as this process has read them completely.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,6 +6,7 @@ use concord_core::ids::Timestamp;
 use parking_lot::Mutex;
 
 use super::{BackupFile, BackupName, Verified};
+use crate::blocking::standing_back;
 use crate::storage_error::StorageError;
 
 /// The results for backups that this process has read or made.
@@ -43,7 +44,13 @@ impl Checked {
         if let Some(damage) = self.known(name, file) {
             return Ok(damage.is_none());
         }
-        match self.verify(name, file, |_| {}) {
+        self.is_still_whole(name, file)
+    }
+
+    /// Does the same, but always reads the storage. A file can rot without a change of its size or time.
+    pub(super) fn is_still_whole(&self, name: &BackupName, file: &BackupFile) -> Result<bool, StorageError> {
+        file.source.drop_cached();
+        match standing_back(|| self.verify(name, file, |_| {})) {
             Ok(_) => Ok(true),
             Err(error) if is_of_the_bytes(&error) => Ok(false),
             Err(error) => Err(error),

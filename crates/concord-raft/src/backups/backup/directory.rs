@@ -224,6 +224,10 @@ impl BackupSource for FileSource {
         &self.path
     }
 
+    fn drop_cached(&self) {
+        self.disk.drop_cached(&self.path);
+    }
+
     fn open(&self) -> Result<Box<dyn ReadAt>, StorageError> {
         let file = self
             .disk

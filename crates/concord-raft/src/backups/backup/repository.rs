@@ -363,8 +363,8 @@ impl BackupRepository {
     /// Removes the backups that `retention` does not keep at `now`.
     ///
     /// It never removes the newest intact backup, a damaged file, one whose key is missing, or one of another cluster
-    /// ([`BackupRepository::of_cluster`]). Only intact backups count, so it reads each backup once before it counts or
-    /// removes it. With `dry_run` it removes nothing and only returns the result.
+    /// ([`BackupRepository::of_cluster`]). Only intact backups count, so it reads each backup before it counts or
+    /// removes it. Before a removal, it reads those that count again. With `dry_run` it removes nothing and only returns the result.
     ///
     /// # Errors
     ///
@@ -391,12 +391,20 @@ impl BackupRepository {
         let dates = retention::dates(&headers, now);
         let mut backups: Vec<_> = dates.into_iter().zip(backups).collect();
         backups.sort_by_key(|(date, (_, file))| std::cmp::Reverse((*date, file.header().revision)));
+        let mut ranks = backups.iter().enumerate().skip(1);
+        let may_remove = ranks.any(|(newer, (date, _))| !retention.keeps(newer, *date, now));
         let mut newer = 0;
         for (date, (name, file)) in backups {
             let stays = newer == 0 || retention.keeps(newer, date, now);
             let must_count = newer == 0 || retention.keep_count.is_some();
-            // A backup that is kept anyway, and that affects no other, need not be read.
-            if (must_count || !stays) && !self.checked.is_whole(&name, &file)? {
+            let is_whole = match (stays, must_count) {
+                // It is kept anyway, and affects no other.
+                (true, false) => true,
+                // It is a reason to remove an older one.
+                (true, true) if may_remove => self.checked.is_still_whole(&name, &file)?,
+                (true, true) | (false, _) => self.checked.is_whole(&name, &file)?,
+            };
+            if !is_whole {
                 cleaned.damaged.push(name);
                 continue;
             }

@@ -191,4 +191,6 @@ pub trait BackupSource: Debug + Send + Sync + 'static {
     ///
     /// Returns [`StorageError::Io`], also if the file does not exist.
     fn open(&self) -> Result<Box<dyn ReadAt>, StorageError>;
+    /// Forgets cached bytes, so that the next read reaches the storage. It is a hint.
+    fn drop_cached(&self) {}
 }

@@ -57,7 +57,7 @@ impl Marker {
                 Err(missing_key(self.plain.location(), id, &self.keys))
             }
             None if self.keys.is_empty() => {
-                let advice = "it marks the place as encrypted: set backup.encryption_key_file";
+                let advice = "it marks the place as encrypted: set backup.encryption_key_file or backup.encryption_key";
                 let (action, reason) = ("write plain files beside", io::Error::other(advice));
                 Err(StorageError::io(action, source.location(), 0, reason))
             }

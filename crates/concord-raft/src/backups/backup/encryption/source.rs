@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use ring::aead::LessSafeKey;
 
 use super::format::{CHUNK_BYTES, Header, Piece, TAG_BYTES};
-use super::{EncryptionKeys, missing_key};
+use super::{EncryptionKeys, KeyId, missing_key};
 use crate::backups::backup::{BackupName, BackupSource};
 use crate::ports::ReadAt;
 use crate::storage_error::{Damage, StorageError};
@@ -70,6 +70,7 @@ impl Source {
         let decrypted = Decrypted {
             file,
             key,
+            key_id: header.key_id,
             start,
             last,
             plain_bytes: last * CHUNK_BYTES as u64 + last_bytes,
@@ -88,6 +89,10 @@ impl BackupSource for Source {
         self.stored.location()
     }
 
+    fn drop_cached(&self) {
+        self.stored.drop_cached();
+    }
+
     fn open(&self) -> Result<Box<dyn ReadAt>, StorageError> {
         let file = self.stored.open()?;
         match Header::read(&*file, self.location())? {
@@ -101,6 +106,7 @@ impl BackupSource for Source {
 struct Decrypted {
     file: Box<dyn ReadAt>,
     key: LessSafeKey,
+    key_id: KeyId,
     /// The offset of the first chunk.
     start: u64,
     /// The number of the last chunk.
@@ -144,6 +150,10 @@ impl ReadAt for Decrypted {
 
     fn written_at(&self) -> Option<Timestamp> {
         self.file.written_at()
+    }
+
+    fn key_id(&self) -> Option<KeyId> {
+        Some(self.key_id)
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
