@@ -14,7 +14,7 @@ mod windows;
 
 use std::fs::{self, File, TryLockError};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use concord_core::ids::Timestamp;
@@ -27,6 +27,33 @@ use self::unix as system;
 #[cfg(windows)]
 use self::windows as system;
 use crate::ports::{Clock, Disk, DiskFile, DiskLock, Entropy, OpenMode};
+
+/// A working directory of this process.
+#[derive(Debug)]
+pub(crate) struct WorkingDirectory {
+    path: Option<PathBuf>,
+    id: Option<FileId>,
+}
+
+impl WorkingDirectory {
+    pub(crate) fn current() -> Self {
+        Self {
+            path: std::env::current_dir().ok(),
+            id: Self::current_id(),
+        }
+    }
+
+    /// Windows has no ids of files, but it also renames no working directory.
+    fn current_id() -> Option<FileId> {
+        let found = fs::metadata(".").ok().filter(|_| cfg!(unix));
+        found.as_ref().map(FileId::of)
+    }
+
+    /// Returns whether the process now works in another directory. A new name of the same one changes no relative path.
+    pub(crate) fn was_left(&self) -> bool {
+        std::env::current_dir().ok() != self.path && (self.id.is_none() || Self::current_id() != self.id)
+    }
+}
 
 /// The file system.
 #[derive(Clone, Copy, Debug, Default)]

@@ -5,7 +5,7 @@
 //! if the same files return. A lost identity or snapshot is written again. `file_check` reads the content of the files.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use tokio::sync::Mutex;
 
 use super::{Inner, Node};
 use crate::blocking::Blocking;
+use crate::os::WorkingDirectory;
 use crate::storage::identity::DataDirectory;
 use crate::storage::log::LogHandle;
 use crate::storage::snapshot_store::SnapshotStore;
@@ -27,8 +28,8 @@ const FULL_CHECK_EVERY: u32 = 15;
 /// The state of these checks. Its lock allows one at a time.
 #[derive(Debug)]
 pub(super) struct LostFiles {
-    /// The absolute path of the data directory at the start.
-    root: Option<PathBuf>,
+    /// The working directory at the start, if the data directory is a relative path.
+    working_directory: Option<WorkingDirectory>,
     /// Whether a snapshot was requested in the place of a lost one.
     awaits_snapshot: bool,
 }
@@ -36,7 +37,7 @@ pub(super) struct LostFiles {
 impl LostFiles {
     pub(super) fn new(root: &Path) -> Mutex<Self> {
         Mutex::new(Self {
-            root: std::path::absolute(root).ok(),
+            working_directory: root.is_relative().then(WorkingDirectory::current),
             awaits_snapshot: false,
         })
     }
@@ -89,7 +90,11 @@ impl<M: Machine> Inner<M> {
         let directory = self.formation.directory();
         let directory = directory.filter(|_| self.engine.stop.reason().is_none());
         let directory = directory.ok_or("the node has stopped")?;
-        if std::path::absolute(directory.root()).ok() != state.root {
+        if state
+            .working_directory
+            .as_ref()
+            .is_some_and(WorkingDirectory::was_left)
+        {
             return Err(
                 "the data directory is a relative path, and the working directory has changed".to_owned(),
             );
