@@ -16,12 +16,40 @@ pub fn parse_fields(text: &str) -> Result<Vec<IndexField>, InvalidExtractor> {
         Ok(only) => return Ok(vec![IndexField::new(only)]),
         Err(error) => error,
     };
+    if let Some(hint) = lacks_root(whole.trimmed()) {
+        return Err(hint);
+    }
     match whole.trimmed().arguments("(")? {
         Some(several) => several.into_iter().map(field).collect(),
         None if let Some(hint) = lacks_parentheses(whole) => Err(hint),
         None if whole.trimmed().text.starts_with(LOWER) => Ok(vec![field(whole.trimmed())?]),
         None => Err(error),
     }
+}
+
+/// Returns the error for a list of fields of which one is a bare name, as in SQL.
+fn lacks_root(whole: Part<'_>) -> Option<InvalidExtractor> {
+    let mut offset = 0;
+    for item in whole.text.split(',') {
+        let name = item.trim_start_matches(['(', ' ']);
+        let at = offset + item.len() - name.len();
+        let name = name.trim_end_matches([')', ' ']);
+        let is_name = name.starts_with(char::is_alphabetic)
+            && name
+                .chars()
+                .all(|letter| letter.is_alphanumeric() || letter == '_');
+        if is_name && parse(name).is_err() {
+            let what = "a field is a path that begins with `$.`, such as `$.org`. Several stand in parentheses: \
+                        `($.org, $.due)`";
+            return Some(whole.fault(what, at));
+        }
+        // After this, a comma may be inside a string or a call.
+        if name.contains(['(', '[', '"', '\'']) {
+            return None;
+        }
+        offset += item.len() + 1;
+    }
+    None
 }
 
 /// Returns the error for a text that would be several fields if it stood in parentheses.
@@ -156,6 +184,21 @@ mod tests {
         };
         assert!(has_hint("$.a, $.b") && has_hint("lower($.a),value.b"));
         assert!(!has_hint("$.a,") && !has_hint("$.a[") && !has_hint("$.a), ($.b"));
+    }
+
+    #[test]
+    fn a_bare_name_gets_the_form_of_a_path() {
+        for (text, offset) in [
+            ("org, due", 0),
+            ("org", 0),
+            (" (org,due)", 2),
+            ("($.org, due)", 8),
+        ] {
+            let error = parse_fields(text).unwrap_err();
+            assert!(error.to_string().contains("`($.org, $.due)`"), "{error}");
+            assert_eq!(error.offset(), offset, "{text}");
+        }
+        assert!(parse_fields("(key, $.a)").is_ok() && parse_fields("($.a, value.b + 'x, y, z')").is_ok());
     }
 
     #[test]
