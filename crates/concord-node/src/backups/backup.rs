@@ -77,6 +77,8 @@ pub struct BackupInfo {
     pub product: String,
     /// The number of items of each type in the backup, by the name of the type.
     pub counts: BTreeMap<String, u64>,
+    /// The id of the key with which the file is encrypted. `None`: it is plain.
+    pub key_id: Option<String>,
 }
 
 /// A file in the directory: a backup, or a damaged file.
@@ -479,6 +481,7 @@ impl BackupInfo {
             created_at: header.created_at,
             product: header.product.clone(),
             counts: header.counts.iter().cloned().collect(),
+            key_id: file.key_id().map(|id| id.to_string()),
         }
     }
 }

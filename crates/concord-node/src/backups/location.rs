@@ -34,6 +34,8 @@ pub struct BackupPlace {
     pub(crate) is_bucket: bool,
     /// Whether the backups are inside the data directory.
     pub(crate) is_inside: bool,
+    /// The file from which the next start reads the keys. `None` also for a pipe, which can be read only once.
+    pub(crate) key_file: Option<PathBuf>,
     archive: Option<Past>,
     /// The wall clock, by which people name the time of a restore.
     pub(crate) clock: Arc<dyn Clock>,
@@ -73,6 +75,7 @@ impl BackupPlace {
             counts: BackupCounts::default(),
             is_bucket: config.s3.is_some(),
             is_inside,
+            key_file: config.encryption_key_file.clone().filter(|file| file.is_file()),
             archive: None,
             clock: around.clock(),
         })
@@ -113,6 +116,19 @@ impl BackupPlace {
             archive.finish().await;
         }
         self.repository.close();
+    }
+
+    /// Returns the id of the key that encrypts new files, if there is one.
+    pub fn key_id(&self) -> Option<String> {
+        self.repository.keys().ids().first().map(ToString::to_string)
+    }
+
+    /// Returns the data directory and the location of the backups, as messages name them.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &Path> {
+        self.private
+            .parent()
+            .into_iter()
+            .chain([self.repository.location()])
     }
 
     /// Returns the interval of scheduled backups, if there is a schedule.

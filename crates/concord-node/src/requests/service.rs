@@ -9,6 +9,7 @@ mod indexes;
 mod leases;
 mod login;
 mod observe;
+mod paths;
 mod quota;
 mod report;
 mod restore;
@@ -304,7 +305,7 @@ impl Service {
             match self.node.read(FRESH, Instant::now() + timeout).await {
                 Ok(snapshot) => self.authorizer.principal(caller, &snapshot.view),
                 Err(_) if matches!(caller, Caller::Anonymous) => Err(refused),
-                Err(unread) => Err(undecided(&unread.into())),
+                Err(unread) => Err(undecided(&self.error_for(caller, unread.into()))),
             }
         } else {
             Err(refused)

@@ -103,9 +103,11 @@ async fn create(session: &mut Session, args: &CreateBackupArgs) -> Result<(), Cl
         }
         let name = plain(made.get("name"));
         let (revision, bytes) = (plain(made.get("revision")), plain(made.get("file_bytes")));
-        return session
-            .out
-            .line(format!("{name}: revision {revision}, {bytes} bytes"));
+        let encryption = encryption_in(&made).map(|words| format!(", {words}"));
+        return session.out.line(format!(
+            "{name}: revision {revision}, {bytes} bytes{}",
+            encryption.unwrap_or_default()
+        ));
     };
     let request = Request::get(format!("{BACKUPS}/now")).query("consistency", consistency);
     place::check_file(to)?;
@@ -171,12 +173,24 @@ fn show_list(session: &mut Session, answer: &Value, several: bool) -> Result<(),
             part("counts/keys"),
             part("file_bytes"),
             part("product"),
+            match listed.pointer("/backup/key_id") {
+                Some(Value::Null) => "plain".to_owned(),
+                key_id => plain(key_id),
+            },
             damage.map_or_else(|| "readable".to_owned(), |damage| plain(Some(damage))),
         ];
         row.extend(several.then(|| plain(listed.get("endpoint"))));
         row
     });
-    let mut head = vec!["NAME", "REVISION", "KEYS", "BYTES", "CREATED BY", "STATE"];
+    let mut head = vec![
+        "NAME",
+        "REVISION",
+        "KEYS",
+        "BYTES",
+        "CREATED BY",
+        "ENCRYPTION",
+        "STATE",
+    ];
     head.extend(several.then_some("NODE AT"));
     session.out.table(&head, rows)?;
     for failed in items("failed") {
@@ -269,6 +283,7 @@ fn verify(
     if local.output == Output::Json {
         let mut described = described(&file);
         if let Some(described) = described.as_object_mut() {
+            described.insert("key_id".to_owned(), json!(key_id(&file)));
             described.insert("sha256".to_owned(), json!(sha256));
             described.insert("chunks".to_owned(), json!(verified.chunks));
             described.insert("raw_bytes".to_owned(), json!(verified.raw_bytes));
@@ -293,6 +308,7 @@ fn verify(
         ),
         ("revision", header.revision.to_string()),
         ("log index", format!("{} (term {})", header.applied, header.term)),
+        ("encryption", encryption(key_id(&file).as_deref())),
         ("sha256", sha256),
     ])?;
     for (name, count) in &header.counts {
@@ -374,6 +390,20 @@ fn state_of(backup: &Value) -> String {
     );
     let at = moment(backup.get("created_at").and_then(Value::as_u64));
     format!("revision {revision} of {at}, with {}", counted(keys, "key"))
+}
+
+fn key_id(file: &BackupFile) -> Option<String> {
+    file.key_id().map(|id| id.to_string())
+}
+
+/// Says whether a backup is encrypted.
+fn encryption(key_id: Option<&str>) -> String {
+    key_id.map_or_else(|| "plain".to_owned(), |id| format!("encrypted with the key {id}"))
+}
+
+/// Does the same for the description of a node. Release 0.5 does not report it.
+fn encryption_in(backup: &Value) -> Option<String> {
+    Some(encryption(backup.get("key_id")?.as_str()))
 }
 
 fn described(file: &BackupFile) -> Value {

@@ -35,7 +35,8 @@ impl Local {
             && status.is_member()
         {
             let message = format!("this node is cut off from a majority of the voters: {reason}");
-            return Err(Error::new(ErrorKind::NoQuorum, message));
+            let error = Error::new(ErrorKind::NoQuorum, message);
+            return Err(self.service().error_for(self.caller(), error));
         }
         *connected_at.lock() = Some(Instant::now());
         Ok(())

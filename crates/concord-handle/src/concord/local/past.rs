@@ -55,7 +55,7 @@ impl Local {
             false => not_kept(&format!("revision {oldest}"), view, time),
         };
         let Some(past) = self.past() else { return Err(lost) };
-        let state = from_archive(past.state(view, scope, revision, purpose), deadline).await;
+        let state = from_archive(self, past.state(view, scope, revision, purpose), deadline).await;
         Ok(state
             .map_err(|error| self.with_takeover(older(error, lost)))?
             .since(seen.past_begins()))
@@ -79,7 +79,7 @@ impl Local {
             Err(oldest) => not_kept(&format!("the state at {}", text_ms(time)), view, Some(oldest)),
         };
         let Some(past) = self.past() else { return Err(lost) };
-        let revision = from_archive(past.revision_before(view, time, purpose), deadline).await;
+        let revision = from_archive(self, past.revision_before(view, time, purpose), deadline).await;
         let revision = revision.map_err(|error| self.with_takeover(older(error, lost)))?;
         seen.check_past(revision).map(|()| revision)
     }
@@ -116,6 +116,7 @@ impl Local {
         tokio::time::timeout_at(deadline, past.secure(revision))
             .await
             .map_err(|_| late())?
+            .map_err(|error| self.service().error_for(self.caller(), error))
     }
 
     /// Adds the last takeover to the error for a state that is not kept.
@@ -203,7 +204,7 @@ impl Local {
             .filter(|_| view.compact_revision() > seen.past_begins().max(Revision::EMPTY))
         {
             next = add_archived(
-                &past,
+                (self, &past),
                 &seen,
                 &request,
                 (&mut versions, next),
@@ -296,13 +297,13 @@ impl Local {
             let (sight, ranges) = (seen.clone(), pieces(&range, seen.filter(), Direction::Ascending));
             let shows = move |key: &[u8]| sight.filter().is_none_or(|filter| filter.shows(key));
             let indexed = past.revisions(seen.view(), (ranges, shows), (seen.past_begins(), upto), limit);
-            if let Some(page) = from_archive(indexed, deadline).await? {
+            if let Some(page) = from_archive(self, indexed, deadline).await? {
                 return Ok(continued(page, archive));
             }
-            let oldest = from_archive(past.oldest(), deadline).await?;
+            let oldest = from_archive(self, past.oldest(), deadline).await?;
             archive = oldest.and(archive);
             if oldest.is_some_and(|(oldest, _)| oldest < upto) {
-                let replayed = from_archive(past.replayed(upto, Purpose::Read), deadline).await?;
+                let replayed = from_archive(self, past.replayed(upto, Purpose::Read), deadline).await?;
                 view = replayed.since(seen.past_begins());
             }
         }
@@ -365,7 +366,7 @@ impl Local {
 
 /// Continues a page of versions from memory in the archive, if it lacks any. Returns its next page.
 async fn add_archived(
-    past: &Past,
+    (local, past): (&Local, &Past),
     seen: &AuthorizedView,
     request: &HistoryRequest,
     (versions, next): (&mut Vec<Dated>, Option<Revision>),
@@ -403,7 +404,7 @@ async fn add_archived(
     let older = tokio::select! {
         biased; // the silence is measured from before the read
         () = past.silence(), if last.is_some() => None,
-        older = from_archive(past.history(view, &asked), deadline) => Some(older),
+        older = from_archive(local, past.history(view, &asked), deadline) => Some(older),
     };
     match older {
         Some(Ok(mut older)) => {
@@ -421,6 +422,7 @@ async fn add_archived(
 
 /// Waits for the archive, which continues to read after the deadline.
 async fn from_archive<T>(
+    local: &Local,
     read: impl Future<Output = Result<T, Error>>,
     deadline: Instant,
 ) -> Result<T, Error> {
@@ -428,6 +430,7 @@ async fn from_archive<T>(
     timeout_at(deadline, read)
         .await
         .unwrap_or_else(|_| Err(Error::new(ErrorKind::Timeout, message)))
+        .map_err(|error| local.service().error_for(local.caller(), error))
 }
 
 /// Returns the error for something older than the history of a view, which begins at `time`.

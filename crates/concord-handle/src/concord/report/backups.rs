@@ -32,6 +32,8 @@ pub struct BackupBody {
     product: String,
     /// The numbers of keys, leases and other objects in the backup, by kind.
     counts: BTreeMap<String, u64>,
+    /// The id of the key with which the stored file is encrypted. Null if it is plain. A download is always plain.
+    key_id: Option<String>,
 }
 
 impl From<BackupInfo> for BackupBody {
@@ -47,6 +49,7 @@ impl From<BackupInfo> for BackupBody {
             created_at: backup.created_at.get(),
             product: backup.product,
             counts: backup.counts,
+            key_id: backup.key_id,
         }
     }
 }

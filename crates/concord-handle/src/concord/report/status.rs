@@ -53,6 +53,8 @@ pub struct StatusAnswer {
     other_clusters: Vec<String>,
     /// The epoch in the cluster record. Null without `cluster.from_archive`.
     epoch: Option<u64>,
+    /// The id of the key with which this node encrypts backups. Null if it has none.
+    backup_key_id: Option<String>,
     /// Warnings for the operator.
     warnings: Vec<String>,
 }
@@ -220,6 +222,7 @@ pub(super) fn status(node: &LocalNode) -> Result<StatusAnswer, Error> {
             .map(|other| format!("{:032x}", other.cluster_id))
             .collect(),
         epoch: status.epoch.map(|epoch| epoch.epoch),
+        backup_key_id: node.service().backups().key_id(),
         warnings: status.warnings,
     })
 }

@@ -64,7 +64,9 @@ impl LocalNode {
         };
         let unready = trouble.or_else(|| status.unready.clone());
         match unready.or_else(loading).or_else(starting) {
-            Some(reason) => Readiness::NotReady { reason },
+            Some(reason) => Readiness::NotReady {
+                reason: self.service().reason_for(self.caller(), reason),
+            },
             None => Readiness::Ready,
         }
     }

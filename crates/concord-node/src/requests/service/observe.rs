@@ -129,9 +129,12 @@ impl Observed<'_> {
     /// Those of `outcome`, and `outcome_unknown` if the audit line could not be written and the settings require it.
     pub(super) async fn finish<T>(
         self,
-        outcome: Result<T, Error>,
+        mut outcome: Result<T, Error>,
         revision: impl FnOnce(&T) -> Option<Revision>,
     ) -> Result<T, Error> {
+        if let Err(error) = &mut outcome {
+            self.service.hide_paths(self.caller, error);
+        }
         let took = self.began.elapsed();
         self.service
             .report(self.caller, self.kind, took, self.span, &outcome);
@@ -218,9 +221,12 @@ impl ObservedRead<'_> {
     /// Those of `outcome`, and those of an audit line that could not be written.
     pub(super) async fn finish(
         self,
-        outcome: Result<AuthorizedView, Error>,
+        mut outcome: Result<AuthorizedView, Error>,
     ) -> Result<AuthorizedView, Error> {
         let (service, caller) = (self.service, self.caller);
+        if let Err(error) = &mut outcome {
+            service.hide_paths(caller, error);
+        }
         let line = service
             .audit
             .read(|| service.identified(caller), self.read, &outcome);

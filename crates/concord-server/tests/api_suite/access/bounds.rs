@@ -140,3 +140,42 @@ async fn an_ended_watch_and_a_foreign_web_page_are_audited() {
     assert_eq!(refused.await.unwrap().lines.len(), 1);
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn an_error_names_a_path_only_to_a_caller_who_may_read_the_status() {
+    let (dir, db) = open().await;
+    let viewer = db.create_token().role("viewer").await.unwrap();
+    let (viewer, acme) = (db.as_principal(viewer.secret.expose()), tenant(&db, "acme").await);
+    db.archived(put(&acme, "acme:k", "old").await).await.unwrap();
+    let (root, backups) = (dir.path().to_str().unwrap(), dir.path().join("backups"));
+    std::fs::rename(&backups, dir.path().join("away")).unwrap();
+    while std::fs::write(&backups, "no directory").is_err() {
+        drop(std::fs::remove_dir_all(&backups));
+    }
+    let unarchived = put(&acme, "acme:k", "newer").await;
+    for (caller, may_see) in [(&acme, false), (&viewer, true)] {
+        let error = caller.archived(unarchived).await.unwrap_err();
+        assert_eq!(
+            (error.kind(), error.message().contains(root)),
+            (ErrorKind::BackupFailed, may_see),
+            "{error}"
+        );
+    }
+    std::fs::rename(dir.path().join("log"), dir.path().join("moved")).unwrap();
+    db.health().await.unwrap();
+    for (caller, may_see) in [(&acme, false), (&viewer, true)] {
+        let error = caller
+            .wait_until_ready(std::time::Duration::ZERO)
+            .await
+            .unwrap_err();
+        assert_eq!(error.message().contains(root), may_see, "{error}");
+    }
+    let refused = acme.put("acme:k", "lost").await.unwrap_err();
+    assert!(
+        refused.kind() == ErrorKind::NotReady && !refused.message().contains(root),
+        "{refused}"
+    );
+    std::fs::rename(dir.path().join("moved"), dir.path().join("log")).unwrap();
+    db.health().await.unwrap();
+    drop(db.shutdown().await);
+}

@@ -8,9 +8,10 @@ use concord_raft::backup::{BackupFile, EncryptionKeys};
 use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
 use concord_remote::http::Request;
+use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use super::{described, place, storage};
+use super::{described, encryption, key_id, place, storage};
 use crate::error::CliError;
 use crate::output::progress::Progress;
 use crate::session::Session;
@@ -106,14 +107,43 @@ pub(super) async fn to(
         }
     };
     let (revision, bytes) = (backup.header().revision, backup.file_bytes());
+    let (key_id, mut described) = (key_id(&backup), described(&backup));
+    if let Some(described) = described.as_object_mut() {
+        described.insert("key_id".to_owned(), json!(key_id));
+    }
     let report = match session.out.is_json() {
-        true => described(&backup).to_string(),
-        false => format!("{}: revision {revision}, {bytes} bytes", name.display()),
+        true => described.to_string(),
+        false => format!(
+            "{}: revision {revision}, {bytes} bytes, {}",
+            name.display(),
+            encryption(key_id.as_deref())
+        ),
     };
+    if key_id.is_none()
+        && let Some(id) = key_of_cluster(session).await
+    {
+        session.out.hint(&format!(
+            "warning: this backup is plain, although the cluster encrypts its own with the key {id}. To encrypt it, use \
+             --encryption-key-file"
+        ))?;
+    }
     match destination {
         Destination::Output(_) => session.out.hint(&report),
         Destination::File(_) | Destination::Stream(_) => session.out.line(report),
     }
+}
+
+/// Returns the key with which a node encrypts. The backup is complete, so a failure only omits a warning.
+async fn key_of_cluster(session: &Session) -> Option<String> {
+    let answer = session.client.send(&Request::get("/api/v1/status")).await.ok()?;
+    Some(
+        answer
+            .data::<Value>()
+            .ok()?
+            .get("backup_key_id")?
+            .as_str()?
+            .to_owned(),
+    )
 }
 
 /// Downloads the answer into a file, encrypts it if there is a key, and verifies the file.

@@ -3,10 +3,11 @@
 use concord_core::Store;
 use concord_core::plural::counted;
 use concord_kv::interface::storage_in_words;
-use concord_raft::archive::{Archive, Mark, Point, Series};
+use concord_raft::archive::{Archive, Catalog, Mark, Point, Series};
+use concord_raft::backup::BackupFile;
 use serde_json::json;
 
-use super::storage;
+use super::{encryption, key_id, storage};
 use crate::args::Output;
 use crate::error::CliError;
 use crate::output::Out;
@@ -46,6 +47,7 @@ pub(super) fn archive(archive: &Archive, replays: bool, output: Output) -> Resul
         }
     }
     let (mut out, location, files) = (Out::new(output), archive.location(), verified.catalog.files());
+    let base = newest_base(archive, &verified.catalog);
     if output == Output::Json {
         let range = |(history, first, last)| json!({ "history": history, "first": first, "last": last });
         let span = |(history, first, end): (u64, Mark, Mark)| json!({ "history": history, "oldest": state(first), "newest": state(end) });
@@ -55,6 +57,7 @@ pub(super) fn archive(archive: &Archive, replays: bool, output: Output) -> Resul
             "location": location.to_string_lossy(),
             "cluster_id": format!("{:032x}", archive.cluster_id()),
             "files": files,
+            "newest_base": base.map(|base| json!({ "key_id": key_id(&base) })),
             "series": spans.into_iter().map(span).collect::<Vec<_>>(),
             "replays": proven.into_iter().map(proof).collect::<Vec<_>>(),
             "affected": affected.into_iter().map(range).collect::<Vec<_>>(),
@@ -63,11 +66,7 @@ pub(super) fn archive(archive: &Archive, replays: bool, output: Output) -> Resul
             "damaged": damaged,
         }))?;
     } else {
-        out.line(format!(
-            "{} is an archive of {}",
-            location.display(),
-            counted(files, "file")
-        ))?;
+        out.line(title(archive, files, base.as_ref()))?;
         for (history, first, end) in spans {
             out.line(span_line(history, first, end, &affected))?;
         }
@@ -83,6 +82,22 @@ pub(super) fn archive(archive: &Archive, replays: bool, output: Output) -> Resul
     out.flush()?;
     let (code, first) = ("corrupt", damaged.into_iter().chain(missing).next());
     first.map_or(Ok(()), |message| Err(CliError::Request { code, message }))
+}
+
+fn newest_base(archive: &Archive, catalog: &Catalog) -> Option<BackupFile> {
+    let bases = catalog.series().iter().flat_map(|series| &series.bases);
+    archive.open_base(bases.max_by_key(|base| base.mark.at)?).ok()
+}
+
+fn title(archive: &Archive, files: usize, newest_base: Option<&BackupFile>) -> String {
+    let base =
+        newest_base.map(|base| format!("; its newest base is {}", encryption(key_id(base).as_deref())));
+    let (location, files) = (archive.location(), counted(files, "file"));
+    format!(
+        "{} is an archive of {files}{}",
+        location.display(),
+        base.unwrap_or_default()
+    )
 }
 
 /// Returns the first and last revision of each range that depends on a damaged or missing file. A range ends before the
