@@ -201,3 +201,40 @@ async fn an_embedded_node_takes_its_key_from_the_environment() {
         .unwrap();
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn commands_say_what_is_plain_and_health_reads_the_key_file() {
+    let (dir, mut cluster) = (TempDir::new().unwrap(), Cluster::of(1));
+    let ((key, id), (other, _)) = (new_key(&dir, "key"), new_key(&dir, "other"));
+    let (node, place, file) = (cluster.node(1), within(&dir, "place"), within(&dir, "a.backup"));
+    node.settings(&settings(&place, Some(&key)));
+    node.start();
+    ready(node).await;
+    let encrypted = format!("encrypted with the key {id}");
+    assert!(ok(node, &["backup", "create"]).contains(&encrypted));
+    assert!(ok(node, &["backup", "list"]).contains(&id));
+    for (flags, words, warns) in [(&[][..], "plain", true), (&[FLAG, &key], &encrypted, false)] {
+        let made = run(node, &[&["backup", "create", "--to", &file], flags].concat());
+        assert!(
+            stdout(&made).contains(words) && stderr(&made).contains(&id) == warns,
+            "{made:?}"
+        );
+        says(&key, &["backup", "verify", &file], 0, words);
+        let json: Value =
+            serde_json::from_str(&here(&key, &["backup", "verify", &file, "-o", "json"]).1).unwrap();
+        assert_eq!(json.get("key_id").map(Value::is_null), Some(warns));
+    }
+
+    let saved = format!("{place}/key");
+    fs::rename(&key, &saved).unwrap();
+    health_says(node, "would not start again").await;
+    fs::rename(&other, &key).unwrap();
+    health_says(
+        node,
+        &format!("uses the key {id}, which its key file no longer has"),
+    )
+    .await;
+    assert_eq!(run(node, &["health"]).status.code(), Some(1));
+    restart(node, &settings(&place, Some(&saved))).await;
+    health_says(node, "has its key file among its backups").await;
+}

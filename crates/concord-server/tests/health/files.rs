@@ -144,9 +144,11 @@ async fn a_node_replaces_a_lost_identity_snapshot_or_scheduled_backup() {
     assert!(scene.restores(&paths(&place, ".backup")[1]));
     assert_eq!(paths(&scene.path("node-1/snapshots"), ".snap").len(), 1);
 
+    // A job that moves every backup away gets no further one in this interval.
     fs::remove_dir_all(&place).unwrap();
-    assert!(within(PATIENCE, async || is_ok(&scene).await).await);
-    assert!(scene.restores(&paths(&place, ".backup")[0]));
+    let waits = async || !is_ok(&scene).await && scene.node(1).log().contains("only once in each interval");
+    assert!(within(PATIENCE, waits).await);
+    assert_eq!(paths(&place, ".backup"), [""; 0]);
     scene.restart(1);
     assert!(scene.accepts(1, &Request::get("/api/v1/kv/kept"), PATIENCE).await);
 }
@@ -337,4 +339,23 @@ pub(super) async fn encryption(line: Line) -> Verified {
         repair: async |scene: &mut Scene| scene.restart_with(1, &with_key(scene, "key")).await,
     };
     line.verify(&mut scene, row).await
+}
+
+#[tokio::test]
+async fn a_renamed_working_directory_loses_no_file() {
+    let mut scene = Scene::of(1);
+    let (before, after) = (scene.path("before"), scene.path("after"));
+    fs::create_dir(&before).unwrap();
+    let (usual, mut command) = (scene.node(1).command(), concord());
+    // The first three are `start --data-dir DIR`.
+    command.args(["start", "--data-dir", "data"]);
+    command.args(usual.get_args().skip(3)).current_dir(&before);
+    scene.cluster.node(1).start_as(command);
+    ready(scene.node(1)).await;
+    fs::rename(&before, &after).unwrap();
+    Line("files").becomes(&scene, ("ok", "")).await;
+    fs::rename(format!("{after}/data"), format!("{after}/moved")).unwrap();
+    Line("files")
+        .becomes(&scene, ("degraded", "has lost its log"))
+        .await;
 }

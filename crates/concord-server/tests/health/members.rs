@@ -356,3 +356,24 @@ pub(super) async fn endpoints(line: Line) -> Verified {
     line.verify(&mut Endpoints([first.to_string(), alias.clone()]), row)
         .await
 }
+
+#[tokio::test]
+async fn the_command_prints_the_cause_first_and_once() {
+    let mut scene = Scene::of(3).start(|_, _| String::new()).await;
+    for (killed, cause) in [(3, "degraded     members"), (2, "unavailable  quorum")] {
+        scene.cluster.node(killed).kill();
+        let print = || String::from_utf8(scene.run(&["health"]).stdout).unwrap();
+        let is_short = async || {
+            let text = print();
+            text.starts_with(cause)
+                && text.matches("node 3").count() == 1
+                && text.matches("could not run").count() == 1
+                && !text.contains("not checked")
+                && !text.contains("release")
+        };
+        assert!(within(PATIENCE, is_short).await, "{}", print());
+        let json: Value = serde_json::from_slice(&scene.run(&["health", "-o", "json"]).stdout).unwrap();
+        let mut findings = json["findings"].as_array().unwrap().iter();
+        assert!(findings.any(|found| found["check"] == "disk" && found["secondary"] == true));
+    }
+}

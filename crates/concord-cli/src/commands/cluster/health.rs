@@ -11,6 +11,9 @@ use crate::escape::shown;
 use crate::output::Out;
 use crate::session::Session;
 
+/// The levels, in the order of the output.
+const LEVELS: [&str; 4] = ["unavailable", "degraded", "warning", "ok"];
+
 #[derive(Debug, Deserialize, Serialize)]
 struct Health {
     state: String,
@@ -19,13 +22,16 @@ struct Health {
     findings: Vec<Finding>,
 }
 
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 struct Finding {
     check: String,
     level: String,
     node_id: Option<u64>,
     message: String,
     advice: Option<String>,
+    /// Release 0.5 does not send it.
+    #[serde(default)]
+    secondary: bool,
 }
 
 /// `concord health`
@@ -70,7 +76,17 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
         .ok_or_else(|| CliError::Usage("there is no endpoint".to_owned()))?;
     let mut health = health?;
     let (endpoints, findings) = (answers.len() + 1, health.findings.len());
+    let is_silent = |found: &&Finding| found.check == "members" && found.message.contains("does not answer");
+    let silent = health.findings.iter().filter(is_silent).count();
+    let is_unreachable =
+        |answer: &Result<_, CliError>| answer.as_ref().is_err_and(|it| it.code() == "unreachable");
+    let unreachable = answers
+        .as_slice()
+        .iter()
+        .filter(|(_, answer)| is_unreachable(answer));
+    let is_explained = unreachable.count() <= silent;
     for (endpoint, answer) in answers {
+        let secondary = is_explained && is_unreachable(&answer);
         let (level, message, advice) = match answer {
             // The check of the members shows whether its node is down, and whether that node votes.
             Err(error) => (
@@ -99,6 +115,7 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
             node_id: None,
             message,
             advice: Some(advice.to_owned()),
+            secondary,
         });
     }
     if endpoints > 1 && health.findings.len() == findings {
@@ -108,6 +125,7 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
             node_id: None,
             message: format!("all {endpoints} endpoints answer, and none belongs to another cluster"),
             advice: None,
+            secondary: false,
         });
     }
     Ok(health)
@@ -119,7 +137,7 @@ fn print(out: &mut Out, health: &Health) -> Result<(), CliError> {
         return out.flush();
     }
     // A table would cut long messages.
-    for found in &health.findings {
+    for found in causes_first(&health.findings) {
         out.line(shown(&format!(
             "{:<12} {:<13} {}",
             found.level, found.check, found.message
@@ -134,6 +152,33 @@ fn print(out: &mut Out, health: &Health) -> Result<(), CliError> {
     };
     out.line(format!("the cluster is {state}"))?;
     out.flush()
+}
+
+/// Returns the findings with the most serious first, and one finding for all that only follow from others.
+fn causes_first(findings: &[Finding]) -> Vec<Finding> {
+    let (mut secondary, mut shown): (Vec<_>, Vec<_>) =
+        findings.iter().cloned().partition(|found| found.secondary);
+    secondary.retain(|found| shown.iter().all(|other| other.check != found.check));
+    let mut checks: Vec<&str> = secondary.iter().map(|found| found.check.as_str()).collect();
+    checks.dedup();
+    if !checks.is_empty() {
+        // Most advice only points to the cause. No other finding names an older release that answers.
+        let advice = secondary.iter().filter(|found| found.check != "endpoints");
+        let mut advice = advice.filter_map(|found| found.advice.clone());
+        shown.push(Finding {
+            check: "incomplete".to_owned(),
+            level: "warning".to_owned(),
+            node_id: None,
+            message: format!(
+                "these checks could not run on every member: {}",
+                checks.join(", ")
+            ),
+            advice: advice.find(|advice| !advice.starts_with("see the check")),
+            secondary: true,
+        });
+    }
+    shown.sort_by_key(|found| LEVELS.iter().position(|level| *level == found.level));
+    shown
 }
 
 #[cfg(test)]

@@ -46,6 +46,8 @@ struct HealthFinding {
     message: String,
     /// What to do. Null if the level is `ok`.
     advice: Option<String>,
+    /// Whether it only follows from a member that gives no result, or from a lost quorum.
+    secondary: bool,
 }
 
 pub(super) fn answer(health: Health) -> ClusterHealth {
@@ -55,6 +57,7 @@ pub(super) fn answer(health: Health) -> ClusterHealth {
         node_id: found.node_id.map(NodeId::get),
         message: found.message,
         advice: found.advice,
+        secondary: found.is_secondary,
     });
     let members = health.members.iter().map(|member| MemberFigures {
         node_id: member.node_id.get(),

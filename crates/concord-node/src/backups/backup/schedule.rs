@@ -2,7 +2,8 @@
 //!
 //! The age of the cluster's newest backup in the directory or bucket decides, not the uptime of this process. Therefore
 //! restarts and changes of the leader neither skip a backup nor create an extra one. A health check that finds the newest
-//! backup deleted or damaged makes the schedule look again at once.
+//! backup deleted or damaged makes the schedule look again at once. It replaces such a backup at most once in each
+//! interval, because a job may move every backup away.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -36,13 +37,7 @@ pub(crate) fn schedule(concord: &LocalNode, config: &BackupConfig) {
         count: config.keep_count,
         days: config.keep_days,
     };
-    let schedule = Schedule {
-        every,
-        keep,
-        due: Instant::now(),
-        failures: 0,
-        newest: None,
-    };
+    let schedule = Schedule::new(every, keep);
     // A weak reference: the schedule does not keep the node running.
     let node = concord.downgrade();
     let stopped = concord.service().node().stopped();
@@ -81,9 +76,25 @@ struct Schedule {
     failures: u32,
     /// The time of the backup from which `due` was calculated.
     newest: Option<Timestamp>,
+    /// Whether the next backup replaces one that was lost before its interval had ended.
+    is_replacing: bool,
+    /// When the last such replacement began.
+    replaced_at: Option<Instant>,
 }
 
 impl Schedule {
+    fn new(every: Duration, keep: KeepBackups) -> Self {
+        Self {
+            every,
+            keep,
+            due: Instant::now(),
+            failures: 0,
+            newest: None,
+            is_replacing: false,
+            replaced_at: None,
+        }
+    }
+
     async fn run(mut self, node: WeakNode, mut stopped: watch::Receiver<Option<StopReason>>) {
         let look = LOOK.min(self.every);
         loop {
@@ -126,6 +137,7 @@ impl Schedule {
     /// Creates a backup if one is due. Returns the time until the next check.
     async fn perform(&mut self, concord: &LocalNode) -> Result<Duration, Error> {
         let (began, known) = (Instant::now(), self.newest.take());
+        self.is_replacing |= known.is_some_and(|known| !self.left(known, OsClock.now()).is_zero());
         let newest = match concord.find_newest_backup().await {
             Ok(newest) => newest.created_at,
             Err(error) => {
@@ -134,18 +146,27 @@ impl Schedule {
             }
         };
         if newest < known {
-            tracing::warn!("the newest backup was deleted or is damaged");
+            tracing::warn!("the newest backup was deleted, moved or is damaged");
         }
         if let Some(newest) = newest {
             let left = self.left(newest, OsClock.now());
             if !left.is_zero() {
-                self.newest = Some(newest);
+                (self.newest, self.is_replacing) = (Some(newest), false);
                 return Ok(left);
             }
+        }
+        let left = self
+            .replaced_at
+            .and_then(|at| self.every.checked_sub(at.elapsed()));
+        if let Some(left) = left {
+            tracing::warn!(next_in = ?left, "a lost backup is replaced only once in each interval");
+            self.is_replacing = false;
+            return Ok(left);
         }
         let made = Backups::of(Some(concord)).create().await?;
         tracing::info!(name = made.name, revision = %made.revision, "created a scheduled backup");
         self.newest = Some(made.created_at);
+        self.replaced_at = std::mem::take(&mut self.is_replacing).then_some(began);
         self.clean_up(concord).await;
         Ok(self.left(made.created_at, OsClock.now()))
     }
@@ -188,13 +209,7 @@ mod tests {
 
     #[test]
     fn the_duration_of_a_backup_does_not_delay_the_next_one() {
-        let schedule = Schedule {
-            every: Duration::from_secs(8),
-            keep: KeepBackups::default(),
-            due: Instant::now(),
-            failures: 0,
-            newest: None,
-        };
+        let schedule = Schedule::new(Duration::from_secs(8), KeepBackups::default());
         let left = |now| {
             schedule
                 .left(Timestamp::new(10_000), Timestamp::new(now))
@@ -206,13 +221,7 @@ mod tests {
     #[test]
     fn a_failed_backup_is_tried_again_soon_and_then_less_and_less_often() {
         let pauses = |every: u64| {
-            let mut schedule = Schedule {
-                every: Duration::from_secs(every),
-                keep: KeepBackups::default(),
-                due: Instant::now(),
-                failures: 0,
-                newest: None,
-            };
+            let mut schedule = Schedule::new(Duration::from_secs(every), KeepBackups::default());
             [(); 9].map(|()| schedule.pause().as_secs())
         };
         assert_eq!(pauses(86_400), [5, 10, 20, 40, 80, 160, 320, 600, 600]);

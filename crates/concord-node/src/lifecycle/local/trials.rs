@@ -23,6 +23,7 @@ pub(crate) struct TrialRuns {
     pub(crate) certificates: Runs,
     pub(crate) backups: Runs,
     pub(crate) keys: Runs,
+    pub(crate) key_file: Runs,
     pub(crate) archive: Runs,
     pub(crate) record: Runs,
     /// The highest level of each check, from 0 for `ok`, while this node checks the cluster regularly.

@@ -88,6 +88,8 @@ pub struct HealthFinding {
     pub message: String,
     /// What to do. `None` if the level is [`HealthLevel::Ok`].
     pub advice: Option<String>,
+    /// Whether it only follows from a member that gives no result, or from a lost quorum.
+    pub is_secondary: bool,
 }
 
 /// The health of a cluster, as one of its nodes sees it.

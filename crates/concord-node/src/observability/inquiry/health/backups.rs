@@ -47,7 +47,8 @@ impl Cluster {
             check.add(
                 Warning,
                 message.clone(),
-                "the leader now makes one: ask again, and read its log if this lasts",
+                "ask again, or run `concord backup create`: the leader replaces a lost backup only once in each \
+                 interval. A job that takes backups away should copy them instead",
             );
         }
         check.or_ok(message);
@@ -68,7 +69,10 @@ impl Cluster {
                     );
                 }
                 Some(Ok(Some(damage))) => {
-                    let advice = "create a new backup, and check the disk or bucket";
+                    let advice = match trials.encryption.is_refused() {
+                        true => "see the check encryption",
+                        false => "create a new backup, and check the disk or bucket",
+                    };
                     check.add_of(
                         member,
                         Warning,

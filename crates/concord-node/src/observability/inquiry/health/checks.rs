@@ -13,6 +13,7 @@ use concord_raft::inquiry::InquiryError;
 use super::HealthLevel::{self, Warning};
 use super::{HealthFinding, OtherCluster, Recovery, Trials, Vitals};
 use crate::lifecycle::local::comparisons::Comparison;
+use crate::observability::inquiry::UNKNOWN_QUESTION;
 
 /// How many members a finding names as not checked.
 const UNCHECKED_NAMED_MAX: usize = 8;
@@ -71,7 +72,21 @@ impl Check {
             node_id: None,
             message,
             advice: (!advice.is_empty()).then(|| advice.to_owned()),
+            is_secondary: false,
         });
+    }
+
+    /// Says that the check could not run, for a cause that another check names.
+    pub(super) fn skip(&mut self, message: String, advice: &str) {
+        self.add(Warning, message, advice);
+        self.mark_secondary();
+    }
+
+    /// Marks the last finding as a consequence of another one.
+    pub(super) fn mark_secondary(&mut self) {
+        if let Some(added) = self.found.last_mut() {
+            added.is_secondary = true;
+        }
     }
 
     /// Adds a problem of a member. The cluster does not depend on one without a vote, so that is at most a warning.
@@ -106,19 +121,18 @@ impl Check {
     }
 
     /// Records that the check could not run on these members. One of them may also have a subject that the others lack.
-    fn mark_unchecked(&mut self, members: &str) {
-        let advice = "see the check members; an older release needs an upgrade";
+    fn mark_unchecked(&mut self, members: &str, advice: &str) {
         for found in self
             .found
             .iter_mut()
             .filter(|found| found.level == HealthLevel::Ok)
         {
-            found.level = Warning;
+            (found.level, found.is_secondary) = (Warning, true);
             found.message = format!("{}; not checked on {members}", found.message);
             found.advice = Some(advice.to_owned());
         }
         if self.found.is_empty() && !self.is_omitted {
-            self.add(Warning, format!("not checked on {members}"), advice);
+            self.skip(format!("not checked on {members}"), advice);
         }
     }
 
@@ -192,15 +206,29 @@ impl HealthFinding {
 impl Cluster {
     /// Runs all checks. A check has no finding only if the cluster is known not to have its subject.
     pub(super) fn findings(&self) -> Vec<HealthFinding> {
+        let advice = self.unchecked_advice();
         let run = |(name, needs, evaluate): (&'static str, &[Answer], Evaluate)| {
             let mut check = Check::new(name);
             evaluate(self, &mut check);
             if let Some(members) = self.unchecked(needs) {
-                check.mark_unchecked(&members);
+                check.mark_unchecked(&members, &advice);
             }
             check.found
         };
         CHECKS.into_iter().flat_map(run).collect()
+    }
+
+    /// Returns what to do about the members that have not given all answers.
+    pub(super) fn unchecked_advice(&self) -> String {
+        let mut trials = self.trials.iter();
+        match trials.find(|(_, answer)| answer.as_ref().is_err_and(is_older)) {
+            Some((member, _)) => format!(
+                "finish the upgrade: node {} runs an older release",
+                member.node_id
+            ),
+            None if self.answered().count() < self.members.len() => "see the check members".to_owned(),
+            None => "ask again; if this lasts, check the load and the network of the members".to_owned(),
+        }
     }
 
     /// Names the members that have not given what a check needs.
@@ -236,6 +264,15 @@ impl Cluster {
     pub(super) fn trials_of(&self, id: NodeId) -> Option<&Trials> {
         self.tried()
             .find_map(|(member, trials)| (member.node_id == id).then_some(trials))
+    }
+}
+
+/// Returns whether a member has not answered because its release does not know the question.
+pub(super) fn is_older(error: &InquiryError) -> bool {
+    match error {
+        InquiryError::Older => true,
+        InquiryError::Refused(reason) => reason.contains(UNKNOWN_QUESTION),
+        InquiryError::Silent(_) => false,
     }
 }
 

@@ -1,19 +1,25 @@
-//! The check `encryption`: whether all members have the keys of the backups, and whether plain files remain.
+//! The check `encryption`: whether all members have the keys of the backups, also after a restart, and whether plain
+//! files remain.
 
 use std::collections::BTreeSet;
 
 use concord_core::plural::counted;
+use concord_core::wire::{DecodeError, Input, Wire};
 use concord_core::wire_structs;
 use concord_raft::inquiry::InquiryError;
 use concord_raft::{MemberStatus, StorageError};
 
 use super::HealthLevel::{Degraded, Warning};
-use super::checks::{Check, Cluster};
-use super::trials::{Trials, Tried, blocking};
+use super::checks::{Check, Cluster, is_older};
+use super::trials::{ALWAYS, Trials, Tried, blocking};
+use crate::backups::key_file;
 use crate::lifecycle::local::LocalNode;
-use crate::observability::inquiry::UNKNOWN_QUESTION;
+use crate::lifecycle::local::trials::Runs;
 
-const SAME_FILE: &str = "give every node the same backup.encryption_key_file, and restart it";
+const SAME_KEYS: &str = "give every node the same encryption keys, and restart it";
+const SAVE_FIRST: &str = "do not restart it yet: its memory may have the only copy of the key. Put the key file back. If the \
+                          key is lost, save a plain backup with `concord backup create --to FILE`, and see \"A wrong or \
+                          lost key\" in docs/operations/encryption.md";
 
 /// The answer of one member. Keys appear only as their ids.
 #[derive(Clone, Debug, Default)]
@@ -34,6 +40,57 @@ wire_structs! {
     Encryption { keys, refusal, plain, used, doubt }
 }
 
+/// What a member finds in its key file now.
+#[derive(Clone, Debug, Default)]
+pub(super) enum KeyFile {
+    /// Its keys come from no file, or it has none.
+    #[default]
+    Absent,
+    /// The ids of the keys, and whether the file is in the directory of the backups.
+    Read(Tried<(Vec<String>, bool)>),
+    /// Release 0.5 does not read the file.
+    Unreported,
+}
+
+/// It ends the answer of a member, so that release 0.5 ignores it.
+impl Wire for KeyFile {
+    fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Absent => None::<()>.write(out),
+            Self::Read(found) => Some(found.clone()).write(out),
+            Self::Unreported => {}
+        }
+    }
+
+    fn read(input: &mut Input<'_>) -> Result<Self, DecodeError> {
+        if input.end().is_ok() {
+            return Ok(Self::Unreported);
+        }
+        Ok(Option::read(input)?.map_or(Self::Absent, Self::Read))
+    }
+}
+
+impl KeyFile {
+    /// Reads the key file of this node as a start would.
+    pub(super) async fn of(node: &LocalNode, runs: &Runs) -> Self {
+        let backups = node.service().backups();
+        let Some(path) = backups.key_file.clone() else {
+            return Self::Absent;
+        };
+        let location = backups.repository.location().to_owned();
+        let probe = blocking(move || {
+            let keys = key_file::read(&path).map_err(|error| error.to_string())?;
+            let real = path.canonicalize().ok().zip(location.canonicalize().ok());
+            let is_among_backups = real.is_some_and(|(file, location)| file.starts_with(location));
+            Ok((
+                keys.ids().iter().map(ToString::to_string).collect(),
+                is_among_backups,
+            ))
+        });
+        Self::Read(runs.run(ALWAYS, probe).await)
+    }
+}
+
 /// Reads the marks and the headers in the place of this node. Returns why the node may not write there.
 pub(super) fn examine(node: &LocalNode) -> impl Future<Output = Result<Option<String>, String>> + use<> {
     let repository = node.service().backups().repository.clone();
@@ -51,6 +108,11 @@ pub(super) fn examine(node: &LocalNode) -> impl Future<Output = Result<Option<St
 }
 
 impl Encryption {
+    /// Returns whether the node lacks the key of its location.
+    pub(super) const fn is_refused(&self) -> bool {
+        self.refusal.is_some()
+    }
+
     /// Returns the answer of this node. The examination of a large place continues after it.
     pub(super) fn of(node: &LocalNode, examined: Tried<Option<String>>) -> Self {
         let repository = &node.service().backups().repository;
@@ -84,8 +146,7 @@ fn check_members(members: &[(MemberStatus, Result<Trials, InquiryError>)], check
             .iter()
             .filter_map(|(_, answer)| Some(&answer.as_ref().ok()?.encryption))
     };
-    let writing: BTreeSet<&String> = answers().filter_map(|answer| answer.keys.first()).collect();
-    if writing.is_empty() && answers().all(|answer| answer.refusal.is_none()) {
+    if answers().all(|answer| answer.keys.is_empty() && answer.refusal.is_none()) {
         // Another node may have marked the place as encrypted.
         for (member, answer) in members {
             if let Some(doubt) = answer
@@ -99,14 +160,18 @@ fn check_members(members: &[(MemberStatus, Result<Trials, InquiryError>)], check
         }
         return;
     }
+    let writing = writing_keys(answers());
     for (member, answer) in members {
         match answer {
-            Ok(answer) => check_member(check, member, &answer.encryption, &writing),
+            Ok(answer) => {
+                check_key_file(check, member, answer);
+                check_member(check, member, &answer.encryption, &writing);
+            }
             Err(error) if is_older(error) => check.add_of(
                 member,
                 Degraded,
                 "runs a release without encryption, and can write plain backups",
-                "upgrade it, and give it the key file",
+                "upgrade it, and give it the keys",
             ),
             // The check `members` reports it.
             Err(_) => {}
@@ -123,22 +188,73 @@ fn check_members(members: &[(MemberStatus, Result<Trials, InquiryError>)], check
     });
 }
 
+/// Returns the keys that every member needs, because others encrypt with them. The key of a member that may not write,
+/// or that lacks the key of most members, is a fault of that member alone.
+fn writing_keys<'a>(answers: impl Iterator<Item = &'a Encryption>) -> BTreeSet<&'a String> {
+    let writers: Vec<&[String]> = answers
+        .filter(|answer| answer.refusal.is_none() && !answer.keys.is_empty())
+        .map(|answer| answer.keys.as_slice())
+        .collect();
+    let firsts = || writers.iter().filter_map(|keys| keys.first());
+    let usual = firsts().find(|id| firsts().filter(|other| other == id).count() * 2 > writers.len());
+    let agreeing = writers
+        .iter()
+        .filter(|keys| usual.is_none_or(|id| keys.contains(id)));
+    agreeing.filter_map(|keys| keys.first()).collect()
+}
+
+/// The file may have further keys, or lack one that no file needs: both are steps of a change of the key.
+fn check_key_file(check: &mut Check, member: &MemberStatus, answer: &Trials) {
+    let Encryption { keys, used, .. } = &answer.encryption;
+    let found = match &answer.key_file {
+        KeyFile::Read(found) => check.finished(member, found.as_ref()),
+        KeyFile::Unreported if !keys.is_empty() => {
+            let message = "runs an older release, which does not check its key file";
+            return check.add_of(member, Warning, message, "finish the upgrade");
+        }
+        KeyFile::Absent | KeyFile::Unreported => None,
+    };
+    match found {
+        Some(Ok((in_file, is_among_backups))) => {
+            let is_needed = |id: &&String| keys.first() == Some(id) || used.iter().any(|(it, _)| it == *id);
+            // A node that may not write has the wrong key, so another one in its file is the repair.
+            let own = keys.iter().filter(|_| !answer.encryption.is_refused());
+            for id in own.filter(is_needed).filter(|id| !in_file.contains(id)) {
+                let message = format!("uses the key {id}, which its key file no longer has");
+                check.add_of(member, Degraded, &message, SAVE_FIRST);
+            }
+            if *is_among_backups {
+                let message = "has its key file among its backups, so each copy of them has the key";
+                let advice = "move the key file out of backup.dir, and restart the node with the new path";
+                check.add_of(member, Warning, message, advice);
+            }
+        }
+        Some(Err(error)) => check.add_of(
+            member,
+            Degraded,
+            &format!("would not start again: {error}"),
+            SAVE_FIRST,
+        ),
+        None => {}
+    }
+}
+
 fn check_member(check: &mut Check, member: &MemberStatus, answer: &Encryption, writing: &BTreeSet<&String>) {
     if let Some(refusal) = &answer.refusal {
         return check.add_of(
             member,
             Degraded,
             &format!("cannot write backups: {refusal}"),
-            SAME_FILE,
+            SAME_KEYS,
         );
     }
     if answer.keys.is_empty() {
         let message = "has no encryption key, and writes plain files until its place has an encrypted one";
-        return check.add_of(member, Warning, message, SAME_FILE);
+        return check.add_of(member, Warning, message, SAME_KEYS);
     }
     for id in writing.iter().filter(|id| !answer.keys.contains(id)) {
         let message = format!("lacks the key {id}, with which another member encrypts");
-        check.add_of(member, Warning, &message, SAME_FILE);
+        check.add_of(member, Warning, &message, SAME_KEYS);
     }
     for (id, count) in answer.used.iter().filter(|(id, _)| !answer.keys.contains(id)) {
         let message = format!("cannot read {} with the key {id}", counted(count, "file"));
@@ -146,7 +262,7 @@ fn check_member(check: &mut Check, member: &MemberStatus, answer: &Encryption, w
             member,
             Warning,
             &message,
-            "add that key to the key file, and restart the node",
+            "add that key to its keys, and restart it",
         );
     }
     if let Some((count, example)) = &answer.plain {
@@ -163,19 +279,12 @@ fn check_member(check: &mut Check, member: &MemberStatus, answer: &Encryption, w
     }
 }
 
-fn is_older(error: &InquiryError) -> bool {
-    match error {
-        InquiryError::Older => true,
-        InquiryError::Refused(reason) => reason.contains(UNKNOWN_QUESTION),
-        InquiryError::Silent(_) => false,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use concord_core::ids::NodeId;
 
     use super::*;
+    use crate::observability::inquiry::UNKNOWN_QUESTION;
 
     fn with(keys: &[&str]) -> Result<Trials, InquiryError> {
         let encryption = Encryption {
@@ -214,5 +323,46 @@ mod tests {
                 "degraded: node 4 runs a release without encryption, and can write plain backups",
             ]
         );
+    }
+
+    #[test]
+    fn only_the_member_with_the_wrong_key_is_named() {
+        assert_eq!(
+            said(vec![with(&["a"]), with(&["a"]), with(&["x"])]),
+            ["warning: node 3 lacks the key a, with which another member encrypts"]
+        );
+        let mut refused = with(&["x"]);
+        refused.as_mut().unwrap().encryption.refusal = Some("marked".to_owned());
+        assert_eq!(
+            said(vec![with(&["a"]), refused]),
+            ["degraded: node 2 cannot write backups: marked"]
+        );
+    }
+
+    #[test]
+    fn a_key_file_must_have_the_first_key_and_those_of_stored_files() {
+        for (in_file, used, lost) in [
+            (&["c", "b", "a"][..], "b", None),
+            (&["a"], "a", None),
+            (&["a"], "b", Some("b")),
+            (&["b"], "b", Some("a")),
+        ] {
+            let mut answer = with(&["a", "b"]).unwrap();
+            let in_file = in_file.iter().map(ToString::to_string).collect();
+            answer.key_file = KeyFile::Read(Some(Ok((in_file, false))));
+            answer.encryption.used = vec![(used.to_owned(), 1)];
+            let expected = lost.map_or("ok".to_owned(), |id| {
+                format!("degraded: node 1 uses the key {id},")
+            });
+            let said = said(vec![Ok(answer)]);
+            assert!(said.len() == 1 && said[0].starts_with(&expected), "{said:?}");
+        }
+    }
+
+    #[test]
+    fn an_answer_without_a_key_file_at_its_end_is_read_and_is_not_ok() {
+        let bytes = with(&["a"]).unwrap().to_wire();
+        let released = Trials::from_wire(&bytes.slice(..bytes.len() - 1)).unwrap();
+        assert!(said(vec![Ok(released)])[0].starts_with("warning: node 1 runs an older release"));
     }
 }

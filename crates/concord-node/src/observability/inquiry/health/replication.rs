@@ -11,6 +11,8 @@ use super::HealthLevel::{Degraded, Unavailable, Warning};
 use super::checks::{Check, Cluster, length};
 
 const RECOVER: &str = "start the missing voters, or repair the network; if they are lost for good, run `concord cluster recover`";
+/// How the reasons begin for which every member without a quorum is not ready. Members send only the text.
+const LEADERLESS: [&str; 2] = ["this node knows no leader", "this node leads, but no majority"];
 const LAG_ENTRIES_MAX: u64 = 10_000;
 /// The age at which a comparison no longer counts. One is due every five minutes.
 const COMPARISON_AGE_MAX: Duration = Duration::from_secs(15 * 60);
@@ -111,7 +113,10 @@ impl Cluster {
             Some(Ok(_)) | None => check.add(
                 Warning,
                 format!("node {leader} leads; {count}, but no commit was tried"),
-                "ask again; the leader must answer, have free disk space, and run this release",
+                &match is_full {
+                    true => "see the check disk".to_owned(),
+                    false => self.unchecked_advice(),
+                },
             ),
         }
         if let Some(wanted) = self.voters_wanted.filter(|wanted| all < usize::from(*wanted)) {
@@ -204,6 +209,9 @@ impl Cluster {
                 Ok(Some(reason)) => {
                     let advice = "if this lasts, read its log";
                     check.add_of(member, Degraded, &format!("is not ready: {reason}"), advice);
+                    if self.lacks_quorum() && LEADERLESS.iter().any(|words| reason.starts_with(words)) {
+                        check.mark_secondary();
+                    }
                 }
                 Err(InquiryError::Silent(reason)) => {
                     let advice = match member.voter {
@@ -237,8 +245,7 @@ impl Cluster {
             .answered()
             .find(|(member, _)| Some(member.node_id) == self.leader);
         let Some((_, leader)) = leader else {
-            return check.add(
-                Warning,
+            return check.skip(
                 "not checked: no leader answers".to_owned(),
                 "see the check quorum",
             );
@@ -276,11 +283,7 @@ impl Cluster {
             Some(Ok(None)) | None => Some("no commit was tried"),
         };
         if let Some(obstacle) = obstacle {
-            check.add(
-                Warning,
-                format!("not checked: {obstacle}"),
-                "see the check quorum",
-            );
+            check.skip(format!("not checked: {obstacle}"), "see the check quorum");
         }
         let most = lags.map(|(_, lag)| lag).max().unwrap_or(0);
         check.or_ok(format!(
@@ -295,12 +298,14 @@ impl Cluster {
         }
         if self.comparison.is_none() && self.lacks_quorum() {
             let message = "not checked: a comparison needs a quorum".to_owned();
-            return check.add(Warning, message, "see the check quorum");
+            return check.skip(message, "see the check quorum");
         }
         let Some(found) = &self.comparison else {
             let message = format!("node {} has not compared the states of the members yet", self.own);
-            let advice = "ask again in a minute; the leader and most voters must run release 0.4.0 or later";
-            return check.add(Warning, message, advice);
+            return match self.tried().count() < self.members.len() {
+                true => check.skip(message, &self.unchecked_advice()),
+                false => check.add(Warning, message, "ask again in a minute"),
+            };
         };
         let age = length(u64::try_from(found.began.elapsed().as_millis()).unwrap_or(u64::MAX));
         let when = format!("at log entry {}, {age} ago", found.index);
@@ -327,7 +332,10 @@ impl Cluster {
         let is_compared =
             |member: &MemberStatus| found.checksums().any(|(one, _)| one.node_id == member.node_id);
         let is_complete = self.members.iter().all(|(member, _)| is_compared(member));
-        if check.found.is_empty() && (!is_complete || found.began.elapsed() > COMPARISON_AGE_MAX) {
+        let lacks_only_silent = !is_complete && self.answered().all(|(member, _)| is_compared(member));
+        if check.found.is_empty() && (lacks_only_silent || (!is_complete && self.lacks_quorum())) {
+            check.skip(message.clone(), "see the check members");
+        } else if check.found.is_empty() && (!is_complete || found.began.elapsed() > COMPARISON_AGE_MAX) {
             check.add(
                 Warning,
                 message.clone(),

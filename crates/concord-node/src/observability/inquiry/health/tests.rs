@@ -409,13 +409,7 @@ fn the_advice_fits_deleted_backups_too() {
         .findings()
         .into_iter()
         .find(|found| found.check == "backups");
-    assert!(
-        found
-            .unwrap()
-            .advice
-            .unwrap()
-            .starts_with("the leader now makes one")
-    );
+    assert!(found.unwrap().advice.unwrap().contains("replaces a lost backup"));
 }
 
 #[test]
@@ -452,4 +446,25 @@ fn only_a_voter_that_passes_its_trials_may_replace_another_one() {
             .for_each(|id| trials_of(cluster, id).has_lost_log = true)
     });
     assert_eq!(lost, [("quorum", Unavailable, 0)]);
+}
+
+#[test]
+fn a_silent_member_is_the_only_primary_finding_and_no_release_is_blamed() {
+    let findings = |error: InquiryError, has_vitals: bool| {
+        let mut cluster = healthy();
+        cluster.trials[2].1 = Err(error.clone());
+        if !has_vitals {
+            cluster.members[2].1 = Err(error);
+            cluster.comparison = Some(compared([7, 7, 0, 7]));
+        }
+        cluster.findings()
+    };
+    let silent = findings(InquiryError::Silent("refused".to_owned()), false);
+    let primary = silent
+        .iter()
+        .filter(|found| found.level != HealthLevel::Ok && !found.is_secondary);
+    assert_eq!(primary.map(|found| found.check).collect::<Vec<_>>(), ["members"]);
+    assert!(!format!("{silent:?}").contains("release"), "{silent:?}");
+    let older = findings(InquiryError::Older, true);
+    assert!(format!("{older:?}").contains("node 3 runs an older release"));
 }

@@ -10,7 +10,7 @@ use concord_raft::MemberStatus;
 use futures::FutureExt as _;
 use futures::future::join_all;
 
-use super::encryption::Encryption;
+use super::encryption::{Encryption, KeyFile};
 use crate::backups::archive::Past;
 use crate::lifecycle::local::LocalNode;
 
@@ -25,7 +25,7 @@ pub(super) const TRIALS_TIMEOUT: Duration = Duration::from_millis(2_750);
 const BUCKET_TICKS: u32 = 900;
 /// That interval without an archive.
 const TICK_DEFAULT: Duration = Duration::from_secs(1);
-const ALWAYS: (Duration, Duration) = (Duration::ZERO, TRIALS_TIMEOUT);
+pub(super) const ALWAYS: (Duration, Duration) = (Duration::ZERO, TRIALS_TIMEOUT);
 
 /// Why the cluster is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +62,7 @@ pub(in crate::observability::inquiry) struct Trials {
     pub(super) audit: Option<Audit>,
     /// The raised alarms of its etcd port. `None`: it has no such port.
     pub(super) alarms: Option<Vec<String>>,
+    pub(super) key_file: KeyFile,
 }
 
 /// The state of an audit log after its trial.
@@ -80,7 +81,7 @@ wire_enums! {
 wire_structs! {
     Trials {
         commit, connections, files, has_lost_log, certificates, backups, has_backups_inside, encryption, archive,
-        has_archive_error, record, audit, alarms,
+        has_archive_error, record, audit, alarms, key_file,
     }
     Audit { missing, lost_lines, failure }
 }
@@ -97,13 +98,14 @@ pub(in crate::observability::inquiry) async fn trials(node: &LocalNode, occasion
         }
         false => ALWAYS,
     };
-    let (commit, connections, files, certificates, backups, keys, archive, record, audit) = futures::join!(
+    let (commit, connections, files, certificates, backups, keys, key_file, archive, record, audit) = futures::join!(
         runs.commit.run(ALWAYS, commit(node, occasion)).boxed(),
         runs.connections.run(ALWAYS, connections(node)).boxed(),
         runs.files.run(ALWAYS, files(node)).boxed(),
         runs.certificates.run(ALWAYS, certificates(node)).boxed(),
         runs.backups.run(of_place, backups(node)).boxed(),
         runs.keys.run(of_place, super::encryption::examine(node)).boxed(),
+        KeyFile::of(node, &runs.key_file).boxed(),
         runs.archive.run(of_place, archive(node)).boxed(),
         runs.record.run(of_place, record(node)).boxed(),
         audit(node).boxed(),
@@ -124,6 +126,7 @@ pub(in crate::observability::inquiry) async fn trials(node: &LocalNode, occasion
         record: record.map(|tried| tried.and(epoch_error.map_or(Ok(()), Err))),
         audit,
         alarms: node.running().alarms(),
+        key_file,
     }
 }
 
