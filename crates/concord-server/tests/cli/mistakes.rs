@@ -168,3 +168,22 @@ async fn the_list_of_locks_has_those_of_tenants_and_of_etcd() {
          jobs waits 3 171 (a client of etcd)"
     );
 }
+
+#[tokio::test]
+async fn a_lookup_of_digits_says_that_they_are_stored_as_text() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    ok(node, &["put", "k", "--json", r#"{"org":7,"zip":"10115"}"#]);
+    ok(node, &["index", "create", "zip", "$.zip", "--wait"]);
+    ok(node, &["index", "create", "both", "($.org, $.zip)", "--wait"]);
+    for (words, has_note) in [
+        (&["zip", "10115"][..], true),
+        (&["both", "--within", "7", "10115"], true),
+        (&["zip", "10116"], false),
+        (&["zip", "10115", "--text"], false),
+    ] {
+        let output = crate::process::run(node, &[&["index", "lookup"], words].concat());
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(stderr(&output).contains("--text"), has_note, "{words:?}");
+    }
+}

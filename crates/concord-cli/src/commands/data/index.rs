@@ -161,10 +161,32 @@ async fn lookup(db: &Concord, out: &mut Out, args: &LookupArgs) -> Result<(), Cl
     if !args.text && given.any(|text| looks_like_tuple_or_null(text)) {
         note_on_terminal("null and JSON arrays are looked up as text. For several fields, use --within");
     }
-    let value = |text: &Option<String>| text.as_deref().map(|text| scalar(text, args.text)).transpose();
-    let leading = args.within.iter().map(|text| json_of(text, args.text));
+    let lookup = lookup_of(db, args, (args.text, args.text))?;
+    let (mut listing, mut is_empty) = (Listing::new(args.keys_only, args.null), args.cursor.is_none());
+    options::pages(out, args.cursor.clone(), args.all, async |out, cursor| {
+        let lookup = lookup.clone().given(args.read.at(cursor)?, Lookup::revision);
+        let cursor = cursor.map(str::parse).transpose().map_err(Error::from)?;
+        let page = lookup.given(cursor, Lookup::cursor).await?;
+        let next = page.cursor.map(|cursor| cursor.to_string());
+        is_empty &= page.records.is_empty() && (next.is_none() || args.all);
+        listing.page(out, &page.records, next, page.revision, page.now)
+    })
+    .await?;
+    if is_empty && !args.text && matches_as_text(db, args).await {
+        out.hint(
+            "note: no record has this number or boolean, but some have it as text. Add --text, or put one value in \
+             quotes, as in '\"10115\"'",
+        )?;
+    }
+    Ok(())
+}
+
+/// Returns the lookup. `as_text` says whether the leading fields, and whether the value and the bounds, must be text.
+fn lookup_of<'a>(db: &'a Concord, args: &LookupArgs, as_text: (bool, bool)) -> Result<Lookup<'a>, CliError> {
+    let value = |text: &Option<String>| text.as_deref().map(|text| scalar(text, as_text.1)).transpose();
+    let leading = args.within.iter().map(|text| json_of(text, as_text.0));
     let leading = leading.collect::<Result<Vec<_>, _>>()?;
-    let lookup = db
+    Ok(db
         .lookup(&args.name)
         .plan(args.read.plan(db)?)
         .limit(options::limit(args.limit, SCAN_PAGE_DEFAULT)?)
@@ -175,16 +197,32 @@ async fn lookup(db: &Concord, out: &mut Out, args: &LookupArgs) -> Result<(), Cl
         .given(value(&args.upto)?, Lookup::upto)
         .given(value(&args.before)?, Lookup::before)
         .flag(args.reverse, Lookup::descending)
-        .flag(args.keys_only, Lookup::keys_only);
-    let mut listing = Listing::new(args.keys_only, args.null);
-    options::pages(out, args.cursor.clone(), args.all, async |out, cursor| {
-        let lookup = lookup.clone().given(args.read.at(cursor)?, Lookup::revision);
-        let cursor = cursor.map(str::parse).transpose().map_err(Error::from)?;
-        let page = lookup.given(cursor, Lookup::cursor).await?;
-        let next = page.cursor.map(|cursor| cursor.to_string());
-        listing.page(out, &page.records, next, page.revision, page.now)
-    })
-    .await
+        .flag(args.keys_only, Lookup::keys_only))
+}
+
+/// Returns whether the lookup finds a record if its numbers and booleans are text. A failure only omits a note.
+async fn matches_as_text(db: &Concord, args: &LookupArgs) -> bool {
+    let is_typed =
+        |text: &String| matches!(serde_json::from_str(text), Ok(Value::Number(_) | Value::Bool(_)));
+    let last = [&args.value, &args.from, &args.after, &args.upto, &args.before];
+    let (in_leading, in_last) = (
+        args.within.iter().any(is_typed),
+        last.into_iter().flatten().any(is_typed),
+    );
+    for (is_possible, as_text) in [
+        (in_last, (false, true)),
+        (in_leading, (true, false)),
+        (in_leading && in_last, (true, true)),
+    ] {
+        let first = async {
+            let lookup = lookup_of(db, args, as_text)?.given(args.read.at(None)?, Lookup::revision);
+            Ok::<_, CliError>(lookup.limit(1).keys_only().await?)
+        };
+        if is_possible && first.await.is_ok_and(|page| !page.records.is_empty()) {
+            return true;
+        }
+    }
+    false
 }
 
 fn looks_like_tuple_or_null(text: &str) -> bool {
