@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use serde_json::{Value, json};
 
-use crate::escape::shown_in_lines;
+use crate::escape::{shown, shown_in_lines};
 use concord_kv::config::ConfigError;
 use concord_kv::error::{Detail, OpenErrorKind};
 use concord_kv::{Error, OpenError};
@@ -172,6 +172,19 @@ impl CliError {
         }
     }
 
+    /// Returns the message for people. It may quote a key or a name, which must not begin a line of its own.
+    ///
+    /// Only an error about the caller's own input has several lines, for a caret or a list. They are indented.
+    fn text(&self) -> String {
+        let message = self.to_string();
+        match self.code() {
+            "usage" | "invalid_config" | "invalid_request" => {
+                shown_in_lines(message.trim_end_matches('\n')).replace('\n', "\n  ")
+            }
+            _ => shown(&message),
+        }
+    }
+
     /// Returns the message for standard error, and the exit code.
     pub fn report(&self, as_json: bool) -> (String, ExitCode) {
         // For example, `head` has read enough. That is not an error, and there is no reader left.
@@ -185,8 +198,7 @@ impl CliError {
             let error = json!({"code": self.code(), "message": self.to_string(), "details": self.details()});
             json!({"status": "error", "error": error}).to_string()
         } else {
-            // The message may contain a key or text from a server, so control characters are escaped.
-            format!("concord: {}: {}", self.code(), shown_in_lines(&self.to_string()))
+            format!("concord: {}: {}", shown(self.code()), self.text())
         };
         let exit = Exit::of(self.code());
         // An enum of small numbers. Only `as` converts its variants.
@@ -322,5 +334,15 @@ mod tests {
         assert_eq!(error.report(false).0, "concord: usage: no such thing");
         let json: Value = serde_json::from_str(&error.report(true).0).unwrap();
         assert_eq!(json.pointer("/error/code"), Some(&json!("usage")));
+    }
+
+    #[test]
+    fn quoted_text_begins_no_line() {
+        let report = |code| CliError::request(code, "a\nconcord: b\r").report(false).0;
+        assert_eq!(
+            report("unique_violation"),
+            "concord: unique_violation: a\\nconcord: b\\r"
+        );
+        assert_eq!(report("usage"), "concord: usage: a\n  concord: b\\r");
     }
 }

@@ -6,7 +6,8 @@ use std::fmt::Write as _;
 use concord_input::value::is_direction;
 
 /// Returns text on one line, with all characters escaped that would control the terminal.
-pub(crate) fn shown(text: &str) -> String {
+#[doc(hidden)]
+pub fn shown(text: &str) -> String {
     escaped(text, |_| false)
 }
 
@@ -34,7 +35,7 @@ pub(crate) fn shown_in_json(json: &str) -> Cow<'_, str> {
 }
 
 fn controls_terminal(c: char) -> bool {
-    c.is_control() || is_direction(c)
+    c.is_control() || is_direction(c) || matches!(c, '\u{2028}' | '\u{2029}')
 }
 
 fn escaped(text: &str, is_kept: impl Fn(char) -> bool) -> String {

@@ -26,6 +26,7 @@ mod run;
 pub use self::args::Output;
 pub use self::args::{ConfigArgs, ConfigCommand, StartArgs};
 pub use self::error::{CliError, Exit};
+pub use self::escape::shown;
 pub use self::node::NodeCommands;
 pub use self::output::Out;
 pub use self::run::main;

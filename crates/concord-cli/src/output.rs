@@ -104,11 +104,11 @@ impl Out {
         Ok(())
     }
 
-    /// Prints a hint for people to standard error, because programs may read the output line by line.
+    /// Prints a hint of one line to standard error, because programs may read the output line by line.
     pub fn hint(&mut self, text: &str) -> Result<(), CliError> {
         self.flush()?;
         // If standard error is closed, the hint is dropped.
-        let _ = writeln!(io::stderr(), "{}", shown_in_lines(text));
+        let _ = writeln!(io::stderr(), "{}", shown(text));
         Ok(())
     }
 
@@ -155,7 +155,7 @@ pub(crate) fn moment(millis: Option<u64>) -> String {
 
 /// Prints a note for people to standard error, because the answer may go to a file.
 pub(crate) fn note(text: &str) {
-    let _ = writeln!(io::stderr(), "note: {text}");
+    let _ = writeln!(io::stderr(), "note: {}", shown(text));
 }
 
 /// Prints a note only if standard error is a terminal, so that scripts do not get it.

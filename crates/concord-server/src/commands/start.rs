@@ -18,6 +18,8 @@ use concord_raft::StopReason;
 use concord_raft::os::{raise_open_files_max, usable_memory_bytes};
 use concord_raft::tasks::spawn_alone;
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
+use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
@@ -221,7 +223,9 @@ fn start_logging(config: &LoggingConfig) -> Result<SetFilter, CliError> {
     match config.format {
         LogFormat::Human => {
             let in_colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-            filtered.with(lines.with_ansi(in_colour)).init();
+            filtered
+                .with(lines.with_ansi(in_colour).fmt_fields(OneLine))
+                .init();
         }
         LogFormat::Json | _ => filtered.with(lines.json()).init(),
     }
@@ -229,6 +233,18 @@ fn start_logging(config: &LoggingConfig) -> Result<SetFilter, CliError> {
         let changed = handle.reload(filter_of(text)?);
         changed.map_err(|error| CliError::Usage(error.to_string()))
     }))
+}
+
+/// Formats the message and the fields of a log line with control characters escaped. They may have text of users, which
+/// must not begin a line of its own.
+struct OneLine;
+
+impl<'writer> FormatFields<'writer> for OneLine {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'writer>, fields: R) -> std::fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        writer.write_str(&concord_cli::shown(&text))
+    }
 }
 
 fn filter_of(text: &str) -> Result<EnvFilter, CliError> {

@@ -169,3 +169,25 @@ async fn a_node_that_starts_survives_the_signal_to_reload() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn quoted_text_begins_no_line_of_the_log_or_of_an_error() {
+    let mut cluster = Cluster::of(1);
+    let no_directory = cluster.node(1).root.join("b\nFORGED");
+    fs::write(&no_directory, "").unwrap();
+    let dir = no_directory.to_str().unwrap();
+    cluster.node(1).settings(&format!("[backup]\ndir = {dir:?}\n"));
+    cluster.start_all();
+    cluster.ready().await;
+    let node = cluster.node(1);
+    for key in ["a\nFORGED", "b\nFORGED"] {
+        super::ok(node, &["put", key, "--json", r#"{"n":1}"#]);
+    }
+    let index = ["index", "create", "i\nFORGED", "$.n", "--unique", "--wait"];
+    for words in [&index[..], &["backup", "create"]] {
+        let failed = run(node, words);
+        assert_eq!(super::stderr(&failed).lines().count(), 1, "{failed:?}");
+    }
+    let log = node.log();
+    assert!(log.contains(r"b\nFORGED") && !log.contains("\nFORGED"), "{log}");
+}

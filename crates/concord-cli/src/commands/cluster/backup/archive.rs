@@ -60,11 +60,7 @@ pub(super) fn find(
         );
         for archive in &all {
             let catalog = archive.catalog().map_err(storage)?;
-            message.push_str(&format!(
-                "\n  {}: {}",
-                archive.location().display(),
-                span(&catalog)
-            ));
+            message.push_str(&format!("\n{}: {}", archive.location().display(), span(&catalog)));
         }
         return Err(CliError::Usage(message));
     }
@@ -107,20 +103,19 @@ pub(super) fn backup_for(args: &RestoreArgs) -> Result<(BackupFile, Vec<String>)
 fn history(archive: &Archive, wanted: Option<u64>) -> Result<Catalog, CliError> {
     let catalog = archive.catalog().map_err(storage)?;
     let mut all = archive.histories(&catalog).map_err(storage)?;
-    let mut list = String::new();
-    for (number, catalog) in &all {
-        list.push_str(&format!("\n  history {number}: {}", span(catalog)));
-    }
+    let describe = |(number, catalog): &(u64, Catalog)| format!("history {number}: {}", span(catalog));
+    let list: Vec<String> = all.iter().map(describe).collect();
     all.retain(|(number, _)| wanted.is_none_or(|wanted| wanted == *number));
     match (all.pop(), wanted) {
         (Some((_, catalog)), _) if all.is_empty() => Ok(catalog),
         (Some(_), _) => Err(CliError::Usage(format!(
             "the archive has several histories, because a copy of a node has run or a data directory went back. Choose \
-             one with --history:{list}"
+             one with --history:\n{}",
+            list.join("\n")
         ))),
         (None, Some(wanted)) => Err(CliError::Request {
             code: "not_found",
-            message: format!("the archive has no history {wanted}{list}"),
+            message: format!("the archive has no history {wanted}. It has {}", list.join("; ")),
         }),
         (None, None) => Ok(catalog),
     }
