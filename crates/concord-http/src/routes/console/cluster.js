@@ -44,7 +44,11 @@ function problems(status, health) {
   const silent = findings.filter(({ check }) => check === "members").map(({ node_id }) => `${node_id}`);
   const isSilence = (text) => silent.includes(/^node (\d+) at \S+ (has not answered|does not answer)/.exec(text)?.[1]);
   const others = own.filter((one) => one.message && !isSilence(one.message) && !findings.some(({ message }) => words(message).includes(words(one.message))));
-  return findingsCard([...findings, ...others]);
+  const causes = findings.filter(({ secondary }) => !secondary);
+  const skipped = findings.filter(({ check }) => !causes.some((cause) => cause.check === check));
+  const checks = [...new Set(skipped.map(({ check }) => check))].join(", ");
+  const folded = skipped.slice(0, 1).map(({ advice }) => ({ level: "warning", message: `these checks could not run on every member: ${checks}`, advice }));
+  return findingsCard([...causes, ...others, ...folded]);
 }
 
 function members({ members: all, node_id }, health) {

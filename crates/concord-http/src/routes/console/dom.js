@@ -73,7 +73,9 @@ export const icon = (name) => svg("svg", { class: "icon", viewBox: "0 0 24 24", 
 
 // A `tone` is "good", "warn", "bad", "info" or "".
 export const badge = (text, tone = "") => h("span", { class: `badge ${tone}` }, text);
-export const notice = (tone, text, ...actions) => h("div", { class: `notice row ${tone}` }, h("p", {}, text), actions);
+export const notice = (tone, text, ...actions) => h("div", { class: `notice row ${tone}` }, h("p", {}, lines(text)), actions);
+/// Keeps the lines and columns of a text that has several lines, such as an error with a caret.
+export const lines = (text) => (typeof text === "string" && text.includes("\n") ? h("span", { class: "lines" }, text) : text);
 export const dim = (...inside) => h("span", { class: "dim" }, inside);
 export const row = (...inside) => h("div", { class: "row" }, inside);
 export const linkButton = (label, to, kind = "") => h("a", { class: `button ${kind}`, href: to }, label);

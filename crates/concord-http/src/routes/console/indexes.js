@@ -61,6 +61,22 @@ function asJson(text) {
   }
 }
 
+/// Returns JSON with its numbers and booleans as text.
+const quoted = (json) => json?.replace(/"(?:[^"\\]|\\.)*"|(true|false|-?\d[\d.eE+-]*)/g, (all, bare) => (bare ? `"${bare}"` : all));
+
+/// Returns whether a lookup finds a record if the numbers and booleans of its leading or its other values are text.
+async function matchesAsText(name, values, signal) {
+  const text = Object.fromEntries(Object.entries(values).map(([id, json]) => [id, quoted(json)]));
+  const variants = [{ ...text, within: values.within }, { ...values, within: text.within }, text];
+  const others = new Map(variants.map((variant) => [JSON.stringify(variant), variant]));
+  others.delete(JSON.stringify(values));
+  for (const variant of others.values()) {
+    const found = await get(`${path(name)}/lookup`, { ...variant, limit: 1 }, signal).catch(() => undefined);
+    if (found?.items.length > 0) return true;
+  }
+  return false;
+}
+
 async function showIndex(root, { name, parameters, signal }) {
   const index = await get(path(name), {}, signal);
   const filter = form(
@@ -78,12 +94,16 @@ async function showIndex(root, { name, parameters, signal }) {
   const place = h("section", { class: "card" });
   root.append(filter, place);
   const values = Object.fromEntries(Object.keys(VALUES).map((id) => [id, asJson(parameters[id])]));
+  let empty = "No record matches.";
   return paged(place, {
     load: async (cursor) => {
       const { items, next_cursor } = await get(`${path(name)}/lookup`, { ...values, order: parameters.order, limit: PAGE, cursor }, signal);
+      if (!cursor && !next_cursor && items.length === 0 && (await matchesAsText(name, values, signal))) {
+        empty = 'No record has this number or boolean, but some have it as text. Put it in quotes, as in "10115".';
+      }
       return { items, next: next_cursor };
     },
-    draw: (records) => table(["Key", "Value"], records.map((record) => [keyLink(record), brief(record)]), "No record matches."),
+    draw: (records) => table(["Key", "Value"], records.map((record) => [keyLink(record), brief(record)]), empty),
   });
 }
 

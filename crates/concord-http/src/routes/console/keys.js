@@ -3,7 +3,7 @@
 import { ask, button, explain, go, paged, say } from "./actions.js";
 import { get, post } from "./api.js";
 import { has, may, mayBelow } from "./caller.js";
-import { badge, code, dim, field, h, heading, href, icon, linkButton, notice, put, table, tabs, visible } from "./dom.js";
+import { badge, code, dim, field, h, heading, href, icon, lines, linkButton, notice, put, table, tabs, visible } from "./dom.js";
 import { drafts } from "./drafts.js";
 import { bytes, counted, duration, number, time } from "./format.js";
 
@@ -121,7 +121,7 @@ export async function show(root, { parameters, signal }) {
     try {
       await (view === "deleted" ? listDeleted : listKeys)(place, { ...list }, mine.signal);
     } catch (error) {
-      if (!mine.signal.aborted) put(place, h("p", { class: "padded bad" }, explain(error)));
+      if (!mine.signal.aborted) put(place, h("p", { class: "padded bad" }, lines(explain(error))));
     }
   };
   const input = () => {

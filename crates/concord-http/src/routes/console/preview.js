@@ -2,7 +2,7 @@
 
 import { button, explain, go, say } from "./actions.js";
 import { PAST_TIMEOUT, post, unless } from "./api.js";
-import { badge, card, code, dim, h, heading, href, keyLink, linkButton, notice, put, table, tile, visible } from "./dom.js";
+import { badge, card, code, dim, h, heading, href, keyLink, lines, linkButton, notice, put, table, tile, visible } from "./dom.js";
 import { counted, number, time } from "./format.js";
 import { compare, read } from "./value.js";
 
@@ -31,7 +31,7 @@ function change({ key, key_base64, action }, revision, isOpen) {
       const [now, then] = await Promise.all([read(key), action === "delete" ? null : read(key, revision)]);
       return put(place, compare(["Now", now], ["Afterwards", then]));
     } catch (error) {
-      return put(place, h("p", { class: "padded bad" }, explain(error)));
+      return put(place, h("p", { class: "padded bad" }, lines(explain(error))));
     }
   };
   const name = h("span", { class: "key" }, key === undefined ? `${key_base64} (Base64)` : visible(key));
