@@ -653,7 +653,7 @@ async fn queries_find_count_explain_and_delete() {
     assert!(gone.contains("2 keys deleted"), "{gone}");
     assert_eq!(ok(node, &["query", "--keys-only"]), "u:3\n");
     fails(node, &["query", "value."], 4, "invalid_request");
-    fails(node, &["query", "value."], 4, "\nvalue.\n      ^\n");
+    fails(node, &["query", "value."], 4, "\n  value.\n        ^\n");
     fails(node, &["query", "--pattern", "("], 4, "invalid_request");
 }
 
