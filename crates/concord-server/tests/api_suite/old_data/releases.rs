@@ -31,6 +31,20 @@ async fn the_directory_of_each_release_answers_as_before_in_the_newest_machine()
     }
 }
 
+/// The program that uses the directory may be older than the command.
+#[test]
+fn a_command_that_opens_the_directory_of_a_release_keeps_its_machine_version() {
+    let dir = directory("release-0.5.0");
+    let run = |args: &[&str]| {
+        let output = concord().arg("--dir").arg(dir.path()).args(args).output();
+        succeeded(output.unwrap()).unwrap()
+    };
+    run(&["put", "new", "x"]);
+    let status: serde_json::Value = serde_json::from_str(&run(&["--output", "json", "status"])).unwrap();
+    assert_eq!(status["machine"]["version"], 6);
+    assert_ne!(status["machine"]["known"], 6);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_backup_of_each_release_is_restored() {
     for set in RELEASES {
