@@ -20,6 +20,7 @@
 mod codec;
 mod extract;
 mod lower;
+mod shares;
 mod status;
 mod tuple;
 
@@ -329,6 +330,8 @@ pub(crate) struct Index {
     pub(crate) valued: usize,
     /// Derived: value, then key; see [`extract`].
     pub(crate) entries: Tree,
+    /// Derived: the length and the number of the entries of each namespace; see [`shares`].
+    pub(crate) shares: Tree,
 }
 
 /// How many of the existing records are indexed.
@@ -378,6 +381,7 @@ impl Index {
             is_exact: machine >= MachineVersion::SIXTH,
             valued: 0,
             entries: Tree::new(),
+            shares: Tree::new(),
         }
     }
 
@@ -443,7 +447,8 @@ impl Index {
 
     /// Ends the index without entries.
     pub(crate) fn fail(&mut self, failure: Fill) {
-        (self.entries, self.valued, self.fill) = (Tree::new(), 0, failure);
+        (self.entries, self.shares) = (Tree::new(), Tree::new());
+        (self.valued, self.fill) = (0, failure);
     }
 }
 

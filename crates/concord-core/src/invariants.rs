@@ -439,6 +439,7 @@ fn check_indexes(state: &State) -> Result<(), Violation> {
         })?;
         let mut expected = BTreeSet::new();
         let (mut values, mut valued) = (BTreeSet::new(), 0);
+        let mut shares: BTreeMap<&[u8], (usize, usize)> = BTreeMap::new();
         for (key, cell) in state.live.iter() {
             let record = RecordRef::new(key, VersionCell::alone(cell));
             let Some(record) = record.filter(|record| index.covers(key, record.mod_revision())) else {
@@ -452,6 +453,8 @@ fn check_indexes(state: &State) -> Result<(), Violation> {
             for value in found {
                 let mut entry = value.clone();
                 entry.extend_from_slice(key);
+                let (len, entries) = shares.entry(namespace_of(key)).or_default();
+                (*len, *entries) = (*len + entry.len(), *entries + 1);
                 expected.insert(entry);
                 hold(
                     "I20",
@@ -463,6 +466,19 @@ fn check_indexes(state: &State) -> Result<(), Violation> {
         let kept = index.entries.iter().map(|(entry, _)| entry.to_vec()).collect();
         equal("I20", "entries of an index", kept, expected)?;
         equal("I20", "records with a value", index.valued, valued)?;
+        shares.retain(|namespace, _| !namespace.is_empty());
+        hold("I20", index.shares.len() <= shares.len(), || {
+            format!("{} counts a namespace without entries", index.definition.name())
+        })?;
+        for (namespace, (len, entries)) in shares {
+            let expected = crate::store::size::counted(len, entries);
+            equal(
+                "I20",
+                "entries of a namespace",
+                index.bytes_of(namespace),
+                expected,
+            )?;
+        }
     }
     Ok(())
 }

@@ -333,3 +333,8 @@ pub const DETAIL_NAMES_MAX: usize = 256;
 
 /// The maximum length of such a name.
 pub const DETAIL_NAME_BYTES_MAX: usize = 64;
+
+/// The longest TTL of a lease that a full store accepts. Other programs than locks may take such leases, and must not
+/// keep the reserve.
+#[doc(hidden)]
+pub const RESERVE_TTL_MS_MAX: u64 = 600_000;

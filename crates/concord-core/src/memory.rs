@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Apply never reads the plan. A node reports one figure of it through the log: its capacity. Not here: finding out how
-//! much memory a node has, and keeping to the budgets. `docs/operations/memory.md` shows the figures.
+//! much memory a node has, and keeping to the budgets. `docs/reference/memory.md` shows the figures.
 
 use crate::limits::STORE_BYTES_MIN;
 
@@ -40,6 +40,10 @@ pub struct MemoryPlan {
     pub stores_bytes: u64,
     /// The further memory that only large writes get.
     pub writes_bytes: u64,
+    /// The size of each part of an upload to a bucket. S3 demands at least 5 MiB.
+    pub upload_part_bytes: u64,
+    /// The number of such parts that all uploads may hold together. They borrow from `writes_bytes`.
+    pub upload_parts: u64,
     /// Request bodies and answers in transit.
     pub requests_bytes: u64,
     /// The events that watchers of clients have read ahead.
@@ -83,11 +87,14 @@ impl MemoryPlan {
         // Writes get the rest. A node that is too small for any plan must still be able to write.
         let rest = memory_bytes.saturating_sub(others).max(4 * MIB);
         let arena_steps = ((copyable_bytes / 4 * 5 + ARENA_STEP_BYTES / 2) / ARENA_STEP_BYTES).max(1);
+        let upload_part_bytes = (memory_bytes / 192 / MIB).clamp(5, 16) * MIB;
         Self {
             memory_bytes,
             base_bytes: BASE_BYTES,
             stores_bytes,
             writes_bytes: rest.min(copyable_bytes / 2),
+            upload_part_bytes,
+            upload_parts: (memory_bytes / 64 / upload_part_bytes).clamp(3, 8),
             requests_bytes,
             watch_pages_bytes,
             index_run_bytes,
@@ -155,6 +162,19 @@ mod tests {
     }
 
     #[test]
+    fn uploads_fit_beside_the_half_that_writes_keep() {
+        for plan in plans().filter(|plan| plan.memory_bytes >= 160 * MIB) {
+            let index = plan.index_run_bytes * (plan.index_runs + 1);
+            let clients = plan.requests_bytes + plan.watch_pages_bytes;
+            let work = plan.stores_bytes + plan.writes_bytes / 2 + plan.upload_parts * plan.upload_part_bytes;
+            assert!(
+                plan.base_bytes + work + clients + index <= plan.memory_bytes,
+                "{plan:?}"
+            );
+        }
+    }
+
+    #[test]
     fn an_arena_is_planned_from_128_mib_on() {
         assert_eq!(MemoryPlan::of(127 * MIB).arena_bytes, 0);
         assert!(plans().all(|plan| (1..plan.memory_bytes / 2).contains(&plan.arena_bytes)));
@@ -184,7 +204,7 @@ mod tests {
         }
     }
 
-    /// `docs/operations/memory.md` has these figures.
+    /// `docs/reference/memory.md` has these figures.
     #[test]
     fn the_capacity_is_about_half_of_the_memory() {
         for (memory, figures) in [

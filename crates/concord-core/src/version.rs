@@ -31,7 +31,7 @@ impl MachineVersion {
     /// The version of a state that was never raised.
     pub const BASE: Self = Self(1);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(6);
+    pub const NEWEST: Self = Self(7);
     /// The first version whose state contains the version itself.
     pub(crate) const KEEPS_VERSION: Self = Self(2);
     /// The first version in which leases survive a stop of the cluster
@@ -44,6 +44,8 @@ impl MachineVersion {
     pub const FIFTH: Self = Self(5);
     /// The first version with indexes of several fields, and with lookups in transactions.
     pub const SIXTH: Self = Self(6);
+    /// The first version in which the index entries of a tenant have a bound.
+    pub const SEVENTH: Self = Self(7);
 
     /// Wraps a number.
     #[must_use]
@@ -150,6 +152,11 @@ pub const SUPPORTED: &[Features] = &[
         version: MachineVersion::SIXTH,
         release: Release::new(0, 5, 0),
         what: "indexes of several fields and in lower case, lookups in transactions, and a reserve for locks in a full store",
+    },
+    Features {
+        version: MachineVersion::SEVENTH,
+        release: Release::new(0, 6, 0),
+        what: "the index entries of a tenant have a bound, and a full store accepts the reindex of a ready index",
     },
 ];
 

@@ -210,6 +210,7 @@ impl Index {
             is_exact,
             valued: 0,
             entries: Tree::new(),
+            shares: Tree::new(),
         })
     }
 }

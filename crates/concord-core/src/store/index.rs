@@ -24,6 +24,7 @@ use crate::reply::{InvalidRequestReason, Rejection, Reply};
 use crate::restore::Indexed;
 use crate::state::{State, VersionCell};
 use crate::tree::Tree;
+use crate::version::MachineVersion;
 
 /// The entries that a change of one record removes from and adds to an index.
 struct Edit {
@@ -63,11 +64,26 @@ impl Store {
     /// Empties an index and starts to fill it with all records.
     pub(super) fn reindex(&mut self, name: &IndexName) -> Result<Reply, Rejection> {
         let place = self.index_place(name).map_err(|_| Rejection::IndexNotFound)?;
+        if self.keeps_index(name) {
+            return Ok(self.index_changed());
+        }
         let (since, machine) = (self.state.revision, self.state.version.version);
         if let Some(index) = Arc::make_mut(&mut self.state.indexes).get_mut(place) {
             *index = Index::new(Arc::clone(&index.definition), since, true, machine);
         }
         Ok(self.index_changed())
+    }
+
+    /// Returns whether a reindex leaves this index as it is. A ready, exact index would get the same entries again
+    /// (I20). In a store with less room than these, writes could take their room meanwhile, and the index would fail.
+    pub(super) fn keeps_index(&self, name: &IndexName) -> bool {
+        let found = self.index_place(name).ok();
+        let index = found.and_then(|found| self.state.indexes.get(found));
+        self.state.version.version >= MachineVersion::SEVENTH
+            && index.is_some_and(|index| {
+                let bytes = counted(index.entries.bytes(), index.entries.len());
+                index.is_exact && index.fill == Fill::Complete && self.room_bytes() <= bytes
+            })
     }
 
     fn index_changed(&self) -> Reply {
@@ -185,14 +201,7 @@ impl Store {
             };
             index.valued =
                 (index.valued + usize::from(edit.is_valued)).saturating_sub(edit.was_valued.into());
-            for mut entry in edit.removed {
-                entry.extend_from_slice(key);
-                index.entries.remove(&entry);
-            }
-            for mut entry in edit.added {
-                entry.extend_from_slice(key);
-                index.entries.set(&entry, &[]);
-            }
+            index.edit(key, edit.removed, edit.added);
         }
     }
 
@@ -263,17 +272,16 @@ fn add(index: &mut Index, record: &RecordRef<'_>, room: &mut u64) -> Result<(), 
         return Err(Fill::TooLarge { at: owned(key) });
     }
     index.valued += usize::from(is_valued(&values));
-    for mut value in values {
-        if index.must_be_unique(&value)
-            && let Some(holder) = index.holder(&value, key, |_| false)
+    for value in &values {
+        if index.must_be_unique(value)
+            && let Some(holder) = index.holder(value, key, |_| false)
         {
             return Err(index.duplicate(key, holder));
         }
-        value.extend_from_slice(key);
-        let left = room.checked_sub(counted(value.len(), 1));
+        let left = room.checked_sub(counted(value.len() + key.len(), 1));
         *room = left.ok_or_else(|| Fill::NoRoom { at: owned(key) })?;
-        index.entries.set(&value, &[]);
     }
+    index.edit(key, [], values);
     Ok(())
 }
 
@@ -339,10 +347,7 @@ fn derive(
         };
         let values = index.values(&scope(&record));
         index.valued += usize::from(is_valued(&values));
-        for mut value in values {
-            value.extend_from_slice(key);
-            index.entries.set(&value, &[]);
-        }
+        index.edit(key, [], values);
     }
     true
 }

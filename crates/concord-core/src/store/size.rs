@@ -9,17 +9,20 @@
 //! Once the data has reached the limit, requests that would add to it are rejected. The request that reaches the limit
 //! may end within the margin. History uses what the data leaves, and is compacted beyond that. A delete therefore makes
 //! room at once, and the margin keeps the newest changes for watchers of a full store. Locks and elections have a small
-//! reserve beyond the limit.
+//! reserve beyond the limit. The index entries of a tenant leave room for others (ADR 111).
 
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use super::Store;
 use super::mutate::bytes;
 use super::restore::holders::is_holder;
 use crate::command::Command;
-use crate::ids::Millis;
 use crate::index::scope;
-use crate::limits::{INDEX_ENTRIES_PER_RECORD_MAX, INDEX_VALUE_BYTES_MAX};
+use crate::key::namespace_of;
+use crate::limits::{INDEX_ENTRIES_PER_RECORD_MAX, INDEX_VALUE_BYTES_MAX, RESERVE_TTL_MS_MAX};
+use crate::namespace::NamespaceCell;
 use crate::record::RecordRef;
 use crate::record::cell::Header;
 use crate::reply::{InvalidRequestReason, Quota, Rejection, Reply};
@@ -38,8 +41,6 @@ const MARGIN_PART: u64 = 8;
 const RESERVE_BYTES: u64 = 64 * 1_024;
 /// With fewer leases and attached keys than this, the reserve is open however far the store exceeds its limit.
 const RESERVE_ENTRIES: usize = 256;
-/// The longest TTL of a lease in the reserve. Other programs than locks may take such leases, and must not keep it.
-const RESERVE_TTL: Millis = Millis::new(600_000);
 /// The most that the writes of a request may add to the reserve.
 const RESERVE_GROWTH_BYTES: u64 = 4 * 1_024;
 
@@ -197,7 +198,9 @@ impl Store {
     #[inline]
     pub(super) fn check_room_for(&self, command: &Command) -> Result<(), Rejection> {
         let may_use_reserve = if let Command::LeaseGrant { ttl, .. } = command {
-            *ttl <= RESERVE_TTL
+            ttl.get() <= RESERVE_TTL_MS_MAX
+        } else if matches!(command, Command::Reindex { name } if self.keeps_index(name)) {
+            return Ok(());
         } else if let Command::CreateIndex { .. }
         | Command::Reindex { .. }
         | Command::CreateSubscription { .. } = command
@@ -230,10 +233,66 @@ impl Store {
             })
         };
         let added = writes.clone().map(at_most).fold(0, u64::saturating_add);
-        if added == 0 || data.saturating_add(added) < limit {
+        if added > 0 && data.saturating_add(added) >= limit {
+            self.check_growth(writes.clone(), data, limit)?;
+        }
+        if self.state.indexes.is_empty() || self.state.namespaces.is_empty() {
             return Ok(());
         }
-        self.check_growth(writes, data, limit)
+        self.check_index_shares(writes, added, limit.saturating_sub(data))
+    }
+
+    /// I10: checks that the index entries of each tenant stay within its quota of bytes, or else leave as much room as they
+    /// take. The writes add at most `added_max`.
+    fn check_index_shares<'a>(
+        &self,
+        writes: impl Iterator<Item = Write<'a>>,
+        added_max: u64,
+        room: u64,
+    ) -> Result<(), Rejection> {
+        let is_roomy = self
+            .state
+            .index_bytes()
+            .saturating_add(added_max.saturating_mul(2))
+            <= room;
+        if is_roomy || self.state.version.version < MachineVersion::SEVENTH {
+            return Ok(());
+        }
+        let mut by_namespace: BTreeMap<&[u8], Vec<Write<'a>>> = BTreeMap::new();
+        for write in writes {
+            by_namespace.entry(namespace_of(write.0)).or_default().push(write);
+        }
+        for (namespace, writes) in by_namespace {
+            let cell = self.state.namespaces.get(namespace);
+            let Some(limit) = cell.and_then(|cell| NamespaceCell::stored(&cell).quota.max_storage_bytes)
+            else {
+                continue;
+            };
+            let indexes = self.state.indexes.iter();
+            let held: u64 = indexes.map(|index| index.bytes_of(namespace)).sum();
+            let fits = |growth: u64| {
+                growth == 0 || held.saturating_add(growth) <= limit.max(room.saturating_sub(growth))
+            };
+            if !fits(added_max) && !fits(self.index_growth(&writes)) {
+                let quota = Quota::NamespaceBytes;
+                return Err(Rejection::QuotaExceeded { quota, limit });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns how much writes add to the counted size of the index entries.
+    fn index_growth(&self, writes: &[Write<'_>]) -> u64 {
+        let (mut removed, mut added) = (0_u64, 0_u64);
+        for &(key, after) in writes {
+            if let Some(current) = self.current(key) {
+                removed = removed.saturating_add(self.entry_bytes(key, &current.record));
+            }
+            if let Some((header, value)) = after {
+                added = added.saturating_add(self.entry_bytes(key, &RecordRef::staged(key, header, value)));
+            }
+        }
+        added.saturating_sub(removed)
     }
 
     /// Returns an upper bound of the counted size of one record's index entries.
@@ -280,13 +339,17 @@ impl Store {
 
     /// Returns the counted size of a record and of its index entries.
     fn indexed_record_bytes(&self, key: &[u8], record: &RecordRef<'_>) -> u64 {
+        record_bytes(key, &record.header(), record.stored().bytes()) + self.entry_bytes(key, record)
+    }
+
+    /// Returns the counted size of the index entries of a record.
+    fn entry_bytes(&self, key: &[u8], record: &RecordRef<'_>) -> u64 {
         let scope = scope(record);
         let indexes = self.state.indexes.iter();
         let values = indexes
             .filter(|index| index.covers(key, record.mod_revision()))
             .flat_map(|index| index.values(&scope));
-        let entries: u64 = values.map(|value| counted(value.len() + key.len(), 1)).sum();
-        record_bytes(key, &record.header(), record.stored().bytes()) + entries
+        values.map(|value| counted(value.len() + key.len(), 1)).sum()
     }
 
     /// Returns whether the oldest change must be compacted because of the size of the history.

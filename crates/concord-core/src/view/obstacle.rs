@@ -12,9 +12,10 @@ use super::ReadView;
 use crate::command::Command;
 use crate::error::Error;
 use crate::index::{Index, IndexName, scope, too_large};
+use crate::key::namespace_of;
 use crate::record::RecordRef;
 use crate::record::cell::Header;
-use crate::reply::Rejection;
+use crate::reply::{Quota, Rejection};
 use crate::txn::{Keys, Operation, Txn};
 use crate::value::StoredValue;
 
@@ -62,6 +63,27 @@ impl ReadView {
         Some(match core::str::from_utf8(key) {
             Ok(key) => error.with("key", key.to_string()),
             Err(_) => error,
+        })
+    }
+
+    /// Returns the error of a command that exceeds a quota of `limit` bytes, if only index entries can be the cause.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn name_index_quota(&self, command: &Command, limit: u64) -> Option<Error> {
+        let mut written: BTreeMap<&[u8], u64> = BTreeMap::new();
+        for (key, value) in writes_of(command) {
+            let len = value.map_or(0, |value| key.len() + value.bytes().len());
+            *written.entry(namespace_of(key)).or_default() += u64::try_from(len).ok()?;
+        }
+        written.retain(|namespace, _| self.namespace(namespace).quota.max_storage_bytes == Some(limit));
+        let fits =
+            |(namespace, bytes): (&&[u8], &u64)| self.usage(namespace).bytes.saturating_add(*bytes) <= limit;
+        let quota = Quota::NamespaceBytes;
+        (!written.is_empty() && written.iter().all(fits)).then(|| {
+            Error::from(Rejection::QuotaExceeded { quota, limit }).with_message(format!(
+                "the index entries of this namespace would exceed its quota of {limit} bytes, and take more than the \
+                 store has free: write fewer indexed values, delete records, or have max_storage_bytes raised"
+            ))
         })
     }
 

@@ -394,3 +394,76 @@ fn a_store_far_above_its_limit_still_grants_a_lock() {
     take_lock(&mut log, 1, "").into_result().unwrap();
     assert!((2..300).any(|lease| take_lock(&mut log, lease, "") == FULL));
 }
+
+/// A store with an index of all keys, in which the namespace `a` has a quota of bytes.
+fn with_tenant(version: MachineVersion, quota_bytes: u64) -> Log {
+    let mut log = limited();
+    log.bytes(vec![Store::raise(version).unwrap()]);
+    let edit = NamespaceEdit {
+        namespace: Bytes::from("a"),
+        quota: NamespaceQuota {
+            max_storage_bytes: Some(quota_bytes),
+            ..NamespaceQuota::UNLIMITED
+        },
+        delete_keys: false,
+    };
+    let change = PolicyChange::new(log.view().policy_revision(), Vec::new()).with_namespaces(vec![edit]);
+    log.run(Command::EditPolicy(change)).into_result().unwrap();
+    log.run(create_index()).into_result().unwrap();
+    log
+}
+
+/// Writes records with 100 index entries each, and returns the first rejection.
+fn fill_index(log: &mut Log, prefix: &str) -> Reply {
+    let mut replies = (0..1_000).map(|n| log.run(numbers(&format!("{prefix}{n}"), 100)));
+    replies.find(|reply| matches!(reply, Reply::Rejected(_))).unwrap()
+}
+
+#[test]
+fn index_entries_beyond_the_quota_of_a_tenant_leave_half_of_the_room() {
+    let (quota, limit) = (Quota::NamespaceBytes, 50_000);
+    assert_eq!(
+        fill_index(&mut with_tenant(MachineVersion::SIXTH, limit), "a:"),
+        FULL
+    );
+
+    let mut log = with_tenant(MachineVersion::SEVENTH, limit);
+    let exceeded = Reply::Rejected(Rejection::QuotaExceeded { quota, limit });
+    assert_eq!(fill_index(&mut log, "a:"), exceeded);
+    let view = log.view();
+    assert!((LIMIT * 45 / 100..LIMIT / 2).contains(&view.size().index_bytes));
+    let error = view.name_index_quota(&numbers("a:new", 100), limit).unwrap();
+    assert!(error.message().contains("index entries"), "{error}");
+    assert_replicas_agree(&log);
+
+    // Others get the rest, and the tenant can still write what adds no entries.
+    log.put("a:plain", "text").into_result().unwrap();
+    assert_eq!(fill_index(&mut log, "b:"), FULL);
+    log.run(numbers("a:0", 100)).into_result().unwrap();
+    log.run(numbers("a:1", 0)).into_result().unwrap();
+    assert_eq!(invariants::check(&log.store), Ok(()));
+}
+
+#[test]
+fn index_entries_within_the_quota_of_a_tenant_may_fill_the_store() {
+    assert_eq!(
+        fill_index(&mut with_tenant(MachineVersion::SEVENTH, 2 * LIMIT), "a:"),
+        FULL
+    );
+}
+
+#[test]
+fn a_ready_index_stays_ready_after_a_reindex_in_a_full_store() {
+    let name = IndexName::new("i").unwrap();
+    let mut log = with_tenant(MachineVersion::SIXTH, 0);
+    assert_eq!(fill_index(&mut log, "b:"), FULL);
+    assert_eq!(log.run(Command::Reindex { name: name.clone() }), FULL);
+
+    log.bytes(vec![Store::raise(MachineVersion::SEVENTH).unwrap()]);
+    let before = log.view().index(&name).unwrap();
+    log.run(Command::Reindex { name: name.clone() })
+        .into_result()
+        .unwrap();
+    assert_eq!(before.progress, IndexProgress::Ready);
+    assert_eq!(log.view().index(&name), Some(before));
+}

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use concord_auth::{Authorized, Principal, authorize, authorize_or_return};
-use concord_core::reply::{Rejection, Reply};
+use concord_core::limits::RESERVE_TTL_MS_MAX;
+use concord_core::reply::{Quota, Rejection, Reply};
 use concord_core::request::Request;
 use concord_core::view::ReadView;
 use concord_core::{Command, LogIndex, MachineVersion};
@@ -71,7 +72,14 @@ impl Service {
             Box::pin(self.node.supports(MachineVersion::SIXTH, deadline)).await;
         }
         let about = Named::in_command(&request.command);
-        let answered = |outcome: Result<Reply, Rejection>| outcome.map_err(|found| refusal(found, about));
+        let is_long_lease =
+            matches!(request.command, Command::LeaseGrant { ttl, .. } if ttl.get() > RESERVE_TTL_MS_MAX);
+        let answered = |outcome: Result<Reply, Rejection>| {
+            outcome.map_err(|found| match is_long_lease {
+                true => long_lease_refusal(found),
+                false => refusal(found, about),
+            })
+        };
         // An anonymous write is guarded by the policy, too: none is applied after the cluster requires tokens.
         if let Some(principal) = self.authorizer.fixed_principal(caller)
             && !caller.depends_on_policy()
@@ -269,6 +277,21 @@ impl Service {
             (Err(rejection), Some(request)) if rejection.is_of_index() => {
                 Box::pin(self.refused_by_index(caller, request, rejection, deadline))
             }
+            (
+                Err(
+                    rejection @ Rejection::QuotaExceeded {
+                        quota: Quota::NamespaceBytes,
+                        limit,
+                    },
+                ),
+                Some(request),
+            ) => {
+                let named = Request::decode(&request).ok().and_then(|request| {
+                    self.views
+                        .peek(|latest| latest.view.name_index_quota(&request.command, limit))
+                });
+                return named.map_or(Ok(Err(rejection)), Err);
+            }
             (outcome, _) => return Ok(outcome),
         };
         Err(refused.await)
@@ -278,4 +301,20 @@ impl Service {
         let proposed = self.propose_traced(bytes, deadline).await;
         Ok(compression::unpacked(proposed?).await?.into_result())
     }
+}
+
+/// Converts the rejection of a lease that is too long for the reserve of a full store.
+fn long_lease_refusal(rejection: Rejection) -> Error {
+    let Rejection::QuotaExceeded {
+        quota: Quota::StoreBytes,
+        limit,
+    } = rejection
+    else {
+        return rejection.into();
+    };
+    Error::from(rejection).with_message(format!(
+        "the store has reached its limit of {limit} bytes, and accepts only leases and locks with a TTL of up to {} \
+         minutes: use a shorter TTL, or delete data",
+        RESERVE_TTL_MS_MAX / 60_000
+    ))
 }
