@@ -184,6 +184,29 @@ tests:
               description: "The archive continues with a new base. `concord backup verify` on its folder names the states that it cannot restore."
               runbook: "docs/operations/runbook.md#concordarchivegap"
 
+  - name: the store is too large for a replay
+    interval: 1m
+    input_series:
+      - series: 'concord_archive_proven_revision{job="concord", instance="a"}'
+        values: "0x40"
+      - series: 'concord_archive_bytes{job="concord", instance="a"}'
+        values: "1000x40"
+      - series: 'concord_archive_unreplayed{job="concord", instance="a"}'
+        values: "1x40"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ConcordArchiveUnproven
+      - eval_time: 40m
+        alertname: ConcordArchiveNotReplayed
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              severity: warning
+            exp_annotations:
+              summary: "the nodes of concord lack the memory to prove their archive"
+              description: "The files of the archive are intact, but no replay has compared them with the store."
+              runbook: "docs/operations/runbook.md#concordarchivenotreplayed"
+
   - name: the archive can no longer be read back
     interval: 1m
     input_series:

@@ -307,7 +307,8 @@ groups:
       - alert: ConcordArchiveUnproven
         expr: |-
           max by (job) (concord_archive_damaged) > 0
-          or (max by (job) (concord_archive_proven_revision) == 0 and max by (job) (concord_archive_bytes) > 0)
+          or (max by (job) (concord_archive_proven_revision) == 0 and max by (job) (concord_archive_bytes) > 0
+            unless max by (job) (concord_archive_unreplayed) > 0)
         for: 15m
         labels:
           severity: warning
@@ -315,6 +316,16 @@ groups:
           summary: "the archive of {{ $labels.job }} is not proven"
           description: "A restore from the archive may fail. Make a backup now. `concord health` shows the reason."
           runbook: "docs/operations/runbook.md#concordarchiveunproven"
+      - alert: ConcordArchiveNotReplayed
+        expr: |-
+          max by (job) (concord_archive_unreplayed) > 0 and max by (job) (concord_archive_proven_revision) == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the nodes of {{ $labels.job }} lack the memory to prove their archive"
+          description: "The files of the archive are intact, but no replay has compared them with the store."
+          runbook: "docs/operations/runbook.md#concordarchivenotreplayed"
       - alert: ConcordClusterRecordFails
         expr: |-
           max by (job) (concord_cluster_record_failing) > 0

@@ -97,7 +97,8 @@ pub const S3_BUCKET_BYTES_MAX: usize = 255;
 /// The longest prefix for the keys of backups in a bucket, in bytes.
 pub const S3_PREFIX_BYTES_MAX: usize = 512;
 
-/// The size of each part of an upload to a bucket. One part is sent while the next one is created.
+/// The largest size of the parts of an upload to a bucket. Below 3 GiB of memory, they are smaller. One part is sent while
+/// the next one is created.
 pub const S3_PART_BYTES: usize = 16 << 20;
 
 /// The largest number of parts of an object, as S3 defines it.

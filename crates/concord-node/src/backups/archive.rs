@@ -41,6 +41,7 @@ use tokio::time::Instant;
 pub use self::index::{Earlier, Purpose, Scope};
 pub(crate) use self::plan::Plan;
 pub use self::status::ArchiveStatus;
+pub(crate) use self::status::UNREPLAYED;
 use crate::error::{Error, ErrorKind};
 use crate::memory::budget::Budget;
 use crate::requests::compression::blocking;
@@ -93,8 +94,8 @@ struct Progress {
     /// The upkeep has found parts of another writer. The writer must leave the history.
     is_forked: bool,
     proof: Option<Proof>,
-    /// Why the last check has only read the files.
-    unreplayed: Option<String>,
+    /// Why the last check has only read the files, when it has ended, and the time after which the next one is overdue.
+    unreplayed: Option<(String, Instant, Duration)>,
     /// Why a restore of the newest state fails.
     damage: Option<String>,
     /// A damaged file was read since the last check.

@@ -1,8 +1,8 @@
 //! Where a node keeps its backups, and how many it has made.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use concord_core::Store;
 use concord_core::ids::Timestamp;
@@ -35,6 +35,8 @@ pub struct BackupPlace {
     /// Whether the backups are inside the data directory.
     pub(crate) is_inside: bool,
     archive: Option<Past>,
+    /// The budget that counts the uploads to a bucket. It is known once the node runs.
+    budget: Arc<OnceLock<Budget>>,
     /// The wall clock, by which people name the time of a restore.
     pub(crate) clock: Arc<dyn Clock>,
 }
@@ -50,8 +52,9 @@ impl BackupPlace {
             data_dir.join(DIRECTORY),
             Plan::placement(config, data_dir, around).1,
         );
+        let budget = Arc::default();
         let (repository, arriving) = match &config.s3 {
-            Some(s3) => (s3.backups()?, beside.clone()),
+            Some(s3) => (s3.backups_within(&budget)?, beside.clone()),
             None => {
                 let directory = config.dir.clone().unwrap_or_else(|| beside.clone());
                 let repository = match is_inside {
@@ -74,6 +77,7 @@ impl BackupPlace {
             is_bucket: config.s3.is_some(),
             is_inside,
             archive: None,
+            budget,
             clock: around.clock(),
         })
     }
@@ -86,6 +90,7 @@ impl BackupPlace {
         plan: Option<Plan>,
         around: &dyn Surroundings,
     ) -> Self {
+        self.budget.get_or_init(|| budget.clone());
         let start = |plan: Plan| {
             Past::start(
                 node.clone(),
@@ -145,12 +150,18 @@ impl S3Config {
     ///
     /// The error in the configuration. This includes a bucket in a program without the feature `s3`.
     pub fn backups(&self) -> Result<BackupRepository, ConfigError> {
-        #[cfg(feature = "s3")]
-        return Ok(BackupRepository::new(Arc::new(crate::backups::s3::Bucket::open(
-            self,
-        )?)));
-        #[cfg(not(feature = "s3"))]
-        return Err(crate::configuration::settings::s3::no_s3());
+        self.backups_within(&Arc::default())
+    }
+
+    #[cfg(feature = "s3")]
+    fn backups_within(&self, budget: &Arc<OnceLock<Budget>>) -> Result<BackupRepository, ConfigError> {
+        let bucket = crate::backups::s3::Bucket::open(self, Arc::clone(budget))?;
+        Ok(BackupRepository::new(Arc::new(bucket)))
+    }
+
+    #[cfg(not(feature = "s3"))]
+    fn backups_within(&self, _: &Arc<OnceLock<Budget>>) -> Result<BackupRepository, ConfigError> {
+        Err(crate::configuration::settings::s3::no_s3())
     }
 }
 

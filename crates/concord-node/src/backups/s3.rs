@@ -1,7 +1,7 @@
 //! Backups in an S3 bucket.
 //!
 //! ```text
-//!   draft ── parts of 16 MiB, one sent while the next is created ──> complete: the object appears
+//!   draft ── parts of 5 to 16 MiB, one sent while the next is created ──> complete: the object appears
 //!                    └ dropped, or the node was killed: aborted, then or before the node's next backup
 //!   source ── ranges, each twice as long as the one before, up to 4 MiB ──> reader
 //! ```
@@ -12,6 +12,7 @@
 //! node stops, and by commands without a runtime. Requests and retries are bounded (`limits::S3_*`). Errors name the
 //! bucket and the key and say what to do. Of the server's response they contain only the name of its error.
 
+mod buffers;
 mod draft;
 mod error;
 mod http;
@@ -21,7 +22,7 @@ mod object;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use concord_core::ids::NodeId;
@@ -38,12 +39,14 @@ use object_store::{
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
+use self::buffers::{Buffers, Permit};
 use self::error::{GaveUp, failed};
 use self::http::Connector;
 use self::keys::Keys;
 use crate::configuration::settings::ConfigError;
 use crate::configuration::settings::s3::{S3Config, S3Credentials};
 use crate::limits;
+use crate::memory::budget::Budget;
 
 /// The environment variables that [`S3Credentials::Platform`] uses.
 const PLATFORM: [&str; 8] = [
@@ -67,6 +70,7 @@ struct Shared {
     patient: AmazonS3,
     /// For the one request that the library does not support.
     http: reqwest::Client,
+    buffers: Buffers,
     prefix: String,
     /// `s3://bucket/prefix`, for messages.
     location: PathBuf,
@@ -122,6 +126,18 @@ impl Shared {
         })
     }
 
+    /// Waits for the memory of a part. This needs no time limit, because the requests that hold it have one.
+    fn wait_for_part(&self) -> object_store::Result<Permit> {
+        let mut closed = self.closed.subscribe();
+        self.runtime().block_on(async {
+            tokio::select! {
+                biased; // a shutdown goes before progress
+                _ = closed.wait_for(|closed| *closed) => Err(GaveUp::Stopping.into()),
+                permit = self.buffers.acquire() => Ok(permit),
+            }
+        })
+    }
+
     fn key(&self, name: &BackupName) -> Key {
         self.key_of(name.as_str())
     }
@@ -168,12 +184,12 @@ impl Bucket {
         }
     }
 
-    /// Creates a client without connecting.
+    /// Creates a client without connecting. Its uploads follow the memory of `budget`, once that is known.
     ///
     /// # Errors
     ///
     /// Names the invalid setting.
-    pub(crate) fn open(config: &S3Config) -> Result<Self, ConfigError> {
+    pub(crate) fn open(config: &S3Config, budget: Arc<OnceLock<Budget>>) -> Result<Self, ConfigError> {
         let wrong = |error: String| ConfigError::invalid("backup.s3.url", format!("cannot be used: {error}"));
         let resolver = Resolver::default();
         let http = client(config, &resolver).map_err(wrong)?;
@@ -198,6 +214,7 @@ impl Bucket {
             store,
             patient,
             http,
+            buffers: Buffers::new(budget),
             prefix: config.prefix.clone(),
             location: PathBuf::from(config.url()),
             closed: watch::Sender::new(false),

@@ -52,6 +52,8 @@ struct Shared {
     writes: AtomicU64,
     /// What snapshots, checksums and backups keep of replaced data. They take it without a reservation.
     old_views: AtomicU64,
+    /// The [`Buffer`]s of uploads and of the archive. They borrow from the part for writes.
+    buffers: AtomicU64,
     /// Writes get their memory in order, so that a large one is not passed for ever.
     line: Mutex<()>,
     undos: Undos,
@@ -80,6 +82,7 @@ impl Budget {
             long: AtomicU64::new(0),
             writes: AtomicU64::new(0),
             old_views: AtomicU64::new(0),
+            buffers: AtomicU64::new(0),
             line: Mutex::new(()),
             undos: Undos::default(),
             waiting: AtomicU64::new(0),
@@ -149,7 +152,7 @@ impl Budget {
 
     /// Returns the bytes that are reserved.
     pub fn used_bytes(&self) -> u64 {
-        let parts = [&self.0.long, &self.0.writes, &self.0.old_views];
+        let parts = [&self.0.long, &self.0.writes, &self.0.old_views, &self.0.buffers];
         parts
             .iter()
             .fold(0, |sum, part| sum.saturating_add(part.load(SeqCst)))
@@ -197,6 +200,15 @@ impl Budget {
         Ok(reserved)
     }
 
+    /// Counts a buffer whose size has a bound of its own, and which must not fail beside a full store.
+    pub(crate) fn buffer(&self, bytes: u64) -> Buffer {
+        self.0.buffers.fetch_add(bytes, SeqCst);
+        Buffer {
+            budget: self.clone(),
+            bytes,
+        }
+    }
+
     fn nothing(&self, work: &'static str, part: Part) -> Reserved {
         Reserved {
             budget: self.clone(),
@@ -222,14 +234,19 @@ impl Budget {
                 shared.saturating_sub(self.0.writes.load(SeqCst).saturating_sub(own)),
             ),
             Part::Writes => {
-                // Old views borrow up to half of the part for writes. A write that runs alone does not wait for so few.
-                let old_views = self.0.old_views.load(SeqCst);
+                // Old views and buffers borrow up to half of the part for writes. A write that runs alone does not wait
+                // for so few.
+                let borrowed = self
+                    .0
+                    .old_views
+                    .load(SeqCst)
+                    .saturating_add(self.0.buffers.load(SeqCst));
                 let free = shared
                     .saturating_sub(self.0.long.load(SeqCst))
                     .saturating_add(own);
                 (
-                    shared.saturating_add(own) - old_views.min(own / 2),
-                    free.saturating_sub(old_views).max(own / 2),
+                    shared.saturating_add(own) - borrowed.min(own / 2),
+                    free.saturating_sub(borrowed).max(own / 2),
                 )
             }
         }
@@ -238,7 +255,7 @@ impl Budget {
     fn refuse(&self, work: &str, part: Part, bytes: u64, free: u64) -> Error {
         self.0.refused.fetch_add(1, SeqCst);
         let remedy = match bytes > self.sizes(part).0 {
-            true => "ask for less at once, or give the node more memory",
+            true => "a retry will not help; delete data, or give the node more memory",
             false => "try again when other large requests have ended",
         };
         let (needed, free) = (bytes.div_ceil(MIB), free / MIB);
@@ -257,6 +274,21 @@ impl WeakBudget {
     pub(super) fn look(&self) -> Option<(MemoryPlan, u64)> {
         let budget = Budget(self.0.upgrade()?);
         Some((budget.plan()?, (budget.0.store_bytes)()))
+    }
+}
+
+/// Counted memory. Dropping this value releases it.
+#[derive(Debug)]
+#[must_use]
+pub(crate) struct Buffer {
+    budget: Budget,
+    bytes: u64,
+}
+
+impl Drop for Buffer {
+    fn drop(&mut self) {
+        self.budget.0.buffers.fetch_sub(self.bytes, SeqCst);
+        self.budget.0.freed.notify_waiters();
     }
 }
 

@@ -179,6 +179,19 @@ pub(super) static FAMILIES: &[Family] = &[
         },
     },
     Family {
+        name: "archive_unreplayed",
+        kind: Kind::Gauge,
+        labels: &[],
+        about: "1 while this node has found the files of the archive intact, but lacks the memory for a proof",
+        read: |from, out| {
+            let archive = from.concord.service().backups().archive();
+            only(
+                out,
+                archive.map_or(0, |archive| u64::from(archive.unreplayed().is_some())),
+            );
+        },
+    },
+    Family {
         name: "archive_damaged",
         kind: Kind::Gauge,
         labels: &[],

@@ -39,12 +39,25 @@ impl Past {
         mut witness: Witness,
     ) -> Result<(), Error> {
         let parts = series.parts_after(base.mark.index).iter();
-        let part_bytes = parts.map(|part| part.bytes).max().unwrap_or(0).saturating_mul(2);
         let budget = self.0.budget.clone();
+        let _part = budget.buffer(parts.map(|part| part.bytes).max().unwrap_or(0));
+        // With its history, a copyable store fills exactly half of its part, and a little more between two compactions.
+        let borrowed_bytes = budget.plan().map_or(0, |plan| plan.writes_bytes / 4);
         let replayed = budget.try_reserve(WORK, 0).and_then(|mut reserved| {
-            let room = move |bytes: u64| match budget.is_wanted() {
-                true => Err(Error::new(ErrorKind::Overloaded, "requests needed the memory")),
-                false => reserved.resize(bytes.saturating_add(part_bytes)),
+            let _borrowed = budget.buffer(borrowed_bytes);
+            let room = move |bytes: u64| {
+                let needed = bytes.saturating_sub(borrowed_bytes);
+                let reason = if needed > budget.bytes_max() {
+                    format!(
+                        "the store of {} MiB does not fit twice into its memory",
+                        bytes >> 20
+                    )
+                } else if budget.is_wanted() || reserved.resize(needed).is_err() {
+                    "requests needed the memory".to_owned()
+                } else {
+                    return Ok(());
+                };
+                Err(Error::new(ErrorKind::Overloaded, reason))
             };
             Replay::<Store>::within(archive, base, Box::new(room))?.prove(catalog, &witness)
         });
@@ -54,10 +67,7 @@ impl Past {
             .filter(|error| error.kind() == ErrorKind::Overloaded);
         let unreplayed = lack.map(|error| error.message().to_owned());
         let checked = match unreplayed {
-            Some(_) => {
-                let _reserved = self.0.budget.try_reserve(WORK, part_bytes)?;
-                archive.read_back(catalog, series, &base)
-            }
+            Some(_) => archive.read_back(catalog, series, &base),
             None => replayed,
         };
         match checked {
@@ -77,6 +87,7 @@ impl Past {
                     at: Instant::now(),
                     lasts,
                 });
+                let unreplayed = unreplayed.map(|reason| (reason, Instant::now(), lasts));
                 self.update(|progress| {
                     if progress.damage.take().is_some() {
                         tracing::info!("the archive can restore {} again", witness.mark);
@@ -103,11 +114,7 @@ impl Past {
                     .get(number)
                     .and_then(|base| archive.open_base(base).and_then(|file| file.verify(|_| {})).err()),
                 Some(number) => parts.get(number).and_then(|part| {
-                    let _reserved = self
-                        .0
-                        .budget
-                        .try_reserve(WORK, part.bytes.saturating_mul(2))
-                        .ok()?;
+                    let _part = self.0.budget.buffer(part.bytes);
                     archive.last_entry(part).err()
                 }),
             };

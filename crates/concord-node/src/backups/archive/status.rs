@@ -17,6 +17,8 @@ const LAG_TICKS_MAX: u32 = 15;
 const INCIDENT_SHOWN_FOR: Duration = Duration::from_secs(3_600);
 /// How many incidents a node remembers, to report each of them once.
 const INCIDENTS_MAX: usize = 256;
+/// The start of the risk of an archive that only lacks a replay. Members of other releases send the same text.
+pub(crate) const UNREPLAYED: &str = "has read the archive, but could not replay it";
 
 /// The state of a continuous archive, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -164,6 +166,12 @@ impl Past {
         Some((proof.mark.revision, proof.at.elapsed()))
     }
 
+    /// Returns why this node has no proof, if its last check found all files intact and lacked only memory for a replay.
+    pub fn unreplayed(&self) -> Option<String> {
+        let (reason, at, lasts) = self.read(|progress| progress.unreplayed.clone())?;
+        (at.elapsed() < lasts && self.proven().is_none() && !self.is_failing()).then_some(reason)
+    }
+
     /// Returns whether this node knows that a restore of the newest state fails.
     pub fn is_damaged(&self) -> bool {
         self.read(|progress| progress.damage.is_some())
@@ -181,7 +189,7 @@ impl Past {
 
     /// Returns what can make a restore fail or surprise, each with its advice.
     pub(crate) fn risks(&self) -> Vec<(String, String)> {
-        let (mut risks, is_proven) = (Vec::new(), self.proven().is_some());
+        let (mut risks, unreplayed) = (Vec::new(), self.unreplayed());
         let mut add = |risk: &str, advice: &str| risks.push((risk.to_owned(), advice.to_owned()));
         if self.0.plan.is_inside {
             let advice = "set backup.dir to another disk, or use a bucket";
@@ -199,12 +207,10 @@ impl Past {
                 ),
             );
         }
-        if let Some(reason) = progress.unreplayed.as_ref().filter(|_| !is_proven) {
-            let advice = "run `concord backup verify --replay ARCHIVE` on another machine";
-            add(
-                &format!("has read the archive, but could not replay it: {reason}"),
-                advice,
-            );
+        if let Some(reason) = unreplayed {
+            let advice = "its files are intact. For a proof, give the node more memory, or run \
+                          `concord backup verify --replay ARCHIVE` on another machine";
+            add(&format!("{UNREPLAYED}: {reason}"), advice);
         }
         if progress
             .shortened_at

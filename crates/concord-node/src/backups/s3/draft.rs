@@ -11,8 +11,12 @@ use object_store::{Error, MultipartId, ObjectStoreExt as _, PutPayload};
 use tokio::task::{JoinError, JoinHandle};
 
 use super::Shared;
+use super::buffers::Permit;
 use super::error::{GaveUp, failed};
 use crate::limits;
+
+/// A smaller upload needs no permit, so that it never waits for large ones.
+const SMALL_BYTES: usize = 1 << 20;
 
 /// An object that becomes visible only when it is complete. It is sent in one request if it fits in one part, and in
 /// several parts otherwise. At most two parts are in memory: one that is created and one that is sent.
@@ -23,6 +27,8 @@ pub(super) struct Upload {
     location: PathBuf,
     /// The bytes that were not sent yet, less than one part.
     made: Vec<u8>,
+    /// The permit for these bytes, unless they are few.
+    permit: Option<Permit>,
     /// The number of bytes that were sent before.
     sent_bytes: u64,
     /// The server's id of the upload. `None` before the first part was sent.
@@ -46,6 +52,7 @@ impl Upload {
             location: bucket.location_of(name),
             bucket: Arc::clone(bucket),
             made: Vec::new(),
+            permit: None,
             sent_bytes: 0,
             id: None,
             sending: None,
@@ -58,15 +65,15 @@ impl Upload {
         failed("write", &self.location, self.sent_bytes, error)
     }
 
-    /// Starts to send a part, after the previous one has arrived.
-    fn send(&mut self, part: Vec<u8>) -> Result<(), StorageError> {
+    /// Starts to send the current part, after the previous one has arrived.
+    fn send(&mut self) -> Result<(), StorageError> {
         self.arrive()?;
-        let number = self.parts.len();
+        let (number, part_bytes) = (self.parts.len(), self.bucket.buffers.part_bytes());
         if number >= limits::S3_PARTS_MAX {
             return Err(StorageError::TooLarge {
                 what: "backup in a bucket",
-                size_bytes: (number + 1).saturating_mul(limits::S3_PART_BYTES),
-                limit_bytes: limits::S3_PARTS_MAX.saturating_mul(limits::S3_PART_BYTES),
+                size_bytes: (number + 1).saturating_mul(part_bytes),
+                limit_bytes: limits::S3_PARTS_MAX.saturating_mul(part_bytes),
             });
         }
         let id = match &self.id {
@@ -77,10 +84,11 @@ impl Upload {
                 self.id.insert(id).clone()
             }
         };
+        let (part, permit) = (std::mem::take(&mut self.made), self.permit.take());
         self.sent_bytes += part.len() as u64;
         let (bucket, key, bytes) = (Arc::clone(&self.bucket), self.key.clone(), part.len());
         let sending = async move {
-            let part = PutPayload::from(part);
+            let (part, _permit) = (PutPayload::from(part), permit);
             let store = if number == 0 {
                 &bucket.store
             } else {
@@ -132,20 +140,31 @@ impl Upload {
 }
 
 impl BackupDraft for Upload {
-    fn append(&mut self, bytes: &[u8]) -> Result<(), StorageError> {
-        self.made.extend_from_slice(bytes);
-        while self.made.len() >= limits::S3_PART_BYTES {
-            let rest = self.made.split_off(limits::S3_PART_BYTES);
-            let part = std::mem::replace(&mut self.made, rest);
-            self.send(part)?;
+    fn append(&mut self, mut bytes: &[u8]) -> Result<(), StorageError> {
+        if self.id.is_none() && self.made.len() + bytes.len() <= SMALL_BYTES {
+            self.made.extend_from_slice(bytes);
+            return Ok(());
+        }
+        let part_bytes = self.bucket.buffers.part_bytes();
+        while !bytes.is_empty() {
+            let missing = part_bytes - self.made.len();
+            if self.permit.is_none() {
+                self.permit = Some(self.bucket.wait_for_part().map_err(|error| self.failed(&error))?);
+                self.made.reserve_exact(missing);
+            }
+            let (taken, rest) = bytes.split_at(missing.min(bytes.len()));
+            self.made.extend_from_slice(taken);
+            bytes = rest;
+            if self.made.len() == part_bytes {
+                self.send()?;
+            }
         }
         Ok(())
     }
 
     fn land(mut self: Box<Self>) -> Result<(), StorageError> {
         if self.id.is_some() && !self.made.is_empty() {
-            let last = std::mem::take(&mut self.made);
-            self.send(last)?;
+            self.send()?;
         }
         self.arrive()?;
         self.complete().map_err(|error| self.failed(&error))?;

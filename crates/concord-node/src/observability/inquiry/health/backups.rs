@@ -2,6 +2,7 @@
 
 use super::HealthLevel::{self, Degraded, Warning};
 use super::checks::{Check, Cluster, length};
+use crate::backups::archive::UNREPLAYED;
 
 const ARCHIVE_LAG_MS_MAX: u64 = 60_000;
 /// The age at which the newest backup is too old, if there is no schedule.
@@ -137,12 +138,19 @@ impl Cluster {
                 );
                 check.add(HealthLevel::Ok, message, "");
             }
+            // The finding of that member has the reason, and waiting does not help.
+            None if self.lacks_only_replay() => {}
             None => check.add(
                 Warning,
                 "no recent replay has proven that the archive can be restored".to_owned(),
                 "wait for the leader's check, or run `concord backup verify --replay ARCHIVE`",
             ),
         }
+    }
+
+    fn lacks_only_replay(&self) -> bool {
+        let mut risks = self.recoveries.iter().flat_map(|(_, recovery)| &recovery.risks);
+        risks.any(|(risk, _)| risk.starts_with(UNREPLAYED))
     }
 
     /// Returns the newest proof of the archive, unless a voter knows that a restore fails.
