@@ -29,3 +29,21 @@ pub(crate) fn device_of(path: &Path) -> Option<u64> {
 pub(crate) fn device_of(path: &Path) -> Option<std::path::Component<'_>> {
     path.components().next()
 }
+
+/// Returns whether files at a path, which need not exist, count against this memory of the process. They do on `tmpfs` and
+/// `ramfs`, unless the memory is a limit on addresses.
+#[cfg(target_os = "linux")]
+pub(crate) fn files_take_memory(path: &Path, memory_bytes: u64) -> bool {
+    use rustix::process::{Resource, getrlimit};
+    const IN_MEMORY: [i128; 2] = [0x0102_1994, 0x8584_58f6];
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let system = path.ancestors().find_map(|path| rustix::fs::statfs(path).ok());
+    let limits = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
+    system.is_some_and(|system| IN_MEMORY.contains(&(i128::from(system.f_type) & 0xffff_ffff)))
+        && !limits.contains(&Some(memory_bytes))
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) const fn files_take_memory(_: &Path, _: u64) -> bool {
+    false
+}

@@ -131,6 +131,9 @@ pub struct Config {
     pub watches_max: usize,
     /// The memory of this node, at least 128 MiB: see [`Config::memory_bytes()`]. `None`: all that the process may use.
     pub memory_bytes: Option<u64>,
+    /// Whether the files of the data directory take memory. With `true`, they also count within the stated memory.
+    /// `None`: they do on `tmpfs` and `ramfs`.
+    pub files_in_memory: Option<bool>,
     /// Whether the node runs outside the runtime of its program: see [`Config::own_thread()`].
     pub own_thread: bool,
     /// Whether other processes can use the data directory at the same time: see [`Config::shared()`].
@@ -318,6 +321,7 @@ impl Config {
             keeps_machine_version: false,
             watches_max: limits::WATCHES_MAX,
             memory_bytes: None,
+            files_in_memory: None,
             backup: BackupConfig::default(),
             compression: CompressionConfig::new(),
             timing: TimingConfig {

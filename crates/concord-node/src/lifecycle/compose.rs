@@ -53,6 +53,7 @@ use crate::lifecycle::local::LocalNode;
 use crate::lifecycle::local::latest::Latest;
 use crate::lifecycle::local::running::Running;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
+use crate::memory::files::FilesInMemory;
 use crate::observability::telemetry::{NodeObserver, Telemetry};
 use crate::observability::trace::Traces;
 use crate::requests::service::{Service, ServiceConfig, budget_of};
@@ -67,8 +68,11 @@ struct Observers {
 }
 
 /// Opens a node on this machine.
-pub fn open(config: Config) -> BoxFuture<'static, Result<LocalNode, OpenError>> {
-    open_with(config, Arc::new(System))
+pub fn open(mut config: Config) -> BoxFuture<'static, Result<LocalNode, OpenError>> {
+    match FilesInMemory::fit(&mut config) {
+        Some(around) => open_with(config, Arc::new(around)),
+        None => open_with(config, Arc::new(System)),
+    }
 }
 
 /// Opens a node in the surroundings of a test or of the simulator.

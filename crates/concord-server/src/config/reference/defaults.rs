@@ -30,6 +30,7 @@ const DESCRIBED: &[(&str, &str)] = &[
     ("etcd.peer_urls", "the URL of this node's peer address"),
     ("etcd.name", "`node-` and the node id"),
     ("etcd.metrics_urls", "none"),
+    ("limits.files_in_memory", "`true` on `tmpfs` and `ramfs`"),
     ("limits.memory_bytes", "all memory that the process may use"),
     ("metrics.listen", "none: no separate listener"),
     ("metrics.plaintext", "`false`"),

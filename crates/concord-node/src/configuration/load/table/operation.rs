@@ -10,6 +10,8 @@ rows! {
         "largest value that this node accepts; the limit of the cluster, 16 MiB, applies too";
     "limits.memory_bytes": bytes => (node.memory_bytes),
         "memory of this node, at least 128 MiB; the limit of the store and all budgets follow from it. If the system allows less, that counts";
+    "limits.files_in_memory": boolean => (node.files_in_memory),
+        "whether the files of the data directory take memory, as on Cloud Run; they then get at least half of it, and the limit of the store is lower";
     "limits.watches_max": count => (node.watches_max),
         "limit of open watches on this node; further ones are rejected with `overloaded`";
 
