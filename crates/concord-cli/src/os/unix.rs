@@ -22,6 +22,12 @@ pub(crate) use self::guard::run_if_guard;
 pub(crate) use self::job::Job;
 use super::Signal;
 
+/// Returns whether the process has a limit that counts addresses, and not only the memory in use.
+pub(crate) fn limits_addresses() -> bool {
+    let limits = [process::Resource::Data, process::Resource::As].map(process::getrlimit);
+    limits.iter().any(|limit| limit.current.is_some())
+}
+
 /// The variable that names the home directory.
 pub(crate) const HOME: &str = "HOME";
 

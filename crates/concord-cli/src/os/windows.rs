@@ -162,3 +162,8 @@ pub(crate) fn run_if_guard() -> Option<ExitCode> {
 pub(crate) fn host_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_default()
 }
+
+/// Windows has no such limit.
+pub(crate) const fn limits_addresses() -> bool {
+    false
+}

@@ -115,7 +115,7 @@ async fn a_file_that_exceeds_the_memory_is_refused_with_the_limit() {
             .unwrap()
     };
     let numbered = |count: usize, line: fn(usize) -> String| (0..count).map(line).collect::<String>();
-    let record = "has more than 16777216 bytes, the limit with 256 MiB of memory";
+    let record = "has more than 33554432 bytes, the limit with 256 MiB of memory";
     let whole = "the limit is 256 MiB";
     let check = |format: &str, text: String, limit: &str| {
         let refused = import(format, &text);
@@ -155,6 +155,18 @@ async fn a_file_that_exceeds_the_memory_is_refused_with_the_limit() {
     assert_eq!(ok(node, &["query", "--count"]), "0\n");
     let fitting = import("toml", &numbered(1_000, |n| format!("k{n}=1\n")));
     assert_eq!(stdout(&fitting), "wrote 1000 records\n", "{fitting:?}");
+    // Signs within a string need no memory of their own.
+    let prose = format!("k = '{}'", "[a. b], c = d. ".repeat(200_000));
+    let escaped = format!(r#"{{"key":"k","value":"{}"}}"#, r"\u00e4".repeat(3 << 20));
+    for (format, text) in [("toml", prose), ("json", escaped)] {
+        let fitting = import(format, &text);
+        assert_eq!(
+            stdout(&fitting),
+            "wrote 1 record\n",
+            "{format}: {}",
+            stderr(&fitting)
+        );
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Records as JSON: the input of `put-many` and `import`, and the output of other commands.
 
 mod blank;
+mod cost;
 mod csv;
 mod deadline;
 mod env;

@@ -10,18 +10,16 @@ use serde_json::json;
 
 pub(super) use self::value::Dialect;
 use self::value::Values;
+use super::cost::settings_max;
 use super::split::Found;
 
 const BLANKS: [char; 2] = [' ', '\t'];
 
-/// Estimates the memory for a byte of the file.
-pub(super) const fn cost(byte: u8) -> usize {
-    if byte == b'=' { 500 } else { 12 }
-}
-
 /// Returns the records of a text whose lines end with a line feed. Errors contain no value, which may be a secret.
 pub(super) fn records(text: &str, dialect: Dialect, keep_variables: bool) -> Result<Vec<Found>, String> {
-    let (mut records, mut rest, mut line) = (Vec::new(), text, 1);
+    // A list that doubles would need its memory three times.
+    let mut records = Vec::with_capacity(settings_max(text.as_bytes()));
+    let (mut rest, mut line) = (text, 1);
     let mut values = Values::new(dialect, keep_variables);
     while !rest.is_empty() {
         // A byte order mark stands inside the text if `cat` has joined files.

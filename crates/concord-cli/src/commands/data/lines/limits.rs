@@ -6,26 +6,33 @@ use std::sync::LazyLock;
 use concord_kv::limits::BODY_BYTES_MAX;
 use concord_raft::os::usable_memory_bytes;
 
+use super::cost::Cost;
 use crate::error::CliError;
+use crate::os::limits_addresses;
 
 /// The largest file of a format that is read whole.
 pub(super) const WHOLE_BYTES_MAX: usize = 8 << 20;
-/// The memory for each byte of a record. It is copied several times before it is sent, and buffers grow by doubling.
-const MEMORY_PER_RECORD_BYTE: usize = 16;
+/// The memory of the program without its input.
+const PROGRAM_BYTES: usize = 16 << 20;
 
 static MEMORY_BYTES: LazyLock<usize> = LazyLock::new(|| {
     let bytes = usable_memory_bytes().and_then(|bytes| usize::try_from(bytes).ok());
     bytes.unwrap_or(usize::MAX)
 });
 
-/// Returns the size of the largest record, as JSON.
-pub(super) fn record_bytes_max() -> usize {
-    BODY_BYTES_MAX.min(*MEMORY_BYTES / MEMORY_PER_RECORD_BYTE)
+/// The size of the largest record, as JSON. It is copied five times before it is sent. A limit on addresses also counts
+/// the unused half of a buffer that has doubled.
+static RECORD_BYTES_MAX: LazyLock<usize> =
+    LazyLock::new(|| BODY_BYTES_MAX.min(*MEMORY_BYTES / if limits_addresses() { 8 } else { 6 }));
+
+/// Returns the most bytes that the keys of a TOML file may have together.
+pub(super) fn key_bytes_max() -> usize {
+    (BODY_BYTES_MAX / 2).min(*MEMORY_BYTES / 4)
 }
 
-/// Rejects a record or row that has grown beyond [`record_bytes_max`].
+/// Rejects a record or row that has grown beyond [`RECORD_BYTES_MAX`].
 pub(super) fn check_record(what: &str, line: usize, bytes: usize) -> Result<(), CliError> {
-    let bytes_max = record_bytes_max();
+    let bytes_max = *RECORD_BYTES_MAX;
     if bytes <= bytes_max {
         return Ok(());
     }
@@ -36,19 +43,15 @@ pub(super) fn check_record(what: &str, line: usize, bytes: usize) -> Result<(), 
     Err(CliError::request("value_too_large", message))
 }
 
-/// Rejects a text whose parser may need too much memory. `cost` estimates that memory for each byte.
-pub(super) fn check_memory(text: &[u8], cost: fn(u8) -> usize) -> Result<(), CliError> {
-    let parser_bytes = text
-        .iter()
-        .fold(0_usize, |sum, byte| sum.saturating_add(cost(*byte)));
-    // A third of the memory is for the program and its requests.
-    let needed_bytes = parser_bytes.saturating_add(parser_bytes / 2);
-    if needed_bytes <= *MEMORY_BYTES {
+/// Rejects a text whose parser needs too much memory.
+pub(super) fn check_memory(text: &[u8], cost: Cost) -> Result<(), CliError> {
+    // The smallest processes need less than the usual program, and must still read a short file.
+    let bytes_max = *MEMORY_BYTES - PROGRAM_BYTES.min(*MEMORY_BYTES / 2);
+    if cost(text, bytes_max) <= bytes_max {
         return Ok(());
     }
     let message = format!(
-        "this file may need {} MiB of memory, and the limit is {} MiB: split it, or use records in JSON or CSV",
-        needed_bytes.div_ceil(1 << 20),
+        "this file needs too much memory, and the limit is {} MiB: split it, or use records in JSON or CSV",
         *MEMORY_BYTES >> 20
     );
     Err(CliError::request("value_too_large", message))

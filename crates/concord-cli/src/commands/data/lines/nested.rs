@@ -10,7 +10,7 @@ use serde_json::{Number, Value, json};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::limits::record_bytes_max;
+use super::limits::key_bytes_max;
 use super::split::Found;
 
 /// Stands between the name of a table and the names in it.
@@ -29,31 +29,14 @@ impl LineEnds {
     }
 }
 
-/// Estimates the memory for a byte of a JSON object.
-pub(super) const fn cost_in_object(byte: u8) -> usize {
-    match byte {
-        b':' => 500,
-        b'\n' => 40,
-        _ => 10,
-    }
-}
-
-/// Estimates the memory for a byte of TOML. The parser keeps all tokens, and each table has a map of its own.
-pub(super) const fn cost_in_toml(byte: u8) -> usize {
-    match byte {
-        b'.' | b'[' | b'{' => 1_500,
-        b'=' | b',' => 500,
-        b'\n' | b'\r' | b']' | b'}' | b'#' | b' ' | b'\t' | b'"' | b'\'' => 150,
-        _ => 16,
-    }
-}
-
 /// Returns a record for each field. Its value keeps its text, so no number is rounded.
 pub(super) fn of_object(text: &str) -> Result<Vec<Found>, String> {
     let Fields(fields) =
         serde_json::from_str(text).map_err(|error| format!("the input is not one JSON object: {error}"))?;
     let (ends, mut lines_by_name) = (LineEnds::of(text), BTreeMap::new());
-    let record = |(key, value): (String, &RawValue)| {
+    // A list that doubles would need its memory three times.
+    let mut records = Vec::with_capacity(fields.len());
+    let mut record = |(key, value): (String, &RawValue)| {
         // The value is a part of the text.
         let line = ends.line(value.get().as_ptr().addr() - text.as_ptr().addr());
         match lines_by_name.insert(key.clone(), line) {
@@ -66,7 +49,10 @@ pub(super) fn of_object(text: &str) -> Result<Vec<Found>, String> {
             )),
         }
     };
-    fields.into_iter().map(record).collect()
+    for field in fields {
+        records.push(record(field)?);
+    }
+    Ok(records)
 }
 
 /// The fields of an object in their order. A map would drop a repeated name.
@@ -138,10 +124,10 @@ impl Walk {
                 self.ends.line(name.span().start),
             );
             self.key_bytes += key.len();
-            if self.key_bytes > record_bytes_max() / 2 {
+            if self.key_bytes > key_bytes_max() {
                 return Err(format!(
                     "line {line}: the keys have more than {} bytes together: split the file",
-                    record_bytes_max() / 2
+                    key_bytes_max()
                 ));
             }
             if let Some(inner) = value.get_ref().as_table() {

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use concord_input::text::{self, TextReader};
 
+use super::cost::{self, Cost};
 use super::csv::{self, Table};
 use super::limits::{WHOLE_BYTES_MAX, check_memory};
 use super::split::{Found, Split};
@@ -76,7 +77,7 @@ impl Records {
                 .map(Reader::Csv)
         };
         let env = |source, dialect| {
-            whole(source, env::cost, |text| {
+            whole(source, cost::of_env, |text| {
                 env::records(text, dialect, options.keep_variables)
             })
         };
@@ -89,8 +90,8 @@ impl Records {
             InputFormat::Env => env(source, env::Dialect::Common)?,
             InputFormat::EnvShell => env(source, env::Dialect::Shell)?,
             InputFormat::EnvPython => env(source, env::Dialect::Python)?,
-            InputFormat::Toml => whole(source, nested::cost_in_toml, nested::of_toml)?,
-            InputFormat::Object => whole(source, nested::cost_in_object, nested::of_object)?,
+            InputFormat::Toml => whole(source, cost::of_toml, nested::of_toml)?,
+            InputFormat::Object => whole(source, cost::of_object, nested::of_object)?,
         };
         Ok(Self {
             reader,
@@ -165,7 +166,7 @@ fn is_json(head: &[u8]) -> bool {
 /// Reads and checks a whole file, so that an error in it stops the import before the first write.
 fn whole(
     source: Text,
-    cost: fn(u8) -> usize,
+    cost: Cost,
     parse: impl FnOnce(&str) -> Result<Vec<Found>, String>,
 ) -> Result<Reader, CliError> {
     let mut bytes = Vec::new();
