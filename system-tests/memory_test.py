@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Checks that three nodes with full stores survive the largest requests, overwrites, a catch-up and 500 large readers:
+"""Checks that three nodes with full stores survive large requests, a slow bucket, files in memory and large indexes:
 
-    system-tests/memory_test.py PROGRAM [MIB ...]
+    system-tests/memory_test.py PROGRAM [MIB ...] [--only PART]
 
 Each node runs in a cgroup with that much memory: 256, 512 and 2048 MiB by default. The test makes these cgroups below
 its own, or below `--parent`, and removes them. With `--data-limit`, it uses RLIMIT_DATA and needs no rights.
+The part `bucket` starts `minio` from PATH.
 
 A wait lasts as long as the nodes make progress, so a slow program or a busy machine only makes the test longer.
 """
@@ -28,6 +29,9 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+
+from diskless.bucket import Bucket
+from diskless.relay import Relay
 
 MIB = 1 << 20
 READERS = 500
@@ -113,13 +117,18 @@ class Node:
         self.program, self.directory, self.limit, self.progress = program, directory, limit, progress
         self.http, self.etcd, self.peer = ports
         self.log = directory.with_suffix(".log")
+        self.settings: dict[str, str] = {}
 
     def start(self, seeds: list[int]) -> None:
-        env = SETTINGS | {
-            "CONCORD_ETCD_LISTEN": f"127.0.0.1:{self.etcd}",
-            "CONCORD_PEERS_LISTEN": f"127.0.0.1:{self.peer}",
-            "CONCORD_PEERS_SEEDS": ",".join(f"127.0.0.1:{port}" for port in seeds),
-        }
+        env = (
+            SETTINGS
+            | self.settings
+            | {
+                "CONCORD_ETCD_LISTEN": f"127.0.0.1:{self.etcd}",
+                "CONCORD_PEERS_LISTEN": f"127.0.0.1:{self.peer}",
+                "CONCORD_PEERS_SEEDS": ",".join(f"127.0.0.1:{port}" for port in seeds),
+            }
+        )
         if isinstance(self.limit, int):
             limited = ["prlimit", f"--data={self.limit}"]
         else:
@@ -138,6 +147,8 @@ class Node:
     def send(self, method: str, path: str, body: bytes | dict[str, Any] | None = None) -> dict[str, Any]:
         """Returns the data of an answer, or its error. A large answer is only read."""
         kind = "application/json" if isinstance(body, dict) else "text/plain"
+        if isinstance(body, bytes) and not body.isascii():
+            kind = "application/octet-stream"
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.http, timeout=STALL_S)) as connection:
             connection.request(
                 method, "/api/v1" + path, json.dumps(body) if isinstance(body, dict) else body, {"content-type": kind}
@@ -154,6 +165,12 @@ class Node:
             assert self.process.poll() is None, f"{self.directory.name} has ended with {self.process.returncode}"
             return {}
 
+    def metric(self, name: str) -> float:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.http, timeout=STALL_S)) as connection:
+            connection.request("GET", "/metrics")
+            lines = connection.getresponse().read().decode().splitlines()
+        return next(float(line.split()[-1]) for line in lines if line.startswith(f"concord_{name} "))
+
     def peak_mib(self) -> int:
         """Returns the most memory so far, without the pages of the program, which the system can reclaim."""
         return (self.figure("VmHWM") - self.figure("RssFile")) >> 10
@@ -164,9 +181,18 @@ class Node:
 
 
 class Trial:
+    """Large requests, with the data directories on a disk."""
+
     def __init__(self, nodes: list[Node], progress: Progress) -> None:
         self.nodes, self.memory, self.wait, self.keys = nodes, progress.memory, progress.wait, 0
         self.seeds = [node.peer for node in nodes]
+
+    def prepare(self, stack: contextlib.ExitStack, work: pathlib.Path) -> None:
+        """Sets up what the nodes need. `stack` ends after them."""
+
+    def steps(self) -> list[Callable[[], str]]:
+        writes = [self.begin, self.largest_requests, self.restore, self.overwrites, self.catch_up]
+        return [*writes, self.readers, self.watchers]
 
     def leader(self) -> Node:
         def leading() -> Node | None:
@@ -202,10 +228,22 @@ class Trial:
             size = answer["details"]["limit_bytes"] - 1_000
         return size
 
-    def begin(self) -> str:
+    def start(self) -> int:
+        """Returns the limit of the store."""
         for node in self.nodes:
             node.start(self.seeds)
-        limit = self.wait("the limit", lambda: self.size().get("limit_bytes"))
+        return self.wait("the limit", lambda: self.size().get("limit_bytes"))
+
+    def restart(self) -> str:
+        revision = self.leader().status()["revision"]
+        for node in self.nodes:
+            node.kill()
+        self.start()
+        self.wait("the data", lambda: all(node.status().get("revision", 0) >= revision for node in self.nodes))
+        return "all nodes were killed, and have their data again"
+
+    def begin(self) -> str:
+        limit = self.start()
         assert limit // MIB == (self.memory // MIB - 128) // 3 * 3 // 2, limit
         assert "code" not in self.leader().send("PUT", "/kv/text", TEXT)
         self.largest_write()
@@ -315,8 +353,7 @@ class Trial:
         return f"{READERS} paused watchers"
 
     def run(self) -> None:
-        writes = (self.begin, self.largest_requests, self.restore, self.overwrites, self.catch_up)
-        for step in (*writes, self.readers, self.watchers):
+        for step in self.steps():
             began, outcome = time.monotonic(), step()
             assert "code" not in (answer := self.put(self.leader(), "data:0", VALUE_BYTES - 2)), answer
             for node in self.nodes:
@@ -328,6 +365,132 @@ class Trial:
             )
             print(f"{self.memory // MIB} MiB, {step.__name__}: {outcome}", flush=True)
             print(f"    {time.monotonic() - began:.0f} s, peaks of {peaks} MiB, {threads} threads", flush=True)
+
+
+class RandomValues(Trial):
+    """Its values do not compress, so its files are as large as they can be."""
+
+    def put(self, node: Node, key: str, size: int = VALUE_BYTES) -> dict[str, Any]:
+        return node.send("PUT", f"/kv/{key}?compress=false", secrets.token_bytes(size))
+
+    def write_all(self) -> None:
+        leader = self.leader()
+        with ThreadPoolExecutor(4) as pool:
+            for answer in pool.map(
+                lambda number: self.put(leader, f"data:{number}", VALUE_BYTES - 2), range(self.keys)
+            ):
+                assert "code" not in answer, answer
+
+
+class SlowBucket(RandomValues):
+    """Backups and the archive go to a bucket that takes 3 MB/s on each connection."""
+
+    def prepare(self, stack: contextlib.ExitStack, work: pathlib.Path) -> None:
+        bucket = stack.enter_context(contextlib.closing(Bucket("minio", work)))
+        bucket.create()
+        relay = stack.enter_context(contextlib.closing(Relay(bucket.address, upload_bytes_per_s=3e6)))
+        for node in self.nodes:
+            node.settings = bucket.settings("memory") | {
+                "CONCORD_BACKUP_S3_ENDPOINT": f"http://{relay.address}",
+                "CONCORD_BACKUP_CONTINUOUS": "true",
+                "CONCORD_BACKUP_ARCHIVE_CHECK_INTERVAL": "20s",
+            }
+
+    def steps(self) -> list[Callable[[], str]]:
+        return [self.proof, self.backups, self.restart, self.no_proof]
+
+    def proof(self) -> str:
+        """The store has the size that capacity.md allows with an archive, and all the history that it can keep."""
+        self.start()
+        self.keys = (self.memory - 128 * MIB) // 3 // (VALUE_BYTES * 5 // 4 + 100)
+        self.write_all()
+        self.write_all()
+        revision = self.leader().status()["revision"]
+        self.wait("a proof", lambda: any(node.metric("archive_proven_revision") >= revision for node in self.nodes))
+        return f"the archive of {self.size()['data_bytes'] // MIB} MiB of data is proven"
+
+    def backups(self) -> str:
+        filled, leader = self.fill(), self.leader()
+        with ThreadPoolExecutor(1) as pool:
+            backup = pool.submit(leader.send, "POST", "/backups")
+            self.write_all()
+        assert (outcome := backup.result().get("code", "ok")) in {"ok", "overloaded"}, backup.result()
+        assert "code" not in (answer := leader.send("POST", "/backups")), answer
+        return f"{filled}; a backup beside overwrites has the result {outcome}, and the next one is made"
+
+    def no_proof(self) -> str:
+        self.wait("a check", lambda: any(node.metric("archive_unreplayed") for node in self.nodes))
+        assert not any(node.metric("archive_damaged") for node in self.nodes)
+        report = json.dumps(self.leader().send("GET", "/cluster/health"))
+        assert "does not fit twice" in report and "cannot be read back" not in report, report
+        return "the archive of the full store is intact, and lacks only a replay"
+
+
+class FilesInMemory(RandomValues):
+    """The data directories are on tmpfs, so their files count against the cgroups."""
+
+    def prepare(self, stack: contextlib.ExitStack, _work: pathlib.Path) -> None:
+        shared = stack.enter_context(tempfile.TemporaryDirectory(prefix="concord-memory-", dir="/dev/shm"))
+        for node in self.nodes:
+            node.directory = pathlib.Path(shared) / node.directory.name
+
+    def steps(self) -> list[Callable[[], str]]:
+        return [self.full_store, self.catch_up, self.restart, self.full_directory]
+
+    def full_store(self) -> str:
+        self.start()
+        filled = self.fill()
+        for _ in range(4):
+            self.write_all()
+        return f"{filled} on tmpfs, replaced four times"
+
+    def full_directory(self) -> str:
+        """Backups go into the data directory by default."""
+        leader, names = self.leader(), []
+        while "code" not in (answer := leader.send("POST", "/backups")):
+            names.append(answer["name"])
+            assert len(names) < 7, "the backups must not fit"
+        assert "no space left" in answer["message"], answer
+        for name in names:
+            assert "code" not in (answer := leader.send("DELETE", f"/backups/{name}")), answer
+        self.wait("a write", lambda: "code" not in self.put(leader, "data:0", VALUE_BYTES - 2))
+        return f"backup {len(names) + 1} in the data directory is refused"
+
+
+class LargeIndexes(Trial):
+    """A tenant with a quota of 2 MB writes records with 1,000 index entries each."""
+
+    def steps(self) -> list[Callable[[], str]]:
+        return [self.tenant, self.others, self.restart]
+
+    def tenant(self) -> str:
+        limit, leader = self.start(), self.leader()
+        assert "code" not in self.put(leader, "data:0")
+        for path, body in [
+            ("/indexes", {"name": "tags", "extractor": "($.org, $.tags[*])"}),
+            ("/tenants", {"id": "acme", "max_storage_bytes": 2_000_000}),
+        ]:
+            assert "code" not in (answer := leader.send("POST", path, body)), answer
+        count, record = 0, {"value": {"org": "acme", "tags": list(range(1_000))}}
+        while "code" not in (answer := leader.send("PUT", f"/kv/acme:{count:0105}", record)):
+            count += 1
+            if self.size()["index_bytes"] > limit // 2:
+                raise AssertionError(f"the entries of {count} records take more than half of the store")
+        assert answer["code"] == "quota_exceeded", answer
+        # A large store has room for all entries of 2 MB of records.
+        assert "index entries" in answer["message"] or self.memory > 512 * MIB, answer
+        return f"{count} records with {self.size()['index_bytes'] // MIB} MiB of index entries"
+
+    def others(self) -> str:
+        filled, leader = self.fill(), self.leader()
+        assert self.keys * VALUE_BYTES > self.size()["limit_bytes"] // 4, self.keys
+        assert "code" not in (answer := leader.send("POST", "/indexes/tags/reindex")), answer
+        refused = leader.send("POST", "/leases", {"ttl": "11m"})
+        assert "10 minutes" in refused["message"], refused
+        return f"others fill the rest, to {filled}"
+
+
+PARTS = {"requests": Trial, "bucket": SlowBucket, "tmpfs": FilesInMemory, "indexes": LargeIndexes}
 
 
 def request(line: str, body: bytes = b"") -> bytes:
@@ -364,7 +527,7 @@ def free_ports(count: int) -> list[int]:
         return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
 
 
-def try_size(options: argparse.Namespace, memory: int) -> None:
+def try_size(options: argparse.Namespace, part: type[Trial], memory: int) -> None:
     work, ports, nodes = pathlib.Path(tempfile.mkdtemp(prefix="concord-memory-")), free_ports(9), []
     progress = Progress(memory)
     with contextlib.ExitStack() as stack:
@@ -374,8 +537,10 @@ def try_size(options: argparse.Namespace, memory: int) -> None:
             )
             own_ports = ports[3 * number : 3 * number + 3]
             nodes.append(Node(options.program, work / f"node-{number}", own_ports, limit, progress))
+        trial = part(nodes, progress)
+        trial.prepare(stack, work)
         try:
-            Trial(nodes, progress).run()
+            trial.run()
         except BaseException:
             print(f"exit codes: {[node.process.poll() for node in nodes]}; the logs are in {work}")
             raise
@@ -392,11 +557,15 @@ def main() -> None:
     parser.add_argument("sizes", metavar="MIB", type=int, nargs="*", default=[256, 512, 2048])
     parser.add_argument("--parent", type=pathlib.Path, help="a cgroup whose children get the memory controller")
     parser.add_argument("--data-limit", action="store_true", help="limit the nodes with RLIMIT_DATA")
+    parser.add_argument("--only", choices=PARTS, action="append", help="run only this part")
     options = parser.parse_intermixed_args()
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
     for size in options.sizes:
-        try_size(options, size * MIB)
+        for name in options.only or PARTS:
+            # Files do not count against RLIMIT_DATA, and a large store needs too long for a slow bucket.
+            if options.only or not (name == "tmpfs" and options.data_limit or name == "bucket" and size > 512):
+                try_size(options, PARTS[name], size * MIB)
 
 
 if __name__ == "__main__":

@@ -53,7 +53,7 @@ pub(super) const PARTS: &[Part] = &[
         "python3 etcd",
     ),
     part("upgrade", "system-tests/upgrade_test.py OLD NEW", "python3"),
-    part("memory", "system-tests/memory_test.py NEW", "python3"),
+    part("memory", "system-tests/memory_test.py NEW", "python3 minio"),
     part(
         "archive",
         "system-tests/archive_test.py NEW",
