@@ -1,7 +1,7 @@
 //! A disk on which the files of one directory have a limit together. Beyond it, writes fail as on a full disk.
 //!
-//! A snapshot that is being written is neither counted nor refused. The log keeps its space free, and only it lets the log
-//! be purged.
+//! Only the largest snapshot counts, because the log keeps the space of a second one free. No snapshot is refused, because
+//! only it lets the log be purged.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -65,15 +65,17 @@ fn size_of_files(directory: &Path) -> u64 {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let size = |entry: std::fs::DirEntry| match entry.metadata() {
         Ok(found) if found.is_dir() && !is_mounted(&entry.path(), directory) => size_of_files(&entry.path()),
-        Ok(found) if found.is_file() && !is_new_snapshot(&entry.path()) => found.len(),
+        Ok(found) if found.is_file() => found.len(),
         Ok(_) | Err(_) => 0,
     };
-    entries.map(size).fold(0, u64::saturating_add)
+    match has_snapshots(directory) {
+        true => entries.map(size).max().unwrap_or(0),
+        false => entries.map(size).fold(0, u64::saturating_add),
+    }
 }
 
-fn is_new_snapshot(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "tmp")
-        && path.parent().is_some_and(|parent| parent.ends_with("snapshots"))
+fn has_snapshots(directory: &Path) -> bool {
+    directory.ends_with("snapshots")
 }
 
 fn is_mounted(path: &Path, parent: &Path) -> bool {
@@ -114,7 +116,7 @@ impl Disk for LimitedDisk {
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         let file = self.disk.open(path, mode)?;
-        if matches!(mode, OpenMode::Read) || is_new_snapshot(path) || !self.limits(path) {
+        if matches!(mode, OpenMode::Read) || path.parent().is_some_and(has_snapshots) || !self.limits(path) {
             return Ok(file);
         }
         let (len, space) = (AtomicU64::new(file.len()?), Arc::clone(&self.space));
@@ -247,7 +249,9 @@ mod tests {
         assert_eq!(write(&data.join("small"), 50 << 10), Ok(()));
         assert_eq!(write(&root.path().join("outside"), 2 << 20), Ok(()));
         disk.create_dir_all(&data.join("snapshots")).unwrap();
-        assert_eq!(write(&data.join("snapshots/0.tmp"), 2 << 20), Ok(()));
+        for name in ["snapshots/old", "snapshots/new"] {
+            assert_eq!(write(&data.join(name), 70 << 10), Ok(()));
+        }
         disk.remove(&data.join("log/first")).unwrap();
         assert_eq!(write(&data.join("third"), 900 << 10), Ok(()));
     }
