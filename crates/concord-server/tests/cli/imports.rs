@@ -145,7 +145,7 @@ async fn a_file_that_exceeds_the_memory_is_refused_with_the_limit() {
         numbered(20_000, |n| format!("k{n}{}=1\n", ".a".repeat(40))),
         whole,
     );
-    check("env", numbered(700_000, |n| format!("k{n}=1\n")), whole);
+    check("env", numbered(840_000, |n| format!("k{n}=1\n")), whole);
     check(
         "object",
         format!("{{{}\"z\":1}}", numbered(700_000, |n| format!("\"{n}\":1,"))),

@@ -48,6 +48,7 @@ pub(super) fn of_object(text: &[u8], _: usize) -> usize {
 
 pub(super) fn of_toml(text: &[u8], bytes_max: usize) -> usize {
     let (mut bytes, mut toml, mut rest) = (text.len() * TEXT_BYTES, Toml::default(), text);
+    toml.begin_key();
     while let Some((token, after)) = split_token(rest).filter(|_| bytes <= bytes_max) {
         bytes = bytes.saturating_add(toml.cost(token, after.len()));
         rest = after;

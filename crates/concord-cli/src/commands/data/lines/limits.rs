@@ -46,7 +46,9 @@ pub(super) fn check_record(what: &str, line: usize, bytes: usize) -> Result<(), 
 /// Rejects a text whose parser needs too much memory.
 pub(super) fn check_memory(text: &[u8], cost: Cost) -> Result<(), CliError> {
     // The smallest processes need less than the usual program, and must still read a short file.
-    let bytes_max = *MEMORY_BYTES - PROGRAM_BYTES.min(*MEMORY_BYTES / 2);
+    let program_bytes = PROGRAM_BYTES.min(*MEMORY_BYTES / 2);
+    let unused_bytes = if limits_addresses() { *MEMORY_BYTES / 8 } else { 0 };
+    let bytes_max = *MEMORY_BYTES - program_bytes - unused_bytes;
     if cost(text, bytes_max) <= bytes_max {
         return Ok(());
     }
