@@ -273,12 +273,11 @@ impl<M: Machine> Node<M> {
         } else if self.inner.expects_first_upgrade() {
             Box::pin(self.inner.wait_for_first_upgrade(deadline)).await;
         }
-        let is_lone = self.inner.is_lone_write(request.len());
-        let proposal = std::pin::pin!(self.inner.server.proposer.propose(request, deadline));
-        let outcome = if is_lone {
-            self.inner.lead(proposal).await
+        let outcome = if self.inner.is_lone_write(request.len()) {
+            // Boxed, so that the future of every other write stays small.
+            Box::pin(self.inner.write_alone(request, deadline)).await
         } else {
-            proposal.await
+            self.inner.server.proposer.propose(request, deadline).await
         };
         // I27: the process may have been paused since the first check.
         if outcome.is_ok()

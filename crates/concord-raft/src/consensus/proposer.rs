@@ -32,12 +32,14 @@ mod time;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Waker;
 use std::time::Duration;
 
 use bytes::Bytes;
 use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
 use concord_core::version::MachineVersion;
+use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
@@ -167,6 +169,9 @@ impl Drop for Permit {
     }
 }
 
+/// A way to add an item to a queue.
+type Push<T> = fn(&request_queue::Sender<T>, T) -> Result<(), T>;
+
 /// Proposes requests from callers of this node. Cheap to clone.
 pub(crate) struct Proposer<M: Machine> {
     requests: request_queue::Sender<Pending<M::Reply>>,
@@ -236,6 +241,32 @@ impl<M: Machine> Proposer<M> {
     ///
     /// See [`ProposeError`]. Only `OutcomeUnknown` leaves open whether the request was applied.
     pub(crate) async fn propose(&self, request: Bytes, deadline: Instant) -> Result<M::Reply, ProposeError> {
+        self.queue(request, deadline, request_queue::Sender::send)?.await
+    }
+
+    /// Queues a request as [`Proposer::propose`] does, but does not wake the task. The caller must use the returned waker
+    /// for that.
+    pub(crate) fn propose_quietly(
+        &self,
+        request: Bytes,
+        deadline: Instant,
+    ) -> Result<
+        (
+            impl Future<Output = Result<M::Reply, ProposeError>> + use<M>,
+            Waker,
+        ),
+        ProposeError,
+    > {
+        let answer = self.queue(request, deadline, request_queue::Sender::send_quietly)?;
+        Ok((answer, self.requests.waker()))
+    }
+
+    fn queue(
+        &self,
+        request: Bytes,
+        deadline: Instant,
+        send: Push<Pending<M::Reply>>,
+    ) -> Result<impl Future<Output = Result<M::Reply, ProposeError>> + use<M>, ProposeError> {
         if request.len() > limits::REQUEST_BYTES_MAX {
             return Err(ProposeError::TooLarge {
                 size_bytes: request.len(),
@@ -252,17 +283,17 @@ impl<M: Machine> Proposer<M> {
             reply,
             permit,
         };
-        if self.requests.send(pending).is_err() {
+        if send(&self.requests, pending).is_err() {
             return Err(ProposeError::ShuttingDown);
         }
-        match answer.await {
+        Ok(answer.map(move |answer| match answer {
             Ok(answer) => answer,
             // The task ended after it accepted the request and before it answered. An orderly shutdown does not do
             // that, so the outcome is unknown.
             Err(_) => Err(ProposeError::OutcomeUnknown {
                 waited_ms: u64::try_from(accepted_at.elapsed().as_millis()).unwrap_or(u64::MAX),
             }),
-        }
+        }))
     }
 
     /// Returns the number of unanswered requests of this node, and their size in bytes.

@@ -5,6 +5,7 @@
 //! wakes it.
 
 use std::sync::Arc;
+use std::task::{Wake, Waker};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -16,6 +17,7 @@ pub(crate) fn inbox<T>() -> (Sender<T>, Receiver<T>) {
             items: Vec::new(),
             wake_at: 1,
             is_urgent: false,
+            has_quiet: false,
             is_open: true,
         }),
         wake: Notify::new(),
@@ -35,6 +37,8 @@ struct State<T> {
     wake_at: usize,
     /// Whether an item cannot wait for others.
     is_urgent: bool,
+    /// Whether an item has not woken the receiver, although it may have been due.
+    has_quiet: bool,
     /// Whether both ends still exist.
     is_open: bool,
 }
@@ -65,6 +69,25 @@ impl<T> Sender<T> {
         self.push(item, true)
     }
 
+    /// Like [`Sender::send`], but only the next item or [`Sender::waker`] wakes the receiver.
+    pub(crate) fn send_quietly(&self, item: T) -> Result<(), T> {
+        let mut state = self.0.0.state.lock();
+        if !state.is_open {
+            return Err(item);
+        }
+        state.items.push(item);
+        state.has_quiet = true;
+        Ok(())
+    }
+
+    /// Returns a waker that wakes the receiver if an item was sent quietly.
+    pub(crate) fn waker(&self) -> Waker
+    where
+        T: Send + 'static,
+    {
+        Waker::from(Arc::clone(&self.0.0))
+    }
+
     fn push(&self, item: T, is_urgent: bool) -> Result<(), T> {
         let SenderEnd(shared) = &*self.0;
         let mut state = shared.state.lock();
@@ -73,12 +96,25 @@ impl<T> Sender<T> {
         }
         state.items.push(item);
         state.is_urgent |= is_urgent;
-        let is_due = is_urgent || state.items.len() == state.wake_at;
+        let is_due = std::mem::take(&mut state.has_quiet) || is_urgent || state.items.len() == state.wake_at;
         drop(state);
         if is_due {
             shared.wake.notify_one();
         }
         Ok(())
+    }
+}
+
+impl<T> Wake for Shared<T> {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        let has_quiet = std::mem::take(&mut self.state.lock().has_quiet);
+        if has_quiet {
+            self.wake.notify_one();
+        }
     }
 }
 

@@ -10,69 +10,73 @@
 //! of the log are in `storage/log/shared_writer.rs`.
 
 use std::any::TypeId;
-use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::pin::pin;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::{Context, Waker};
+use std::time::Duration;
 
+use bytes::Bytes;
 use concord_core::Store;
 use concord_core::machine::Machine;
 use futures::FutureExt as _;
-use tokio::runtime::{self, Handle, RuntimeFlavor};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::coop::unconstrained;
+use tokio::task::yield_now;
+use tokio::time::Instant;
 
 use super::Inner;
+use crate::consensus::proposer::ProposeError;
 use crate::host::Host;
 use crate::{limits, tasks};
 
-/// How many writes in a row must have met no other write. The first of a few concurrent writes would otherwise sync
-/// without the others.
+/// How many writes in a row must have met no other write. Several threads that write would otherwise often sync alone.
 const ALONE_IN_A_ROW: u32 = 4;
+/// How long a queued write waits for the next poll of its caller. After that, it takes the usual path.
+const POLL_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// What a node knows about its callers.
 #[derive(Debug)]
 pub(super) struct LoneWrites {
-    /// The runtime of the node. `None` if no caller may lead a write.
-    runtime: Option<runtime::Id>,
+    /// The runtime of the node.
+    runtime: Handle,
+    /// Whether any caller may lead a write.
+    is_possible: bool,
     alone_in_a_row: AtomicU32,
-    /// Whether a caller has led a write and has not returned.
-    has_leader: AtomicBool,
 }
 
-/// Ends [`LoneWrites::has_leader`] when it is dropped.
-struct Leading<'a>(&'a AtomicBool);
+/// Wakes the proposer when it is dropped, also if the caller gives up its write.
+struct Wakeup(Waker);
 
-impl Drop for Leading<'_> {
+impl Drop for Wakeup {
     fn drop(&mut self) {
-        self.0.store(false, Ordering::Relaxed);
+        self.0.wake_by_ref();
     }
 }
 
 impl LoneWrites {
     /// Must be called in the runtime of the node.
     pub(super) fn new<M: Machine>(host: Host) -> Self {
-        // Another machine may block in `apply`, and would then delay consensus.
-        let is_possible = host == Host::Thread && TypeId::of::<M>() == TypeId::of::<Store>();
         Self {
-            runtime: is_possible.then(|| Handle::current().id()),
+            runtime: Handle::current(),
+            // Another machine may block in `apply`, and would then delay consensus.
+            is_possible: host == Host::Thread && TypeId::of::<M>() == TypeId::of::<Store>(),
             alone_in_a_row: AtomicU32::new(0),
-            has_leader: AtomicBool::new(false),
         }
     }
 
     /// Returns whether the calling thread runs no tasks. That is `main` of a runtime with workers, or a thread that
     /// waits for a runtime on another thread, as the blocking handle does.
     fn may_block(&self) -> bool {
-        let Some(own) = self.runtime.filter(|_| tokio::task::try_id().is_none()) else {
-            return false;
-        };
-        Handle::try_current().is_ok_and(|current| {
-            current.runtime_flavor() == RuntimeFlavor::MultiThread
-                || (current.id() == own && !tasks::has_driven_a_group())
-        })
+        self.is_possible
+            && tokio::task::try_id().is_none()
+            && Handle::try_current().is_ok_and(|current| {
+                current.runtime_flavor() == RuntimeFlavor::MultiThread
+                    || (current.id() == self.runtime.id() && !tasks::has_driven_a_group())
+            })
     }
 
     /// Counts a write. Returns whether it and the last ones were alone.
-    fn count(&self, has_others: bool) -> bool {
-        let is_alone = !has_others && !self.has_leader.load(Ordering::Relaxed);
+    fn count(&self, is_alone: bool) -> bool {
         let before = self.alone_in_a_row.load(Ordering::Relaxed);
         let now = if is_alone {
             ALONE_IN_A_ROW.min(before + 1)
@@ -82,37 +86,57 @@ impl LoneWrites {
         self.alone_in_a_row.store(now, Ordering::Relaxed);
         now == ALONE_IN_A_ROW
     }
+
+    /// Lets the other futures of the caller have a poll. Wakes the proposer if this one gets no further poll.
+    async fn let_others_begin(&self, proposer: &Waker) {
+        let timeout = {
+            let _entered = self.runtime.enter();
+            tokio::time::sleep(POLL_TIMEOUT)
+        };
+        let mut timeout = pin!(unconstrained(timeout));
+        if timeout
+            .poll_unpin(&mut Context::from_waker(proposer))
+            .is_pending()
+        {
+            yield_now().await;
+        }
+    }
 }
 
 impl<M: Machine> Inner<M> {
-    /// Returns whether the caller should try to [lead](Self::lead) the write of a request.
+    /// Returns whether the caller should try to [write alone](Self::write_alone).
     pub(super) fn is_lone_write(&self, request_bytes: usize) -> bool {
         self.lone_writes.may_block()
             && self.engine.sole_voter.decides()
-            && self.lone_writes.count(self.server.proposer.waiting().0 > 0)
+            && self.lone_writes.count(self.server.proposer.waiting().0 == 0)
             && request_bytes <= limits::LONE_WRITE_BYTES_MAX
     }
 
-    /// Awaits a proposal. If the log allows it, the first poll does all of the work in the calling thread.
-    pub(super) async fn lead<T>(&self, mut proposal: Pin<&mut impl Future<Output = T>>) -> T {
-        let mut early = None;
-        let first_poll = &mut || early = proposal.as_mut().now_or_never();
-        let has_led = self.run_in_caller(first_poll);
+    /// Proposes a request, and does all of the work in the calling thread if the log allows it.
+    ///
+    /// The first poll queues the request, as for any write. The other futures of a `join!` or `select!` get a poll before
+    /// the thread blocks, and one afterwards. So they can add writes to the same sync, and miss no signal.
+    pub(super) async fn write_alone(
+        &self,
+        request: Bytes,
+        deadline: Instant,
+    ) -> Result<M::Reply, ProposeError> {
+        let (answer, proposer) = self.server.proposer.propose_quietly(request, deadline)?;
+        let wakeup = Wakeup(proposer);
+        self.lone_writes.let_others_begin(&wakeup.0).await;
+        let has_led = self.server.proposer.waiting().0 == 1 && self.run_in_caller(&wakeup.0);
+        drop(wakeup);
         if has_led {
-            // Other futures of the caller get their poll now. If they write, they find that they are not alone.
-            self.lone_writes.has_leader.store(true, Ordering::Relaxed);
-            let _leading = Leading(&self.lone_writes.has_leader);
-            tokio::task::yield_now().await;
+            // The first one ends this poll, in which the others may have come earlier.
+            yield_now().await;
+            yield_now().await;
         }
-        match early {
-            Some(outcome) => outcome,
-            None => proposal.await,
-        }
+        answer.await
     }
 
-    fn run_in_caller(&self, first_poll: &mut dyn FnMut()) -> bool {
+    fn run_in_caller(&self, proposer: &Waker) -> bool {
         let group = &self.engine.tasks;
-        let append = &mut || group.continue_after(&mut *first_poll);
+        let append = &mut || group.continue_after(|| proposer.wake_by_ref());
         let write = async { group.lead(|| self.log.write_in_caller(append)) };
         // The tasks of the group must not run out of the caller's budget for cooperative scheduling.
         unconstrained(write).now_or_never() == Some(true)

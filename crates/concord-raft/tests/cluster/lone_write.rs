@@ -1,14 +1,16 @@
 //! The lone write, with real threads and real time: who leads a write, and that leading loses nothing.
 
+use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::task::Poll;
 use std::thread::{self, ThreadId};
 
 use concord_raft::StartMode;
 use concord_raft::log::Host;
 use concord_raft::observe::{AppliedEntry, Observer, SnapshotTaken, Standing};
 use concord_raft::sim_disk::Operation;
-use futures::future::join_all;
+use futures::future::{join_all, select};
 use parking_lot::Mutex;
 use tokio::runtime::Builder;
 use tokio::time::Instant;
@@ -124,8 +126,53 @@ async fn concurrent_writes_of_one_caller_are_not_led_one_by_one() {
     let (mut cluster, applied) = start(1).await;
     lead(&cluster, &applied, 3).await;
     let before = applied.count_here();
-    join_all((0..200).map(|_| cluster.put(0, "many", "x"))).await;
-    assert!(applied.count_here() <= before + 1);
+    let revisions = join_all((0..30).map(|_| cluster.put(0, "many", "x"))).await;
+    assert!(revisions.is_sorted());
+    assert_eq!(applied.count_here(), before);
+    cluster.stop(0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_needs_only_its_first_poll() {
+    let (mut cluster, applied) = start(1).await;
+    for (key, is_dropped) in [("kept", false), ("dropped", true)] {
+        lead(&cluster, &applied, 3).await;
+        let mut write = Box::pin(cluster.try_put(0, key, "x"));
+        drop(futures::poll!(&mut write));
+        let _kept = (!is_dropped).then_some(write);
+        let deadline = Instant::now() + PATIENCE;
+        while cluster.get(0, key).await.is_none() {
+            assert!(Instant::now() < deadline, "{key} was not written");
+            tokio::task::yield_now().await;
+        }
+    }
+    cluster.stop(0).await;
+}
+
+/// `ctrl_c()` in the `select!` of a loop sees only a signal between two of its polls.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn another_future_of_the_caller_is_polled_before_and_after_the_write() {
+    let (mut cluster, applied) = start(1).await;
+    for is_first in [true, false] {
+        loop {
+            lead(&cluster, &applied, 1).await;
+            let (before, mut seen) = (applied.count_here(), Vec::new());
+            let other = poll_fn(|_| {
+                seen.push(applied.count_here() - before);
+                Poll::<()>::Pending
+            });
+            let write = Box::pin(cluster.put(0, "key", "x"));
+            if is_first {
+                drop(select(other, write).await);
+            } else {
+                drop(select(write, other).await);
+            }
+            if applied.count_here() > before {
+                assert_eq!((seen.first(), seen.last()), (Some(&0), Some(&1)));
+                break;
+            }
+        }
+    }
     cluster.stop(0).await;
 }
 

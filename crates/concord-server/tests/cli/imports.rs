@@ -160,12 +160,7 @@ async fn a_file_that_exceeds_the_memory_is_refused_with_the_limit() {
     let escaped = format!(r#"{{"key":"k","value":"{}"}}"#, r"\u00e4".repeat(3 << 20));
     for (format, text) in [("toml", prose), ("json", escaped)] {
         let fitting = import(format, &text);
-        assert_eq!(
-            stdout(&fitting),
-            "wrote 1 record\n",
-            "{format}: {}",
-            stderr(&fitting)
-        );
+        assert_eq!(stdout(&fitting), "wrote 1 record\n", "{}", stderr(&fitting));
     }
 }
 
