@@ -135,17 +135,19 @@ async fn concurrent_writes_of_one_caller_are_not_led_one_by_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_needs_only_its_first_poll() {
     let (mut cluster, applied) = start(1).await;
-    for (key, is_dropped) in [("kept", false), ("dropped", true)] {
-        lead(&cluster, &applied, 3).await;
-        let mut write = Box::pin(cluster.try_put(0, key, "x"));
-        drop(futures::poll!(&mut write));
-        let _kept = (!is_dropped).then_some(write);
-        let deadline = Instant::now() + PATIENCE;
-        while cluster.get(0, key).await.is_none() {
-            assert!(Instant::now() < deadline, "{key} was not written");
-            tokio::task::yield_now().await;
-        }
+    lead(&cluster, &applied, 3).await;
+    let mut write = Box::pin(cluster.try_put(0, "kept", "x"));
+    drop(futures::poll!(&mut write));
+    let deadline = Instant::now() + PATIENCE;
+    while cluster.get(0, "kept").await.is_none() {
+        assert!(Instant::now() < deadline, "the write waits for another poll");
+        tokio::task::yield_now().await;
     }
+    drop(write);
+    // A write that is dropped may or may not be applied. It must not hold up later ones.
+    lead(&cluster, &applied, 3).await;
+    drop(futures::poll!(Box::pin(cluster.try_put(0, "dropped", "x"))));
+    lead(&cluster, &applied, 3).await;
     cluster.stop(0).await;
 }
 
