@@ -237,7 +237,7 @@ def outage(fleet: Fleet, load: FleetLoad, takeover: bool) -> str:
 
 
 def upgrade(fleet: Fleet, load: FleetLoad) -> str:
-    """Replaces the instances of the previous release one at a time. That release then continues the closed record."""
+    """Replaces the instances of the previous release one at a time. The closed record is then continued."""
 
     def start_old(count: int) -> list[Instance]:
         instances = [fleet.prepare(SERVER, fleet.settings) for _ in range(count)]
@@ -248,15 +248,18 @@ def upgrade(fleet: Fleet, load: FleetLoad) -> str:
     fleet.settings["CONCORD_CLUSTER_TAKEOVER_AFTER"] = f"{TAKEOVER_S}s"
     old = start_old(3)
     fleet.await_voters(3)
+    old_version = fleet.servers()[0].status()["machine"]["known"]
     for instance in old:
         load.progress("a step of the upgrade")
         fleet.admit(fleet.start([SERVER]))
         fleet.stop([instance])
         fleet.await_voters(3)
+    is_readable = fleet.servers()[0].status()["machine"]["known"] == old_version
     summary = finish(fleet, load)
-    start_old(1)
-    load.verify()
-    fleet.stop_all()
+    if is_readable:
+        start_old(1)
+        load.verify()
+        fleet.stop_all()
     fleet.grow(1)
     load.verify()
     return summary
