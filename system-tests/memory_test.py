@@ -490,7 +490,37 @@ class LargeIndexes(Trial):
         return f"others fill the rest, to {filled}"
 
 
-PARTS = {"requests": Trial, "bucket": SlowBucket, "tmpfs": FilesInMemory, "indexes": LargeIndexes}
+class SlowApply(Trial):
+    """A follower receives the log much faster than it can apply it."""
+
+    def prepare(self, _stack: contextlib.ExitStack, _work: pathlib.Path) -> None:
+        for node in self.nodes:
+            node.settings = {"CONCORD_SNAPSHOT_AFTER_BYTES": "4GiB"}
+
+    def steps(self) -> list[Callable[[], str]]:
+        return [self.backlog]
+
+    def backlog(self) -> str:
+        self.start()
+        leader = self.leader()
+        assert "code" not in (answer := leader.send("POST", "/indexes", {"name": "n", "extractor": "$.n[*]"})), answer
+        follower = next(node for node in self.nodes if node is not leader)
+        follower.kill()
+        text = secrets.token_hex(VALUE_BYTES // 2)
+        for number in range(384 * MIB // (4 * VALUE_BYTES)):
+            value = {"text": text, "n": list(range(number * 1_000, (number + 1) * 1_000))}
+            items = [{"key": f"indexed:{key}", "value": value} for key in range(4)]
+            assert "code" not in (answer := leader.send("POST", "/kv/bulk?compress=false", {"operations": items})), (
+                answer
+            )
+        revision = leader.status()["revision"]
+        follower.start(self.seeds)
+        self.wait("the catch-up", lambda: follower.status().get("revision", 0) >= revision)
+        assert "receiving a snapshot" not in follower.log.read_text()
+        return "a follower has applied 384 MiB of the log"
+
+
+PARTS = {"requests": Trial, "bucket": SlowBucket, "tmpfs": FilesInMemory, "indexes": LargeIndexes, "apply": SlowApply}
 
 
 def request(line: str, body: bytes = b"") -> bytes:

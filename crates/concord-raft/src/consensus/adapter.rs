@@ -2,6 +2,7 @@
 //! messages from peers to it.
 
 pub(crate) mod append_stream;
+mod apply_reader;
 pub(crate) mod backlog;
 pub(crate) mod commit_pace;
 pub(crate) mod copy_detector;

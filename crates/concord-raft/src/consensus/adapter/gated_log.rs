@@ -7,12 +7,13 @@ use concord_core::machine::Machine;
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 
+use super::apply_reader::Stubs;
 use super::commit_pace::News;
 use super::copy_detector::CopyDetector;
 use crate::consensus::sole_voter::SoleVoter;
 use crate::observe::Watching;
 use crate::runtime::without_library_events;
-use crate::storage::log::{LogReader, LogStore};
+use crate::storage::log::LogStore;
 use crate::tasks::TaskGroup;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -49,14 +50,14 @@ impl GatedLog {
 }
 
 impl<M: Machine> RaftLogStorage<TypeConfig<M>> for GatedLog {
-    type LogReader = LogReader;
+    type LogReader = Stubs;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig<M>>, io::Error> {
         self.log.get_log_state().await
     }
 
-    async fn get_log_reader(&mut self) -> LogReader {
-        self.log.reader()
+    async fn get_log_reader(&mut self) -> Stubs {
+        Stubs(self.log.reader())
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {

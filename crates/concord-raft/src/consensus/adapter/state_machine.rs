@@ -14,6 +14,7 @@ mod builder;
 pub(crate) mod recover;
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -31,6 +32,7 @@ use tokio::time::Instant;
 
 use self::builder::{Builders, Cut, SnapshotBuilder};
 use crate::blocking::Blocking;
+use crate::consensus::adapter::apply_reader;
 use crate::consensus::adapter::backlog::Backlog;
 use crate::consensus::checksum::{self, Checksums};
 use crate::consensus::interface::Publisher;
@@ -42,6 +44,7 @@ use crate::observe::{AppliedEntry, SnapshotTaken, Watching};
 use crate::stats::NodeStats;
 use crate::stop::Stop;
 use crate::storage::identity::Identity;
+use crate::storage::log::LogReader;
 use crate::storage::old_views::{OldChunks, OldViews, Yields};
 use crate::storage::removed_ids::{Record, RemovedIds};
 use crate::storage::snapshot_store::{SnapshotFile, SnapshotStore};
@@ -202,6 +205,8 @@ impl Files {
 pub(crate) struct StateMachine<M: Machine> {
     /// Never locked. The mutex only makes this type `Sync`, which openraft requires and a state machine need not be.
     machine: Mutex<M>,
+    /// The source of the entries, once the log is recovered.
+    log: Option<LogReader>,
     applied: Option<LogId>,
     membership: StoredMembership,
     publisher: Publisher<M::View>,
@@ -292,6 +297,7 @@ impl<M: Machine> StateMachine<M> {
     ) -> Self {
         Self {
             machine: Mutex::new(M::empty()),
+            log: None,
             applied: None,
             membership: StoredMembership::default(),
             publisher,
@@ -307,6 +313,63 @@ impl<M: Machine> StateMachine<M> {
 
     pub(crate) fn old_views(&self) -> Arc<OldViews<M::View>> {
         Arc::clone(&self.old_views)
+    }
+
+    // I9: the result depends only on the entries, so all replicas are equal.
+    async fn apply_entries<S>(&mut self, mut entries: S) -> Result<(), io::Error>
+    where
+        S: Stream<Item = Result<EntryResponder<TypeConfig<M>>, io::Error>> + Unpin + OptionalSend,
+    {
+        // An entry can take long, and heartbeats must not wait for it. A lone write is short, and has no followers to wait.
+        if !crate::tasks::is_led() {
+            crate::tasks::leave().await;
+        }
+        let mut burst = Burst::new();
+        while let Some(entry) = entries.next().await {
+            let (entry, responder) = entry?;
+            let bytes = crate::consensus::message::raft::payload_bytes(&entry);
+            if self.files.store.is_large_for_memory(bytes) {
+                self.let_old_views_end(&mut burst).await;
+            }
+            if burst.entries == 0 && self.old_views.lack_room() {
+                self.old_views.make_room(self.files.blocking).await;
+            }
+            burst.began.get_or_insert_with(Instant::now);
+            burst.entries += 1;
+            burst.bytes = burst.bytes.saturating_add(bytes);
+            let log_id = entry.log_id;
+            let decoded = self.read_entry(entry, responder.is_some(), &mut burst)?;
+            if let Decoded::Membership(next) = &decoded {
+                self.note_leavers(next).await?;
+            }
+            let is_marker = matches!(&decoded, Decoded::Batch(batch) if checksum::is_marker(batch));
+            let replies = match decoded {
+                Decoded::Batch(batch) if M::may_take_long(&batch) => self.apply_aside(log_id, batch).await?,
+                Decoded::Blank | Decoded::Membership(_) | Decoded::Batch(_) => {
+                    self.apply_decoded(log_id, decoded)?
+                }
+            };
+            if is_marker {
+                let view = self.machine.get_mut().view();
+                let chunks = Box::new(self.files.chunks::<M>(&self.old_views, "the checksum", &view));
+                self.files
+                    .checksums
+                    .begin(LogIndex::new(log_id.index), chunks, self.files.blocking);
+            }
+            burst
+                .waiting
+                .extend(responder.map(|responder| (responder, replies)));
+            if burst.is_full() {
+                self.publish(&mut burst);
+                // Applying is pure computation. Yield, so that openraft can send heartbeats.
+                tokio::task::yield_now().await;
+            }
+        }
+        if burst.entries > 0 {
+            self.publish(&mut burst);
+        }
+        crate::tasks::return_if_led().await;
+        Ok(())
     }
 
     fn read_entry(&self, entry: Entry, is_own: bool, burst: &mut Burst<M>) -> Result<Decoded, io::Error> {
@@ -515,61 +578,15 @@ impl<M: Machine> RaftStateMachine<TypeConfig<M>> for StateMachine<M> {
         Ok((self.applied, self.membership.clone()))
     }
 
-    // I9: the result depends only on the entries, so all replicas are equal.
-    async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
+    async fn apply<S>(&mut self, stubs: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<TypeConfig<M>>, io::Error>> + Unpin + OptionalSend,
     {
-        // An entry can take long, and heartbeats must not wait for it. A lone write is short, and has no followers to wait.
-        if !crate::tasks::is_led() {
-            crate::tasks::leave().await;
-        }
-        let mut burst = Burst::new();
-        while let Some(entry) = entries.next().await {
-            let (entry, responder) = entry?;
-            let bytes = crate::consensus::message::raft::payload_bytes(&entry);
-            if self.files.store.is_large_for_memory(bytes) {
-                self.let_old_views_end(&mut burst).await;
-            }
-            if burst.entries == 0 && self.old_views.lack_room() {
-                self.old_views.make_room(self.files.blocking).await;
-            }
-            burst.began.get_or_insert_with(Instant::now);
-            burst.entries += 1;
-            burst.bytes = burst.bytes.saturating_add(bytes);
-            let log_id = entry.log_id;
-            let decoded = self.read_entry(entry, responder.is_some(), &mut burst)?;
-            if let Decoded::Membership(next) = &decoded {
-                self.note_leavers(next).await?;
-            }
-            let is_marker = matches!(&decoded, Decoded::Batch(batch) if checksum::is_marker(batch));
-            let replies = match decoded {
-                Decoded::Batch(batch) if M::may_take_long(&batch) => self.apply_aside(log_id, batch).await?,
-                Decoded::Blank | Decoded::Membership(_) | Decoded::Batch(_) => {
-                    self.apply_decoded(log_id, decoded)?
-                }
-            };
-            if is_marker {
-                let view = self.machine.get_mut().view();
-                let chunks = Box::new(self.files.chunks::<M>(&self.old_views, "the checksum", &view));
-                self.files
-                    .checksums
-                    .begin(LogIndex::new(log_id.index), chunks, self.files.blocking);
-            }
-            burst
-                .waiting
-                .extend(responder.map(|responder| (responder, replies)));
-            if burst.is_full() {
-                self.publish(&mut burst);
-                // Applying is pure computation. Yield, so that openraft can send heartbeats.
-                tokio::task::yield_now().await;
-            }
-        }
-        if burst.entries > 0 {
-            self.publish(&mut burst);
-        }
-        crate::tasks::return_if_led().await;
-        Ok(())
+        let log = self
+            .log
+            .clone()
+            .expect("the log is recovered before openraft runs");
+        self.apply_entries(pin!(apply_reader::read(log, stubs))).await
     }
 
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<SnapshotBuilder<M>> {

@@ -53,11 +53,12 @@ impl<M: Machine> StateMachine<M> {
     /// Applies the entries after the snapshot up to `committed`, as far as they can be read, and publishes the
     /// result. openraft reports missing entries.
     pub(crate) async fn recover_log(
-        self,
+        mut self,
         log: LogReader,
         committed: Option<LogId>,
         host: Host,
     ) -> Result<Self, io::Error> {
+        self.log = Some(log.clone());
         let work = move || self.replay_upto(&log, committed, host);
         Blocking::new(host).run(work).await
     }

@@ -101,7 +101,7 @@ fn with_requests(index: u64, requests: Vec<Bytes>) -> Entry {
 
 async fn apply(machine: &mut StateMachine<Store>, entries: Vec<Entry>) -> Result<(), io::Error> {
     let items = entries.into_iter().map(|entry| Ok((entry, None)));
-    RaftStateMachine::apply(machine, futures::stream::iter(items)).await
+    machine.apply_entries(futures::stream::iter(items)).await
 }
 
 /// I1, I16: entries apply in order, and every burst is published.
