@@ -51,6 +51,9 @@ struct State {
     items: VecDeque<Item>,
     /// The bytes of all events in `items`, in their order.
     bytes: Vec<u8>,
+    bytes_max: usize,
+    /// The memory of the items that the thread is writing.
+    taken_bytes: usize,
     lost: u64,
     lost_since: u64,
     refusals: RefusalCounts,
@@ -103,10 +106,23 @@ impl Backlog {
 impl Queue {
     pub(super) fn new(lines_max: usize) -> Self {
         Self {
-            state: Mutex::default(),
+            state: Mutex::new(State {
+                bytes_max: AUDIT_QUEUE_BYTES_MAX,
+                ..State::default()
+            }),
             wake: Condvar::new(),
             lines_max,
         }
+    }
+
+    pub(super) fn limit_bytes(&self, bytes_max: usize) {
+        self.state.lock().bytes_max = bytes_max.min(AUDIT_QUEUE_BYTES_MAX);
+    }
+
+    /// Returns the memory of the lines that are not written yet.
+    pub(super) fn held_bytes(&self) -> usize {
+        let state = self.state.lock();
+        state.queued_bytes() + state.taken_bytes
     }
 
     /// Adds an event with its bytes. Returns `false` if the queue is full and the line is lost.
@@ -173,6 +189,9 @@ impl Queue {
     /// once, unless a request waits for its line. Returns whether the queue is closed.
     pub(super) fn take(&self, patience: Duration, linger: Duration, backlog: &mut Backlog) -> bool {
         let mut state = self.state.lock();
+        if backlog.items.is_empty() {
+            state.taken_bytes = 0;
+        }
         if state.items.is_empty() && state.lost == 0 && !state.is_closed {
             state.is_idle = true;
             let patience = match state.refusals.is_pending() {
@@ -186,6 +205,7 @@ impl Queue {
             self.wake.wait_for(&mut state, linger);
         }
         state.is_urgent = false;
+        state.taken_bytes += state.queued_bytes();
         backlog.take(&mut state);
         let items = &mut backlog.items;
         if state.lost > 0 {
@@ -219,7 +239,10 @@ impl Queue {
 impl State {
     /// The last line can exceed the limit by its own size.
     fn is_full(&self, lines_max: usize) -> bool {
-        let bytes = self.bytes.len() + self.items.len() * size_of::<Item>();
-        self.items.len() >= lines_max || bytes >= AUDIT_QUEUE_BYTES_MAX
+        self.items.len() >= lines_max || self.queued_bytes() >= self.bytes_max
+    }
+
+    fn queued_bytes(&self) -> usize {
+        self.bytes.len() + self.items.len() * size_of::<Item>()
     }
 }

@@ -104,6 +104,23 @@ impl Recorder {
         }
     }
 
+    /// Lowers the size of the lines that may wait. Returns a gauge of their memory, which does not keep the log open.
+    #[doc(hidden)]
+    pub fn limit_queue(&self, bytes_max: u64) -> impl Fn() -> u64 + Send + Sync + use<> {
+        let shared = self.active.as_ref().map_or_else(Weak::new, |active| {
+            active
+                .shared
+                .queue
+                .limit_bytes(usize::try_from(bytes_max).unwrap_or(usize::MAX));
+            Arc::downgrade(&active.shared)
+        });
+        move || {
+            shared
+                .upgrade()
+                .map_or(0, |shared| shared.queue.held_bytes() as u64)
+        }
+    }
+
     /// Returns a recorder without an audit log. It records nothing and costs nothing.
     pub const fn off() -> Self {
         Self {

@@ -44,6 +44,8 @@ pub struct MemoryPlan {
     pub upload_part_bytes: u64,
     /// The number of such parts that all uploads may hold together. They borrow from `writes_bytes`.
     pub upload_parts: u64,
+    /// The audit lines that wait for the disk. As many can be in a write. They borrow from `writes_bytes`.
+    pub audit_queue_bytes: u64,
     /// Request bodies and answers in transit.
     pub requests_bytes: u64,
     /// The events that watchers of clients have read ahead.
@@ -95,6 +97,7 @@ impl MemoryPlan {
             writes_bytes: rest.min(copyable_bytes / 2),
             upload_part_bytes,
             upload_parts: (memory_bytes / 64 / upload_part_bytes).clamp(3, 8),
+            audit_queue_bytes: (memory_bytes / 64).clamp(MIB, 64 * MIB),
             requests_bytes,
             watch_pages_bytes,
             index_run_bytes,
@@ -171,6 +174,13 @@ mod tests {
                 plan.base_bytes + work + clients + index <= plan.memory_bytes,
                 "{plan:?}"
             );
+        }
+    }
+
+    #[test]
+    fn audit_lines_fit_beside_the_half_that_writes_keep() {
+        for plan in plans().filter(|plan| plan.memory_bytes >= 256 * MIB) {
+            assert!(2 * plan.audit_queue_bytes <= plan.writes_bytes / 2, "{plan:?}");
         }
     }
 

@@ -107,6 +107,28 @@ async fn a_full_disk_costs_lines_that_are_counted_and_no_request() {
     assert_eq!(of_kind(dir.path(), "lost").len(), 1);
 }
 
+#[tokio::test]
+async fn waiting_lines_keep_to_their_bytes() {
+    let (dir, config) = (tempdir().unwrap(), AuditConfig::new());
+    let (recorder, disk) = open_moody(dir.path(), &config);
+    let held_bytes = recorder.limit_queue(20_000);
+    disk.set_full(true);
+    record(&recorder, "held").await.unwrap();
+    disk.failed.notified().await;
+    for number in 0..100 {
+        record(&recorder, format!("{number:01000}")).await.unwrap();
+    }
+    assert!((20_000..23_000).contains(&held_bytes()), "{}", held_bytes());
+    let lost = recorder.status().lost;
+    assert!(lost >= 80, "{lost}");
+    disk.set_full(false);
+    recovered(&recorder).await;
+    recorder.flush().await;
+    recorder.close().await;
+    assert!(held_bytes() < 1_000, "{}", held_bytes());
+    assert_eq!(verify(dir.path(), &config).events, 101 - lost);
+}
+
 /// A node can start on a full disk, because only a running node can delete data.
 #[tokio::test]
 async fn a_log_opens_on_a_full_disk_and_is_written_later() {

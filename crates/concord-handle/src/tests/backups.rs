@@ -33,3 +33,30 @@ async fn a_backup_is_completed_although_its_caller_has_left() {
     assert!(listed.iter().all(|listed| listed.backup.is_ok()), "{listed:?}");
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn the_plan_of_a_restore_reserves_memory_for_a_large_policy() {
+    let db = super::link::open().await;
+    let (backups, options) = (db.backups(), crate::backup::RestoreOptions::default());
+    let small = backups.create().await.unwrap().name;
+    let patterns: Vec<String> = (0..700).map(|number| format!("{number:0900}")).collect();
+    for role in ["one", "other"] {
+        let rights = concord_auth::Permissions::of(&[concord_auth::Permission::Read]);
+        db.create_role_at(role, rights, &patterns).await.unwrap();
+    }
+    let large = backups.create().await.unwrap().name;
+    let budget = db.service().budget();
+    let taken = budget
+        .try_reserve("the test", budget.bytes_max() - (1 << 20))
+        .unwrap();
+    backups.plan_restore(&small, options).await.unwrap();
+    let refused = backups.plan_restore(&large, options).await.unwrap_err();
+    assert_eq!(refused.code(), "overloaded");
+    assert!(
+        refused.message().starts_with("the policy of the backup needs"),
+        "{refused}"
+    );
+    drop(taken);
+    backups.plan_restore(&large, options).await.unwrap();
+    db.shutdown().await.unwrap();
+}

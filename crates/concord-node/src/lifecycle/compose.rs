@@ -177,6 +177,7 @@ async fn start_service(
     start_rules::prepare(config, &node, running.gossip.as_ref());
     let limits = service_config(config, around);
     let budget = budget_of(&node, &limits);
+    budget.include_audit(&audit);
     if !config.interfaces.is_empty() {
         crate::memory::room::follow(&budget);
     }

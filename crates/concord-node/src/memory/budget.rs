@@ -18,8 +18,9 @@ mod writes;
 use std::fmt;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
+use concord_audit::Recorder;
 use concord_core::memory::MemoryPlan;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, timeout_at};
@@ -28,6 +29,11 @@ pub use self::old_view::{OldView, Underway, UndoName, Undos};
 use crate::error::{Error, ErrorKind};
 
 const MIB: u64 = 1 << 20;
+
+/// Returns the size with which a buffer counts. The memory of a node without data includes the small ones.
+pub(crate) const fn if_large(bytes: u64) -> u64 {
+    if bytes > MIB { bytes } else { 0 }
+}
 
 /// What a reservation is for.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +60,8 @@ struct Shared {
     old_views: AtomicU64,
     /// The [`Buffer`]s of uploads and of the archive. They borrow from the part for writes.
     buffers: AtomicU64,
+    /// Returns the memory of the audit lines that wait for the disk. They borrow from it too.
+    audit_bytes: OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>,
     /// Writes get their memory in order, so that a large one is not passed for ever.
     line: Mutex<()>,
     undos: Undos,
@@ -83,6 +91,7 @@ impl Budget {
             writes: AtomicU64::new(0),
             old_views: AtomicU64::new(0),
             buffers: AtomicU64::new(0),
+            audit_bytes: OnceLock::new(),
             line: Mutex::new(()),
             undos: Undos::default(),
             waiting: AtomicU64::new(0),
@@ -93,6 +102,14 @@ impl Budget {
 
     pub(crate) fn set_memory(&self, bytes: Option<u64>) {
         self.0.memory.store(bytes.unwrap_or(0), SeqCst);
+    }
+
+    /// Bounds the queue of the audit log by the plan, and counts it.
+    pub(crate) fn include_audit(&self, audit: &Recorder) {
+        let bytes_max = self.plan().map_or(u64::MAX, |plan| plan.audit_queue_bytes);
+        self.0
+            .audit_bytes
+            .get_or_init(|| Box::new(audit.limit_queue(bytes_max)));
     }
 
     pub(crate) fn set_members(&self, count: usize) {
@@ -152,10 +169,19 @@ impl Budget {
 
     /// Returns the bytes that are reserved.
     pub fn used_bytes(&self) -> u64 {
-        let parts = [&self.0.long, &self.0.writes, &self.0.old_views, &self.0.buffers];
-        parts
-            .iter()
-            .fold(0, |sum, part| sum.saturating_add(part.load(SeqCst)))
+        let parts = [
+            self.0.long.load(SeqCst),
+            self.0.writes.load(SeqCst),
+            self.borrowed_bytes(),
+        ];
+        parts.into_iter().fold(0, u64::saturating_add)
+    }
+
+    /// Returns the bytes that were taken without a reservation.
+    fn borrowed_bytes(&self) -> u64 {
+        let audit = self.0.audit_bytes.get().map_or(0, |bytes| if_large(bytes()));
+        let parts = [self.0.old_views.load(SeqCst), self.0.buffers.load(SeqCst), audit];
+        parts.into_iter().fold(0, u64::saturating_add)
     }
 
     /// Returns how often work was refused for lack of memory.
@@ -202,6 +228,7 @@ impl Budget {
 
     /// Counts a buffer whose size has a bound of its own, and which must not fail beside a full store.
     pub(crate) fn buffer(&self, bytes: u64) -> Buffer {
+        let bytes = if_large(bytes);
         self.0.buffers.fetch_add(bytes, SeqCst);
         Buffer {
             budget: self.clone(),
@@ -236,11 +263,7 @@ impl Budget {
             Part::Writes => {
                 // Old views and buffers borrow up to half of the part for writes. A write that runs alone does not wait
                 // for so few.
-                let borrowed = self
-                    .0
-                    .old_views
-                    .load(SeqCst)
-                    .saturating_add(self.0.buffers.load(SeqCst));
+                let borrowed = self.borrowed_bytes();
                 let free = shared
                     .saturating_sub(self.0.long.load(SeqCst))
                     .saturating_add(own);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use concord_core::ids::{LogIndex, Millis, Timestamp};
 use concord_raft::StorageError;
-use concord_raft::archive::{Archive, Base, Catalog, Mark, Part, Series, SeriesId};
+use concord_raft::archive::{Archive, Base, Catalog, Mark, PART_BYTES, Part, Series, SeriesId};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -308,6 +308,8 @@ impl Run {
             expired => expired?,
         }
         if !self.past.read(|progress| progress.is_full) {
+            let all_bytes: u64 = series.parts.iter().map(|part| part.bytes).sum();
+            let _merged = self.past.0.budget.buffer(all_bytes.min(PART_BYTES as u64));
             for damage in archive.merge(self.past.0.node.status().node_id, series, &mut known.damaged)? {
                 self.past.suspect(&damage.with_cause());
             }

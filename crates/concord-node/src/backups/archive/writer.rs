@@ -378,6 +378,10 @@ impl Writer {
                     }
                     Err(error) => return Err(Error::new(ErrorKind::BackupFailed, error.with_cause())),
                 };
+                let _part = past
+                    .0
+                    .budget
+                    .buffer(entries.iter().map(|entry| entry.batch.len() as u64).sum());
                 let reached = match last == upto.index {
                     true => (upto, true),
                     false => (Mark { index: last, ..end }, false),

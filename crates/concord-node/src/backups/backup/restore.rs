@@ -165,7 +165,8 @@ impl Backups<'_> {
         let backup = BackupInfo::new(name, &file);
         let plan = async |node: Node<Store>| {
             self.check_origin(&node, &file, options).await?;
-            let restored = blocking(move || access::policy_of(&file)).await??;
+            let budget = self.node()?.service().budget().clone();
+            let (restored, _memory) = blocking(move || access::reserved_policy_of(&file, &budget)).await??;
             let deadline = Instant::now() + self.node()?.request_timeout();
             let current = node.read(ReadConsistency::Leader, deadline).await?.view.clone();
             access::judge(self.node()?, (current, restored), options.keep_policy).await

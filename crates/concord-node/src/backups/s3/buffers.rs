@@ -50,13 +50,18 @@ impl Buffers {
         self.parts().0
     }
 
+    /// Counts a buffer in the budget of the node.
+    pub(super) fn count(&self, bytes: u64) -> Option<Buffer> {
+        self.budget.get().map(|budget| budget.buffer(bytes))
+    }
+
     /// Waits for a free part.
     pub(super) async fn acquire(&self) -> Permit {
         let (bytes, free) = self.parts();
         let permit = Arc::clone(free).acquire_owned().await;
         Permit {
             _permit: permit.expect("the semaphore is never closed"),
-            _counted: self.budget.get().map(|budget| budget.buffer(*bytes as u64)),
+            _counted: self.count(*bytes as u64),
         }
     }
 }

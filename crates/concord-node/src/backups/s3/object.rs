@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use super::Shared;
 use super::error::{explained, failed};
 use crate::limits;
+use crate::memory::budget::Buffer;
 
 /// The location of an object.
 #[derive(Debug)]
@@ -73,6 +74,7 @@ struct Object {
 struct Ahead {
     start: u64,
     bytes: Bytes,
+    _counted: Option<Buffer>,
 }
 
 impl Ahead {
@@ -157,8 +159,13 @@ impl ReadAt for Object {
                 return Ok(filled);
             }
             if ahead.from(at).is_empty() {
-                let bytes = self.fetch(at, ahead.fetch_bytes(at))?;
-                *ahead = Ahead { start: at, bytes };
+                // The previous bytes are freed before the next ones arrive.
+                let len = std::mem::take(&mut *ahead).fetch_bytes(at);
+                *ahead = Ahead {
+                    start: at,
+                    _counted: self.bucket.buffers.count(len),
+                    bytes: self.fetch(at, len)?,
+                };
             }
             let found = ahead.from(at);
             let len = found.len().min(rest.len());

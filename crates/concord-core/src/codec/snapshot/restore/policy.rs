@@ -16,9 +16,12 @@ impl StoreRestorer {
     ///
     /// # Errors
     ///
-    /// If the snapshot is malformed or incomplete, or its policy has more than `bytes_max` bytes.
+    /// If the snapshot is malformed or incomplete, or `fits` rejects the size that the policy has reached.
     #[doc(hidden)]
-    pub fn policy_only(chunks: impl Iterator<Item = Bytes>, bytes_max: u64) -> Result<ReadView, DecodeError> {
+    pub fn policy_only(
+        chunks: impl Iterator<Item = Bytes>,
+        mut fits: impl FnMut(u64) -> bool,
+    ) -> Result<ReadView, DecodeError> {
         let mut restorer = Self::new();
         for chunk in chunks {
             let mut reader = Reader::new(&chunk);
@@ -42,9 +45,9 @@ impl StoreRestorer {
                 let (key, cell) = (reader.bytes()?, reader.bytes()?);
                 if section == Section::Policy {
                     restorer.policy(key, cell)?;
-                }
-                if restorer.state.policy_bytes > bytes_max {
-                    return Err(malformed("the policy is too large"));
+                    if !fits(restorer.state.policy_bytes) {
+                        return Err(malformed("the policy is too large"));
+                    }
                 }
             }
         }

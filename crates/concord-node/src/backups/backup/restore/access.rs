@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::lifecycle::local::LocalNode;
+use crate::memory::budget::{Budget, Reserved, if_large};
 use crate::requests::authorizer::Caller;
 use crate::requests::compression::blocking;
 
@@ -42,10 +43,28 @@ pub struct AccessChanges {
 ///
 /// Those of reading the file; `invalid_request` if its policy cannot be read alone.
 pub fn policy_of(file: &BackupFile) -> Result<ReadView, Error> {
-    let mut failure = None;
+    policy_within(file, |_| Ok(()))
+}
+
+/// Does the same in a node. The reservation also covers the comparison with the current policy.
+pub(super) fn reserved_policy_of(file: &BackupFile, budget: &Budget) -> Result<(ReadView, Reserved), Error> {
+    let mut memory = budget.try_reserve("the policy of the backup", 0)?;
+    let view = policy_within(file, |bytes| memory.resize(2 * if_large(bytes)))?;
+    Ok((view, memory))
+}
+
+fn policy_within(
+    file: &BackupFile,
+    mut reserve: impl FnMut(u64) -> Result<(), Error>,
+) -> Result<ReadView, Error> {
+    let (mut failure, mut reserved) = (None, Ok(()));
     let chunks = file.chunks()?;
     let chunks = chunks.map_while(|chunk| chunk.map_err(|error| failure = Some(error)).ok());
-    let view = StoreRestorer::policy_only(chunks, POLICY_READ_BYTES_MAX);
+    let view = StoreRestorer::policy_only(chunks, |bytes| {
+        reserved = reserve(bytes);
+        reserved.is_ok() && bytes <= POLICY_READ_BYTES_MAX
+    });
+    reserved?;
     view.map_err(|error| match failure {
         Some(failure) => failure.into(),
         None => Error::invalid_request(format!("cannot read the tokens of the backup: {error}")),
