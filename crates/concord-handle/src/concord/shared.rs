@@ -215,9 +215,15 @@ impl Search {
 
     /// Opens the node, unless another process has the lock.
     async fn own(&self) -> Result<Option<LocalNode>, OpenError> {
-        match self.directory.lock()? {
-            Some(lock) => owner::open(&self.config, self.role, lock).await.map(Some),
-            None => Ok(None),
+        let Some(lock) = self.directory.lock()? else {
+            return Ok(None);
+        };
+        match owner::open(&self.config, self.role, lock).await {
+            // A failed first start leaves files, but no store. The user of a command cannot change this setting.
+            Err(error) if self.role == Role::Command && error.to_string().contains("cluster.allow_new") => {
+                Err(self.directory.no_store())
+            }
+            opened => opened.map(Some),
         }
     }
 

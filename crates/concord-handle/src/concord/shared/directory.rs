@@ -62,14 +62,20 @@ impl Directory {
         match role {
             Role::Program => OsDisk.create_dir_all(path),
             Role::Command if matches!(has_store(), Ok(false)) && !directory.is_starting() => {
-                let reason = "it has no store, and a command creates none: check the path";
-                return Err(directory.error(OpenErrorKind::Config, reason));
+                return Err(directory.no_store());
             }
             Role::Command => Ok(()),
         }
         .and_then(|()| os::check_writable(path))
         .map_err(|error| directory.failed("this process cannot write it", &error))?;
         Ok(directory)
+    }
+
+    pub(super) fn no_store(&self) -> OpenError {
+        self.error(
+            OpenErrorKind::Config,
+            "it has no store, and a command creates none: check the path",
+        )
     }
 
     pub(super) fn path(&self) -> &Path {

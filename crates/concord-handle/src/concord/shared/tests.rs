@@ -231,7 +231,11 @@ async fn a_guest_that_cannot_run_the_node_leaves_the_lock_alone_and_says_why() {
 async fn a_command_creates_no_store_and_gives_the_directory_to_a_program() {
     let dir = tempfile::tempdir().unwrap();
     let missing = dir.path().join("missing");
-    for path in [dir.path(), &missing] {
+    let unfinished = tempfile::tempdir().unwrap();
+    let mut failing = config(unfinished.path());
+    failing.allow_new_cluster = false;
+    Concord::open(failing).await.unwrap_err();
+    for path in [dir.path(), &missing, unfinished.path()] {
         let refused = Concord::open_for_command(config(path)).await.unwrap_err();
         assert!(refused.to_string().contains("has no store"), "{refused}");
     }
