@@ -58,6 +58,8 @@ pub(crate) struct Found {
     pub(crate) names: &'static [&'static str],
     /// The type of the last field.
     pub(crate) type_name: &'static str,
+    /// Whether the path enters a variant of an enum.
+    pub(crate) is_in_variant: bool,
     /// Tells the last field from the others of a derived struct.
     field: Option<u64>,
     /// The number of variants of an enum at the end of the path.
@@ -71,6 +73,15 @@ impl RowType {
             name: type_name::<T>(),
             read: |probe| drop(T::deserialize(probe)),
             sample: sample::written::<T>,
+        }
+    }
+
+    /// Returns a type of which only the name is known.
+    pub(crate) fn opaque<T>() -> Self {
+        Self {
+            name: type_name::<T>(),
+            read: |_| {},
+            sample: || None,
         }
     }
 
@@ -136,7 +147,8 @@ impl<'a> Probe<'a> {
     }
 
     fn end<T>(self, form: Form) -> Result<T, Error> {
-        self.found.borrow_mut().form = form;
+        let mut found = self.found.borrow_mut();
+        (found.form, found.field) = (form, found.field.filter(|_| self.step().is_none()));
         Err(Error::custom("the probe has ended"))
     }
 
@@ -274,6 +286,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         match self.step() {
             Some(PathStep::Field(name)) => {
                 let entry = self.enter(name, variants);
+                self.found.borrow_mut().is_in_variant = true;
                 match variants.contains(&name.as_str()) {
                     true => visitor.visit_enum(Variant(name, Some(entry.1), self)),
                     false => self.end(Form::Missing(self.at)),
@@ -376,19 +389,6 @@ pub(crate) fn values_at<'a>(document: &'a Document, path: &[PathStep]) -> Vec<&'
         }
         (Some(_), _) => Vec::new(),
     }
-}
-
-/// Returns the fields of an object on a path that lacks the next step. A null or an empty list lacks nothing.
-pub(crate) fn fields_instead<'a>(document: &'a Document, path: &[PathStep]) -> Option<Vec<&'a str>> {
-    path.iter().enumerate().find_map(|(at, step)| {
-        let parents = values_at(document, path.get(..at)?);
-        parents.into_iter().find_map(|parent| match (step, parent) {
-            (PathStep::Field(name), Document::Object(fields)) if !fields.contains_key(name) => {
-                Some(fields.keys().map(String::as_str).collect())
-            }
-            _ => None,
-        })
-    })
 }
 
 /// Returns whether a document has a value at a path that an index ignores: an object, or a list in a list.

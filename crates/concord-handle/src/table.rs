@@ -174,9 +174,9 @@ impl<T> Table<T> {
 
     /// Does [`Concord::ensure_index`] for the prefix of this table. All tables share one set of index names.
     ///
-    /// **Prefer [`Table::ensure_typed_index`]**: this method accepts any `T`, so it cannot refuse a misspelled field. For a
-    /// unique index, it warns if the stored rows lack the field, or else the first row that this handle writes. The handle
-    /// also rejects rows that have an object there.
+    /// **Prefer [`Table::ensure_typed_index`]**, which finds mistakes at once. This method accepts any `T`, so only the
+    /// writes of this handle show them. With a unique index, a write fails with `invalid_value` if the path misspells a
+    /// field of the struct `T`, or leads to an object. Any other missing field causes a warning.
     ///
     /// A new index also covers rows that are JSON text. An existing index that covers only documents is accepted with a
     /// warning in the log, unless you add [`EnsureIndex::json`].
@@ -185,7 +185,7 @@ impl<T> Table<T> {
             .ensure_index(name, extractor)
             .prefix(&*self.prefix)
             .preferring_json()
-            .of_type(RowType::of::<serde_json::Value>())
+            .of_type(RowType::opaque::<T>())
     }
 }
 
@@ -196,7 +196,7 @@ impl<T: Serialize> Table<T> {
     pub fn put(&self, id: impl Display, value: &T) -> Write<'_, Put> {
         self.concord
             .put(self.key(id), encode::Replacement(value))
-            .of_row()
+            .of_row(value)
     }
 
     /// Stores a new row. Fails with `condition_failed` if the id exists. Otherwise as [`Table::put`].
@@ -325,7 +325,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         let value = encode::edited(&record.value, &mut row.value, change);
         let value = value.map_err(|error| error.of_key(&record.key))?;
         if let Some(value) = &value {
-            self.concord.check_row(&record.key, value)?;
+            self.concord.check_row(&record.key, value, &row.value)?;
         }
         Ok((row, value))
     }

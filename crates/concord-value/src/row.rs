@@ -10,6 +10,7 @@
 mod items;
 mod merge;
 mod node;
+mod presence;
 mod probe;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use self::node::is_alike;
+pub use self::presence::{Presence, presence};
 use crate::json::{packed_from_json, unchecked_json};
 use crate::pack::{Outline, Rules, outline, pack};
 use crate::typed::without_mark;

@@ -10,6 +10,7 @@ use concord_core::command::Command;
 use concord_core::index::{Extractor, IndexDefinition, IndexProgress, IndexStatus};
 use tokio::time::Instant;
 
+use super::index_guard::Guard;
 use super::{Concord, CreateIndex, Operation, Write, WriteKind as _};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{INDEX_POLL_INTERVAL, REQUEST_TIMEOUT_MAX};
@@ -120,9 +121,10 @@ impl<'a> EnsureIndex<'a> {
         let Command::CreateIndex { definition, .. } = self.create(self.json).kind.command()? else {
             unreachable!("the builder of an index creates an index");
         };
-        let opaque = match &self.row_type {
+        let guard = match &self.row_type {
             Some(row_type) => Some(typed::check(self.concord, &definition, row_type).await?),
-            None => None,
+            // The `unchecked` of a table also ends earlier checks.
+            None => self.prefers_json.then(Guard::default),
         };
         // An expression of the whole `value` reads plain text, which `json` would hide.
         let reads_text = definition
@@ -162,8 +164,8 @@ impl<'a> EnsureIndex<'a> {
                 Some(failure) => return Err(failure),
                 None if found.progress == IndexProgress::Ready => {
                     self.warn_of_omissions(&found, adds_json);
-                    if let Some(paths) = opaque {
-                        self.concord.guard_unique(&self.name, &self.prefix, paths);
+                    if let Some(guard) = guard {
+                        self.concord.guard_index(&self.name, guard);
                     }
                     return Ok(found);
                 }

@@ -74,7 +74,7 @@ impl Concord {
     pub fn drop_index(&self, name: impl AsRef<str>) -> Write<'_, DropIndex> {
         // The server of an embedded node has the same state, and its callers may lack the right to drop.
         if by_backend!(self, local => !local.caller().is_restricted(), _ => true) {
-            self.guard_unique(name.as_ref(), &Bytes::new(), Vec::new());
+            self.guard_index(name.as_ref(), super::index_guard::Guard::default());
         }
         self.draft(DropIndex { name: name_of(name) })
     }

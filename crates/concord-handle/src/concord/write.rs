@@ -333,9 +333,9 @@ impl Put {
 impl Write<'_, Put> {
     /// Rejects a row that a unique index of its table would ignore.
     #[inline]
-    pub(crate) fn of_row(mut self) -> Self {
+    pub(crate) fn of_row(mut self, row: &impl serde::Serialize) -> Self {
         if let (Ok(key), Ok(value)) = (&self.kind.key, &self.kind.value)
-            && let Err(error) = self.concord.check_row(key, value)
+            && let Err(error) = self.concord.check_row(key, value, row)
         {
             self.kind.value = Err(error);
         }

@@ -175,7 +175,7 @@ impl<K: Id, T: Serialize + DeserializeOwned> KeyedTable<K, T> {
         self.table
             .concord
             .put(self.key(id), super::encode::Readable(value))
-            .of_row()
+            .of_row(value)
     }
 
     /// Stores a new row: see [`Table::insert`].

@@ -136,7 +136,7 @@ impl<T: Serialize + DeserializeOwned> Table<T> {
         let value = encode::migrated(&record.value, &mut row.value, |row| change(&id, row));
         let value = value.map_err(|error| error.of_key(&record.key))?;
         if let Some(value) = &value {
-            self.concord.check_row(&record.key, value)?;
+            self.concord.check_row(&record.key, value, &row.value)?;
         }
         Ok(value)
     }

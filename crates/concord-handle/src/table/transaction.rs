@@ -263,7 +263,7 @@ impl Tx {
         row: &T,
     ) -> Result<Value, Error> {
         let value = encode::changed(stored, row).map_err(|error| error.of_key(key))?;
-        self.concord.check_row(key, &value)?;
+        self.concord.check_row(key, &value, row)?;
         Ok(value)
     }
 

@@ -220,10 +220,11 @@ async fn a_program_whose_index_works_still_starts() {
             .await
             .contains("stored rows have `$.zip`")
     );
+    db.put("t:2", r#"{"town": {"name": "Bonn"}}"#).await.unwrap();
     assert!(
         verdict::<Flat>(&db, "$.town", true)
             .await
-            .contains("is in none of the stored rows")
+            .contains("`$.town` is an object")
     );
     db.shutdown().await.unwrap();
 }
@@ -269,9 +270,14 @@ async fn no_write_stores_an_object_that_a_unique_index_would_ignore() {
 }
 
 /// Ensures a unique index without a type, on an empty table. Returns the warnings of the writes of these rows.
-async fn warnings_of_writes(db: &Concord, extractor: &str, rows: &[serde_json::Value]) -> Vec<String> {
-    let (table, log) = (db.table("t:"), Log::default());
+async fn warnings_of_writes(db: &Concord, extractor: &str, rows: &[impl Serialize]) -> Vec<String> {
+    let table = db.table("t:");
     table.ensure_index("i", extractor).unique().await.unwrap();
+    warnings_of_rows(db, &table, rows).await
+}
+
+async fn warnings_of_rows<T: Serialize>(db: &Concord, table: &crate::Table<T>, rows: &[T]) -> Vec<String> {
+    let log = Log::default();
     let writer = log.clone();
     let subscriber = tracing_subscriber::fmt()
         .with_max_level(tracing::Level::WARN)
@@ -298,6 +304,9 @@ async fn the_first_write_names_a_misspelled_path_that_no_type_or_stored_row_has_
         ("$.user_name", "userName"),
         ("lower($.home.town)", "city"),
         ("$.tags[*].id", "name"),
+        ("$.tags.name", "`[*]`"),
+        ("$.userName[*]", "`[*]`"),
+        ("has(value.a) ? value.a : value.b", "userName"),
     ] {
         let warnings = warnings_of_writes(&db, extractor, &rows).await;
         assert!(
@@ -312,5 +321,165 @@ async fn the_first_write_names_a_misspelled_path_that_no_type_or_stored_row_has_
             "{extractor}"
         );
     }
+    db.shutdown().await.unwrap();
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Account {
+    user_name: String,
+    email: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    gmail: Option<String>,
+    home: Option<Address>,
+}
+
+#[tokio::test]
+async fn no_write_passes_a_unique_index_that_misspells_a_field() {
+    let db = open().await;
+    let accounts = db.table::<Account>("t:");
+    let row = || Account {
+        home: Some(Address {
+            city: "Bonn".to_owned(),
+            next: None,
+        }),
+        ..Account::default()
+    };
+    accounts.put("a", &Account::default()).await.unwrap();
+    for (extractor, meant) in [
+        ("$.emial", "with `$.email`"),
+        ("($.email, lower($.user_name))", "with `$.userName`"),
+        ("$.hmoe.city", "with `$.home.city`"),
+        ("value.userName + value.mail", "with `$.email`"),
+    ] {
+        // The second call is that of a restart.
+        for _ in 0..2 {
+            accounts.ensure_index("i", extractor).unique().await.unwrap();
+            for refused in [
+                accounts.insert("b", &row()).await.err(),
+                accounts.clone().keyed::<u8>().put(1, &row()).await.err(),
+                accounts.update("a", |stored| *stored = row()).await.err(),
+                accounts.migrate(|_, stored| *stored = row()).await.err(),
+                db.transaction(async |tx| tx.put(&accounts, "b", &row()))
+                    .await
+                    .err(),
+            ] {
+                let refused = refused.expect(extractor);
+                assert!(
+                    refused.code() == "invalid_value" && refused.message().contains(meant),
+                    "{refused}"
+                );
+            }
+        }
+        accounts
+            .ensure_index("i", extractor)
+            .unique()
+            .unchecked()
+            .await
+            .unwrap();
+        accounts.insert("b", &row()).await.unwrap();
+        accounts.delete("b").await.unwrap();
+        db.drop_index("i").await.unwrap();
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_row_may_lack_the_field_of_an_index_that_can_work() {
+    #[derive(Serialize)]
+    struct Old {
+        mail: u8,
+    }
+    #[derive(Serialize)]
+    #[serde(tag = "version")]
+    enum Versions {
+        First { mail: u8 },
+    }
+    #[derive(Serialize)]
+    #[serde(untagged)]
+    enum Contact {
+        Old { mail: u8 },
+    }
+    let db = open().await;
+    assert_eq!(
+        warnings_of_writes(&db, "$.gmail", &[Account::default()]).await,
+        [""; 0]
+    );
+    for warnings in [
+        warnings_of_writes(&db, "$.email", &[Versions::First { mail: 1 }]).await,
+        warnings_of_writes(&db, "$.email", &[Contact::Old { mail: 1 }]).await,
+        warnings_of_writes(&db, "$.email", &[Box::new(Contact::Old { mail: 1 })]).await,
+        warnings_of_writes(&db, "$[*].email", &[[Contact::Old { mail: 1 }]]).await,
+    ] {
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
+    }
+    // Another type has ensured the index, or has written the field.
+    let (old, new) = (db.table::<Old>("t:"), db.table::<Account>("t:"));
+    new.ensure_index("i", "$.email").unique().await.unwrap();
+    old.put("a", &Old { mail: 1 }).await.unwrap();
+    new.put("b", &Account::default()).await.unwrap();
+    old.ensure_index("i", "$.email").unique().await.unwrap();
+    old.ensure_index("not-unique", "$.mial").await.unwrap();
+    old.put("c", &Old { mail: 1 }).await.unwrap();
+    db.shutdown().await.unwrap();
+}
+
+/// Runs a test that causes a warning without a subscriber.
+#[test]
+fn a_program_without_a_log_gets_warnings_on_standard_error() {
+    let mut program = std::process::Command::new(std::env::current_exe().unwrap());
+    let output = program
+        .arg("a_row_may_lack_the_field_of_an_index_that_can_work")
+        .output()
+        .unwrap();
+    let text = String::from_utf8(output.stderr).unwrap();
+    assert!(
+        text.starts_with("concord: warning: index \"not-unique\""),
+        "{text}"
+    );
+    assert!(
+        text.contains("`$.mial`, but the fields [\"mail\"]") && text.lines().count() == 1,
+        "{text}"
+    );
+}
+
+#[tokio::test]
+async fn a_path_that_the_type_reads_and_does_not_write_causes_a_warning() {
+    #[derive(Serialize, Deserialize)]
+    struct Row {
+        labels: BTreeMap<String, u8>,
+        #[serde(default, rename = "secret", skip_serializing)]
+        _secret: u8,
+        state: State,
+        tagged: Tagged,
+        pair: (u8, u8),
+    }
+    let db = open().await;
+    let labels = BTreeMap::from([("email".to_owned(), 1)]);
+    let rows = [Row {
+        labels,
+        _secret: 1,
+        state: State::Free,
+        tagged: Tagged::Free,
+        pair: (1, 2),
+    }];
+    for (extractor, count) in [
+        ("$.labels.emial", 1),
+        ("$.secret", 1),
+        ("$.labels.email", 0),
+        ("$.state.Held.by", 0),
+        ("$.tagged.kind", 0),
+        ("has(value.old) ? value.old : value.labels.email", 0),
+    ] {
+        assert_eq!(verdict::<Row>(&db, extractor, true).await, "ok", "{extractor}");
+        let table = db.table::<Row>("t:");
+        table.ensure_typed_index("i", extractor).unique().await.unwrap();
+        assert_eq!(
+            warnings_of_rows(&db, &table, &rows).await.len(),
+            count,
+            "{extractor}"
+        );
+    }
+    assert!(verdict::<Row>(&db, "$.pair", true).await.starts_with("warning"));
     db.shutdown().await.unwrap();
 }

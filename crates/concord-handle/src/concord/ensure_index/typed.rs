@@ -2,13 +2,16 @@
 //!
 //! An index that cannot do what it says is an error. One that works in part gets a warning, because programs rely on it.
 
+use std::sync::atomic::AtomicBool;
+
+use bytes::Bytes;
 use concord_core::document::Document;
 use concord_core::expr::{Expr, Literal, Variable};
 use concord_core::index::{Extractor, IndexDefinition, PathStep};
 use concord_value::ToDoc as _;
 
 use crate::concord::Concord;
-use crate::concord::table_indexes::GuardedPath;
+use crate::concord::index_guard::{self, Guard, Unproven};
 use crate::error::Error;
 use crate::shape::{Form, Found, RowType, has_ignored_value, values_at};
 
@@ -27,13 +30,13 @@ struct Paths {
     has_choice: bool,
 }
 
-/// Returns the paths of a unique index whose values only a write can show.
-pub(super) async fn check(
-    concord: &Concord,
-    index: &IndexDefinition,
-    row: &RowType,
-) -> Result<Vec<GuardedPath>, Error> {
-    let mut opaque = Vec::new();
+/// Returns the checks that only a write can make.
+pub(super) async fn check(concord: &Concord, index: &IndexDefinition, row: &RowType) -> Result<Guard, Error> {
+    let mut guard = Guard {
+        prefix: Bytes::copy_from_slice(index.prefix()),
+        type_name: row.name,
+        ..Guard::default()
+    };
     for paths in index.extractors().map(Paths::of) {
         let is_missing = |path: &&Path| matches!(row.at(path).form, Form::Missing(_));
         let missing: Vec<&Path> = paths.read.iter().filter(is_missing).collect();
@@ -43,24 +46,77 @@ pub(super) async fn check(
         for path in &paths.indexed {
             let found = row.at(path);
             check_form(index, path, &found)?;
-            let mut is_unproven = false;
-            if index.is_unique() && found.form == Form::Unknown && !paths.has_choice {
-                // The caller may lack the right to read rows.
-                let rows = stored_rows(concord, index).await.unwrap_or_default();
-                warn_of_rows(index, path, &rows);
-                is_unproven = rows.is_empty();
-            }
             if index.is_unique() && matches!(found.form, Form::Unknown | Form::Missing(_)) {
-                opaque.push(GuardedPath::new(path.clone(), is_unproven));
+                guard.opaque.push(path.clone());
             }
         }
+        guard.unproven.extend(unproven(index, row, &paths));
         let aliases = paths.read.iter().flat_map(|path| row.aliases(path));
         for alias in aliases.filter(|alias| !paths.read.contains(alias)) {
-            let alias = text(&alias);
-            tracing::warn!(index = %index.name(), "the index omits rows that store its field as `{alias}`: index both names");
+            warn(
+                index,
+                &format!(
+                    "it omits rows that store its field as `{}`: index both names",
+                    text(&alias)
+                ),
+            );
         }
     }
-    Ok(opaque)
+    check_stored(concord, index, &mut guard).await;
+    Ok(guard)
+}
+
+/// Returns what written rows must show. A type can read a path that it never writes, such as any key of a map.
+fn unproven(index: &IndexDefinition, row: &RowType, paths: &Paths) -> Vec<Unproven> {
+    let groups = paths.read.chunks(if paths.has_choice { usize::MAX } else { 1 });
+    let unproven = groups.filter_map(|group| {
+        let found: Vec<Found> = group.iter().map(|path| row.at(path)).collect();
+        let is_unknown = found.iter().all(|found| found.form == Form::Unknown);
+        let is_optional = !is_unknown && found.iter().any(|found| found.is_in_variant);
+        let is_reported = found.iter().all(|found| matches!(found.form, Form::Missing(_)));
+        (!is_optional && !is_reported).then(|| Unproven {
+            paths: group.to_vec(),
+            is_strict: index.is_unique() && is_unknown && !paths.has_choice,
+            is_settled: AtomicBool::new(false),
+        })
+    });
+    unproven.collect()
+}
+
+/// Answers from the stored rows what the type has left open.
+async fn check_stored(concord: &Concord, index: &IndexDefinition, guard: &mut Guard) {
+    if !guard.unproven.is_empty() && has_entries(concord, index).await {
+        guard.unproven.clear();
+    }
+    if guard.opaque.is_empty() && !guard.unproven.iter().any(|field| field.is_strict) {
+        return;
+    }
+    // The caller may lack the right to read rows.
+    let rows = stored_rows(concord, index).await.unwrap_or_default();
+    let is_stored = |path: &Path| rows.iter().any(|row| !values_at(row, path).is_empty());
+    guard.unproven.retain(|field| !field.paths.iter().any(is_stored));
+    for path in &guard.opaque {
+        if rows.iter().any(|row| has_ignored_value(row, path)) {
+            warn(
+                index,
+                &format!(
+                    "it ignores the stored rows in which `{}` is an object",
+                    text(path)
+                ),
+            );
+        }
+    }
+}
+
+/// Returns whether the index shows that rows have its field. They can be too few to be among those that are read.
+async fn has_entries(concord: &Concord, index: &IndexDefinition) -> bool {
+    concord.index(index.name().as_str()).await.is_ok_and(|found| {
+        let is_same = found.definition.extractor_text() == index.extractor_text();
+        is_same
+            && found.definition.prefix() == index.prefix()
+            && found.entries > 0
+            && index.extractors().count() == 1
+    })
 }
 
 /// Checks that rows have the paths that the type does not read: because it writes them, or another program has.
@@ -82,20 +138,19 @@ async fn check_written(
         return Ok(());
     }
     let rows = stored_rows(concord, index).await?;
-    // Few rows may have the field, and then only the index itself shows them.
-    let has_entries = concord.index(index.name().as_str()).await.is_ok_and(|found| {
-        let is_same = found.definition.extractor_text() == index.extractor_text();
-        is_same
-            && found.definition.prefix() == index.prefix()
-            && found.entries > 0
-            && index.extractors().count() == 1
-    });
+    let has_entries = has_entries(concord, index).await;
     for path in unwritten {
         if !has_entries && !rows.iter().any(|stored| has(stored, path)) {
             return Err(no_such_path(index, row, path));
         }
         let path = text(path);
-        tracing::warn!(index = %index.name(), "stored rows have `{path}`, but rows that `{}` writes do not", row.name);
+        warn(
+            index,
+            &format!(
+                "stored rows have `{path}`, but rows that `{}` writes do not",
+                row.name
+            ),
+        );
     }
     Ok(())
 }
@@ -107,7 +162,9 @@ fn no_such_path(index: &IndexDefinition, row: &RowType, path: &Path) -> Error {
         Form::Unknown | Form::Scalar | Form::Bytes | Form::Tuple | Form::Object | Form::Variants => text(&[]),
     };
     let fields = match found.names {
-        [] => format!("`{parent}` has no such part. For the items of a list, write `[*]`"),
+        [] => {
+            format!("`{parent}` has no such part. For the items of a list, and only for those, write `[*]`")
+        }
         names => format!("the fields of `{parent}` are `{}`", names.join("`, `")),
     };
     rejection(
@@ -127,16 +184,19 @@ fn check_form(index: &IndexDefinition, path: &Path, found: &Found) -> Result<(),
             false,
             "is a time as text, which is not in the order of time: store it as `table::Time`",
         ),
-        Form::Object => (true, "is an object, which the index ignores: index its fields"),
+        Form::Object => (
+            true,
+            "is an object or a list of them, which the index ignores: index its fields, as in `$.a.b` or `$.a[*].b`",
+        ),
         Form::Variants => (
             true,
-            "has variants with data, which the index ignores: give the enum `#[serde(tag = \"kind\")]`, and index that field",
+            "has variants with data, which the index ignores: give the enum `#[serde(tag = \"kind\", content = \"data\")]`, and index `kind` in it",
         ),
-        Form::Bytes => (
+        Form::Bytes if !found.type_name.contains("(u8,") => (
             true,
             "is a list of bytes, each of which the index takes alone: store it as text, such as a UUID",
         ),
-        Form::Tuple => (
+        Form::Tuple | Form::Bytes => (
             false,
             "is a list, each item of which the index takes alone: index a struct by its fields",
         ),
@@ -146,19 +206,12 @@ fn check_form(index: &IndexDefinition, path: &Path, found: &Found) -> Result<(),
     if is_fatal && index.is_unique() {
         return Err(rejection(index, &problem));
     }
-    tracing::warn!(index = %index.name(), "{problem}");
+    warn(index, &problem);
     Ok(())
 }
 
-fn warn_of_rows(index: &IndexDefinition, path: &Path, rows: &[Document]) {
-    let problem = if rows.iter().any(|row| has_ignored_value(row, path)) {
-        "is an object in some stored rows"
-    } else if !rows.is_empty() && rows.iter().all(|row| values_at(row, path).is_empty()) {
-        "is in none of the stored rows that were read"
-    } else {
-        return;
-    };
-    tracing::warn!(index = %index.name(), "`{}` {problem}, and the unique index ignores these rows", text(path));
+fn warn(index: &IndexDefinition, problem: &str) {
+    index_guard::warn(index.name().as_str(), problem);
 }
 
 /// Returns the first and the last rows of the table.
@@ -193,7 +246,9 @@ impl Paths {
 
     fn add(&mut self, path: Path, is_indexed: bool) {
         self.indexed.extend(is_indexed.then(|| path.clone()));
-        self.read.push(path);
+        if !self.read.contains(&path) {
+            self.read.push(path);
+        }
     }
 
     fn visit(&mut self, expression: &Expr, is_indexed: bool) {
