@@ -15,6 +15,10 @@ const SETTING_BYTES: usize = 360;
 const ITEM_BYTES: usize = 170;
 const ARRAY_BYTES: usize = 400;
 const TABLE_BYTES: usize = 1_300;
+/// A table in an array also becomes an object of JSON.
+const OBJECT_BYTES: usize = 700;
+/// The blocks that a shorter array has outgrown are soon used again.
+const LONG_ARRAY_ITEMS: usize = 4_096;
 
 /// Returns the memory for a text. It may stop counting above the second argument.
 pub(super) type Cost = fn(&[u8], usize) -> usize;
@@ -56,6 +60,27 @@ pub(super) fn of_toml(text: &[u8], bytes_max: usize) -> usize {
     bytes
 }
 
+/// The same under a limit on addresses. That also counts the unused part of a list, and the blocks that it has outgrown.
+pub(super) fn addresses_of_toml(text: &[u8], bytes_max: usize) -> usize {
+    let bytes = of_toml(text, bytes_max);
+    let (mut tokens, mut items, mut late_items, mut is_in_word, mut rest) = (0, 0, 0, false, text);
+    while let Some((token, after)) = split_token(rest).filter(|_| bytes <= bytes_max) {
+        let is_letter = matches!(token, [byte] if !b"=.,[]{}# \t\r\n".contains(byte));
+        tokens += usize::from(!(is_letter && is_in_word));
+        items = if token == b"=" {
+            0
+        } else {
+            items + usize::from(token == b",")
+        };
+        late_items += usize::from(token == b"," && items > LONG_ARRAY_ITEMS);
+        (is_in_word, rest) = (is_letter, after);
+    }
+    // The parser's list of tokens begins with this capacity, and doubles.
+    let first = (text.len() / 7 * 2).max(1);
+    let all_blocks = first * (2 * tokens.div_ceil(first).next_power_of_two() - 1);
+    bytes + (all_blocks - tokens) * TOKEN_BYTES * 3 / 4 + late_items * ITEM_BYTES
+}
+
 /// Follows the structure of TOML.
 #[derive(Default)]
 struct Toml {
@@ -88,16 +113,17 @@ impl Toml {
                 TABLE_BYTES
             }
             b"{" => {
+                let is_nested = !self.open.is_empty();
                 self.open
                     .push((b'{', std::mem::replace(&mut self.table, position)));
                 self.begin_key();
-                TABLE_BYTES
+                TABLE_BYTES + usize::from(is_nested) * OBJECT_BYTES
             }
             b"]" | b"}" => {
                 if let Some((_, table)) = self.open.pop() {
                     (self.table, self.is_in_value) = (table, true);
                 }
-                0
+                TOKEN_BYTES
             }
             b"," if matches!(self.open.last(), Some((b'{', _))) => {
                 self.begin_key();
@@ -196,6 +222,24 @@ mod tests {
         for (cost, hundredth, peak_mib) in cases {
             let percent = cost(hundredth.as_bytes(), usize::MAX) * 100 / ((peak_mib << 20) / 100);
             assert!((90..=125).contains(&percent), "{percent} % for {hundredth:.40}");
+        }
+    }
+
+    /// Each of these files exhausts 256 MiB of `RLIMIT_DATA`, of which an input gets 208.
+    #[test]
+    fn lists_that_double_count_under_a_limit_on_addresses() {
+        let settings: String = (200_000..246_000).map(|n| format!("k{n}=1\n")).collect();
+        for tenth in [
+            settings,
+            "#\n".repeat(140_000),
+            "]".repeat(450_000),
+            format!("k=[{}]", "1,".repeat(83_000)),
+            format!("k=[{}]", "{a=1},".repeat(9_700)),
+        ] {
+            assert!(
+                addresses_of_toml(tenth.as_bytes(), usize::MAX) * 10 > 208 << 20,
+                "{tenth:.20}"
+            );
         }
     }
 

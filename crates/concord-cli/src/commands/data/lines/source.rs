@@ -13,6 +13,7 @@ use super::{Text, env, invalid, nested, unreadable};
 use crate::args::{InputArgs, InputFormat};
 use crate::error::CliError;
 use crate::input::{self, Binary};
+use crate::os::limits_addresses;
 use crate::output::note;
 
 /// How much of a file is read to see whether it is JSON in spite of its name.
@@ -90,6 +91,9 @@ impl Records {
             InputFormat::Env => env(source, env::Dialect::Common)?,
             InputFormat::EnvShell => env(source, env::Dialect::Shell)?,
             InputFormat::EnvPython => env(source, env::Dialect::Python)?,
+            InputFormat::Toml if limits_addresses() => {
+                whole(source, cost::addresses_of_toml, nested::of_toml)?
+            }
             InputFormat::Toml => whole(source, cost::of_toml, nested::of_toml)?,
             InputFormat::Object => whole(source, cost::of_object, nested::of_object)?,
         };
