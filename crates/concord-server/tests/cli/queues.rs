@@ -6,8 +6,8 @@ use concord_kv::{Concord, RemoteConfig};
 use concord_server::client::Request;
 use serde_json::{Value, json};
 
-use crate::cli::{fails, ok};
-use crate::process::Cluster;
+use crate::cli::{fails, ok, stderr};
+use crate::process::{Cluster, run};
 
 #[tokio::test]
 async fn dead_jobs_are_listed_retried_and_deleted() {
@@ -50,6 +50,8 @@ async fn dead_jobs_are_listed_retried_and_deleted() {
     client.send(&Request::delete(format!("{dead}/b"))).await.unwrap();
     assert_eq!(ok(node, &["queue", "retry", "mail/eu", "c"]), "retried 1\n");
     assert_eq!(ok(node, &["queue", "delete", "mail/eu", "d"]), "deleted 1\n");
+    let misspelled = run(node, &["queue", "retry", "mial/eu", "--all"]);
+    assert!(stderr(&misspelled).contains("queue list"), "{misspelled:?}");
     fails(node, &["queue", "retry", "mail/eu", "d"], 3, "not_found");
     assert_eq!(ok(node, &["queue", "retry", "mail/eu", "--all"]), "retried 2\n");
     let served: Value = client

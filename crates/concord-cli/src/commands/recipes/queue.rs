@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::args::{DeadJobsArgs, QueueCommand};
 use crate::error::CliError;
-use crate::output::{Out, cell, moment};
+use crate::output::{Out, cell, moment, note};
 use crate::session::Session;
 
 /// `concord queue ...`
@@ -44,6 +44,9 @@ pub(crate) async fn run(
             each(&db.queue(&args.queue), args, Queue::delete_dead).await?,
         ),
     };
+    if count == 0 {
+        note("no queue of this name has a dead job: `concord queue list` shows the queues");
+    }
     out.answer(&json!({ verb: count }), format!("{verb} {count}"))
 }
 
