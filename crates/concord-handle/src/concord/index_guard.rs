@@ -78,9 +78,13 @@ impl Guard {
             }
             let found = field.paths.iter().map(|path| ((row.presence)(path), path));
             match found.min_by(|(one, _), (other, _)| one.cmp(other)) {
-                None | Some((Presence::Unknown, _)) => {}
                 Some((Presence::Present, _)) => field.is_settled.store(true, Relaxed),
-                Some((Presence::Absent { fields, is_struct }, path)) => {
+                Some((
+                    Presence::Absent {
+                        fields, is_struct, ..
+                    },
+                    path,
+                )) => {
                     let found = match fields.get(..FIELDS_SHOWN).unwrap_or(&fields) {
                         [] => "another form of value. Only the items of a list take `[*]`".to_owned(),
                         shown => format!("the fields {shown:?}"),
@@ -100,6 +104,7 @@ impl Guard {
                         );
                     }
                 }
+                Some(_) | None => {}
             }
         }
         Ok(())

@@ -11,12 +11,14 @@ use crate::pack::outline;
 
 /// Whether the type of a row has a path. Of several answers, the smallest counts.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Presence {
     /// The row has the path, or its struct has skipped the last field.
     Present,
     /// The path ends early, at a null or in an empty list.
     Unknown,
     /// A value on the path lacks the next step.
+    #[non_exhaustive]
     Absent {
         /// The fields of that value.
         fields: Vec<String>,

@@ -16,9 +16,19 @@ impl StoreRestorer {
     ///
     /// # Errors
     ///
-    /// If the snapshot is malformed or incomplete, or `fits` rejects the size that the policy has reached.
+    /// If the snapshot is malformed or incomplete, or its policy has more than `bytes_max` bytes.
     #[doc(hidden)]
-    pub fn policy_only(
+    pub fn policy_only(chunks: impl Iterator<Item = Bytes>, bytes_max: u64) -> Result<ReadView, DecodeError> {
+        Self::policy_while(chunks, |bytes| bytes <= bytes_max)
+    }
+
+    /// Does the same for as long as `fits` accepts the size that the policy has reached.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Self::policy_only`].
+    #[doc(hidden)]
+    pub fn policy_while(
         chunks: impl Iterator<Item = Bytes>,
         mut fits: impl FnMut(u64) -> bool,
     ) -> Result<ReadView, DecodeError> {

@@ -60,7 +60,7 @@ fn policy_within(
     let (mut failure, mut reserved) = (None, Ok(()));
     let chunks = file.chunks()?;
     let chunks = chunks.map_while(|chunk| chunk.map_err(|error| failure = Some(error)).ok());
-    let view = StoreRestorer::policy_only(chunks, |bytes| {
+    let view = StoreRestorer::policy_while(chunks, |bytes| {
         reserved = reserve(bytes);
         reserved.is_ok() && bytes <= POLICY_READ_BYTES_MAX
     });
