@@ -8,6 +8,8 @@ from .load import FleetLoad
 
 # The place keeps the last 8 versions of the record.
 RECORD_FILES_MAX = 16
+# The number of a probe is this far above the newest version.
+PROBE_AHEAD = 64
 
 
 def check_revisions(server: Instance, after: int) -> int:
@@ -73,5 +75,9 @@ def cycles(fleet: Fleet, load: FleetLoad) -> str:
     newest = check_revisions(last, 1)
     fleet.stop_all()
     files = fleet.bucket.names(f"{fleet.prefix}/cluster-record")
-    assert len(files) <= RECORD_FILES_MAX, f"the record leaves files behind: {files}"
+    # The file of a probe can stay until the record has passed its number.
+    numbers = {name: int(name.rsplit("/", 1)[1][:20]) for name in files if not name.endswith("/hint")}
+    version = max(value for name, value in numbers.items() if name.endswith(".record"))
+    left = [name for name, value in numbers.items() if not -RECORD_FILES_MAX < value - version <= PROBE_AHEAD]
+    assert not left, f"the record leaves files behind: {left}"
     return f"{number} rounds, {load.summary()}, no gap in {newest} revisions"
