@@ -429,6 +429,8 @@ class SlowBucket(RandomValues):
 class FilesInMemory(RandomValues):
     """The data directories are on tmpfs, so their files count against the cgroups."""
 
+    refused_s = 0.0
+
     def prepare(self, stack: contextlib.ExitStack, _work: pathlib.Path) -> None:
         shared = stack.enter_context(tempfile.TemporaryDirectory(prefix="concord-memory-", dir="/dev/shm"))
         for node in self.nodes:
@@ -437,12 +439,25 @@ class FilesInMemory(RandomValues):
     def steps(self) -> list[Callable[[], str]]:
         return [self.full_store, self.catch_up, self.restart, self.full_directory]
 
+    def put(self, node: Node, key: str, size: int = VALUE_BYTES) -> dict[str, Any]:
+        """The log can fill the part for files before a large snapshot ends. Writes must then resume."""
+        put, began = super().put, time.monotonic()
+
+        def attempt() -> dict[str, Any] | None:
+            answer = put(node, key, size)
+            if self.memory > 512 * MIB and answer.get("details", {}).get("reason") == "disk_full":
+                self.refused_s = max(self.refused_s, time.monotonic() - began)
+                return None
+            return answer
+
+        return self.wait("room for the log", attempt)
+
     def full_store(self) -> str:
         self.start()
         filled = self.fill()
         for _ in range(4):
             self.write_all()
-        return f"{filled} on tmpfs, replaced four times"
+        return f"{filled} on tmpfs, replaced four times; writes were refused for up to {self.refused_s:.1f} s"
 
     def full_directory(self) -> str:
         """Backups go into the data directory by default."""

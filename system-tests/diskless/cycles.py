@@ -1,6 +1,7 @@
 """Scaling from no instance to many and back, with orderly stops."""
 
 import random
+import re
 import time
 
 from .fleet import SERVER, SHOP, Fleet, Instance
@@ -41,8 +42,10 @@ def cycles(fleet: Fleet, load: FleetLoad) -> str:
         assert {status["cluster_id"] for status in statuses} == {cluster_id}, "another cluster has formed"
         assert {status["epoch"] for status in statuses} == {number}, f"not all are in epoch {number}: {statuses}"
         if closed:
-            continued = sum(one.log().count(f"continues the store after revision {closed}") for one in first)
-            assert continued == 1, f"{continued} instances have continued after revision {closed}"
+            logs = "".join(one.log() for one in first)
+            continued = [int(found) for found in re.findall(r"continues the store after revision (\d+)", logs)]
+            # The lease of a lock can expire before a slow bucket has opened the record.
+            assert len(continued) == 1 and continued[0] >= closed, f"closed at {closed}, continued after {continued}"
         checked = check_revisions(fleet.servers()[0], checked)
 
         kind = SHOP if options.shop and number % 2 else SERVER
