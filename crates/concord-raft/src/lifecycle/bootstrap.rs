@@ -10,6 +10,7 @@
 //! leads to a decision: the node waits for a missing seed. Every decision is on disk before the node reports it, so a
 //! restart at any point continues from there.
 
+mod client_writes;
 pub(crate) mod epoch;
 mod findings;
 pub(crate) mod markers;
@@ -31,7 +32,6 @@ use tokio::time::Instant;
 use crate::blocking::Blocking;
 use crate::config::{NodeConfig, StartMode, StartRules, Timing};
 use crate::consensus::engine::Engine;
-use crate::consensus::interface::Consensus as _;
 use crate::consensus::message::admin::{
     Acquaintance, Describe, Description, Join, Joined, MembershipAnswer, PromiseRequest, Seat,
 };
@@ -168,14 +168,6 @@ impl<M: Machine> Formation<M> {
         // `form` reports an invalid mode.
         *self.mode.write() = mode.and_then(|mode| self.check_mode(mode).ok());
         self.has_writes.get_or_init(|| has_writes);
-    }
-
-    /// Returns whether the applied state may have writes of clients.
-    pub(crate) fn has_writes(&self) -> bool {
-        let latest = self.engine.views().load();
-        self.has_writes
-            .get()
-            .is_none_or(|has_writes| has_writes(&latest.view))
     }
 
     /// Returns a new random id.

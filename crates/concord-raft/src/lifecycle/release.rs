@@ -23,7 +23,7 @@ impl<M: Machine> Formation<M> {
         else {
             return;
         };
-        let has_writes = self.has_writes();
+        let has_writes = !is_log_closed || self.log_has_writes().await;
         // The next start needs the memory, and the owner of this node may keep it for long.
         self.engine.checksums.cancel();
         self.engine.views().release(M::without_data);

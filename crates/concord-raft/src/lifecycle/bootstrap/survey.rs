@@ -147,9 +147,9 @@ impl<M: Machine> Formation<M> {
             let elected = engine.until(|_| engine.sole_voter.decides());
             drop(timeout(self.timing.election_max * 2, elected).await);
         }
-        let shows_all_writes = self.shows_all_writes();
+        let has_writes = self.log_has_writes().await;
         let mut own = self.profile(&Describe { asker: seat });
-        own.has_writes |= !shows_all_writes;
+        own.has_writes |= has_writes;
         if let Some((details, revision)) = own.details.as_mut().zip(revision) {
             details.revision = revision;
         }
@@ -376,7 +376,7 @@ impl<M: Machine> Formation<M> {
             members: membership.nodes().count(),
             has_leader: self.has_leader(),
             applied: engine.views().load().applied.get(),
-            has_writes: self.has_writes(),
+            has_writes: self.state_has_writes(),
             has_served: engine.lifecycle.read(|state| state.has_served),
             is_returning: self.returns_to().is_some(),
             founders: self.founder_count().unwrap_or(0),

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use concord_core::ids::Revision;
+use concord_core::machine::Machine as _;
+use concord_core::store::Store;
 use concord_raft::{MembershipError, NodeStatus, ProposeError, Role, StartMode};
 use tokio::time::Instant;
 
 use super::site::{Mode, Site};
 use super::{SECOND, SECOND_CLUSTER, votes};
+use crate::cluster::harness::put;
 use crate::cluster::network::pass;
 
 fn add(site: &mut Site, count: usize) -> Vec<usize> {
@@ -64,6 +68,60 @@ async fn a_second_cluster_with_no_more_writes_stops_within_seconds_and_keeps_its
     let further = site.add_node();
     site.start(further).await;
     site.ends("a deploy goes on", &new, SECOND_CLUSTER).await;
+}
+
+/// Leaves only the leader of an empty cluster, with a request that is in its log and not applied. Then shows it a cluster
+/// with data. Returns its number, and the id of its cluster.
+async fn leave_with_unapplied(site: &mut Site, request: Bytes, restarts: bool) -> (usize, Option<u128>) {
+    let new = start_hidden(site, 3).await;
+    site.until("two clusters", NodeStatus::is_ready).await;
+    pass(5 * SECOND).await;
+    let leader = *new
+        .iter()
+        .find(|n| site.status(**n).role == Role::Leader)
+        .unwrap();
+    for n in new.iter().filter(|n| **n != leader) {
+        site.crash(*n).await;
+    }
+    let proposed = site
+        .cluster
+        .node(leader)
+        .propose(request, Instant::now() + SECOND);
+    proposed.await.unwrap_err();
+    let status = site.status(leader);
+    assert!(status.last_index > status.applied_index, "{status:?}");
+    if restarts {
+        site.crash(leader).await;
+        site.start(leader).await;
+    }
+    let all = addresses(site, &site.running);
+    site.cluster.network.cache_answer(&all, &all);
+    (leader, status.cluster_id)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leftover_member_joins_if_its_unapplied_entries_have_no_client_write() {
+    for restarts in [false, true] {
+        let mut site = Site::formed(Mode::Dns, 3).await;
+        let request = Store::set_membership_record(&[]).unwrap();
+        leave_with_unapplied(&mut site, request, restarts).await;
+        site.until_recovered().await;
+        site.ends("joined", &[], "").await;
+    }
+}
+
+/// I28: the node cannot know whether another leader has committed the write, and has acknowledged a retry of it.
+#[tokio::test(start_paused = true)]
+async fn a_leftover_member_keeps_a_client_write_that_it_has_not_applied() {
+    for restarts in [false, true] {
+        let mut site = Site::formed(Mode::Dns, 3).await;
+        let (leftover, cluster_id) = leave_with_unapplied(&mut site, put("first", "v"), restarts).await;
+        pass(30 * SECOND).await;
+        let status = site.status(leftover);
+        assert!(status.stopped.is_none() && !status.is_ready(), "{status:?}");
+        assert_eq!((status.cluster_id, status.other_clusters.len()), (cluster_id, 1));
+        site.cluster.put(0, "later", "v").await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
