@@ -142,7 +142,7 @@ pub struct OtherCluster {
     pub cluster_id: u128,
     /// The peer address of one of its nodes.
     pub address: String,
-    /// Whether it has a quorum, and has not yielded to another cluster.
+    /// Whether it has a leader with a quorum, and has not yielded to another cluster.
     pub serves: bool,
     /// The number of its members. 0: unknown.
     pub members: usize,

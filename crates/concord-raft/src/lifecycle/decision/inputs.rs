@@ -118,7 +118,8 @@ impl Cluster<'_> {
         OtherCluster {
             cluster_id: self.id,
             address: self.lowest_address().to_owned(),
-            serves: inputs.has_quorum(self.id) && !inputs.has_yielded(self.id),
+            // Voters that answer this node may not reach each other.
+            serves: self.profile.has_leader && inputs.has_quorum(self.id) && !inputs.has_yielded(self.id),
             members: self.profile.members,
             revision: inputs.revision_of(self.id),
         }

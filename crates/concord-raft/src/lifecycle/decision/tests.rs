@@ -313,6 +313,21 @@ fn a_cluster_that_has_yielded_serves_again_only_if_the_other_cannot_have_served(
     }
 }
 
+#[test]
+fn a_cluster_whose_voters_answer_is_shown_as_serving_only_with_a_leader() {
+    for has_leader in [false, true] {
+        let others = [4, 5].map(|id| {
+            let mut node = member(id, 2, 5);
+            node.has_leader = has_leader;
+            node.details.as_mut().unwrap().voters = vec![[4, 5, 6].map(seat).to_vec()];
+            node
+        });
+        let inputs = inputs(&member(1, 1, 9), &others);
+        assert!(inputs.has_quorum(2));
+        assert_eq!(inputs.other_clusters()[0].status(&inputs).serves, has_leader);
+    }
+}
+
 /// A follower may not have the entry that adds a new node yet.
 #[test]
 fn a_node_is_not_forgotten_while_a_member_with_a_later_state_knows_it() {
