@@ -338,3 +338,12 @@ pub const DETAIL_NAME_BYTES_MAX: usize = 64;
 /// keep the reserve.
 #[doc(hidden)]
 pub const RESERVE_TTL_MS_MAX: u64 = 600_000;
+
+/// Returns how long the log of a sole voter may go without an entry, if the first deadline is this far away. The rest ends
+/// four seconds before the deadline, so a stall that could end a lease is long enough to count as an outage.
+#[doc(hidden)]
+#[must_use]
+#[inline]
+pub fn sole_voter_rest_ms(until_deadline_ms: u64) -> u64 {
+    until_deadline_ms.saturating_sub(4_000).min(2_000)
+}

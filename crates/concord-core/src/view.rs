@@ -272,7 +272,8 @@ impl ReadView {
     pub fn advanced(&self, age: impl FnOnce() -> Millis) -> Option<Self> {
         /// Up to this age, in milliseconds, a clock counts as recent.
         const RECENT_MS: u64 = 200;
-        let most = self.state.first_deadline?.since(self.state.now).get() / 100;
+        let left = self.state.first_deadline?.since(self.state.now).get();
+        let most = (left / 100).max(crate::limits::sole_voter_rest_ms(left));
         let by = (most > RECENT_MS).then(|| age().get().min(most))?;
         (by > RECENT_MS).then(|| Self {
             state: Arc::clone(&self.state),

@@ -23,6 +23,7 @@ use super::time::{LeaderTime, Mark, Moment};
 use crate::consensus::deadline_timer::DeadlineTimer;
 use crate::consensus::interface::{AppendError, Consensus, LeaderRef, Leadership, Views};
 use crate::consensus::request_queue;
+use crate::consensus::sole_voter::SoleVoter;
 use crate::limits;
 use crate::mutants::mutant;
 use crate::ports::{Clock, Duplex, Entropy, Lane, Ports, Transport, TransportError};
@@ -113,6 +114,7 @@ pub(super) struct Task<M: Machine, C> {
     views: Views<M::View>,
     started: Instant,
     time: LeaderTime,
+    sole_voter: Arc<SoleVoter>,
     request_buffer: Vec<Pending<M::Reply>>,
     forwarded_buffer: Vec<ForwardedGroup<M>>,
     last_entry_at: Instant,
@@ -154,6 +156,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
         let now = Instant::now();
         let views = consensus.views();
         Self {
+            sole_voter: consensus.sole_voter(),
             consensus,
             transport: Arc::clone(&ports.transport),
             clock: Arc::clone(&ports.clock),
@@ -353,6 +356,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     }
 
     fn look_at_the_time(&mut self) {
+        self.time.is_sole_voter = self.sole_voter.decides();
         if self.has_new_stream.swap(false, Ordering::Relaxed) {
             self.awake_until = Instant::now() + AWAKE;
         }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use crate::mutants::mutant;
 use concord_core::batch::{Batch, Group};
 use concord_core::ids::{Millis, Timestamp};
+use concord_core::limits::sole_voter_rest_ms;
 
 /// The largest difference between two clocks that count as equal.
 const FAR: Millis = Millis::new(1_000);
@@ -32,11 +33,6 @@ const REST_MAX: Millis = Millis::new(300_000);
 /// The clock rests for this part of the time until the first deadline. A new leader can be late by one rest, and its
 /// correction of 1 % then makes up for that before the deadline.
 const REST_PART: u64 = 200;
-
-/// Returns how long the log may go without an entry after this time.
-fn rest(at: Timestamp, deadline: Timestamp) -> Millis {
-    Millis::new(deadline.since(at).get() / REST_PART).clamp(TICK, REST_MAX)
-}
 
 /// A time, and this node's uptime at that time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -111,6 +107,8 @@ pub(super) struct LeaderTime {
     /// applied.
     resumes: bool,
     is_far: bool,
+    /// Whether this node is the only voter.
+    pub(super) is_sole_voter: bool,
 }
 
 impl LeaderTime {
@@ -154,9 +152,21 @@ impl LeaderTime {
         self.from.carried(uptime)
     }
 
+    /// Returns how long the log may go without an entry after the last one.
+    fn rest(&self, deadline: Timestamp) -> Millis {
+        let left = deadline.since(self.latest).get();
+        // No other node can become the leader and be late by a rest (ADR 118).
+        let alone = if self.is_sole_voter {
+            sole_voter_rest_ms(left)
+        } else {
+            0
+        };
+        Millis::new(alone.max(left / REST_PART)).clamp(TICK, REST_MAX)
+    }
+
     /// Returns whether the first deadline is so distant that no entry is due yet.
     pub(super) fn may_rest(&self, uptime: Duration, deadline: Timestamp) -> bool {
-        let rest = rest(self.latest, deadline);
+        let rest = self.rest(deadline);
         rest > TICK && self.present(uptime).since(self.latest) < rest
     }
 
@@ -203,8 +213,7 @@ impl LeaderTime {
         }
         self.correct(uptime, wall);
         let at = self.latest.max(self.from.carried(uptime));
-        let is_overdue =
-            |deadline| at.plus(TICK).since(self.latest.plus(rest(self.latest, deadline))) > OUTAGE;
+        let is_overdue = |deadline| at.plus(TICK).since(self.latest.plus(self.rest(deadline))) > OUTAGE;
         self.resumes |= keeps_leases && deadline.is_some_and(is_overdue);
         self.latest = at;
         self.report(wall);

@@ -276,6 +276,37 @@ fn a_rest_before_a_distant_deadline_is_no_outage() {
     }
 }
 
+/// A lease of ten seconds is renewed three times in that time.
+#[test]
+fn a_sole_voter_rests_between_renewals_and_still_notices_an_outage() {
+    let mut node = successor(NOON);
+    node.time.is_sole_voter = true;
+    let mut entries = 0;
+    for step in 0..330 {
+        let uptime = Duration::from_millis(node.uptime_ms);
+        if step % 33 == 0 {
+            node.deadline = Some(Timestamp::new(node.stamp() + 10 * SECOND));
+            entries += 1;
+        } else if !node.time.may_rest(uptime, node.deadline.unwrap()) {
+            node.stamp();
+            entries += 1;
+        }
+        assert!(!node.resumes);
+        node.pass(100);
+    }
+    assert_eq!(entries, 20);
+
+    // Every stall that reaches the deadline extends the leases.
+    for left in [3_200, 4_000, 5_000, 6_000, 10_000] {
+        node.deadline = None;
+        node.time.applied();
+        node.deadline = Some(Timestamp::new(node.stamp() + left));
+        node.pass(left);
+        node.stamp();
+        assert!(node.resumes, "{left}");
+    }
+}
+
 #[test]
 fn a_leader_that_is_late_by_a_rest_is_on_time_at_the_deadline() {
     let (rest, deadline) = (HOUR / 200, Timestamp::new(NOON + HOUR));
