@@ -346,3 +346,59 @@ tests:
               summary: "the check connections of concord fails"
               description: "`concord health` shows the cause, and what to do."
               runbook: "docs/operations/runbook.md#concorddegraded"
+
+  - name: queues alert by the figures of the leader, whose clock counts
+    interval: 1m
+    input_series:
+      - series: 'concord_raft_role{job="concord", instance="a", role="leader"}'
+        values: "1x40"
+      - series: 'concord_raft_role{job="concord", instance="b", role="leader"}'
+        values: "0x40"
+      - series: 'concord_queue_oldest_due_seconds{job="concord", instance="a", queue="mail"}'
+        values: "0+60x40"
+      - series: 'concord_queue_jobs{job="concord", instance="a", queue="mail", state="dead"}'
+        values: "0x14 2x25"
+      - series: 'concord_queue_tick_late_seconds{job="concord", instance="a", queue="mail"}'
+        values: "0x14 60+60x25"
+      - series: 'concord_queue_oldest_due_seconds{job="concord", instance="b", queue="mail"}'
+        values: "7200x40"
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ConcordJobsWait
+      - eval_time: 25m
+        alertname: ConcordJobsWait
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              queue: mail
+              severity: warning
+            exp_annotations:
+              summary: "a job of the queue mail has been due for more than 15 minutes"
+              description: "The queue has no worker, too few workers, or is paused. `concord health` says which."
+              runbook: "docs/operations/runbook.md#concordjobswait"
+      - eval_time: 10m
+        alertname: ConcordDeadJobs
+      - eval_time: 25m
+        alertname: ConcordDeadJobs
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              queue: mail
+              severity: warning
+            exp_annotations:
+              summary: "the queue mail has dead jobs"
+              description: "`concord queue dead` shows their errors. Retry or delete them."
+              runbook: "docs/operations/runbook.md#concorddeadjobs"
+      - eval_time: 10m
+        alertname: ConcordScheduleOverdue
+      - eval_time: 25m
+        alertname: ConcordScheduleOverdue
+        exp_alerts:
+          - exp_labels:
+              job: concord
+              queue: mail
+              severity: warning
+            exp_annotations:
+              summary: "a schedule of the queue mail does not tick"
+              description: "`concord queue schedules` names it. The queue has no worker, or the logs of its workers give the reason."
+              runbook: "docs/operations/runbook.md#concordscheduleoverdue"

@@ -358,6 +358,36 @@ groups:
           summary: "tenant {{ $labels.tenant }} has used {{ $value | humanizePercentage }} of a quota"
           description: "Concord rejects writes over the quota. See `concord tenant show {{ $labels.tenant }}`, then raise the quota with `concord tenant update`."
           runbook: "docs/operations/runbook.md#concordtenantnearquota"
+      - alert: ConcordJobsWait
+        expr: |-
+          max by (job, queue) (concord_queue_oldest_due_seconds and on (job, instance) concord_raft_role{role="leader"} == 1) > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a job of the queue {{ $labels.queue }} has been due for more than 15 minutes"
+          description: "The queue has no worker, too few workers, or is paused. `concord health` says which."
+          runbook: "docs/operations/runbook.md#concordjobswait"
+      - alert: ConcordDeadJobs
+        expr: |-
+          max by (job, queue) (concord_queue_jobs{state="dead"} and on (job, instance) concord_raft_role{role="leader"} == 1) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the queue {{ $labels.queue }} has dead jobs"
+          description: "`concord queue dead` shows their errors. Retry or delete them."
+          runbook: "docs/operations/runbook.md#concorddeadjobs"
+      - alert: ConcordScheduleOverdue
+        expr: |-
+          max by (job, queue) (concord_queue_tick_late_seconds and on (job, instance) concord_raft_role{role="leader"} == 1) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "a schedule of the queue {{ $labels.queue }} does not tick"
+          description: "`concord queue schedules` names it. The queue has no worker, or the logs of its workers give the reason."
+          runbook: "docs/operations/runbook.md#concordscheduleoverdue"
       - alert: ConcordWrongPasswords
         expr: |-
           rate(concord_logins_total{result="wrong_password"}[5m]) > 0.5
@@ -419,5 +449,5 @@ groups:
           severity: warning
         annotations:
           summary: "the clock of {{ $labels.instance }} differs from the cluster's clock by {{ $value }} s"
-          description: "Keys with a TTL expire by the cluster's clock, which follows the leader's clock slowly. Check the time service of the machine."
+          description: "Keys with a TTL expire by the cluster's clock, which follows the leader's clock slowly. Jobs follow the leader's clock at once. Check the time service of the machine."
           runbook: "docs/operations/runbook.md#concordclockoff"

@@ -70,7 +70,7 @@ pub(crate) use self::lease::{LeaseCommand, PageArgs};
 pub(crate) use self::output_format::asks_for_json;
 pub(crate) use self::params::ParamArgs;
 pub(crate) use self::query::QueryArgs;
-pub(crate) use self::queue::{DeadJobsArgs, QueueCommand};
+pub(crate) use self::queue::{AddJobArgs, DeadJobsArgs, QueueCommand};
 pub use self::start::{ConfigArgs, ConfigCommand, StartArgs};
 pub(crate) use self::subscription::{ConsumeArgs, SubscriptionCommand};
 pub(crate) use self::suggest::{suggest_command, suggest_separator};
@@ -195,7 +195,7 @@ pub(crate) enum Command {
     /// Register an instance of a service while this command runs, or find instances.
     #[command(subcommand)]
     Registry(RegistryCommand),
-    /// Show queues of jobs, and list, retry or delete their dead jobs.
+    /// Show and pause queues, and list, add, cancel or retry their jobs.
     #[command(subcommand)]
     Queue(QueueCommand),
     /// Manage durable subscriptions: named positions in the change log that the cluster stores.

@@ -61,6 +61,7 @@ pub(crate) mod background;
 mod call;
 mod condition;
 mod convert;
+mod job_calls;
 #[cfg(feature = "embedded")]
 mod local;
 mod operation;
@@ -75,6 +76,7 @@ use concord_core::ids::Revision;
 
 pub use self::bulk::{DeleteMany, GetMany, Item, PutMany, TouchMany};
 pub use self::changes::{Changes, Removed, RevisionAt};
+pub(crate) use self::clock::Now;
 pub use self::condition::predicate;
 pub use self::condition::{Conditional, Only};
 pub use self::convert::IntoValue;

@@ -21,7 +21,9 @@ pub use concord_node::{
         Bound, Interface, Running, Server, certificate_warnings, check_root_token, running_majority,
     },
     load,
-    metrics::{Largest, OTHERS, Operation, Process, Requests, TenantRequests, counting_place},
+    metrics::{
+        Largest, OTHERS, Operation, Process, QueueFigures, Queues, Requests, TenantRequests, counting_place,
+    },
     not_found::key_not_found,
     room,
     service::{AuthorizedView, Service, batch_too_large, random, store_capacity},

@@ -1,31 +1,46 @@
 //! Jobs and schedules: work that any instance of a program does later. See [`Concord::queue`].
 //!
-//! They are built only from keys, leases, transactions and watches. `docs/guide/jobs.md` describes the keys.
+//! They are built from keys, leases, transactions and watches. `docs/guide/jobs.md` describes the keys.
 //!
 //! ```text
 //!   enqueue, tick ─▶ waiting ── claim: counts an attempt ─▶ running ── completion ─▶ deleted
 //!                      ▲  ▲                                  │   │
-//!                      │  └── failure, lost worker, stop ────┘   └─ last failure ─▶ dead
+//!                      │  └─ failure, snooze, lost worker ───┘   └─ last failure ─▶ dead
 //!                      └──────────────────── retry by hand ──────────────────────────┘
 //! ```
+//!
+//! A cancellation deletes a job in any state.
 
-mod attempt;
+// What programs and operators ask for.
 mod dead;
-mod dispatch;
 mod enqueue;
+mod find;
 mod schedule;
+mod status;
+
+// The rules for workers. They start no task, and know no closure of a program.
+mod backlog;
+mod claim;
+mod end;
 mod stored;
+
+// The worker of a Rust program.
+mod attempt;
+mod dispatch;
+mod worker;
+
 #[cfg(test)]
 mod tests;
-mod worker;
 
 use std::fmt;
 use std::marker::PhantomData;
 
-pub use self::attempt::{Job, JobError};
-pub use self::dead::{DeadJob, DeadJobs, QueueStatus};
+pub use self::attempt::{GiveUp, Job, JobError, Snooze};
+pub use self::dead::{DeadJob, DeadJobs};
 pub use self::enqueue::{Enqueue, Enqueued};
-pub use self::schedule::Schedule;
+pub use self::find::{JobInfo, JobPage, JobState};
+pub use self::schedule::{Schedule, ScheduleInfo};
+pub use self::status::QueueStatus;
 use self::stored::Keys;
 pub use self::worker::Worker;
 use crate::concord::Concord;
@@ -41,7 +56,7 @@ impl Concord {
     pub fn queue<T>(&self, name: impl AsRef<str>) -> Queue<T> {
         Queue {
             concord: self.clone(),
-            keys: Keys::new(name.as_ref()),
+            keys: stored::keys_of(name.as_ref()),
             job: PhantomData,
         }
     }

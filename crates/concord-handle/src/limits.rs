@@ -115,7 +115,10 @@ pub const JOB_ERROR_BYTES_MAX: usize = 512;
 /// The most jobs that one worker runs at a time.
 pub const JOB_CONCURRENCY_MAX: usize = 10_000;
 
-/// The most dead jobs on a page.
+/// How long the closure of a cancelled job may continue before its worker drops it.
+pub(crate) const JOB_CANCEL_GRACE: Duration = Duration::from_secs(5);
+
+/// The most jobs on a page, dead or not.
 pub const DEAD_JOBS_PAGE_MAX: usize = 100;
 
 /// The most queues in a list.

@@ -14,7 +14,11 @@ pub use crate::routes::hold::HolderBody;
 pub use crate::routes::index::IndexBody;
 pub use crate::routes::lease::{LeaseInfoBody, ListAnswer, last_key, lease_body};
 pub use crate::routes::queries::{PlanBody, QueryAnswer};
-pub use crate::routes::queues::{DeadJobsBody, QueuesBody};
+pub use crate::routes::queues::jobs::{
+    CancelledBody, EnqueuedBody, JobBody, JobsBody, existing_job, job_state, job_value,
+};
+pub use crate::routes::queues::schedules::{SchedulesBody, delete_existing_schedule};
+pub use crate::routes::queues::{DeadJobsBody, PausedBody, QueuesBody};
 pub use crate::routes::registry::InstancesBody;
 pub use crate::routes::tenants::{CreatedTenantBody, TenantBody, UsageAnswer};
 pub use crate::routes::ttl::{HISTORY_PAGE_DEFAULT, HistoryAnswer};

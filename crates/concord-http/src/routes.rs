@@ -130,6 +130,12 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
 fn jobs() -> OpenApiRouter<Shared> {
     OpenApiRouter::new()
         .routes(routes!(queues::queues))
+        .routes(routes!(queues::pause_queue))
+        .routes(routes!(queues::resume_queue))
+        .routes(routes!(queues::jobs::list_jobs, queues::jobs::add_job))
+        .routes(routes!(queues::jobs::show_job, queues::jobs::cancel_job))
+        .routes(routes!(queues::schedules::list_schedules))
+        .routes(routes!(queues::schedules::delete_schedule))
         .routes(routes!(queues::dead_jobs))
         .routes(routes!(queues::retry_job))
         .routes(routes!(queues::delete_job))

@@ -46,6 +46,8 @@ pub mod extractor;
 pub mod limits;
 pub mod pattern;
 pub mod query;
+#[doc(hidden)]
+pub mod queue;
 pub mod watch;
 pub mod when;
 mod wire;

@@ -153,6 +153,26 @@ impl Calls {
         }
     }
 
+    /// Returns calls with the same token over another socket.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn over_other_socket(&self, link: SocketLink) -> Self {
+        let name = self.endpoints().first().cloned().unwrap_or_default();
+        Self {
+            token: self.token.clone(),
+            ..Self::over_socket(link, name, self.timeout())
+        }
+    }
+
+    /// Returns whether the calls go over HTTP, where each runtime has connections of its own.
+    #[doc(hidden)]
+    pub fn is_http(&self) -> bool {
+        #[cfg(feature = "http")]
+        return self.shared.http.is_some();
+        #[cfg(not(feature = "http"))]
+        return false;
+    }
+
     /// Returns the endpoints.
     pub fn endpoints(&self) -> &[String] {
         &self.shared.endpoints

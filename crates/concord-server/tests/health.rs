@@ -55,6 +55,7 @@ sabotages![
     data::memory,
     data::store,
     data::indexes,
+    data::queues,
     data::alarms,
     files::disk,
     files::files,

@@ -56,7 +56,7 @@ step("shows queues, and retries and deletes dead jobs", async () => {
     await api("PUT", keyPath(`@queue:mail#dead#${id}`), { value: state });
   }
   await open("queues");
-  await see("mail002none0", "tbody tr");
+  await see("mail0002none0", "tbody tr");
   await look("queues");
   await press("mail");
   await see("<b>no route</b> to the mail server", "tbody tr");
@@ -64,12 +64,40 @@ step("shows queues, and retries and deletes dead jobs", async () => {
   await press("Retry", "welcome-ada");
   await hear("is waiting");
   await open("queues");
-  await see("mail101none0", "tbody tr");
+  await see("mail1001none0", "tbody tr");
   await press("mail");
   await see("welcome-bob", "tbody tr");
   await press("Delete", "welcome-bob");
   await agree("Delete");
   await see("This queue has no dead jobs");
+});
+
+step("adds, finds and cancels a job, pauses a queue, and deletes a schedule", async () => {
+  const schedule = { format: 1, rule: { every_ms: 3_600_000 }, next: 1, last: 0, job: 1 };
+  await api("PUT", keyPath("@queue:mail#schedule#<i>digest</i>"), { value: schedule });
+  await open("queues/mail");
+  await fill("value", '{"to": "<b>eve</b>"}');
+  await fill("after", "1h");
+  await fill("id", "welcome-eve");
+  await press("Add");
+  await hear("is added");
+  await see("<b>eve</b>", "tbody tr");
+  await press("Pause");
+  await see("This queue is paused");
+  await look("jobs");
+  await press("Resume");
+  await hear("is resumed");
+  await open("queues/mail?job=welcome-eve");
+  await see("<b>eve</b>", "pre");
+  await look("job");
+  await press("Cancel job");
+  await agree("Cancel the job");
+  await hear("is cancelled");
+  await open("queues/mail?view=schedules");
+  await see("overdue", "tbody tr");
+  await press("Delete", "<i>digest</i>");
+  await agree("Delete");
+  await see("This queue has no schedules");
 });
 
 step("creates, verifies and deletes a backup, and shows the archive", async () => {

@@ -113,3 +113,36 @@ pub(crate) async fn idle() -> Outcome<()> {
     }
     Ok(())
 }
+
+/// Prints the time of a lookup and of a cancellation by id. The stores take turns.
+pub(crate) async fn by_id() -> Outcome<()> {
+    let (day, mut stores) = (Duration::from_secs(86_400), Vec::new());
+    for count in [10_000, 100_000] {
+        let directory = tempfile::tempdir()?;
+        let db = start(directory.path(), 1).await?.remove(0);
+        fill(&db, count, day).await?;
+        stores.push((db, Vec::new(), Vec::new(), count, directory));
+    }
+    for _ in 0..CLAIMS {
+        for (db, gets, cancels, ..) in &mut stores {
+            let queue = db.queue::<u32>("q");
+            let id = queue.enqueue(&0).after(day).await?.id;
+            let began = Instant::now();
+            queue.get(&id).await?.ok_or("the job was not found")?;
+            let found = Instant::now();
+            queue.cancel(&id).await?;
+            gets.push((found - began).as_secs_f64() * 1e6);
+            cancels.push(found.elapsed().as_secs_f64() * 1e6);
+        }
+    }
+    for (db, gets, cancels, count, _directory) in stores {
+        let first = gets[0];
+        println!(
+            "{count} jobs: get {:.1} µs, cancel {:.0} µs, first get {first:.0} µs",
+            median(gets),
+            median(cancels)
+        );
+        db.shutdown().await?;
+    }
+    Ok(())
+}

@@ -1,4 +1,4 @@
-//! Compares the queues of Concord with apalis on SQLite, and measures the cost of jobs that are not due.
+//! Compares the queues of Concord with apalis on SQLite, and measures the cost of jobs that are not due, and of their ids.
 //!
 //! A round fills a new store with empty jobs, starts the workers, and ends when the store shows all jobs as complete.
 
@@ -67,5 +67,6 @@ async fn main() -> Outcome<()> {
         three.push(concord::rate(3, 3, 21).await?);
     }
     println!("three nodes, 3 x 21 at a time: Concord {:.0}", median(three));
-    concord::idle().await
+    concord::idle().await?;
+    concord::by_id().await
 }

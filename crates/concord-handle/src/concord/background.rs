@@ -10,6 +10,7 @@
 
 mod release;
 mod shared_watch;
+mod standby;
 
 use std::cell::Cell;
 use std::fmt;
@@ -20,6 +21,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub(crate) use self::release::TrackedLease;
+pub(crate) use self::standby::Standby;
 use super::{Chains, Concord, Reservations, Turns, by_backend, carried};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{OUTAGE_CAUSE_AGE_MAX, OUTAGE_WARNING_INTERVAL, RECIPE_RETRY_PAUSE};
@@ -35,6 +37,9 @@ pub(super) struct Background {
     pub(super) table_indexes: super::table_indexes::TableIndexes,
     /// The number of ids that the handle has made for jobs.
     pub(super) job_ids: std::sync::atomic::AtomicU64,
+    pub(super) clock: super::clock::LeaderClock,
+    #[cfg(feature = "embedded")]
+    pub(super) job_index: Mutex<super::local::jobs::JobIndex>,
     warned_at: Mutex<Option<Instant>>,
     /// When a node that serves calls has last found that it is not cut off.
     #[cfg(feature = "embedded")]
@@ -91,7 +96,7 @@ impl Concord {
 
     /// Returns whether the error says only that no node can answer now. An embedded node that stops does not come
     /// back, but a remote handle has other servers, and a server can restart.
-    fn is_outage(&self, error: &Error) -> bool {
+    pub(crate) fn is_outage(&self, error: &Error) -> bool {
         let kind = error.kind();
         let is_of_server = matches!(
             kind,

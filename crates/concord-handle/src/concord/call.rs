@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use concord_auth::policy::RoleInfo;
 use concord_auth::{Permission, Permissions, TokenId};
-use concord_core::ids::{LeaseId, LogIndex, NodeId, Revision};
+use concord_core::ids::{LeaseId, LogIndex, NodeId, Revision, Timestamp};
 use concord_core::index::{IndexName, IndexStatus, WholeStatus};
 use concord_core::key::{Key, KeyRange};
 use concord_core::namespace::SharedQuota;
@@ -240,4 +240,11 @@ calls! { local:
         = later!(local.undo(plan, request, Some(last), true));
     88 Reads archived[plan](revision: Revision) -> ()
         = later!(local.archived(plan, revision));
+
+    89 Reads wall_clock[plan]() -> Timestamp
+        = later!(local.leader_wall_clock(plan.timeout));
+    90 Reads locate_job[plan](queue: String, id: String) -> Answer<Option<Key>>
+        = later!(local.locate_job(plan, queue, id));
+    91 Reads tenants_with_queues[plan](prefix: String) -> Vec<String>
+        = later!(local.tenants_with_queues(plan, prefix));
 }

@@ -465,6 +465,12 @@ impl HeldLease {
         self.concord.lease_revoke(self.id).await
     }
 
+    /// Returns a function that tells until when the lease is certainly alive, or `None` after its end.
+    pub(crate) fn alive_until(&self) -> impl Fn() -> Option<Instant> + Send + use<> {
+        let held = self.held.clone();
+        move || held.borrow().until
+    }
+
     pub(crate) fn stop_renewals(&self) {
         self.keeper.abort();
     }

@@ -4,6 +4,7 @@ mod access;
 pub(super) mod consumer;
 mod cut_off;
 mod index;
+pub(super) mod jobs;
 mod keys;
 mod lease;
 mod lookup_rows;

@@ -12,6 +12,7 @@
 mod connection;
 mod directory;
 mod owner;
+mod second;
 #[cfg(test)]
 mod tests;
 

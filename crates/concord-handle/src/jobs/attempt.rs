@@ -1,8 +1,6 @@
-//! One attempt of a job, from its claim to its end.
-//!
-//! Every end deletes the key of the claim, and only if that key is unchanged. So an attempt has at most one end.
+//! One attempt of a job in a Rust program: what its closure gets, and how the result of the closure ends it.
 
-use std::fmt;
+use std::fmt::{self, Display};
 use std::ops::Deref;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -10,24 +8,56 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use concord_core::key::Key;
+use concord_query::queue::JOB;
 use futures::FutureExt as _;
+use tokio::sync::SetOnce;
+use tokio::time::Instant;
 
-use super::stored::{DEAD, Entry, FORMAT, JOB, State, WAITING, cut, later, system_time};
+use super::claim::ClaimId;
+use super::end::End;
+use super::stored::{Entry, FORMAT, Keys, stopped_key, system_time, worker_key};
 use super::worker::Shared;
 use crate::concord::Concord;
-use crate::error::{Error, ErrorKind};
-use crate::limits::{JOB_CRASHES_MAX, JOB_ERROR_BYTES_MAX};
+use crate::error::Error;
+use crate::limits::{JOB_CANCEL_GRACE, RECIPE_RETRY_PAUSE};
 use crate::table::{Attempts, Completion, Holder, Tx};
-use crate::txn::{Transaction, key};
 
-/// The shortest pause after a crash. A follower needs this long to notice that another one is gone.
-pub(super) const CRASH_PAUSE: Duration = Duration::from_secs(5);
-
-/// The key of a dead job is at least this much shorter than that of a running one, with room for a longer length.
-const DEAD_SAVES_BYTES: usize = 16;
+/// A longer time limit is as good as none, and could overflow an instant.
+const LIMIT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+/// How many causes of an error are read.
+const CAUSES_MAX: usize = 8;
 
 /// The error of an attempt. `?` converts any error to it. A dead job keeps its text.
 pub type JobError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The error with which a job waits, without using an attempt: `Err(Snooze::new(pause).into())`.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("the job waits for {pause:?}")]
+pub struct Snooze {
+    pause: Duration,
+}
+
+impl Snooze {
+    /// Makes the job due again after this pause.
+    pub const fn new(pause: Duration) -> Self {
+        Self { pause }
+    }
+}
+
+/// The error with which a job is dead at once, whatever attempts it has left: `Err(GiveUp::new(reason).into())`.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{reason}")]
+pub struct GiveUp {
+    reason: String,
+}
+
+impl GiveUp {
+    /// Sets the reason, which becomes the error of the dead job.
+    pub fn new(reason: impl Display) -> Self {
+        let reason = reason.to_string();
+        Self { reason }
+    }
+}
 
 /// A job that a worker runs. Dereferences to its value.
 #[derive(Debug)]
@@ -45,22 +75,23 @@ pub struct Job<T> {
 
 pub(super) struct Claim {
     db: Concord,
-    entry: Entry,
+    keys: Keys,
+    pub(super) entry: Entry,
     job: Key,
-    worker: Key,
+    pub(super) limit: Duration,
+    deadline: Instant,
+    cancelled: SetOnce<()>,
     is_completed: AtomicBool,
     has_ended: AtomicBool,
 }
 
 impl<T> Job<T> {
     pub(super) fn new(claim: Arc<Claim>, value: T) -> Self {
-        let Entry { id, state, .. } = &claim.entry;
-        let (id, attempt, due) = (id.clone(), state.attempts, system_time(state.due));
         Self {
-            id,
+            id: claim.entry.id.clone(),
             value,
-            attempt,
-            due,
+            attempt: claim.entry.state.attempts,
+            due: system_time(claim.entry.state.due),
             claim,
         }
     }
@@ -68,7 +99,8 @@ impl<T> Job<T> {
     /// Runs a [transaction](Concord::transaction) whose commit also completes the job. Its writes happen exactly once,
     /// however often the job runs. After a commit, the result of the worker's closure no longer matters.
     ///
-    /// If the answer to the commit is lost, it waits for the cluster and finds out the outcome.
+    /// During an outage, it runs the closure again for as long as this attempt [has the job](Job::is_held). If the answer
+    /// to the commit is lost, it waits for the cluster and finds out the outcome.
     ///
     /// # Errors
     ///
@@ -81,30 +113,51 @@ impl<T> Job<T> {
         &self,
         body: impl AsyncFnOnce(&Tx) -> Result<R, JobError> + Clone,
     ) -> Result<R, JobError> {
-        let Claim {
-            db,
-            entry,
-            job,
-            worker,
-            has_ended,
-            ..
-        } = &*self.claim;
-        // I29: the commit compares and deletes the claim, so only one can succeed.
-        let holder = Holder {
-            name: "the claim of the job",
-            key: &entry.key,
-            token: entry.revision,
-            completion: Some(Completion {
-                job,
-                worker,
-                has_ended,
-            }),
-        };
-        let committed = Attempts::new(db, db.request_timeout(), Some(holder))
-            .run(body)
-            .await?;
-        self.claim.is_completed.store(true, Ordering::SeqCst);
-        Ok(committed.value)
+        let claim = &*self.claim;
+        let (db, keys, entry) = (&claim.db, &claim.keys, &claim.entry);
+        let worker = Key::new(worker_key(keys, entry.number))?;
+        let stopped = Key::new(stopped_key(keys, entry.number, entry.revision, &entry.id))?;
+        loop {
+            // I29: the commit compares and deletes the claim, so only one can succeed.
+            let holder = Holder {
+                name: "the claim of the job",
+                key: &entry.key,
+                token: entry.revision,
+                completion: Some(Completion {
+                    job: &claim.job,
+                    worker: &worker,
+                    stopped: &stopped,
+                    has_ended: &claim.has_ended,
+                }),
+            };
+            let attempts = Attempts::new(db, db.request_timeout(), Some(holder));
+            let error = match attempts.run(body.clone()).await {
+                Ok(committed) => {
+                    claim.is_completed.store(true, Ordering::SeqCst);
+                    return Ok(committed.value);
+                }
+                Err(error) => error,
+            };
+            // A timeout after conflicts has the number of their attempts, and is no outage.
+            let is_outage = |cause: &&Error| db.is_outage(cause) && cause.number("attempts").is_none();
+            match cause_of::<Error>(&error).filter(is_outage) {
+                Some(outage) if claim.is_held() => db.log_retry("the completion of a job", outage),
+                Some(_) | None => return Err(error),
+            }
+            tokio::time::sleep(RECIPE_RETRY_PAUSE).await;
+        }
+    }
+
+    /// Returns `false` if this attempt has ended, has reached its time limit, or its job was cancelled, as far as the
+    /// worker knows. Work on another thread can ask this between its steps. Only [`Job::complete`] is fenced.
+    pub fn is_held(&self) -> bool {
+        self.claim.is_held()
+    }
+
+    /// Completes when the job is [cancelled](super::Queue::cancel). The closure then has five seconds to clean up, before
+    /// the worker drops it. Its result no longer matters.
+    pub async fn cancelled(&self) {
+        self.claim.cancelled.wait().await;
     }
 }
 
@@ -116,178 +169,143 @@ impl<T> Deref for Job<T> {
     }
 }
 
-impl fmt::Debug for Claim {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.entry.key.fmt(f)
+impl Claim {
+    pub(super) fn new(shared: &Shared, entry: Entry) -> Result<Self, Error> {
+        let limit = entry.state.limit_ms.flatten().map(Duration::from_millis);
+        let limit = limit.unwrap_or(shared.options.time_limit).min(LIMIT_MAX);
+        Ok(Self {
+            db: shared.db.clone(),
+            keys: shared.keys.clone(),
+            job: Key::new(shared.keys.of(JOB, &entry.id))?,
+            entry,
+            limit,
+            deadline: shared.db.instant() + limit,
+            cancelled: SetOnce::new(),
+            is_completed: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
+        })
+    }
+
+    pub(super) fn id(&self) -> ClaimId {
+        (self.entry.key.clone(), self.entry.revision)
+    }
+
+    pub(super) fn cancel(&self) {
+        // It may have been set before.
+        _ = self.cancelled.set(());
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.cancelled.initialized()
+    }
+
+    /// Call it before this process may delete the claim.
+    pub(super) fn mark_ended(&self) {
+        self.has_ended.store(true, Ordering::SeqCst);
+    }
+
+    fn is_held(&self) -> bool {
+        let is_over = self.has_ended.load(Ordering::SeqCst) || self.is_completed.load(Ordering::SeqCst);
+        !is_over && !self.is_cancelled() && self.db.instant() < self.deadline
     }
 }
 
-/// The reason of a failure, and whether the job is dead.
-type Failure<'a> = (&'a str, bool);
-
-/// How an attempt ends.
-pub(super) enum End {
-    Done,
-    /// The attempt does not count.
-    Released,
-    Failed(String),
-    /// No attempt can succeed.
-    Unfit(String),
-    Crashed,
+impl fmt::Debug for Claim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.entry.key, f)
+    }
 }
 
 impl Shared {
     /// Runs a claimed job, and records its end.
-    pub(super) async fn attempt(&self, entry: Entry, worker: Key) -> Result<(), Error> {
-        let limit = entry
-            .state
-            .limit_ms
-            .map_or(self.options.time_limit, Duration::from_millis);
-        let (db, job) = (self.db.clone(), Key::new(self.keys.of(JOB, &entry.id))?);
-        let (is_completed, has_ended) = Default::default();
-        let claim = Arc::new(Claim {
-            db,
-            entry,
-            job,
-            worker,
-            is_completed,
-            has_ended,
-        });
-        let work = AssertUnwindSafe(self.work_on(&claim)).catch_unwind();
+    pub(super) async fn attempt(&self, claim: &Arc<Claim>) -> Result<(), Error> {
+        let work = AssertUnwindSafe(self.work_on(claim)).catch_unwind();
+        let grace = async {
+            claim.cancelled.wait().await;
+            self.db.sleep_until(self.db.instant() + JOB_CANCEL_GRACE).await;
+        };
         let end = tokio::select! {
             biased;
             // First, because a shutdown also fails the requests of the job, which must not count.
-            () = self.cancelled() => End::Released,
+            () = self.abandoned() => End::Released,
             // Before the work, which could use up the budget of the task in each poll.
-            () = self.db.sleep_until(later(self.db.timestamp(), limit)) => {
-                End::Failed(format!("the time limit of {limit:?} has passed"))
+            () = self.db.sleep_until(claim.deadline) => {
+                End::Failed(format!("the time limit of {:?} has passed", claim.limit))
             }
+            () = grace => End::Released,
             ended = work => ended.unwrap_or_else(|panic| {
                 let text = panic.downcast_ref::<String>().map(String::as_str);
                 let text = text.or(panic.downcast_ref::<&str>().copied()).unwrap_or_default();
                 Ok(End::Failed(format!("panicked: {text}")))
             })?,
         };
-        claim.has_ended.store(true, Ordering::SeqCst);
-        match claim.is_completed.load(Ordering::SeqCst) {
-            true => Ok(()),
-            false => self.end(&claim.entry, &end).await,
+        claim.mark_ended();
+        if claim.is_completed.load(Ordering::SeqCst) || claim.is_cancelled() {
+            return Ok(());
         }
+        while let Err(error) = self
+            .options
+            .retries
+            .end(&self.db, &self.keys, &claim.entry, &end)
+            .await
+        {
+            self.outlast(error).await?;
+        }
+        Ok(())
     }
 
     async fn work_on(&self, claim: &Arc<Claim>) -> Result<End, Error> {
-        if claim.entry.state.format != FORMAT {
-            return Ok(End::Unfit(
+        let (db, entry) = (&self.db, &claim.entry);
+        if entry.state.format != FORMAT {
+            return Ok(End::GivenUp(
                 "the state of the job has an unknown format".to_owned(),
             ));
         }
         let read = || {
-            self.db
-                .get(claim.job.clone())
+            db.get(claim.job.clone())
                 .eventual()
-                .min_revision(claim.entry.revision)
+                .min_revision(entry.revision)
                 .into_future()
         };
-        let Some(value) = self.db.patiently(read).await?.data else {
-            return Ok(End::Unfit("the value of the job was deleted".to_owned()));
+        let Some(value) = db.patiently(read).await?.data else {
+            return Ok(End::GivenUp("the value of the job was deleted".to_owned()));
         };
-        let work = match (self.work)(Arc::clone(claim), &value.to_record(claim.job.clone())) {
-            Ok(work) => work,
-            Err(unfit) => return Ok(End::Unfit(format!("the job does not fit its type: {unfit}"))),
-        };
-        drop(value);
-        let Err(error) = work.await else {
-            return Ok(End::Done);
-        };
-        let causes = std::iter::successors(Some(&*error as &dyn std::error::Error), |error| error.source());
-        Ok(End::Failed(
-            causes
-                .take(8)
-                .map(ToString::to_string)
-                .collect::<Vec<_>>()
-                .join(": "),
-        ))
-    }
-
-    /// Ends an attempt, unless it has ended already. So it is safe to repeat after an unknown outcome.
-    pub(super) async fn end(&self, entry: &Entry, end: &End) -> Result<(), Error> {
-        let mut is_full = false;
-        loop {
-            let (change, failure) = self.change(entry, end, is_full)?;
-            match self.db.txn().then(change).compress(false).await {
-                Err(error) if error.kind() == ErrorKind::QuotaExceeded && !is_full => is_full = true,
-                Err(error) => self.outlast(error).await?,
-                Ok(done) => {
-                    if let Some((error, is_dead)) = failure.filter(|_| super::dispatch::succeeded(&done, 0)) {
-                        let (queue, attempt) = (&*self.keys.name, entry.state.attempts);
-                        tracing::warn!(
-                            queue,
-                            id = entry.id,
-                            attempt,
-                            is_dead,
-                            error,
-                            "an attempt of a job has failed"
-                        );
-                    }
-                    return Ok(());
-                }
+        if value.mod_revision() > entry.revision {
+            // I31: if the job was cancelled, this is the value of a new job with its id, which may not be due.
+            let stored = db
+                .patiently(|| db.get(entry.key.clone()).into_future())
+                .await?
+                .data;
+            if stored.is_none_or(|stored| stored.mod_revision() != entry.revision) {
+                return Ok(End::Released);
             }
         }
-    }
-
-    /// Returns the writes of an end.
-    fn change<'a>(
-        &self,
-        entry: &Entry,
-        end: &'a End,
-        is_full: bool,
-    ) -> Result<(Transaction, Option<Failure<'a>>), Error> {
-        let (
-            Entry {
-                id, state: before, ..
-            },
-            now,
-        ) = (entry, self.db.timestamp());
-        let mut state = before.clone();
-        let (reason, is_final) = match end {
-            End::Done => return Ok((entry.removal().then(key(self.keys.of(JOB, id)).delete()), None)),
-            End::Released => {
-                state.attempts = state.attempts.saturating_sub(1);
-                return Ok((
-                    entry.moved(&self.keys.numbered(WAITING, state.due.get(), id), &state),
-                    None,
-                ));
-            }
-            End::Failed(reason) => (cut(reason, JOB_ERROR_BYTES_MAX), false),
-            End::Unfit(reason) => (cut(reason, JOB_ERROR_BYTES_MAX), true),
-            End::Crashed => {
-                state.crashes = state.crashes.saturating_add(1);
-                (
-                    "worker lost: its process has ended, or could not reach the cluster",
-                    state.crashes >= JOB_CRASHES_MAX,
-                )
-            }
+        let work = match (self.work)(Arc::clone(claim), &value.to_record(claim.job.clone())) {
+            Ok(work) => work,
+            // A worker with a newer type may take the next attempt.
+            Err(unfit) => return Ok(End::Failed(format!("the job does not fit its type: {unfit}"))),
         };
-        let is_dead = is_final || state.attempts >= self.options.attempts;
-        // A full store takes no more bytes than the state has had.
-        let room = before.error.len() + if is_dead { DEAD_SAVES_BYTES } else { 0 };
-        state.error = cut(reason, if is_full { room } else { usize::MAX }).to_owned();
-        state.failed_at = Some(now).filter(|_| !is_full || before.failed_at.is_some());
-        let to = match is_dead {
-            true => self.keys.of(DEAD, id),
-            false => self
-                .keys
-                .numbered(WAITING, later(now, self.pause(&state, end)?).get(), id),
-        };
-        Ok((entry.moved(&to, &state), Some((reason, is_dead))))
+        drop(value);
+        Ok(work.await.map_or_else(|error| end_of(&error), |()| End::Done))
     }
+}
 
-    fn pause(&self, state: &State, end: &End) -> Result<Duration, Error> {
-        let ((first, longest), [share]) = (self.options.backoff, self.db.random()?);
-        let pause = first
-            .saturating_mul(2_u32.saturating_pow(state.attempts.saturating_sub(1)))
-            .min(longest);
-        let is_guarded = matches!(end, End::Crashed) && !self.options.risks_quorum;
-        Ok((pause - pause / 1_024 * share.into()).max(if is_guarded { CRASH_PAUSE } else { Duration::ZERO }))
+fn end_of(error: &JobError) -> End {
+    if let Some(snooze) = cause_of::<Snooze>(error) {
+        return End::Snoozed(snooze.pause);
     }
+    let reason = Vec::from_iter(causes(error).map(ToString::to_string)).join(": ");
+    match cause_of::<GiveUp>(error) {
+        Some(_) => End::GivenUp(reason),
+        None => End::Failed(reason),
+    }
+}
+
+fn causes(error: &JobError) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    let first: &(dyn std::error::Error + 'static) = &**error;
+    std::iter::successors(Some(first), |error| error.source()).take(CAUSES_MAX)
+}
+
+fn cause_of<E: std::error::Error + 'static>(error: &JobError) -> Option<&E> {
+    causes(error).find_map(|cause| cause.downcast_ref())
 }

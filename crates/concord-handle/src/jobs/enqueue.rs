@@ -7,11 +7,13 @@ use std::time::{Duration, SystemTime};
 use concord_core::ids::Timestamp;
 use concord_core::key::Key;
 use concord_core::value::Value;
+use concord_query::queue::{AT_ONCE, JOB, WAITING};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Queue;
-use super::stored::{FORMAT, JOB, Keys, State, WAITING, later, millis};
+use super::find::{JobState, find_in};
+use super::stored::{Keys, State, millis};
 use crate::concord::{Concord, IntoValue as _, Operation};
 use crate::error::Error;
 use crate::limits::JOB_ID_BYTES_MAX;
@@ -47,8 +49,17 @@ pub struct Enqueue<'a> {
     tx: Option<&'a Tx>,
     job: Result<(&'a Keys, Value), Error>,
     id: Option<String>,
-    due: Timestamp,
+    due: Due,
     limit_ms: Option<u64>,
+    replaces: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Due {
+    After(Duration),
+    At(Timestamp),
+    /// The leader's clock has reached this time already.
+    Since(Timestamp),
 }
 
 /// The answer to [`Queue::enqueue`].
@@ -57,31 +68,40 @@ pub struct Enqueue<'a> {
 pub struct Enqueued {
     /// The id of the job.
     pub id: String,
-    /// `false` if the queue already has a job with this id. That job stays as it is.
+    /// `false` if the queue already has a job with this id. That job stays as it is, unless it is replaced.
     pub is_new: bool,
+    /// Whether [`Enqueue::replace`] has replaced a waiting job.
+    pub is_replaced: bool,
 }
 
 impl<'a> Enqueue<'a> {
     pub(super) fn new(concord: &'a Concord, job: Result<(&'a Keys, Value), Error>) -> Self {
-        let (tx, id, due, limit_ms) = (None, None, concord.timestamp(), None);
         Self {
             concord,
-            tx,
+            tx: None,
             job,
-            id,
-            due,
-            limit_ms,
+            id: None,
+            due: Due::After(Duration::ZERO),
+            limit_ms: None,
+            replaces: false,
         }
     }
 
     pub(super) fn within(mut self, tx: &'a Tx) -> Self {
+        self.concord = tx.concord();
         self.tx = Some(tx);
         self
     }
 
-    /// Makes the job due this long after [`Concord::now`].
+    /// Makes the job that of a tick. It is due whatever any clock says later.
+    pub(super) fn of_tick(mut self, time: Timestamp) -> Self {
+        self.due = Due::Since(time);
+        self
+    }
+
+    /// Makes the job due after this delay, by the wall clock of the leader.
     pub fn after(mut self, delay: Duration) -> Self {
-        self.due = later(self.concord.timestamp(), delay);
+        self.due = Due::After(delay);
         self
     }
 
@@ -91,7 +111,7 @@ impl<'a> Enqueue<'a> {
             .try_into()
             .map(|time| time.duration_since(SystemTime::UNIX_EPOCH))
         {
-            Ok(since) => self.due = Timestamp::new(millis(since.unwrap_or_default())),
+            Ok(since) => self.due = Due::At(Timestamp::new(millis(since.unwrap_or_default()))),
             Err(_) => {
                 self.job = Err(Error::invalid_request(
                     "this system cannot represent the time of the job",
@@ -113,14 +133,30 @@ impl<'a> Enqueue<'a> {
         self
     }
 
-    async fn run(self) -> Result<Enqueued, Error> {
-        let ((keys, value), db, has_id) = (self.job?, self.concord, self.id.is_some());
-        let id = match self.id {
-            Some(id) if (1..=JOB_ID_BYTES_MAX).contains(&id.len()) => id,
-            Some(_) => {
-                let message = format!("the id of a job must have 1 to {JOB_ID_BYTES_MAX} bytes");
-                return Err(Error::invalid_request(message));
+    /// Replaces a waiting job with this [`Enqueue::id`]: its value, its due time and its attempts. With
+    /// [`Enqueue::after`], this is a debounce. A running or dead job stays as it is.
+    pub fn replace(mut self) -> Self {
+        self.replaces = true;
+        self
+    }
+
+    fn check(&self) -> Result<(), Error> {
+        let message = match &self.id {
+            Some(id) if !(1..=JOB_ID_BYTES_MAX).contains(&id.len()) => {
+                format!("the id of a job must have 1 to {JOB_ID_BYTES_MAX} bytes")
             }
+            None if self.replaces => "a job can replace another one only if it has an id".to_owned(),
+            _ if self.limit_ms == Some(0) => "the time limit of a job must not be zero".to_owned(),
+            _ => return Ok(()),
+        };
+        Err(Error::invalid_request(message))
+    }
+
+    async fn run(self) -> Result<Enqueued, Error> {
+        let ((keys, value), db) = (self.job.clone()?, self.concord);
+        self.check()?;
+        let id = match self.id.clone() {
+            Some(id) => id,
             // The number keeps the order of the jobs that a handle adds in one millisecond.
             None => format!(
                 "{:010x}{:022x}",
@@ -128,31 +164,77 @@ impl<'a> Enqueue<'a> {
                 u128::from_le_bytes(db.random()?) >> 40
             ),
         };
-        if self.limit_ms == Some(0) {
-            return Err(Error::invalid_request("the time limit of a job must not be zero"));
-        }
-        let (format, due, limit_ms) = (FORMAT, self.due, self.limit_ms);
-        let state = crate::Doc(State {
-            format,
-            due,
-            limit_ms,
-            ..State::default()
-        })
-        .into_value()?;
-        let (job, waiting) = (keys.of(JOB, &id), keys.numbered(WAITING, due.get(), &id));
-        let is_new = match self.tx {
-            None => {
-                let add = db.txn().when(key(&job).is_absent()).then(key(&job).put(value));
-                add.then(key(waiting).put(state)).await?.succeeded
-            }
-            Some(tx) if has_id && tx.expiry(&db.table::<()>(&job), "").await?.is_some() => false,
-            Some(tx) => {
-                tx.set(Key::new(job)?, value)?;
-                tx.set(Key::new(waiting)?, state)?;
-                true
-            }
+        let (part, due) = match self.due {
+            Due::After(Duration::ZERO) => (AT_ONCE, db.clock().await?.at),
+            Due::After(delay) => (WAITING, db.clock().await?.after(delay)),
+            Due::At(time) => (WAITING, time),
+            Due::Since(time) => (AT_ONCE, time),
         };
-        Ok(Enqueued { id, is_new })
+        let job = NewJob {
+            keys,
+            waiting: Key::new(keys.numbered(part, due.get(), &id))?,
+            id,
+            has_given_id: self.id.is_some(),
+            replaces: self.replaces,
+            value,
+            state: crate::Doc(State::new(due, self.limit_ms)).into_value()?,
+        };
+        match self.tx {
+            Some(tx) => job.write_in(tx).await,
+            None if job.replaces => db.transaction(async |tx| job.write_in(tx).await).await,
+            None => job.write(db).await,
+        }
+    }
+}
+
+/// The records of a job that is not stored yet.
+struct NewJob<'a> {
+    keys: &'a Keys,
+    id: String,
+    has_given_id: bool,
+    replaces: bool,
+    value: Value,
+    waiting: Key,
+    state: Value,
+}
+
+impl NewJob<'_> {
+    async fn write(self, db: &Concord) -> Result<Enqueued, Error> {
+        let job = self.keys.of(JOB, &self.id);
+        let add = db
+            .txn()
+            .when(key(&job).is_absent())
+            .then(key(&job).put(self.value));
+        Ok(Enqueued {
+            is_new: add.then(key(self.waiting).put(self.state)).await?.succeeded,
+            id: self.id,
+            is_replaced: false,
+        })
+    }
+
+    async fn write_in(&self, tx: &Tx) -> Result<Enqueued, Error> {
+        let job = Key::new(self.keys.of(JOB, &self.id))?;
+        let mut answer = Enqueued {
+            id: self.id.clone(),
+            is_new: true,
+            is_replaced: false,
+        };
+        if self.replaces {
+            if let Some((state, key)) = find_in(tx, self.keys, &self.id).await? {
+                answer.is_new = false;
+                answer.is_replaced = state == JobState::Waiting;
+                if answer.is_replaced {
+                    tx.remove(key)?;
+                }
+            }
+        } else if self.has_given_id {
+            answer.is_new = tx.value(Ok(job.clone())).await?.is_none();
+        }
+        if answer.is_new || answer.is_replaced {
+            tx.set(job, self.value.clone())?;
+            tx.set(self.waiting.clone(), self.state.clone())?;
+        }
+        Ok(answer)
     }
 }
 

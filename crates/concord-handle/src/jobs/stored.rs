@@ -1,93 +1,57 @@
-//! The keys of a queue, and the state of a job.
+//! The state of a job, as it is stored. `concord_query::queue` has the keys.
 //!
-//! A job has two keys. One holds its value, and never changes. The other one holds its state, and moves. Waiting and
-//! running jobs have keys of the same length, so a move adds nothing to a full store.
+//! A job has two keys. One holds its value. The other one holds its state, and moves. Waiting and running jobs have keys
+//! of the same length, so a move adds nothing to a full store.
 
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use concord_auth::policy::TenantId;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::Key;
 use concord_core::record::Record;
+pub(super) use concord_query::queue::QueueKeys as Keys;
+use concord_query::queue::{DEAD, STOPPED, WORKER};
 use concord_value::ToDoc as _;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::error::Error;
 use crate::limits::JOB_ID_BYTES_MAX;
 use crate::recipes::name::check_name;
-use crate::txn::{Transaction, key};
+use crate::txn::{StepResult, Transacted, Transaction, key};
 
-/// The version of the stored states and schedules.
+/// The version of the stored states and schedules. Workers of release 0.6 kill a job of any other one.
 pub(super) const FORMAT: u32 = 1;
 
-// The parts of a queue. One watch covers the last three, because they are neighbours.
-pub(super) const DEAD: &str = "dead#";
-pub(super) const JOB: &str = "job#";
-pub(super) const RUNNING: &str = "running#";
-pub(super) const SCHEDULE: &str = "schedule#";
-pub(super) const WAITING: &str = "waiting#";
-pub(super) const WORKER: &str = "worker#";
+/// The due time of work that needs no clock.
+pub(super) const NOW: Timestamp = Timestamp::new(0);
+/// The due time of no work.
+pub(super) const NEVER: Timestamp = Timestamp::new(u64::MAX);
 
-/// Splits a name into the start of all queues of its tenant, and the name there. No tenant's id begins with `@`.
-pub(super) fn root_of(name: &str) -> Result<(String, &str), Error> {
-    Ok(match name.split_once('#') {
-        Some((tenant, bare)) => (format!("{}:@queue:", TenantId::new(tenant)?), bare),
-        None => ("@queue:".to_owned(), name),
-    })
+/// Splits a name into its tenant and the rest.
+pub(super) fn split_name(name: &str) -> Result<(Option<&str>, &str), Error> {
+    let Some((tenant, bare)) = name.split_once('#') else {
+        return Ok((None, name));
+    };
+    TenantId::new(tenant)?;
+    Ok((Some(tenant), bare))
 }
 
-#[derive(Clone, Debug)]
-pub(super) struct Keys {
-    pub(super) name: Arc<str>,
-    prefix: Arc<str>,
+pub(super) fn keys_of(name: &str) -> Result<Keys, Error> {
+    check_name(split_name(name)?.1)?;
+    Ok(Keys::new(name))
 }
 
-impl Keys {
-    pub(super) fn new(name: &str) -> Result<Self, Error> {
-        let (root, bare) = root_of(name)?;
-        check_name(bare)?;
-        let (name, prefix) = (name.into(), format!("{root}{bare}#").into());
-        Ok(Self { name, prefix })
-    }
-
-    pub(super) fn of(&self, part: &str, rest: &str) -> String {
-        [&self.prefix, part, rest].concat()
-    }
-
-    /// Returns the key of a waiting job with its due time, or of a running job with the lease of its worker.
-    pub(super) fn numbered(&self, part: &str, number: u64, id: &str) -> String {
-        format!("{}{part}{number:016x}#{id}", self.prefix)
-    }
-
-    /// Returns the rest of a key of this part.
-    pub(super) fn rest<'a>(&self, part: &str, key: &'a Key) -> Option<&'a [u8]> {
-        key.as_bytes()
-            .strip_prefix(self.prefix.as_bytes())?
-            .strip_prefix(part.as_bytes())
-    }
-
-    /// Returns the number and the id in the key of a job. A key that was written by hand gives a job that dies, and blocks
-    /// no other.
-    pub(super) fn parse<'a>(&self, part: &str, record: &'a Record) -> (u64, &'a str) {
-        let rest = str::from_utf8(self.rest(part, &record.key).unwrap_or_default()).unwrap_or_default();
-        let numbered = rest.split_once('#').filter(|(number, _)| number.len() == 16);
-        let numbered = numbered.and_then(|(number, id)| Some((u64::from_str_radix(number, 16).ok()?, id)));
-        numbered.unwrap_or((0, rest))
-    }
-
-    pub(super) fn entry(&self, part: &str, record: &Record) -> Entry {
-        let (number, id) = self.parse(part, record);
-        Entry {
-            key: record.key.clone(),
-            revision: record.mod_revision,
-            number,
-            id: cut(id, JOB_ID_BYTES_MAX).to_owned(),
-            state: record.parse().unwrap_or_default(),
-        }
-    }
+/// Returns the key of the worker with this lease. A full store takes a key that ends with its lease, as it does for locks.
+pub(super) fn worker_key(keys: &Keys, lease: u64) -> String {
+    keys.of(WORKER, &format!("{lease:016x}"))
 }
 
+/// Returns the key that tells a worker that its claim of this revision was cancelled.
+pub(super) fn stopped_key(keys: &Keys, lease: u64, claim: Revision, id: &str) -> String {
+    keys.numbered(STOPPED, lease, &format!("{:016x}#{id}", claim.get()))
+}
+
+/// The last two fields are `None` if they are not stored at all, and `Some(None)` if they are null.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct State {
     pub(super) format: u32,
@@ -97,8 +61,47 @@ pub(super) struct State {
     /// The attempts that have ended with the loss of their worker.
     pub(super) crashes: u32,
     pub(super) error: String,
-    pub(super) failed_at: Option<Timestamp>,
-    pub(super) limit_ms: Option<u64>,
+    #[serde(
+        default,
+        deserialize_with = "present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub(super) failed_at: Option<Option<Timestamp>>,
+    #[serde(
+        default,
+        deserialize_with = "present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub(super) limit_ms: Option<Option<u64>>,
+}
+
+fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(field: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(field).map(Some)
+}
+
+impl State {
+    /// Has all fields, because a worker of release 0.6 writes them all, and its claim must fit into a full store.
+    pub(super) fn new(due: Timestamp, limit_ms: Option<u64>) -> Self {
+        Self {
+            format: FORMAT,
+            due,
+            failed_at: Some(None),
+            limit_ms: Some(limit_ms),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the same state in fewer bytes.
+    pub(super) fn without_nulls(mut self) -> Self {
+        self.failed_at.take_if(|time| time.is_none());
+        self.limit_ms.take_if(|limit| limit.is_none());
+        self
+    }
+
+    /// Returns whether the job may have caused the loss of a worker.
+    pub(super) const fn is_suspect(&self) -> bool {
+        self.crashes > 0
+    }
 }
 
 /// The state of a job, and where it is stored.
@@ -113,12 +116,41 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    pub(super) fn of(keys: &Keys, part: &str, record: &Record) -> Self {
+        let key = record.key.as_bytes();
+        let (number, id) = match part {
+            DEAD => (
+                0,
+                String::from_utf8_lossy(keys.rest(DEAD, key).unwrap_or_default()),
+            ),
+            _ => {
+                let (number, id) = keys.parse(part, key);
+                (number, cut(id, JOB_ID_BYTES_MAX).into())
+            }
+        };
+        Self {
+            key: record.key.clone(),
+            revision: record.mod_revision,
+            number,
+            id: id.into_owned(),
+            state: record.parse().unwrap_or_default(),
+        }
+    }
+
     /// Returns a transaction that deletes this entry, and does nothing if another client was faster.
     pub(super) fn removal(&self) -> Transaction {
         let is_unchanged = key(&self.key).mod_revision().is(self.revision);
         Transaction::new()
             .when(is_unchanged)
             .then(key(&self.key).delete())
+    }
+
+    /// Returns a transaction that changes the state under the same key, with the same condition.
+    pub(super) fn rewritten(&self, state: &State) -> Transaction {
+        let is_unchanged = key(&self.key).mod_revision().is(self.revision);
+        Transaction::new()
+            .when(is_unchanged)
+            .then(key(&self.key).put_doc(state))
     }
 
     pub(super) fn moved(&self, to: &str, state: &State) -> Transaction {
@@ -136,8 +168,9 @@ pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-pub(super) fn later(time: Timestamp, by: Duration) -> Timestamp {
-    Timestamp::new(time.get().saturating_add(millis(by)))
+/// Returns whether the nested transaction at this position has succeeded.
+pub(super) fn succeeded(done: &Transacted, at: usize) -> bool {
+    matches!(done.results.get(at), Some(StepResult::Transacted(nested)) if nested.succeeded)
 }
 
 pub(super) fn system_time(time: Timestamp) -> SystemTime {

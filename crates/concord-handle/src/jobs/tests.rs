@@ -1,6 +1,9 @@
 //! Tests of jobs on one node.
 
+mod by_id;
+mod clocks;
 mod failures;
+mod released;
 mod schedules;
 
 use std::collections::BTreeSet;
@@ -12,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::testing::Cluster;
-use crate::tests::link::{PATIENCE, open, remote};
+use crate::tests::link::{PATIENCE, of_release_0_6, open, remote};
 
 const MINUTE: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(3_600);
@@ -35,6 +38,14 @@ impl<T: serde::de::DeserializeOwned + Send + 'static> Puppet<T> {
             ordered.await.unwrap_or(Ok(()))
         }));
         Self { jobs, task }
+    }
+
+    /// Stops the worker, and waits until its key is gone. It must be the only worker of the queue `q`.
+    async fn stop(self, db: &Concord) {
+        let gone = db.watch().prefix("@queue:q#worker#");
+        let mut gone = gone.kinds(&[crate::watch::ChangeKind::Delete]).await.unwrap();
+        self.task.abort();
+        gone.next().await.unwrap().unwrap();
     }
 
     /// Returns the next job. It completes when its order is dropped.
@@ -95,9 +106,7 @@ async fn a_worker_runs_jobs_in_order_within_its_concurrency() {
         queue.enqueue(&9).await.unwrap();
         assert_eq!(puppet.next().await.0.value, 9);
         until(&queue, [0, 0, 0]).await;
-        let mut gone = db.watch().prefix("@queue:q#worker#").await.unwrap();
-        puppet.task.abort();
-        gone.next().await.unwrap().unwrap();
+        puppet.stop(&db).await;
         assert_eq!(db.scan().count().await.unwrap().count, 0);
     }
     node.shutdown().await.unwrap();
@@ -216,7 +225,7 @@ async fn bad_jobs_and_panics_die_with_their_reason_and_block_no_other() {
     let dead = queue.dead_jobs(None).await.unwrap().jobs;
     let expected = [
         ("", 1, "format"),
-        ("a", 1, "expected u32"),
+        ("a", 2, "expected u32"),
         ("b", 2, "zero"),
         ("c", 2, "é"),
         ("e", 1, "deleted"),
@@ -271,7 +280,8 @@ async fn dead_jobs_have_pages_and_queues_are_listed_by_tenant() {
     };
     assert_eq!(names(&db, "q").await, ["q!", "q", "qq"]);
     assert_eq!(names(&tenant, "acme#").await, ["acme#q"]);
-    assert!(names(&tenant, "").await.is_empty());
+    assert_eq!(names(&tenant, "").await, ["acme#q"]);
+    assert_eq!(names(&db, "").await, ["q!", "q", "qq", "acme#q"]);
     assert_eq!(
         Puppet::start(worker(&tenant.queue::<u32>("acme#q")))
             .next()
@@ -375,39 +385,67 @@ async fn future_jobs_cause_no_requests() {
     node.shutdown().await.unwrap();
 }
 
-/// Never change these records: release 0.6.0 stores them.
 #[tokio::test]
-async fn the_jobs_and_schedules_of_format_1_run() {
-    use serde_json::json;
-    let db = open().await;
-    let state = json!({"format": 1, "due": 5_000, "attempts": 1, "crashes": 0, "error": "failed", "failed_at": 6_000, "limit_ms": 600_000});
-    let schedule = |rule, job| json!({"format": 1, "rule": rule, "next": 7_000, "last": 0, "job": job});
-    let cron = json!({"cron": {"expression": "0 0 29 2 *", "zone": "Europe/Berlin"}});
-    for (rest, value) in [
-        ("job#a", json!(1)),
-        ("waiting#0000000000001b58#a", state.clone()),
-        ("job#b", json!(2)),
-        ("running#00000000000fffff#b", state.clone()),
-        (
-            "schedule#every",
-            schedule(json!({"every_ms": 10_000_000_000_000_u64}), 3),
-        ),
-        ("schedule#cron", schedule(cron, 4)),
-        ("job#c", json!(5)),
-        ("dead#c", state),
-    ] {
-        db.table("@queue:q#").put(rest, &value).await.unwrap();
+async fn a_job_waits_without_an_attempt_or_gives_up_at_once() {
+    let cluster = cluster(1).await;
+    let queue = cluster.node(0).queue::<u32>("q");
+    queue.enqueue(&1).id("a").await.unwrap();
+    let mut puppet = Puppet::start(worker(&queue).attempts(2));
+    for _ in 0..3 {
+        let (job, order) = puppet.next().await;
+        assert_eq!(job.attempt, 1);
+        order.send(Err(Snooze::new(HOUR).into())).unwrap();
+        until(&queue, [1, 0, 0]).await;
+        cluster.advance(HOUR - MINUTE * 10).await.unwrap();
+        let waiting = queue.get("a").await.unwrap().unwrap();
+        assert_eq!(
+            (waiting.state, waiting.attempts, waiting.error),
+            (JobState::Waiting, 0, None)
+        );
+        cluster.advance(MINUTE * 10).await.unwrap();
     }
+    puppet
+        .next()
+        .await
+        .1
+        .send(Err(GiveUp::new("no such address").into()))
+        .unwrap();
+    until(&queue, [0, 0, 1]).await;
+    let dead = queue.dead_jobs(None).await.unwrap().jobs.remove(0);
+    assert_eq!((dead.attempts, &*dead.error), (1, "no such address"));
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_value_that_does_not_fit_waits_for_a_newer_worker() {
+    let cluster = cluster(1).await;
+    let db = cluster.node(0);
+    let newer = db.queue::<String>("q");
+    newer.enqueue(&"text".to_owned()).await.unwrap();
+    let mut failed = db.watch().prefix("@queue:q#waiting#0").await.unwrap();
+    let older = Puppet::start(worker(&db.queue::<u32>("q")).backoff(HOUR, HOUR));
+    failed.next().await.unwrap().unwrap();
+    older.stop(db).await;
+    cluster.advance(HOUR).await.unwrap();
+    assert_eq!(Puppet::start(worker(&newer)).next().await.0.attempt, 2);
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn an_idle_worker_makes_a_single_node_write_at_most_one_entry_a_second() {
+    let cluster = cluster(1).await;
+    let db = cluster.node(0);
     let queue = db.queue::<u32>("q");
-    let mut puppet = Puppet::start(worker(&queue).backoff(Duration::ZERO, Duration::ZERO));
-    let mut ran = BTreeSet::new();
-    while ran.len() < 4 {
-        let job = puppet.next().await.0;
-        ran.insert((job.value, job.attempt));
+    queue.enqueue(&1).await.unwrap();
+    let mut puppet = Puppet::start(queue.worker());
+    drop(puppet.next().await);
+    // A new leader does not rest for two seconds.
+    let mut seconds = tokio::time::interval(Duration::from_secs(1));
+    let mut entries = Vec::new();
+    for _ in 0..=10 {
+        seconds.tick().await;
+        entries.push(db.status().unwrap().applied_index.get());
     }
-    assert_eq!(ran, [(1, 2), (2, 2), (3, 1), (4, 1)].into());
-    let dead = queue.dead_jobs(None).await.unwrap().jobs;
-    assert!(matches!(&dead[..], [only] if only.id == "c" && only.attempts == 1 && only.error == "failed"));
-    puppet.task.abort();
-    db.shutdown().await.unwrap();
+    assert!(entries[10] - entries[3] <= 7, "{entries:?}");
+    cluster.stop().await.unwrap();
 }

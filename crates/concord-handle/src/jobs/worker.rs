@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::attempt::{Claim, Job, JobError};
+use super::end::Retries;
 use super::stored::Keys;
 use super::{Queue, dispatch};
 use crate::concord::{Concord, carried};
@@ -24,11 +25,13 @@ impl<T> Queue<T> {
     pub fn worker(&self) -> Worker<T> {
         let options = Options {
             concurrency: 8,
-            attempts: 10,
-            backoff: (Duration::from_secs(5), Duration::from_secs(3_600)),
+            retries: Retries {
+                attempts: 10,
+                backoff: (Duration::from_secs(5), Duration::from_secs(3_600)),
+                risks_quorum: false,
+            },
             time_limit: Duration::from_secs(600),
             ttl: RECIPE_TTL_DEFAULT,
-            risks_quorum: false,
         };
         Worker(self.clone(), options)
     }
@@ -42,11 +45,9 @@ pub struct Worker<T>(Queue<T>, Options);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Options {
     pub(super) concurrency: usize,
-    pub(super) attempts: u32,
-    pub(super) backoff: (Duration, Duration),
+    pub(super) retries: Retries,
     pub(super) time_limit: Duration,
     pub(super) ttl: Duration,
-    pub(super) risks_quorum: bool,
 }
 
 impl<T: DeserializeOwned + Send + 'static> Worker<T> {
@@ -58,18 +59,19 @@ impl<T: DeserializeOwned + Send + 'static> Worker<T> {
 
     /// Sets after how many failed attempts a job is dead: 10 by default, 1 to 100.
     pub fn attempts(mut self, attempts: u32) -> Self {
-        self.1.attempts = attempts;
+        self.1.retries.attempts = attempts;
         self
     }
 
     /// Sets the pause after the first failure, which doubles up to `longest`: 5 seconds and 1 hour by default. Each pause
     /// is shortened by up to a quarter, at random.
     pub fn backoff(mut self, first: Duration, longest: Duration) -> Self {
-        self.1.backoff = (first, longest);
+        self.1.retries.backoff = (first, longest);
         self
     }
 
-    /// Sets after what time an attempt is dropped and has failed: 10 minutes by default.
+    /// Sets after what elapsed time an attempt is dropped and has failed: 10 minutes by default. That does not stop its
+    /// threads of `spawn_blocking`, or its child processes.
     pub fn time_limit(mut self, limit: Duration) -> Self {
         self.1.time_limit = limit;
         self
@@ -84,11 +86,12 @@ impl<T: DeserializeOwned + Send + 'static> Worker<T> {
     /// Also retries a job whose worker has crashed while the cluster needs this node for its quorum. By default such a job
     /// waits, because it may have caused the crash.
     pub fn risk_quorum(mut self) -> Self {
-        self.1.risks_quorum = true;
+        self.1.retries.risks_quorum = true;
         self
     }
 
-    /// Runs a clone of the closure for each job. `Ok` completes the job. An error or a panic is a failed attempt.
+    /// Runs a clone of the closure for each job. `Ok` completes the job. An error or a panic is a failed attempt,
+    /// except for the errors [`Snooze`](super::Snooze) and [`GiveUp`](super::GiveUp).
     ///
     /// The worker outlasts outages. If you drop this future or shut the handle down, it drops the running attempts, and
     /// returns their jobs to the queue without counting them.
@@ -149,9 +152,9 @@ impl Options {
         Err(Error::invalid_request(
             if !(1..=JOB_CONCURRENCY_MAX).contains(&self.concurrency) {
                 format!("the concurrency of a worker must be 1 to {JOB_CONCURRENCY_MAX}")
-            } else if !(1..=JOB_ATTEMPTS_MAX).contains(&self.attempts) {
+            } else if !(1..=JOB_ATTEMPTS_MAX).contains(&self.retries.attempts) {
                 format!("the attempts of a job must be 1 to {JOB_ATTEMPTS_MAX}")
-            } else if self.backoff.0 > self.backoff.1 {
+            } else if self.retries.backoff.0 > self.retries.backoff.1 {
                 "the first pause of a backoff must not exceed the longest one".to_owned()
             } else if self.time_limit.is_zero() {
                 "the time limit of a job must not be zero".to_owned()
@@ -183,7 +186,7 @@ impl Shared {
     }
 
     /// Completes when the worker should drop its running jobs.
-    pub(super) async fn cancelled(&self) {
+    pub(super) async fn abandoned(&self) {
         self.signalled(|_| false).await;
     }
 

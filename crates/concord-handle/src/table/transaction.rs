@@ -131,7 +131,10 @@ impl Tx {
     }
 
     /// Reads what this transaction sees of a key. This part is not generic, so that it is compiled once.
-    fn value(&self, key: Result<Key, Error>) -> BoxFuture<'_, Result<Option<(Key, Value)>, Error>> {
+    pub(crate) fn value(
+        &self,
+        key: Result<Key, Error>,
+    ) -> BoxFuture<'_, Result<Option<(Key, Value)>, Error>> {
         Box::pin(async move {
             let key = key?;
             if self.state.lock().visible(&key).is_none() {
@@ -254,6 +257,38 @@ impl Tx {
     /// Replaces a record that is already encoded.
     pub(crate) fn set(&self, key: Key, value: Value) -> Result<(), Error> {
         self.overwrite(key, Change::Put(value))
+    }
+
+    /// Deletes a record.
+    pub(crate) fn remove(&self, key: Key) -> Result<(), Error> {
+        self.overwrite(key, Change::Delete)
+    }
+
+    /// Returns the first of the selected keys in a range that this attempt has put.
+    pub(crate) fn find_put(&self, range: &KeyRange, is_selected: impl Fn(&Key) -> bool) -> Option<Key> {
+        let state = self.state.lock();
+        let mut put =
+            within(&state.writes, range).filter(|(_, write)| matches!(write.change, Change::Put(_)));
+        put.find(|(key, _)| is_selected(key)).map(|(key, _)| key.clone())
+    }
+
+    /// Returns the stored record of a key that this attempt has read.
+    pub(crate) fn stored(&self, key: &Key) -> Option<Record> {
+        self.state.lock().reads.get(key)?.clone()
+    }
+
+    /// Makes this attempt a conflict, whatever the closure returns: it has learned that its revision is outdated.
+    pub(crate) fn conflict(&self) -> Error {
+        self.state.lock().is_outdated = true;
+        Error::new(
+            ErrorKind::ConditionFailed,
+            "the transaction has a conflict, and runs again",
+        )
+    }
+
+    /// Returns the handle that runs the transaction.
+    pub(crate) const fn concord(&self) -> &Concord {
+        &self.concord
     }
 
     fn value_of<T: Serialize + DeserializeOwned>(

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use concord_core::wire::{Input, Wire as _};
 use concord_remote::http::ClientError;
 use concord_remote::{Attempt, Calls, Delivery, Link};
 use futures::future::{BoxFuture, FutureExt as _};
@@ -19,6 +20,8 @@ type Delay = dyn Fn(&Attempt) -> BoxFuture<'static, ()> + Send + Sync;
 struct Direct {
     db: Concord,
     on_the_way: Box<Delay>,
+    /// The node does not know the calls with higher numbers.
+    last_call: u64,
 }
 
 impl fmt::Debug for Direct {
@@ -33,10 +36,14 @@ impl Link for Direct {
             let (revision, answer) = (self.db.revision(), Ok(attempt.call));
             return stream::iter([Ok(Delivery { revision, answer })]).boxed();
         }
+        let mut call = attempt.call.clone();
+        if u64::read(&mut Input::new(&call, 0)).unwrap() > self.last_call {
+            call = u64::MAX.to_wire();
+        }
         let (db, way) = (self.db.clone(), (self.on_the_way)(&attempt));
         let answers = async move {
             way.await;
-            let (first, more) = match answer_call(db.node().unwrap().clone(), attempt.call).await {
+            let (first, more) = match answer_call(db.node().unwrap().clone(), call).await {
                 Ok(answered) => (Ok(answered.first), answered.more),
                 Err(error) => (Err(error), None),
             };
@@ -60,10 +67,23 @@ pub(crate) fn remote_with<F: Future<Output = ()> + Send + 'static>(
     db: &Concord,
     on_the_way: impl Fn(&Attempt) -> F + Send + Sync + 'static,
 ) -> Concord {
-    let link = Direct {
+    connect(Direct {
         db: db.clone(),
         on_the_way: Box::new(move |attempt| on_the_way(attempt).boxed()),
-    };
+        last_call: u64::MAX,
+    })
+}
+
+/// Returns a remote handle whose server knows only the calls of release 0.6.
+pub(crate) fn of_release_0_6(db: &Concord) -> Concord {
+    connect(Direct {
+        db: db.clone(),
+        on_the_way: Box::new(|_| async {}.boxed()),
+        last_call: 88,
+    })
+}
+
+fn connect(link: Direct) -> Concord {
     Calls::over(Arc::new(link), vec!["node".to_owned()], PATIENCE).into()
 }
 

@@ -3,6 +3,7 @@
 mod consensus;
 mod data;
 mod node;
+mod queues;
 mod requests;
 mod samples;
 
@@ -60,6 +61,7 @@ pub fn families() -> &'static [Family] {
             requests::FAMILIES,
             data::FAMILIES,
             node::FAMILIES,
+            queues::FAMILIES,
         ]
         .concat()
     });

@@ -13,7 +13,7 @@ use concord_raft::stats::{LogStats, NodeStats};
 use super::http::HttpStats;
 use concord_audit::AuditStatus;
 use concord_kv::cluster::Readiness;
-use concord_kv::interface::{Largest, Process, Requests, TenantRequests};
+use concord_kv::interface::{Largest, Process, QueueFigures, Queues, Requests, TenantRequests};
 use concord_kv::watch::WatcherStatus;
 use concord_kv::{Concord, Error};
 
@@ -27,6 +27,7 @@ pub(crate) struct Reading {
     pub(super) watchers: Vec<WatcherStatus>,
     pub(super) process: Process,
     pub(super) tenants: Arc<Largest>,
+    pub(super) queues: Vec<QueueFigures>,
     pub(super) http: Option<Arc<HttpStats>>,
     pub(super) peers: Vec<(&'static str, NetStats)>,
     pub(super) gossip: Option<GossipStats>,
@@ -55,6 +56,7 @@ impl Reading {
             watchers: concord.service().open_watches(),
             process: Process::default(),
             tenants: Arc::default(),
+            queues: Vec::new(),
             http,
             peers: concord.running().peer_stats(),
             gossip: concord.running().gossip_stats(),
@@ -69,10 +71,11 @@ impl Reading {
         since.unwrap_or_default().as_secs_f64()
     }
 
-    /// Reads the values that need a search: those of the tenants and of the process.
+    /// Reads the values that need a search: those of the tenants, of the queues and of the process.
     pub(super) fn look_through(&mut self) {
         self.process = Process::look(self.concord.running().data_dir());
         self.tenants = self.tenant_requests().stored(&self.view);
+        self.queues = Queues::of(&self.view, self.concord.service().wall_clock()).into_measured();
     }
 
     pub(super) fn requests(&self) -> &Requests {

@@ -53,7 +53,7 @@ const BINARY: &str = "application/octet-stream";
         (name = "locks", description = "Locks with fencing tokens"),
         (name = "elections", description = "Elections with fencing tokens"),
         (name = "services", description = "The service registry"),
-        (name = "queues", description = "Queues of jobs, and their dead jobs"),
+        (name = "queues", description = "Queues, with their jobs and schedules"),
         (name = "access", description = "Tokens, roles, ACLs and permissions"),
         (name = "tenants", description = "Tenants with their quotas and their usage"),
         (name = "cluster", description = "Status and administration"),

@@ -1,9 +1,13 @@
-//! Requests for queues of jobs: their numbers, and their dead jobs.
+//! Requests for queues of jobs: their numbers, their pause, and their dead jobs.
+
+pub(crate) mod jobs;
+pub(crate) mod schedules;
 
 use std::time::SystemTime;
 
 use concord_api::ValueBody;
 use concord_kv::jobs::{DeadJobs, QueueStatus};
+use concord_kv::{Error, Queue};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -22,6 +26,10 @@ struct QueueBody {
     name: String,
     /// The jobs that are due, delayed, or between two attempts.
     waiting: u64,
+    /// The waiting jobs that a worker may claim.
+    due: u64,
+    /// The other waiting jobs.
+    delayed: u64,
     /// The jobs that a worker has claimed.
     running: u64,
     /// The jobs that no worker tries again.
@@ -30,6 +38,18 @@ struct QueueBody {
     workers: u64,
     /// The schedules.
     schedules: u64,
+    /// The schedules whose ticks are more than a minute late.
+    overdue_schedules: u64,
+    /// For how long the oldest due job has been due, in milliseconds. 0 if none is due.
+    oldest_due_ms: u64,
+    /// Whether its workers start no job.
+    is_paused: bool,
+}
+
+/// Returns the milliseconds since 1970.
+fn millis(time: SystemTime) -> u64 {
+    let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    since.as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 /// Queues of jobs.
@@ -41,21 +61,18 @@ pub struct QueuesBody {
 
 impl From<Vec<QueueStatus>> for QueuesBody {
     fn from(all: Vec<QueueStatus>) -> Self {
-        let body = |QueueStatus {
-                        name,
-                        waiting,
-                        running,
-                        dead,
-                        workers,
-                        schedules,
-                        ..
-                    }| QueueBody {
-            name,
-            waiting,
-            running,
-            dead,
-            workers,
-            schedules,
+        let body = |queue: QueueStatus| QueueBody {
+            name: queue.name,
+            waiting: queue.waiting,
+            due: queue.due,
+            delayed: queue.delayed,
+            running: queue.running,
+            dead: queue.dead,
+            workers: queue.workers,
+            schedules: queue.schedules,
+            overdue_schedules: queue.overdue_schedules,
+            oldest_due_ms: queue.oldest_due.as_millis().try_into().unwrap_or(u64::MAX),
+            is_paused: queue.is_paused,
         };
         Self {
             queues: all.into_iter().map(body).collect(),
@@ -78,6 +95,52 @@ pub(crate) struct QueuesParams {
     responses((status = 200, description = "The queues", body = Success<QueuesBody>), ReadRefusals))]
 pub(crate) async fn queues(app: App, Query(params, ..): Query<QueuesParams>) -> ApiResult {
     unversioned(QueuesBody::from(app.concord.queues(&params.prefix).await?))
+}
+
+/// The result of a pause, or of its end.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct PausedBody {
+    /// Whether the queue is paused now.
+    is_paused: bool,
+    /// False if that was so before.
+    has_changed: bool,
+}
+
+impl PausedBody {
+    /// Pauses or resumes a queue.
+    ///
+    /// # Errors
+    ///
+    /// `not_found` if the queue has no job, worker or schedule; otherwise those of a write.
+    pub async fn set(queue: &Queue<()>, is_paused: bool) -> Result<Self, Error> {
+        let has_changed = if is_paused {
+            queue.pause().await?
+        } else {
+            queue.resume().await?
+        };
+        Ok(Self {
+            is_paused,
+            has_changed,
+        })
+    }
+}
+
+/// Keeps the workers of a queue from starting jobs. Running jobs continue.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{name}/pause", tag = "queues",
+    params(("name" = String, Path, description = "The queue, percent-encoded")),
+    responses((status = 200, description = "The queue is paused", body = Success<PausedBody>), WriteRefusals))]
+pub(crate) async fn pause_queue(app: App, PathName(name): PathName, _: NoQuery, _: Bare) -> ApiResult {
+    unversioned(PausedBody::set(&app.concord.queue(name), true).await?)
+}
+
+/// Ends the pause of a queue.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{name}/resume", tag = "queues",
+    params(("name" = String, Path, description = "The queue, percent-encoded")),
+    responses((status = 200, description = "The queue is not paused", body = Success<PausedBody>), WriteRefusals))]
+pub(crate) async fn resume_queue(app: App, PathName(name): PathName, _: NoQuery, _: Bare) -> ApiResult {
+    unversioned(PausedBody::set(&app.concord.queue(name), false).await?)
 }
 
 /// A job that no worker tries again.
@@ -107,19 +170,12 @@ pub struct DeadJobsBody<'a> {
 
 impl<'a> From<&'a DeadJobs> for DeadJobsBody<'a> {
     fn from(page: &'a DeadJobs) -> Self {
-        let millis = |time: SystemTime| {
-            time.duration_since(SystemTime::UNIX_EPOCH)
-                .ok()?
-                .as_millis()
-                .try_into()
-                .ok()
-        };
         let jobs = page.jobs.iter().map(|job| DeadJobBody {
             id: &job.id,
             value: job.value.as_ref().map(ValueBody::new),
             attempts: job.attempts,
             error: &job.error,
-            failed_at: job.failed_at.and_then(millis),
+            failed_at: job.failed_at.map(millis),
         });
         Self {
             jobs: jobs.collect(),

@@ -165,6 +165,11 @@ impl LocalNode {
         &self.inner.running
     }
 
+    /// Returns whether the node runs in the runtime of the calling task.
+    pub fn shares_runtime(&self) -> bool {
+        Handle::try_current().is_ok_and(|current| current.id() == self.inner.runtime.id())
+    }
+
     /// Returns the state that all handles of this node share. Its type belongs to `concord-handle`.
     #[doc(hidden)]
     pub fn handle_state<T: Any + Default + Send + Sync>(&self) -> &T {

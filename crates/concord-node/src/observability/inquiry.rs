@@ -8,6 +8,7 @@
 //! Readers ignore bytes after the end of a question or an answer, so that a later release can add fields.
 
 pub mod audit;
+mod clock;
 mod comparison;
 pub mod health;
 
@@ -39,11 +40,12 @@ enum Question {
     Recovery,
     OtherClusters,
     Trials(health::Occasion),
+    Clocks,
 }
 
 wire_enums! {
     Question { 0 Vitals, 1 AuditLines(wanted), 8 StartComparison, 9 Checksum(index), 16 Recovery, 17 OtherClusters,
-        25 Trials(occasion) }
+        25 Trials(occasion), 40 Clocks }
 }
 
 /// Lets a node answer the other members from now on, compare its state with theirs, and check their health.
@@ -66,6 +68,7 @@ async fn answer(node: &LocalNode, question: &Bytes) -> Result<Bytes, String> {
         Question::Recovery => Ok(health::recovery(node).to_wire()),
         Question::OtherClusters => Ok(health::other_clusters(node).to_wire()),
         Question::Trials(occasion) => Ok(health::trials(node, occasion).boxed().await.to_wire()),
+        Question::Clocks => Ok(clock::clocks(node).to_wire()),
         Question::StartComparison => Ok(comparison::start(node).await.to_wire()),
         Question::Checksum(index) => Ok(comparison::own(node, index).to_wire()),
     }

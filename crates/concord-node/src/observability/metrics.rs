@@ -1,10 +1,12 @@
 //! Request metrics of a node. The code that does the work counts it with relaxed atomic additions. The exporter reads
 //! the counters when it is asked for them.
 
+mod queues;
 mod removals;
 mod requests;
 mod tenants;
 
+pub use self::queues::{QueueFigures, Queues, tenants_with_queues};
 pub use self::removals::Removals;
 pub use self::requests::{Operation, Requests, place as counting_place};
 pub use self::tenants::stored::Largest;

@@ -1,7 +1,7 @@
 //! The clock of a test: the clock of the machine, and the time that the test has added to it.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use concord_core::ids::{LeaseId, Millis, Timestamp};
@@ -15,6 +15,8 @@ use tokio::time::Instant;
 #[derive(Debug, Default)]
 pub struct TestClock {
     added_ms: AtomicU64,
+    /// By how much the wall clock is wrong.
+    stepped_ms: AtomicI64,
     /// The number of values of [`Skip`].
     skips: AtomicU64,
     /// The time that the test has added to the clock of holders.
@@ -51,6 +53,16 @@ impl TestClock {
         self.added_ms.fetch_add(millis, Ordering::SeqCst);
     }
 
+    /// Sets the wall clock forward or back, as an operator would. No time passes.
+    pub fn step_wall_clock(&self, by_ms: i64) {
+        self.stepped_ms.fetch_add(by_ms, Ordering::SeqCst);
+    }
+
+    /// Returns the time that the test has let pass.
+    pub fn advanced(&self) -> Duration {
+        Duration::from_millis(self.added())
+    }
+
     /// Returns the time for holders of leases.
     pub fn holders_now(&self) -> Instant {
         Instant::now() + *self.holders_ahead.borrow()
@@ -79,7 +91,12 @@ impl TestClock {
 
 impl Clock for TestClock {
     fn now(&self) -> Timestamp {
-        OsClock.now().plus(Millis::new(self.added()))
+        let right = OsClock.now().plus(Millis::new(self.added()));
+        Timestamp::new(
+            right
+                .get()
+                .saturating_add_signed(self.stepped_ms.load(Ordering::SeqCst)),
+        )
     }
 
     fn is_skipping(&self) -> bool {

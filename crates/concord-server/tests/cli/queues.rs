@@ -30,8 +30,8 @@ async fn dead_jobs_are_listed_retried_and_deleted() {
     failing.await.unwrap();
 
     let listed = ok(node, &["queue", "list"]);
-    let words: Vec<_> = listed.split_whitespace().skip(6).collect();
-    assert_eq!(words, ["mail/eu", "0", "0", "6", "0", "0"]);
+    let words: Vec<_> = listed.split_whitespace().skip(9).collect();
+    assert_eq!(words, ["mail/eu", "0", "0", "6", "0", "0", "0", "-"]);
     let dead = ok(node, &["queue", "dead", "mail/eu"]);
     assert!(dead.lines().count() == 7 && !dead.contains('\u{1b}'), "{dead}");
     let page: Value = serde_json::from_str(&ok(node, &["queue", "dead", "mail/eu", "-o", "json"])).unwrap();
@@ -50,7 +50,8 @@ async fn dead_jobs_are_listed_retried_and_deleted() {
     client.send(&Request::delete(format!("{dead}/b"))).await.unwrap();
     assert_eq!(ok(node, &["queue", "retry", "mail/eu", "c"]), "retried 1\n");
     assert_eq!(ok(node, &["queue", "delete", "mail/eu", "d"]), "deleted 1\n");
-    let misspelled = run(node, &["queue", "retry", "mial/eu", "--all"]);
+    fails(node, &["queue", "retry", "mial/eu", "--all"], 3, "not_found");
+    let misspelled = run(node, &["queue", "delete", "mial/eu", "--all"]);
     assert!(stderr(&misspelled).contains("queue list"), "{misspelled:?}");
     fails(node, &["queue", "retry", "mail/eu", "d"], 3, "not_found");
     assert_eq!(ok(node, &["queue", "retry", "mail/eu", "--all"]), "retried 2\n");
@@ -60,7 +61,96 @@ async fn dead_jobs_are_listed_retried_and_deleted() {
         .unwrap()
         .data()
         .unwrap();
-    let expected =
-        json!({"name": "mail/eu", "waiting": 4, "running": 0, "dead": 0, "workers": 0, "schedules": 0});
-    assert_eq!(served, json!({"queues": [expected]}));
+    let expected = json!({"name": "mail/eu", "waiting": 4, "due": 4, "running": 0, "dead": 0, "workers": 0, "schedules": 0});
+    for (field, value) in expected.as_object().unwrap() {
+        assert_eq!(&served["queues"][0][field], value, "{field}");
+    }
+}
+
+#[tokio::test]
+async fn jobs_schedules_and_pauses_are_steered_and_measured() {
+    let cluster = Cluster::start(1).await;
+    let (node, name) = (&cluster.nodes[0], "a\"b");
+    let queue = |words: &[&str]| ok(node, &[&["queue", words[0], name], &words[1..]].concat());
+    let answer =
+        |words: &[&str]| serde_json::from_str::<Value>(&queue(&[words, &["-o", "json"]].concat())).unwrap();
+    for command in ["pause", "resume", "jobs", "schedules"] {
+        fails(node, &["queue", command, name], 3, "not_found");
+    }
+    assert_eq!(queue(&["add", r#"{"to":"\u001b[2J"}"#, "--id", "x"]), "added x\n");
+    assert!(queue(&["add", "1", "--id", "x"]).starts_with("unchanged"));
+    assert!(!queue(&["show", "x"]).contains('\u{1b}'));
+    assert_eq!(
+        queue(&["add", "2", "--id", "x", "--after", "1h", "--replace"]),
+        "replaced x\n"
+    );
+    assert!(!run(node, &["queue", "add", name, "{"]).status.success());
+
+    let (client, path) = (node.client(), "/api/v1/queues/a%22b");
+    let send = async |request: Request| {
+        client
+            .send(&request)
+            .await
+            .map(|answer| answer.data::<Value>().unwrap())
+    };
+    let add = || Request::post(format!("{path}/jobs"));
+    let added = send(add().json(&json!({"value": u64::MAX, "id": "y/1"}))).await;
+    assert_eq!(
+        added.unwrap(),
+        json!({"id": "y/1", "is_new": true, "is_replaced": false})
+    );
+    let shown = send(Request::get(format!("{path}/jobs/y%2F1"))).await.unwrap();
+    assert_eq!(
+        (&shown["value"], &shown["state"]),
+        (&json!(u64::MAX), &json!("waiting"))
+    );
+    assert_eq!(answer(&["show", "y/1"]), shown);
+    let listed = send(Request::get(format!("{path}/jobs"))).await.unwrap();
+    assert_eq!(
+        (&listed["jobs"][1]["value"], answer(&["jobs"])),
+        (&json!(2), listed.clone())
+    );
+
+    assert_eq!(queue(&["pause"]), "paused\n");
+    assert!(ok(node, &["queue", "list"]).contains("paused"));
+    let metrics = client.send(&Request::get("/metrics")).await.unwrap();
+    let metrics = String::from_utf8_lossy(&metrics.body);
+    for series in [
+        r#"jobs{queue="a\"b",state="due"} 1"#,
+        r#"jobs{queue="a\"b",state="delayed"} 1"#,
+        r#"paused{queue="a\"b"} 1"#,
+    ] {
+        assert!(metrics.contains(&format!("concord_queue_{series}")), "{series}");
+    }
+    let resumed = send(Request::post(format!("{path}/resume"))).await.unwrap();
+    assert_eq!(resumed, json!({"is_paused": false, "has_changed": true}));
+
+    let db = Concord::connect([node.http.to_string()]).unwrap();
+    for schedule in ["s", "t"] {
+        let nightly = concord_kv::Schedule::cron("30 2 * * *", "Europe/Berlin").unwrap();
+        db.queue(name)
+            .ensure_schedule(schedule, nightly, &1)
+            .await
+            .unwrap();
+    }
+    assert!(queue(&["schedules"]).contains("30 2 * * * in Europe/Berlin"));
+    assert_eq!(
+        send(Request::get(format!("{path}/schedules"))).await.unwrap(),
+        answer(&["schedules"])
+    );
+    assert_eq!(queue(&["unschedule", "s"]), "deleted\n");
+    assert_eq!(queue(&["cancel", "x"]), "cancelled a waiting job\n");
+    for target in ["schedules/t", "jobs/y%2F1"] {
+        let delete = || send(Request::delete(format!("{path}/{target}")));
+        delete().await.unwrap();
+        assert_eq!(delete().await.unwrap_err().code(), "not_found");
+    }
+    for words in [
+        ["cancel", name, "x"],
+        ["show", name, "x"],
+        ["unschedule", name, "s"],
+    ] {
+        fails(node, &[&["queue"], &words[..]].concat(), 3, "not_found");
+    }
+    assert_eq!(db.scan().count().await.unwrap().count, 0);
 }

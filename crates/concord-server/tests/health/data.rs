@@ -165,6 +165,27 @@ pub(super) async fn alarms(line: Line) -> Verified {
     line.verify(&mut scene, row).await
 }
 
+/// The promise: a job that was added is still going to run.
+pub(super) async fn queues(line: Line) -> Verified {
+    let mut scene = Scene::of(1).start(|_, _| String::new()).await;
+    scene.ok(&["queue", "add", "mail", "1", "--id", "a"]);
+    let row = Row {
+        sabotage: async |scene: &mut Scene| {
+            let db = Concord::connect([scene.node(1).http.to_string()]).unwrap();
+            let mut deaths = db.watch().prefix("@queue:mail#dead#").await.unwrap();
+            let worker = db.queue::<u32>("mail").worker().attempts(1).ttl(PATIENCE);
+            let failing = worker.run_until(async { drop(deaths.next().await) }, async |_| {
+                Err("no route".into())
+            });
+            failing.await.unwrap();
+        },
+        finding: ("warning", "the queue \"mail\" has dead jobs: 1"),
+        promise: async |scene: &mut Scene, _| scene.ok(&["queue", "show", "mail", "a"]).contains("waiting"),
+        repair: async |scene: &mut Scene| drop(scene.ok(&["queue", "retry", "mail", "a"])),
+    };
+    line.verify(&mut scene, row).await
+}
+
 /// A node in this process, whose clock can be set. The right time is an hour ahead of the machine's.
 struct WithClock {
     cluster: Option<InProcess>,
@@ -230,4 +251,61 @@ pub(super) async fn clock(line: Line) -> Verified {
         repair: async |scene: &mut WithClock| scene.restart(directory.path(), HOUR).await,
     };
     line.verify(&mut scene, row).await
+}
+
+#[tokio::test]
+async fn a_clock_that_is_ahead_is_reported_until_the_restart_of_the_runbook() {
+    let mut cluster = InProcess::start(1).await.unwrap();
+    let finding = async |db: &Concord| {
+        db.put("k", "v").await.unwrap();
+        let mut findings = db.health().await.unwrap().findings.into_iter();
+        findings.find(|found| found.check == "clock").unwrap().message
+    };
+    assert!(finding(cluster.node(0)).await.contains("agree"));
+    cluster
+        .node(0)
+        .node()
+        .unwrap()
+        .test_clock()
+        .get()
+        .unwrap()
+        .0
+        .step_wall_clock(6 * 3_600_000);
+    assert!(
+        finding(cluster.node(0))
+            .await
+            .contains("ahead of that of the cluster")
+    );
+    cluster.kill(0).await.unwrap();
+    cluster.restart(0).await.unwrap();
+    assert!(finding(cluster.node(0)).await.contains("agree"));
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_queue_that_has_stopped_is_reported() {
+    let cluster = InProcess::start(1).await.unwrap();
+    let (db, hourly) = (cluster.node(0), concord_kv::Schedule::every(HOUR).unwrap());
+    db.tenants().create("acme").await.unwrap();
+    db.queue("acme#mail").enqueue(&1).await.unwrap();
+    db.queue("reports")
+        .ensure_schedule("sales", hourly, &1)
+        .await
+        .unwrap();
+    cluster.advance(HOUR * 2).await.unwrap();
+    let findings = db.health().await.unwrap().findings.into_iter();
+    let messages = Vec::from_iter(
+        findings
+            .filter(|found| found.check == "queues")
+            .map(|found| found.message),
+    );
+    assert!(
+        messages[0].starts_with("the queue \"reports\" has a schedule that is overdue"),
+        "{messages:?}"
+    );
+    assert_eq!(
+        messages[1..],
+        ["the queue \"acme#mail\" has a job that has been due for 2h, and no worker"]
+    );
+    cluster.stop().await.unwrap();
 }

@@ -294,7 +294,8 @@ fn check_requests(world: &World) -> Result<(), String> {
         "checked: transaction",
         clients.transactions.lock().check(&ledger)?,
     );
-    trace.mark_times("checked: job", clients.jobs.lock().check(&ledger)?);
+    let clocks_jump = world.plan().faults.contains(&crate::plan::Fault::ClockJump);
+    trace.mark_times("checked: job", clients.jobs.lock().check(&ledger, clocks_jump)?);
     for limited in &world.limited {
         trace.mark_times("checked: quota used up", quotas::check(limited, &ledger)?);
         let writes = clients

@@ -1,13 +1,19 @@
 //! Commands for queues of jobs.
 
-use concord_http::json::{DeadJobsBody, QueuesBody};
-use concord_kv::jobs::DeadJob;
-use concord_kv::table::Time;
-use concord_kv::{Error, ErrorKind, Queue};
+use std::time::{Duration, SystemTime};
+
+use concord_http::json::{
+    CancelledBody, DeadJobsBody, EnqueuedBody, JobBody, JobsBody, PausedBody, QueuesBody, SchedulesBody,
+    delete_existing_schedule, existing_job, job_state, job_value,
+};
+use concord_kv::jobs::{DeadJob, JobInfo, JobState, QueueStatus, ScheduleInfo};
+use concord_kv::{Concord, Error, ErrorKind, Queue};
+use concord_query::duration;
 use serde_json::json;
 
-use crate::args::{DeadJobsArgs, QueueCommand};
+use crate::args::{AddJobArgs, DeadJobsArgs, QueueCommand};
 use crate::error::CliError;
+use crate::escape::shown;
 use crate::output::{Out, cell, moment, note};
 use crate::session::Session;
 
@@ -16,49 +22,193 @@ pub(crate) async fn run(
     Session { db, out, .. }: &mut Session,
     command: &QueueCommand,
 ) -> Result<(), CliError> {
-    let (verb, count) = match command {
+    match command {
         QueueCommand::List { prefix, .. } => {
-            let all = db.queues(prefix.as_deref().unwrap_or_default()).await?;
-            if out.is_json() {
-                return out.body(&QueuesBody::from(all));
-            }
-            let rows = all.iter().map(|one| {
-                let counts = [one.waiting, one.running, one.dead, one.workers, one.schedules];
-                [cell(&one.name)]
-                    .into_iter()
-                    .chain(counts.map(|count| count.to_string()))
-                    .collect()
-            });
-            return out.table(
-                &["QUEUE", "WAITING", "RUNNING", "DEAD", "WORKERS", "SCHEDULES"],
-                rows,
-            );
+            list(out, db.queues(prefix.as_deref().unwrap_or_default()).await?)
         }
-        QueueCommand::Dead { queue, .. } => return list_dead(out, &db.queue(queue)).await,
-        QueueCommand::Retry(args) => (
-            "retried",
-            each(&db.queue(&args.queue), args, Queue::retry_dead).await?,
-        ),
-        QueueCommand::Delete(args) => (
+        QueueCommand::Jobs { args, state, all } => {
+            list_jobs(out, &db.queue(&args.queue), job_state(state)?, *all).await
+        }
+        QueueCommand::Show(args) => show(out, &existing_job(db, &args.queue, &args.id).await?),
+        QueueCommand::Add(args) => add(out, db, args).await,
+        QueueCommand::Cancel(args) => {
+            let state = db.queue::<()>(&args.queue).cancel(&args.id).await?;
+            out.answer(
+                &CancelledBody::new(&args.id, state),
+                format!("cancelled a {} job", state.name()),
+            )
+        }
+        QueueCommand::Pause(args) => {
+            out.answer(&PausedBody::set(&db.queue(&args.queue), true).await?, "paused")
+        }
+        QueueCommand::Resume(args) => {
+            out.answer(&PausedBody::set(&db.queue(&args.queue), false).await?, "resumed")
+        }
+        QueueCommand::Schedules(args) => list_schedules(out, &db.queue(&args.queue)).await,
+        QueueCommand::Unschedule { args, name } => {
+            delete_existing_schedule(db, &args.queue, name).await?;
+            out.answer(&json!({ "name": name }), "deleted")
+        }
+        QueueCommand::Dead { queue, .. } => list_dead(out, &db.queue(queue)).await,
+        QueueCommand::Retry(args) => {
+            let queue = db.queue(&args.queue);
+            let count = each(&queue, args, Queue::retry_dead).await?;
+            if count == 0 {
+                queue.check_exists().await?;
+            }
+            counted(out, "retried", count)
+        }
+        QueueCommand::Delete(args) => counted(
+            out,
             "deleted",
             each(&db.queue(&args.queue), args, Queue::delete_dead).await?,
         ),
-    };
+    }
+}
+
+fn counted(out: &mut Out, verb: &str, count: u64) -> Result<(), CliError> {
     if count == 0 {
         note("no queue of this name has a dead job: `concord queue list` shows the queues");
     }
     out.answer(&json!({ verb: count }), format!("{verb} {count}"))
 }
 
-async fn list_dead(out: &mut Out, queue: &Queue<()>) -> Result<(), CliError> {
-    let row = |job: &DeadJob| {
-        let failed_at = job
-            .failed_at
-            .map(|time| Time::of(time).as_micros().unsigned_abs() / 1_000);
+fn time(time: Option<SystemTime>) -> String {
+    let since = time.and_then(|time| time.duration_since(SystemTime::UNIX_EPOCH).ok());
+    moment(since.and_then(|since| since.as_millis().try_into().ok()))
+}
+
+fn list(out: &mut Out, all: Vec<QueueStatus>) -> Result<(), CliError> {
+    if out.is_json() {
+        return out.body(&QueuesBody::from(all));
+    }
+    let row = |one: &QueueStatus| {
+        let counts = [
+            one.waiting,
+            one.running,
+            one.dead,
+            one.workers,
+            one.schedules,
+            one.due,
+        ];
+        let oldest = duration::format(Duration::from_secs(one.oldest_due.as_secs()));
+        let notes = [
+            one.is_paused.then(|| "paused".to_owned()),
+            (one.overdue_schedules > 0).then(|| format!("overdue schedules: {}", one.overdue_schedules)),
+        ];
+        let mut row = vec![cell(&one.name)];
+        row.extend(counts.map(|count| count.to_string()));
+        row.push(if one.due > 0 { oldest } else { "-".to_owned() });
+        row.push(Vec::from_iter(notes.into_iter().flatten()).join(", "));
+        row
+    };
+    let head = [
+        "QUEUE",
+        "WAITING",
+        "RUNNING",
+        "DEAD",
+        "WORKERS",
+        "SCHEDULES",
+        "DUE",
+        "OLDEST",
+        "NOTES",
+    ];
+    out.table(&head, all.iter().map(row))
+}
+
+async fn list_jobs(out: &mut Out, queue: &Queue<()>, state: JobState, is_all: bool) -> Result<(), CliError> {
+    queue.check_exists().await?;
+    let row = |job: &JobInfo| {
+        let error = job.error.clone().unwrap_or_default();
         vec![
             job.id.clone(),
             job.attempts.to_string(),
-            moment(failed_at),
+            time(Some(job.due)),
+            error,
+        ]
+    };
+    let (mut after, mut head) = (None, &["ID", "ATTEMPTS", "DUE", "ERROR"][..]);
+    loop {
+        let page = queue.jobs(state, after.as_deref()).await?;
+        match out.is_json() {
+            true => out.body(&JobsBody::from(&page))?,
+            false => out.table(std::mem::take(&mut head), page.jobs.iter().map(row))?,
+        }
+        match page.next {
+            Some(next) if is_all => after = Some(next),
+            Some(_) => return out.hint("there are more jobs: add --all"),
+            None => return Ok(()),
+        }
+    }
+}
+
+fn show(out: &mut Out, job: &JobInfo) -> Result<(), CliError> {
+    let body = JobBody::from(job);
+    if out.is_json() {
+        return out.body(&body);
+    }
+    let value = serde_json::to_value(&body).ok();
+    let value = value.and_then(|body| Some(body.get("value")?.to_string()));
+    let facts = [
+        ("id", job.id.clone()),
+        ("state", job.state.name().to_owned()),
+        ("attempts", job.attempts.to_string()),
+        ("due", time(Some(job.due))),
+        ("error", job.error.clone().unwrap_or_default()),
+        ("failed", time(job.failed_at)),
+        ("value", value.unwrap_or_default()),
+    ];
+    let given = facts.into_iter().filter(|(_, text)| !text.is_empty());
+    out.facts(given.map(|(name, text)| (name, shown(&text))))
+}
+
+async fn add(out: &mut Out, db: &Concord, args: &AddJobArgs) -> Result<(), CliError> {
+    let queue = db.queue(&args.queue);
+    let mut job = queue
+        .enqueue(&job_value(&args.value)?)
+        .after(args.after.unwrap_or_default());
+    if let Some(id) = &args.id {
+        job = job.id(id);
+    }
+    if args.replace {
+        job = job.replace();
+    }
+    let job = job.await?;
+    // A token may have the right to add jobs, but not to count them.
+    if queue.status().await.is_ok_and(|status| status.workers == 0) {
+        note("this queue has no worker at present: `concord queue list` shows the queues");
+    }
+    let line = match (job.is_new, job.is_replaced) {
+        (true, _) => format!("added {}", cell(&job.id)),
+        (false, true) => format!("replaced {}", cell(&job.id)),
+        (false, false) => format!("unchanged: the queue has a job {}", cell(&job.id)),
+    };
+    out.answer(&EnqueuedBody::from(job), line)
+}
+
+async fn list_schedules(out: &mut Out, queue: &Queue<()>) -> Result<(), CliError> {
+    queue.check_exists().await?;
+    let all = queue.schedules().await?;
+    if out.is_json() {
+        return out.body(&SchedulesBody::from(all.as_slice()));
+    }
+    let row = |one: &ScheduleInfo| {
+        let next = time(Some(one.next)) + if one.is_overdue { " (overdue)" } else { "" };
+        let rule = one
+            .schedule
+            .as_ref()
+            .map_or_else(|| "unreadable".to_owned(), ToString::to_string);
+        vec![one.name.clone(), next, rule]
+    };
+    out.table(&["NAME", "NEXT", "RULE"], all.iter().map(row))
+}
+
+async fn list_dead(out: &mut Out, queue: &Queue<()>) -> Result<(), CliError> {
+    let row = |job: &DeadJob| {
+        vec![
+            job.id.clone(),
+            job.attempts.to_string(),
+            time(job.failed_at),
             job.error.clone(),
         ]
     };

@@ -74,6 +74,11 @@ async fn a_job_that_kills_its_voters_dies_before_it_ends_the_quorum() {
         queue.enqueue(&false).await.unwrap();
         assert!(!runs.recv().await.unwrap().1);
         until(&queue, counts).await;
+        while let [waiting] = &queue.jobs(JobState::Waiting, None).await.unwrap().jobs[..]
+            && !waiting.error.as_ref().unwrap().contains("loss of another voter")
+        {
+            looks.tick().await;
+        }
         cluster.restart(killed).await.unwrap();
         start(&cluster, killed);
     }
@@ -155,4 +160,113 @@ async fn a_rollback_brings_a_finished_job_back() {
     cluster.advance(Duration::from_secs(30)).await.unwrap();
     assert_eq!(puppet.next().await.0.value, 1);
     cluster.stop().await.unwrap();
+}
+
+/// The loss of its lease is a crash for a worker.
+#[tokio::test]
+async fn only_the_job_that_crashes_its_worker_dies() {
+    let db = open().await;
+    let queue = db.queue::<u32>("q");
+    let crash = async || {
+        let lease = db.leases().await.unwrap().data[0].0.id;
+        db.lease_revoke(lease).await.unwrap();
+    };
+    for number in 0..6 {
+        queue.enqueue(&number).await.unwrap();
+    }
+    let mut puppet = Puppet::start(
+        worker(&queue)
+            .backoff(Duration::ZERO, Duration::ZERO)
+            .risk_quorum(),
+    );
+    let mut orders = Vec::new();
+    while orders.len() < 6 {
+        orders.push(puppet.next().await.1);
+    }
+    crash().await;
+    // Five innocent jobs run once more, and the guilty one twice.
+    for left in (0..7).rev() {
+        let (suspect, order) = puppet.next().await;
+        // A new job passes the other suspects.
+        queue.enqueue(&9).await.unwrap();
+        let (fresh, _order) = puppet.next().await;
+        assert_eq!(fresh.value, 9, "{left}");
+        fresh.complete(async |_| Ok(())).await.unwrap();
+        assert_eq!(queue.status().await.unwrap().running, 1);
+        if suspect.value == 0 {
+            orders.push(order);
+            crash().await;
+        }
+    }
+    until(&queue, [0, 0, 1]).await;
+    let dead = queue.dead_jobs(None).await.unwrap().jobs.remove(0);
+    assert_eq!(dead.value.unwrap().bytes()[..], [0]);
+    db.shutdown().await.unwrap();
+}
+
+/// Without a quorum, the reads of the closure and the commit fail, and write nothing.
+#[tokio::test]
+async fn a_completion_outlasts_an_outage() {
+    let mut cluster = cluster(2).await;
+    let db = cluster.node(0).clone();
+    let hasty = Concord::from(
+        db.node()
+            .unwrap()
+            .clone()
+            .with_timeout(Duration::from_millis(200)),
+    );
+    let (queue, receipts) = (db.queue::<u32>("q"), db.table::<u64>("receipt:"));
+    queue.enqueue(&1).await.unwrap();
+    let mut puppet = Puppet::start(worker(&hasty.queue::<u32>("q")).attempts(1));
+    let (job, _order) = puppet.next().await;
+    cluster.kill(1).await.unwrap();
+    let outage = async {
+        for _ in 0..3 {
+            assert!(hasty.get("probe").await.is_err());
+        }
+        cluster.restart(1).await.unwrap();
+    };
+    let completing = job.complete(async |tx| {
+        let before = tx.get(&receipts, "r").await?.unwrap_or(0);
+        Ok(tx.put(&receipts, "r", &(before + 1))?)
+    });
+    tokio::join!(completing, outage).0.unwrap();
+    assert_eq!(receipts.get("r").await.unwrap().unwrap().value, 1);
+    until(&queue, [0, 0, 0]).await;
+    cluster.stop().await.unwrap();
+}
+
+/// The job blocks the only thread of its runtime for twice the TTL of its worker.
+#[tokio::test]
+async fn a_job_that_blocks_its_runtime_keeps_its_claim() {
+    use crate::blocking::Wait as _;
+    let ttl = Duration::from_secs(2);
+    let directory = tempfile::tempdir().unwrap();
+    let config = || {
+        crate::Config::at(directory.path())
+            .shared()
+            .request_timeout(PATIENCE)
+    };
+    let owner = Concord::open(config().own_thread()).await.unwrap();
+    let guest = Concord::open(config()).await.unwrap();
+    let block = async |db: &Concord, name| {
+        let (queue, owner) = (db.queue::<u32>(name), owner.clone());
+        queue.enqueue(&1).await.unwrap();
+        let (sender, mut results) = mpsc::unbounded_channel();
+        let worker = tokio::spawn(queue.worker().ttl(ttl).run(async move |job| {
+            let waiting = std::thread::spawn(move || {
+                let mut expired = owner.watch().key("timer").wait().unwrap();
+                owner.put("timer", "").ttl(ttl * 2).wait().unwrap();
+                (0..2).for_each(|_| drop(expired.next().wait()));
+            });
+            waiting.join().unwrap();
+            Ok(sender.send((job.attempt, job.complete(async |_| Ok(())).await.is_ok()))?)
+        }));
+        assert_eq!(results.recv().await, Some((1, true)), "{name}");
+        worker.abort();
+    };
+    block(&owner, "owner").await;
+    block(&guest, "guest").await;
+    guest.shutdown().await.unwrap();
+    owner.shutdown().await.unwrap();
 }

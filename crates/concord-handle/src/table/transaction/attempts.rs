@@ -42,8 +42,10 @@ pub(crate) struct Holder<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct Completion<'a> {
     pub(crate) job: &'a Key,
-    /// While this key exists, no other client deletes that of the holder.
+    /// While this key exists, no other client deletes that of the holder, unless it writes `stopped`.
     pub(crate) worker: &'a Key,
+    /// The key that a cancellation leaves until the attempt has ended.
+    pub(crate) stopped: &'a Key,
     /// Set before other code of this process deletes it.
     pub(crate) has_ended: &'a AtomicBool,
 }
@@ -84,6 +86,7 @@ impl<'a> Attempts<'a> {
             let cluster = self.concord.cluster_changes();
             let value = match Reservation::scope(self.reservation.as_ref(), attempt(&tx)).await {
                 _ if tx.state.lock().is_compacted => None,
+                _ if tx.state.lock().is_outdated => None,
                 // The revisions of another cluster mean other data.
                 _ if self.concord.cluster_changes() != cluster => None,
                 result => Some(result?),
@@ -134,8 +137,8 @@ impl<'a> Attempts<'a> {
                 match self.holder.as_ref().and_then(|holder| holder.completion) {
                     Some(completion) => Box::pin(self.resolve(tx, completion))
                         .await
-                        .map(Some)
-                        .ok_or(error),
+                        .ok_or(error)?
+                        .map(Some),
                     None => Err(error),
                 }
             }
@@ -144,16 +147,16 @@ impl<'a> Attempts<'a> {
     }
 
     /// Repeats a commit whose outcome is unknown. Both delete the key of the holder, so at most one is applied. Returns a
-    /// revision that includes the commit, or `None` if the outcome stays unknown.
-    async fn resolve(&self, tx: &Tx, completion: Completion<'_>) -> Option<Revision> {
-        loop {
+    /// revision that includes the commit, an error if none was applied, or `None` if the outcome stays unknown.
+    async fn resolve(&self, tx: &Tx, completion: Completion<'_>) -> Option<Result<Revision, Error>> {
+        let lost = loop {
             match self.write(tx).await {
                 // After a conflict, the first request could still arrive when its compares hold again.
-                Ok(revision) => return revision,
+                Ok(revision) => return revision.map(Ok),
                 Err(error)
                     if error.kind() == ErrorKind::ConditionFailed && error.number("token").is_some() =>
                 {
-                    break;
+                    break error;
                 }
                 Err(error) => self
                     .concord
@@ -161,10 +164,15 @@ impl<'a> Attempts<'a> {
                     .await
                     .ok()?,
             }
-        }
-        let read = || self.concord.get(completion.worker.clone()).strong().into_future();
+        };
+        let keys = [completion.worker, completion.stopped];
+        let read = || self.concord.get_many(keys).strong().into_future();
         let found = self.concord.patiently(read).await.ok()?;
-        (found.data.is_some() && !completion.has_ended.load(Ordering::SeqCst)).then_some(found.revision)
+        match found.data.as_slice() {
+            [_, Some(_)] => Some(Err(lost)),
+            [Some(_), None] if !completion.has_ended.load(Ordering::SeqCst) => Some(Ok(found.revision)),
+            _ => None,
+        }
     }
 
     async fn write(&self, tx: &Tx) -> Result<Option<Revision>, Error> {

@@ -33,6 +33,8 @@ pub(super) struct State {
     pub(super) writes: BTreeMap<Key, Write>,
     /// Whether a read has failed because the revision was compacted. The attempt is then repeated.
     pub(super) is_compacted: bool,
+    /// Whether the closure has found that a row has changed since that revision. The attempt is then repeated too.
+    pub(super) is_outdated: bool,
     /// An exceeded limit, or an add that is impossible. The attempt fails even if the closure ignores this error.
     failure: Option<Error>,
 }

@@ -2,8 +2,10 @@
 
 mod backups;
 mod checks;
+mod clock;
 mod encryption;
 mod epoch;
+mod queues;
 mod recovery;
 mod replication;
 mod resources;
@@ -30,6 +32,7 @@ use futures::FutureExt as _;
 use futures::future::join_all;
 use tokio::time::Instant;
 
+pub(super) use self::checks::is_older;
 use self::recovery::Recovery;
 pub(super) use self::recovery::recovery;
 pub(super) use self::routine::spawn;
@@ -37,6 +40,7 @@ use self::topology::OtherCluster;
 pub(super) use self::topology::other_clusters;
 pub(super) use self::trials::{Occasion, trials};
 use self::trials::{TRIALS_TIMEOUT, Trials};
+use super::clock::Clocks;
 use super::{Question, ask, comparison, with_own};
 use crate::backups::archive::Past;
 use crate::error::Error;
@@ -174,6 +178,7 @@ struct Answers {
     vitals: Result<Vitals, InquiryError>,
     recovery: Option<Recovery>,
     other_clusters: Option<Vec<OtherCluster>>,
+    clocks: Option<Clocks>,
 }
 
 /// Asks for the trials first, so that the figures include what they have found.
@@ -187,10 +192,11 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
     )
     .await;
     let left = ANSWER_TIMEOUT.saturating_sub(began.elapsed()).max(TRAVEL_TIMEOUT);
-    let (vitals, recovery, other_clusters) = futures::join!(
+    let (vitals, recovery, other_clusters, clocks) = futures::join!(
         ask(node, member, &Question::Vitals, left),
         ask(node, member, &Question::Recovery, left),
         ask(node, member, &Question::OtherClusters, left),
+        ask(node, member, &Question::Clocks, left),
     );
     Answers {
         vitals: match (vitals, &trials) {
@@ -201,6 +207,7 @@ async fn ask_member(node: &LocalNode, member: &MemberStatus, occasion: Occasion)
         trials,
         recovery: recovery.ok(),
         other_clusters: other_clusters.ok(),
+        clocks: clocks.ok(),
     }
 }
 
@@ -239,6 +246,8 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         trials: Vec::new(),
         recoveries: Vec::new(),
         other_clusters: Vec::new(),
+        clocks: Vec::new(),
+        queues: None,
     };
     for (member, answers) in members.into_iter().zip(answers) {
         cluster
@@ -247,9 +256,13 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         cluster
             .recoveries
             .extend(answers.recovery.map(|recovery| (member.clone(), recovery)));
+        cluster
+            .clocks
+            .extend(answers.clocks.map(|clocks| (member.clone(), clocks)));
         cluster.trials.push((member.clone(), answers.trials));
         cluster.members.push((member, answers.vitals));
     }
+    cluster.queues = queues::look(node, &cluster).await;
     let findings = cluster.findings();
     let health = Health {
         level: findings

@@ -13,6 +13,11 @@ impl Service {
         self.authorizer.present(view)
     }
 
+    /// Returns the wall clock of this node.
+    pub fn wall_clock(&self) -> Timestamp {
+        self.authorizer.wall_clock()
+    }
+
     fn clock_ahead_ms(&self) -> i64 {
         let view = &self.views.load().view;
         let (present, wall) = (self.authorizer.present(view), self.authorizer.wall_clock());

@@ -29,6 +29,7 @@ fn body_of(route: &str) -> &'static str {
         "put /api/v1/elections/{name}" => r#"{"lease":1,"value":"v"}"#,
         "post /api/v1/elections/{name}" => r#"{"value":"v"}"#,
         "put /api/v1/services/{service}/instances/{instance}" => r#"{"value":"v"}"#,
+        "post /api/v1/queues/{name}/jobs" => r#"{"value":1}"#,
         "post /api/v1/subscriptions" => r#"{"name":"s"}"#,
         "post /api/v1/subscriptions/{name}/ack" => r#"{"revision":1}"#,
         "post /api/v1/cluster/members" => r#"{"address":"127.0.0.1:1"}"#,

@@ -480,6 +480,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "a lock without a fencing token",
     ),
     mutant(
+        "job-is-due-by-the-clock-of-its-worker",
+        "a worker judges due times by the wall clock of its own machine",
+        "Concord 0.6, on remote handles",
+    ),
+    mutant(
+        "cancel-leaves-the-claim",
+        "the cancellation of a running job leaves its worker the right to complete it",
+        "a cancellation that only signals the worker",
+    ),
+    mutant(
         "transaction-ignores-index-phantoms",
         "a closure commits although a lookup that it has made has a new match",
         "phantoms in an index without predicate locks",

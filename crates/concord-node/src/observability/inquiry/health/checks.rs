@@ -11,9 +11,10 @@ use concord_raft::MemberStatus;
 use concord_raft::inquiry::InquiryError;
 
 use super::HealthLevel::{self, Warning};
-use super::{HealthFinding, OtherCluster, Recovery, Trials, Vitals};
+use super::{Clocks, HealthFinding, OtherCluster, Recovery, Trials, Vitals};
 use crate::lifecycle::local::comparisons::Comparison;
 use crate::observability::inquiry::UNKNOWN_QUESTION;
+use crate::observability::metrics::Queues;
 
 /// How many members a finding names as not checked.
 const UNCHECKED_NAMED_MAX: usize = 8;
@@ -47,6 +48,9 @@ pub(super) struct Cluster {
     pub(super) indexes: Option<Vec<IndexStatus>>,
     /// Whether the caller may see their names.
     pub(super) names_indexes: bool,
+    pub(super) clocks: Vec<(MemberStatus, Clocks)>,
+    /// `None`: the node that asks has no data at present.
+    pub(super) queues: Option<Queues>,
 }
 
 /// The results of one check.
@@ -151,12 +155,13 @@ enum Answer {
     Trials,
     Recovery,
     OtherClusters,
+    Clocks,
 }
 
 type Evaluate = fn(&Cluster, &mut Check);
 
 /// Each check has a sabotage in the test `health` of `concord-server`, and a row in `docs/operations/health.md`.
-const CHECKS: [(&str, &[Answer], Evaluate); 21] = [
+const CHECKS: [(&str, &[Answer], Evaluate); 22] = [
     ("quorum", &[], Cluster::quorum),
     ("clusters", &[Answer::OtherClusters], Cluster::clusters),
     ("members", &[], Cluster::members),
@@ -172,6 +177,7 @@ const CHECKS: [(&str, &[Answer], Evaluate); 21] = [
     ("memory", &[Answer::Vitals], Cluster::memory),
     ("store", &[], Cluster::store),
     ("indexes", &[], Cluster::indexes),
+    ("queues", &[], Cluster::queues),
     ("alarms", &[Answer::Vitals, Answer::Trials], Cluster::alarms),
     ("disk", &[Answer::Vitals], Cluster::disk),
     ("files", &[Answer::Vitals, Answer::Trials], Cluster::files),
@@ -186,7 +192,7 @@ const CHECKS: [(&str, &[Answer], Evaluate); 21] = [
         &[Answer::Vitals, Answer::Trials, Answer::Recovery],
         Cluster::archive,
     ),
-    ("clock", &[Answer::Recovery], Cluster::clock),
+    ("clock", &[Answer::Recovery, Answer::Clocks], Cluster::clock),
     ("audit", &[Answer::Vitals, Answer::Trials], Cluster::audit),
     ("secret", &[Answer::Vitals], Cluster::secret),
     (
@@ -237,6 +243,7 @@ impl Cluster {
             Answer::Vitals => self.answered().any(|(member, _)| member.node_id == id),
             Answer::Trials => self.trials_of(id).is_some(),
             Answer::Recovery => self.recoveries.iter().any(|(member, _)| member.node_id == id),
+            Answer::Clocks => self.clocks.iter().any(|(member, _)| member.node_id == id),
             Answer::OtherClusters => self.other_clusters.iter().any(|(member, _)| *member == id),
         };
         let lacks =
@@ -268,7 +275,7 @@ impl Cluster {
 }
 
 /// Returns whether a member has not answered because its release does not know the question.
-pub(super) fn is_older(error: &InquiryError) -> bool {
+pub(in crate::observability::inquiry) fn is_older(error: &InquiryError) -> bool {
     match error {
         InquiryError::Older => true,
         InquiryError::Refused(reason) => reason.contains(UNKNOWN_QUESTION),

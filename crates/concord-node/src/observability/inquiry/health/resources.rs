@@ -1,18 +1,17 @@
-//! The checks of what the data needs: `memory`, `store`, `disk`, `files`, `indexes`, `alarms` and `clock`.
+//! The checks of what the data needs: `memory`, `store`, `disk`, `files`, `indexes` and `alarms`.
 
 use std::collections::BTreeSet;
 
 use concord_core::index::{IndexProgress, IndexStatus};
 
 use super::HealthLevel::{Degraded, Warning};
-use super::checks::{Check, Cluster, length};
+use super::checks::{Check, Cluster};
 
 /// The share of the memory, or of the limit of the store, above which a warning is due.
 const WARNING_PERCENT: u64 = 80;
 const MEMORY_DEGRADED_PERCENT: u64 = 90;
 /// The free space that a disk should have in addition to two snapshots.
 const DISK_RESERVE_BYTES: u64 = 500_000_000;
-const CLOCK_AHEAD_MS_MAX: u64 = 60_000;
 /// How many failed indexes get a finding of their own.
 const INDEXES_NAMED_MAX: usize = 16;
 
@@ -191,21 +190,6 @@ impl Cluster {
         if !ports.is_empty() {
             check.or_ok("no alarm of etcd is raised".to_owned());
         }
-    }
-
-    pub(super) fn clock(&self, check: &mut Check) {
-        for (member, recovery) in &self.recoveries {
-            if recovery.clock_ahead_ms > CLOCK_AHEAD_MS_MAX {
-                let message = format!(
-                    "has a clock that is {} behind that of the cluster",
-                    length(recovery.clock_ahead_ms)
-                );
-                let advice = "correct the clocks of all nodes. The cluster's clock never goes back: until they agree, \
-                              restore and undo by revision, not by time";
-                check.add_of(member, Warning, &message, advice);
-            }
-        }
-        check.or_ok("no clock is more than a minute behind that of the cluster".to_owned());
     }
 }
 

@@ -40,6 +40,8 @@ fn healthy() -> Cluster {
         trials: (1..=4).map(|id| (member(id).0, Ok(trials.clone()))).collect(),
         indexes: Some(Vec::new()),
         names_indexes: true,
+        clocks: (1..=4).map(|id| (member(id).0, Clocks::default())).collect(),
+        queues: Some(crate::metrics::Queues::default()),
         comparison: Some(compared([7; 4])),
         recoveries: (1..=4).map(|id| (member(id).0, Recovery::default())).collect(),
         other_clusters: (1..=4).map(|id| (NodeId::new(id), Vec::new())).collect(),
@@ -264,6 +266,28 @@ fn an_archive_stands_in_for_backups_only_while_it_is_proven() {
             cluster.recoveries[0].1 = recovery;
         });
         assert_eq!(found, expected);
+    }
+}
+
+#[test]
+fn a_clock_that_is_off_in_either_direction_is_named() {
+    let hours = |count: u64| concord_core::ids::Timestamp::new(count * HOUR_MS);
+    // The wall clocks of the nodes, of which the first one leads. The cluster's clock shows 5.
+    for (walls, named) in [
+        ([5, 5, 5, 5], &[][..]),
+        ([5, 6, 5, 4], &[2, 4]),
+        ([6, 6, 6, 6], &[1]),
+        ([6, 5, 5, 5], &[1, 2, 3, 4]),
+    ] {
+        let found = problems(|cluster| {
+            for ((_, clocks), wall) in cluster.clocks.iter_mut().zip(walls) {
+                (clocks.wall, clocks.cluster) = (hours(wall), hours(5));
+            }
+        });
+        assert_eq!(
+            found,
+            Vec::from_iter(named.iter().map(|id| ("clock", Warning, *id)))
+        );
     }
 }
 

@@ -199,7 +199,8 @@ impl Client {
         let (_, bytes) = calls().find(|(known, _)| *known == name).unwrap();
         let answer = answer_call(self.local.node().unwrap().clone(), bytes.into()).await;
         // An index of the log also counts the entries that only advance the clock.
-        shown(&answer.map(|answer| (name != "write_position").then_some(answer.first)))
+        let follows_clock = ["write_position", "wall_clock"].contains(&name);
+        shown(&answer.map(|answer| (!follows_clock).then_some(answer.first)))
     }
 
     async fn call(&self, name: &str, probe: &Probe) -> Answer {
@@ -226,6 +227,7 @@ impl Client {
             }
             "lease" => shown(&db.lease_info(LeaseId::new(self.lease)).await),
             "leases" => shown(&db.leases().await),
+            "locate_job" => shown(&db.queue::<()>(probe.name).get(&self.lease.to_string()).await),
             "whoami" => shown(&db.whoami().await),
             "can_i" => shown(&db.can_i(Permission::Read, key).await),
             "tenant_report" => shown(&db.tenants().report("a").await),

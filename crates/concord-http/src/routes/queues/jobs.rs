@@ -1,0 +1,270 @@
+//! Requests for the jobs of a queue: list, show, add and cancel.
+
+use concord_api::ValueBody;
+use concord_kv::jobs::{Enqueued, JobInfo, JobPage, JobState};
+use concord_kv::{Concord, Error, ErrorKind};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use utoipa::{IntoParams, ToSchema};
+
+use super::millis;
+use crate::extract::app::App;
+use crate::extract::body::{Json, length};
+use crate::extract::condition::NoConditions;
+use crate::extract::idempotency::{Bare, IdempotencyHeader};
+use crate::extract::params::{NoQuery, Query};
+use crate::respond::answer::{Ok as Success, unversioned};
+use crate::respond::error::{ApiError, ApiResult};
+use crate::routes::docs::{ReadRefusals, WriteRefusals};
+use crate::routes::hold::{PathInstance, PathName};
+
+/// A job in its queue.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct JobBody<'a> {
+    /// The id of the job.
+    id: &'a str,
+    /// `waiting`, `running` or `dead`.
+    state: &'static str,
+    /// The value of the job. Null also if it was deleted by hand.
+    #[schema(value_type = Value)]
+    value: Option<ValueBody<'a>>,
+    /// The number of attempts, with one that is running.
+    attempts: u32,
+    /// When a waiting job is due next, in milliseconds since 1970. For another job, when it was first due.
+    due: u64,
+    /// Why the last failed attempt has failed.
+    error: Option<&'a str>,
+    /// When it has failed, in milliseconds since 1970. Null also if the store was full.
+    failed_at: Option<u64>,
+}
+
+impl<'a> From<&'a JobInfo> for JobBody<'a> {
+    fn from(job: &'a JobInfo) -> Self {
+        Self {
+            id: &job.id,
+            state: job.state.name(),
+            value: job.value.as_ref().map(ValueBody::new),
+            attempts: job.attempts,
+            due: millis(job.due),
+            error: job.error.as_deref(),
+            failed_at: job.failed_at.map(millis),
+        }
+    }
+}
+
+/// One page of jobs.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct JobsBody<'a> {
+    /// Up to 100 jobs. Waiting jobs without a delay come first, and then the others by their due times.
+    jobs: Vec<JobBody<'a>>,
+    /// The value of `after` for the next page. Null after the last page.
+    next: Option<&'a str>,
+}
+
+impl<'a> From<&'a JobPage> for JobsBody<'a> {
+    fn from(page: &'a JobPage) -> Self {
+        Self {
+            jobs: page.jobs.iter().map(JobBody::from).collect(),
+            next: page.next.as_deref(),
+        }
+    }
+}
+
+/// The state of the listed jobs, and the start of a page.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[serde(deny_unknown_fields, default)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct JobsParams {
+    /// `waiting` (the default), `running` or `dead`.
+    state: Option<String>,
+    /// The `next` of the previous page.
+    after: Option<String>,
+}
+
+/// Reads the name of a state.
+///
+/// # Errors
+///
+/// `invalid_request` for any other text.
+pub fn job_state(name: &str) -> Result<JobState, Error> {
+    let mut states = [JobState::Waiting, JobState::Running, JobState::Dead].into_iter();
+    let state = states.find(|state| state.name() == name);
+    state.ok_or_else(|| Error::invalid_request("the state of a job is waiting, running or dead"))
+}
+
+/// Returns a job.
+///
+/// # Errors
+///
+/// `not_found` if the queue does not have it; otherwise those of a read.
+pub async fn existing_job(db: &Concord, queue: &str, id: &str) -> Result<JobInfo, Error> {
+    let job = db.queue::<()>(queue).get(id).await?;
+    job.ok_or_else(|| {
+        Error::new(
+            ErrorKind::NotFound,
+            format!("the queue {queue} has no job {id:?}"),
+        )
+    })
+}
+
+/// Lists the jobs of a queue that are in one state.
+#[utoipa::path(
+    get, path = "/api/v1/queues/{name}/jobs", tag = "queues",
+    params(("name" = String, Path, description = "The queue, percent-encoded"), JobsParams),
+    responses((status = 200, description = "One page", body = Success<JobsBody>), ReadRefusals))]
+pub(crate) async fn list_jobs(
+    app: App,
+    PathName(name): PathName,
+    Query(params, ..): Query<JobsParams>,
+) -> ApiResult {
+    let state = params.state.as_deref().map_or(Ok(JobState::Waiting), job_state)?;
+    let page = app
+        .concord
+        .queue::<()>(name)
+        .jobs(state, params.after.as_deref())
+        .await?;
+    unversioned(JobsBody::from(&page))
+}
+
+/// Shows a job. One that is complete or cancelled is not found.
+#[utoipa::path(
+    get, path = "/api/v1/queues/{name}/jobs/{id}", tag = "queues",
+    params(
+        ("name" = String, Path, description = "The queue, percent-encoded"),
+        ("id" = String, Path, description = "The job, percent-encoded")),
+    responses((status = 200, description = "The job", body = Success<JobBody>), ReadRefusals))]
+pub(crate) async fn show_job(
+    app: App,
+    PathName(name): PathName,
+    PathInstance(id): PathInstance,
+    _: NoQuery,
+) -> ApiResult {
+    unversioned(JobBody::from(&existing_job(&app.concord, &name, &id).await?))
+}
+
+/// A job to add.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewJobBody {
+    /// The value of the job: any JSON.
+    #[schema(value_type = Value)]
+    value: Box<RawValue>,
+    /// The id, of 1 to 255 bytes. Nothing is added while a job has it, so it makes a retry safe. Without it, the id is
+    /// random.
+    #[serde(default)]
+    id: Option<String>,
+    /// The delay: seconds, or a duration such as `"1h30m"`. Without it, the job is due at once.
+    #[serde(default)]
+    #[schema(value_type = Option<Value>)]
+    after: Option<Box<RawValue>>,
+    /// Replace a waiting job with this id.
+    #[serde(default)]
+    replace: bool,
+}
+
+/// The result of adding a job.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct EnqueuedBody {
+    /// The id of the job.
+    id: String,
+    /// False if the queue already had a job with this id.
+    is_new: bool,
+    /// Whether that job was waiting, and is replaced.
+    is_replaced: bool,
+}
+
+impl From<Enqueued> for EnqueuedBody {
+    fn from(job: Enqueued) -> Self {
+        Self {
+            id: job.id,
+            is_new: job.is_new,
+            is_replaced: job.is_replaced,
+        }
+    }
+}
+
+/// Reads the JSON of a job by the rules for documents.
+///
+/// # Errors
+///
+/// `invalid_value` if no document can hold it.
+pub fn job_value(json: &str) -> Result<serde_json::Value, Error> {
+    use concord_kv::ToDoc as _;
+    let invalid = |error| {
+        Error::new(
+            ErrorKind::InvalidValue,
+            format!("the job is not valid JSON: {error}"),
+        )
+    };
+    let document = concord_kv::document::document_from_json(json).map_err(invalid)?;
+    Ok(concord_kv::Value::document(&document)?.parse()?)
+}
+
+/// Adds a job to a queue.
+#[utoipa::path(
+    post, path = "/api/v1/queues/{name}/jobs", tag = "queues",
+    params(("name" = String, Path, description = "The queue, percent-encoded")),
+    request_body = NewJobBody,
+    responses((status = 200, description = "The queue has a job with this id", body = Success<EnqueuedBody>), WriteRefusals))]
+pub(crate) async fn add_job(
+    app: App,
+    PathName(name): PathName,
+    _: NoQuery,
+    _: NoConditions,
+    idempotency: IdempotencyHeader,
+    Json(body): Json<NewJobBody>,
+) -> ApiResult {
+    if idempotency.0.is_some() && body.id.is_none() {
+        let message = "an idempotency key does not make this request safe to repeat";
+        return Err(ApiError::invalid_request(message).advice("give the job an id"));
+    }
+    let queue = app.concord.queue(name);
+    let mut job = queue.enqueue(&job_value(body.value.get())?);
+    if let Some(id) = body.id {
+        job = job.id(id);
+    }
+    if let Some(after) = body.after {
+        job = job.after(length("after", &after)?);
+    }
+    if body.replace {
+        job = job.replace();
+    }
+    unversioned(EnqueuedBody::from(job.await?))
+}
+
+/// A job that is cancelled.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct CancelledBody<'a> {
+    /// The id of the job.
+    id: &'a str,
+    /// The state that it had.
+    state: &'static str,
+}
+
+impl<'a> CancelledBody<'a> {
+    /// Returns the answer for a job that had this state.
+    pub const fn new(id: &'a str, state: JobState) -> Self {
+        Self {
+            id,
+            state: state.name(),
+        }
+    }
+}
+
+/// Cancels a job in any state. A running job can no longer complete.
+#[utoipa::path(
+    delete, path = "/api/v1/queues/{name}/jobs/{id}", tag = "queues",
+    params(
+        ("name" = String, Path, description = "The queue, percent-encoded"),
+        ("id" = String, Path, description = "The job, percent-encoded")),
+    responses((status = 200, description = "The job is deleted", body = Success<CancelledBody>), WriteRefusals))]
+pub(crate) async fn cancel_job(
+    app: App,
+    PathName(name): PathName,
+    PathInstance(id): PathInstance,
+    _: NoQuery,
+    _: Bare,
+) -> ApiResult {
+    let state = app.concord.queue::<()>(name).cancel(&id).await?;
+    unversioned(CancelledBody::new(&id, state))
+}
