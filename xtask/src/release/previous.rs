@@ -5,8 +5,8 @@ use std::process::Command;
 
 use crate::{Failure, shell};
 
-/// The commit of the last release, 0.5.0.
-const COMMIT: &str = "3d5da57c0612bb227896b32856da812ccbb62a75";
+/// The commit of the last release, 0.6.0.
+const COMMIT: &str = "05686ac0faa5897260d0311c7d339076c1d7be40";
 
 /// Builds that commit without optimization, in a directory of its own, and returns the path of `concord`.
 pub(super) fn build() -> Result<PathBuf, Failure> {
