@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use concord_auth::HiddenText as Secret;
 
+use crate::chain::Keys;
 use crate::limits;
 
 /// When audit lines are synced to disk.
@@ -57,6 +58,9 @@ pub struct AuditConfig {
     /// The secret that seals the lines. Changes by anyone without the secret are then detectable. At least 16
     /// bytes.
     pub secret: Option<Secret>,
+    /// The file from which the secret was read. A command that stands in for the program reads it too.
+    #[doc(hidden)]
+    pub secret_file: Option<PathBuf>,
     /// The size at which a new file begins. A new file also begins every day (UTC).
     pub rotate_bytes: u64,
     /// The number of days for which files are kept. 0: without limit.
@@ -78,11 +82,18 @@ impl AuditConfig {
             log_reads: false,
             key_mode: AuditKeyMode::Plain,
             secret: None,
+            secret_file: None,
             rotate_bytes: limits::AUDIT_ROTATE_BYTES,
             retention_days: limits::AUDIT_RETENTION_DAYS,
             retention_bytes: limits::AUDIT_RETENTION_BYTES,
             queue_lines: limits::AUDIT_QUEUE_LINES,
         }
+    }
+
+    /// Returns the id by which the files of a log name this secret.
+    #[doc(hidden)]
+    pub fn id_of_secret(secret: &Secret) -> String {
+        Keys::derive(secret.expose().as_bytes()).id().to_owned()
     }
 }
 

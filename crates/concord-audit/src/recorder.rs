@@ -16,7 +16,7 @@ use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use concord_auth::{Principal, Read};
+use concord_auth::{HiddenText, Principal, Read};
 use concord_core::error::ErrorKind;
 use concord_core::ids::{NodeId, Revision};
 use concord_core::plural::counted;
@@ -56,6 +56,8 @@ pub struct AuditOpenError {
 pub struct Recorder {
     active: Option<Arc<Active>>,
     log_reads: bool,
+    /// The directory and the secret of a log that this recorder does not write.
+    stored: Option<(PathBuf, Option<HiddenText>)>,
 }
 
 /// Records refusals that come after a request was admitted, such as the end of a watch. It does not keep the log open.
@@ -101,6 +103,7 @@ impl Recorder {
         Self {
             active: self.active.clone(),
             log_reads: self.log_reads,
+            stored: self.stored.clone(),
         }
     }
 
@@ -126,6 +129,17 @@ impl Recorder {
         Self {
             active: None,
             log_reads: false,
+            stored: None,
+        }
+    }
+
+    /// Returns a recorder that records nothing, and whose [`Recorder::files`] are those of a stopped node.
+    #[doc(hidden)]
+    pub fn only_reading(config: &AuditConfig, data_dir: &Path) -> Self {
+        let dir = config.dir.clone().unwrap_or_else(|| data_dir.join("audit"));
+        Self {
+            stored: Some((dir, config.secret.clone())),
+            ..Self::off()
         }
     }
 
@@ -176,6 +190,7 @@ impl Recorder {
             .spawn(move || writer.run())?;
         Ok(Self {
             log_reads: config.log_reads,
+            stored: None,
             active: Some(Arc::new(Active {
                 shared,
                 dir,
@@ -373,6 +388,9 @@ impl Recorder {
 
     /// Returns the files of the log. `None` if there is no audit log.
     pub fn files(&self) -> Option<LogFiles> {
+        if let Some((dir, secret)) = &self.stored {
+            return Some(LogFiles::new(dir, secret.as_slice()));
+        }
         let active = self.active.as_ref()?;
         let writer = Arc::clone(&active.shared);
         Some(LogFiles::written_by(

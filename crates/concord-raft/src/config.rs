@@ -313,6 +313,13 @@ pub struct StartRules {
     pub takeover_after: Option<Duration>,
     /// For how long the last voter tries to upload its log and to close that record. `None`: five minutes.
     pub close_timeout: Option<Duration>,
+    /// Whether the time before this start counts against leases, because none of their holders can be alive.
+    #[doc(hidden)]
+    pub counts_downtime: bool,
+    /// Whether the disk of the node keeps no write. The node then accepts none, takes no snapshot, and does not advance
+    /// the replicated clock by itself.
+    #[doc(hidden)]
+    pub only_reads: bool,
 }
 
 impl StartRules {

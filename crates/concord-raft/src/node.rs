@@ -180,7 +180,8 @@ impl<M: Machine> Node<M> {
             config.timing,
         );
         let quit = watch::Sender::new(false);
-        let (proposer, proposing) = Proposer::new(Arc::clone(&engine), &ports, quit.subscribe());
+        let (proposer, proposing) =
+            Proposer::new(Arc::clone(&engine), &ports, &formation.rules, quit.subscribe());
         let (reads, reading) = Reads::new(Arc::clone(&engine), &ports, quit.subscribe());
         let server = Arc::new(Server {
             engine: Arc::clone(&engine),
@@ -267,6 +268,10 @@ impl<M: Machine> Node<M> {
         if let Some(reason) = self.inner.lost_log() {
             return Err(ProposeError::NotServing { reason });
         }
+        if self.only_reads() {
+            let reason = "this node only reads its data directory".to_owned();
+            return Err(ProposeError::NotServing { reason });
+        }
         let needs = M::needs(&request);
         if needs > MachineVersion::BASE {
             self.inner.check_version(needs, deadline).await?;
@@ -292,6 +297,27 @@ impl<M: Machine> Node<M> {
             }
             Some(_) | None => error,
         })
+    }
+
+    /// Returns whether this node was started with [`StartRules::only_reads`](crate::config::StartRules::only_reads).
+    #[doc(hidden)]
+    pub fn only_reads(&self) -> bool {
+        self.inner.formation.rules.only_reads
+    }
+
+    /// Advances the replicated clock now, with a request that changes nothing. A node that only reads does that too.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Node::propose`].
+    #[doc(hidden)]
+    pub async fn advance_clock(&self, request: Bytes, deadline: Instant) -> Result<(), ProposeError> {
+        self.inner
+            .server
+            .proposer
+            .propose(request, deadline)
+            .await
+            .map(drop)
     }
 
     /// Returns whether the cluster has this machine version. Waits briefly if it is about to get it.

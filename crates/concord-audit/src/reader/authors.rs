@@ -169,10 +169,11 @@ impl Line {
             .find_map(text)?;
         let node = NodeId::new(self.fields.get("node")?.as_u64()?);
         let time = Timestamp::new(self.ended / 1_000);
+        let guest = || Some(format!("uid:{}", self.fields.pointer("/guest/user")?.as_u64()?));
         Some(Author::new(
             name,
             text("/operation")?,
-            text("/source"),
+            text("/source").or_else(guest),
             node,
             time,
         ))
@@ -225,7 +226,10 @@ impl Authors {
         // A request that began after another one was answered with the revision has not written it.
         let first = lines.clone().min_by_key(|line| line.ended)?;
         let mut rivals = lines.filter(|line| line.began <= first.ended);
-        let is_certain = rivals.all(|line| line.fields.get("principal") == first.fields.get("principal"));
+        let is_certain = rivals.all(|line| {
+            let is_equal = |pointer| line.fields.pointer(pointer) == first.fields.pointer(pointer);
+            is_equal("/principal") && is_equal("/guest/user")
+        });
         first.author().filter(|_| is_certain)
     }
 }

@@ -43,6 +43,7 @@ use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use crate::config::StartRules;
 use crate::consensus::interface::Consensus;
 use crate::consensus::request_queue;
 use crate::error::ErrorKind;
@@ -207,6 +208,7 @@ impl<M: Machine> Proposer<M> {
     pub(crate) fn new<C: Consensus<M>>(
         consensus: Arc<C>,
         ports: &Ports,
+        rules: &StartRules,
         stop: watch::Receiver<bool>,
     ) -> (Self, impl Future<Output = ()> + Send + use<M, C>) {
         // The queue itself is unbounded; `usage` limits its content.
@@ -218,6 +220,7 @@ impl<M: Machine> Proposer<M> {
         let task = task::Task::new(
             consensus,
             ports,
+            rules,
             queues,
             Arc::clone(&reach),
             Arc::clone(&has_new_stream),

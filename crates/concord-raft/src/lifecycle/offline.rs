@@ -18,6 +18,7 @@ mod loss;
 mod majority;
 mod new_cluster;
 mod new_epoch;
+mod overview;
 mod readonly;
 mod rebuilt;
 mod recover;
@@ -37,6 +38,8 @@ pub use doctor::{
 };
 pub use loss::{Intact, Loss, loss};
 pub(crate) use new_epoch::begin_epoch;
+#[doc(hidden)]
+pub use overview::{Overview, overview};
 pub(crate) use recover::recover_running;
 pub use recover::{Forced, Survivor, SurvivorFacts, resume_own_recovery, resume_recovery};
 pub use restore::{RestoreTarget, Restored, restore, restore_to};

@@ -50,7 +50,9 @@ pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {
     spawn_alone(Arc::clone(&inner.members).keep_voters());
     spawn_alone(Arc::clone(&inner.server.driver).run());
     spawn_alone(member_lifecycle::call_silent_members(Arc::clone(inner)));
-    spawn_alone(snapshots::run(Arc::clone(inner)));
+    if !node.only_reads() {
+        spawn_alone(snapshots::run(Arc::clone(inner)));
+    }
     spawn_alone(super::first_election::run(Arc::clone(inner)));
     spawn_alone(rollout::run(Arc::clone(inner)));
     spawn_alone(freshness::run(Arc::clone(inner)));
@@ -58,10 +60,12 @@ pub(super) async fn run<M: Machine>(node: &Node<M>, is_restart: bool) {
     spawn_alone(full_disk::run(Arc::clone(inner)));
     spawn_alone(election_timer::run(Arc::clone(inner)));
     spawn_alone(election_timer::suspend_while_led(Arc::clone(inner)));
-    spawn_alone(file_check::run(Arc::clone(inner)));
+    if !node.only_reads() {
+        spawn_alone(file_check::run(Arc::clone(inner)));
+    }
     spawn_alone(stalled_disk::run(Arc::clone(inner)));
     // Nothing but its node changes a simulated disk.
-    if inner.config.host == Host::Thread {
+    if inner.config.host == Host::Thread && !node.only_reads() {
         spawn_alone(lost_files::run(Arc::clone(inner)));
     }
     spawn_alone(supervise(Arc::clone(inner)));

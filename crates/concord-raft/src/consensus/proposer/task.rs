@@ -20,6 +20,7 @@ use super::frame;
 use super::reach::Reach;
 use super::session::{Budget, Pending, Session};
 use super::time::{LeaderTime, Mark, Moment};
+use crate::config::StartRules;
 use crate::consensus::deadline_timer::DeadlineTimer;
 use crate::consensus::interface::{AppendError, Consensus, LeaderRef, Leadership, Views};
 use crate::consensus::request_queue;
@@ -113,6 +114,8 @@ pub(super) struct Task<M: Machine, C> {
     views: Views<M::View>,
     started: Instant,
     time: LeaderTime,
+    /// Whether this node proposes entries without requests.
+    has_ticks: bool,
     request_buffer: Vec<Pending<M::Reply>>,
     forwarded_buffer: Vec<ForwardedGroup<M>>,
     last_entry_at: Instant,
@@ -145,6 +148,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     pub(super) fn new(
         consensus: Arc<C>,
         ports: &Ports,
+        rules: &StartRules,
         (requests, forwarded): Queues<M>,
         reach: Arc<Reach>,
         has_new_stream: Arc<AtomicBool>,
@@ -172,7 +176,8 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
             entries: Entries::new(),
             views,
             started: now,
-            time: LeaderTime::default(),
+            time: LeaderTime::new(rules.counts_downtime),
+            has_ticks: !rules.only_reads,
             request_buffer: Vec::new(),
             forwarded_buffer: Vec::with_capacity(TAKE_AT_ONCE),
             last_entry_at: now,
@@ -317,7 +322,7 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
 
     /// Returns when an entry without requests is due, for the replicated clock or for work of the state machine.
     fn next_tick_at(&self) -> Option<Instant> {
-        if self.entries.has_in_flight() {
+        if self.entries.has_in_flight() || !self.has_ticks {
             return None;
         }
         let soon = self.last_entry_at + TICK_INTERVAL;

@@ -31,7 +31,12 @@ impl TestNode {
         let (consensus, _) = FakeConsensus::new(log);
         let stop = watch::Sender::new(false);
         let ports = ports(Arc::clone(transport) as Arc<dyn Transport>);
-        let (proposer, task) = Proposer::new(Arc::clone(&consensus), &ports, stop.subscribe());
+        let (proposer, task) = Proposer::new(
+            Arc::clone(&consensus),
+            &ports,
+            &StartRules::default(),
+            stop.subscribe(),
+        );
         let serving = proposer.clone();
         transport.on_stream(
             id,

@@ -7,7 +7,8 @@
 //!
 //! Wall clocks can jump or be wrong, but uptime is monotonic. A change of leader or an adjusted clock therefore
 //! neither ends a lease early nor prolongs it. The replicated clock is set forward to a wall clock only after the
-//! whole cluster was stopped, when no node has measured the time. ADR 24 gives the reasons.
+//! whole cluster was stopped, when no node has measured the time. That jump extends all leases, unless none of their
+//! holders can be alive. ADR 24 gives the reasons.
 //!
 //! A new leader counts from the last entry of its predecessors, so it stamps nothing before it has applied that entry.
 
@@ -110,10 +111,20 @@ pub(super) struct LeaderTime {
     /// Whether entries report that the cluster had stopped. Each entry does so until one entry of this leader is
     /// applied.
     resumes: bool,
+    /// Whether the time before the start of this node counts against leases.
+    counts_downtime: bool,
     is_far: bool,
 }
 
 impl LeaderTime {
+    /// Returns the clock of a node that has just started.
+    pub(super) fn new(counts_downtime: bool) -> Self {
+        Self {
+            counts_downtime,
+            ..Self::default()
+        }
+    }
+
     /// Records the replicated clock. `was_led` says that a leader has advanced it until now.
     pub(super) fn observe(&mut self, shown: Mark, was_led: bool) {
         if shown.at > self.seen.at {
@@ -199,7 +210,9 @@ impl LeaderTime {
                 );
             }
             self.count_from(Mark { at: wall, uptime });
-            self.resumes = keeps_leases;
+            self.resumes = keeps_leases && !self.counts_downtime;
+            // The jump itself is no overdue entry.
+            self.latest = wall;
         }
         self.correct(uptime, wall);
         let at = self.latest.max(self.from.carried(uptime));

@@ -192,7 +192,7 @@ pub fn examine_with_keys(data_dir: &Path, disk: Arc<dyn Disk>, keys: EncryptionK
 }
 
 fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Examination) {
-    const OURS: [&str; 20] = [
+    const OURS: [&str; 23] = [
         LOCK,
         IDENTITY,
         RESTORING,
@@ -211,6 +211,9 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         "backups",
         "lost+found",
         // Of processes that share the directory.
+        "program.json",
+        "running.json",
+        "GUESTS",
         "OWNER",
         "owner.json",
         "owner.sock",

@@ -65,6 +65,28 @@ impl Node {
     }
 }
 
+/// I30: only a holder that may be alive gets the time back in which no node ran.
+#[test]
+fn the_time_off_extends_leases_unless_their_holders_have_ended() {
+    for counts_downtime in [false, true] {
+        let mut node = Node::new(NOON + HOUR);
+        node.time = LeaderTime::new(counts_downtime);
+        node.deadline = Some(Timestamp::new(NOON + 5 * SECOND));
+        node.sees(NOON, false);
+        node.leads(0);
+        assert_eq!((node.stamp(), node.resumes), (NOON + HOUR, !counts_downtime));
+        node.pass(10);
+        node.stamp();
+        assert_eq!(node.resumes, !counts_downtime);
+
+        // A pause of the running node is an outage for every holder.
+        node.time.applied();
+        node.pass(10 * SECOND);
+        node.stamp();
+        assert!(node.resumes);
+    }
+}
+
 /// Returns a node that recovers its state, follows a leader until noon, and then leads.
 fn successor(wall: u64) -> Node {
     let mut node = Node::new(wall);
