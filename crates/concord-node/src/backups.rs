@@ -7,5 +7,6 @@ pub mod backup;
 pub(crate) mod header;
 pub(crate) mod key_file;
 pub(crate) mod location;
+mod restricted;
 #[cfg(feature = "s3")]
 pub(crate) mod s3;

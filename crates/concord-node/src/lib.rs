@@ -21,12 +21,15 @@ pub mod testing;
 
 pub use backups::{archive, backup};
 pub use configuration::{certificates, config, load};
+#[doc(hidden)]
+pub use lifecycle::directory;
 pub use lifecycle::interface;
 pub use memory::{budget, room, threads};
 pub use observability::{inquiry, metrics, telemetry, trace};
 pub use requests::{authorizer, compression, not_found, rates, service, watch};
 
+pub use lifecycle::compose::open_with;
 pub use lifecycle::compose::own_thread::run as on_own_thread;
-pub use lifecycle::compose::{open, open_with};
+pub use lifecycle::directory::open;
 pub use lifecycle::local::{LocalNode, Readiness, WeakNode};
 pub use lifecycle::open_error::{OpenError, OpenErrorKind};

@@ -5,6 +5,7 @@
 
 pub(crate) mod background;
 pub(crate) mod compose;
+pub mod directory;
 pub(crate) mod first_token;
 pub mod interface;
 pub(crate) mod local;

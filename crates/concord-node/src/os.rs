@@ -1,9 +1,13 @@
 //! What differs between operating systems, apart from the ports in `concord_raft::os`.
 
+mod files;
 pub(crate) mod process;
 
 use std::io;
 use std::path::Path;
+
+pub use self::files::boot_id;
+pub(crate) use self::files::{create_readable, device_number, file_system_bytes, inode_of, user, user_of};
 
 /// Checks that this process may create files in a directory.
 #[cfg(unix)]

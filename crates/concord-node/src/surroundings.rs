@@ -65,6 +65,15 @@ pub trait Surroundings: Debug + Send + Sync + 'static {
         own
     }
 
+    /// Learns that the node has the lock of its directory, and has not opened its log yet.
+    ///
+    /// # Errors
+    ///
+    /// Which other process uses the directory although the lock was free. The node then does not start.
+    fn take_directory(&self) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Changes settings of consensus that the configuration of a node does not have.
     fn adjust(&self, _settings: &mut NodeConfig) {}
 

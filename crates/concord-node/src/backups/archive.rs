@@ -80,6 +80,8 @@ struct Progress {
     complete_at: Option<Instant>,
     /// Why the last attempt to write changes has failed.
     write_error: Option<String>,
+    /// Whether a node that only reads has found the end of the archive, which then stays.
+    is_final: bool,
     /// Why the last upkeep has failed.
     upkeep_error: Option<String>,
     /// The last gap or damage.
@@ -111,6 +113,13 @@ struct Progress {
     restores_from: Option<Revision>,
     /// The archive of a cluster that has ended here before this one was formed, and its newest state.
     predecessor: Option<(std::path::PathBuf, Mark)>,
+}
+
+impl Progress {
+    /// Returns whether a wait for the archive to grow is in vain.
+    const fn is_stuck(&self) -> bool {
+        self.write_error.is_some() || self.is_final
+    }
 }
 
 /// A replay that gave the live state.
@@ -157,7 +166,7 @@ impl Past {
     pub(crate) async fn flush(&self) {
         let applied = self.0.node.published().applied;
         let runs = self.0.node.stopped().borrow().is_none();
-        if self.archive().is_ok() && (runs || !self.0.plan.has_record) {
+        if self.archive().is_ok() && !self.0.node.only_reads() && (runs || !self.0.plan.has_record) {
             let reached = async {
                 self.reach(|end| end.index >= applied).await;
                 self.flush_index().await;
@@ -175,8 +184,7 @@ impl Past {
     /// Waits until the end of the archive meets a condition, or it cannot be written.
     async fn reach(&self, is_far_enough: impl Fn(Mark) -> bool + Sync) {
         let mut progress = self.0.progress.subscribe();
-        let is_over =
-            |progress: &Progress| progress.end.is_some_and(&is_far_enough) || progress.write_error.is_some();
+        let is_over = |progress: &Progress| progress.end.is_some_and(&is_far_enough) || progress.is_stuck();
         if !is_over(&progress.borrow()) {
             self.0.hurry.notify_one();
             drop(progress.wait_for(is_over).await);

@@ -12,6 +12,8 @@ use concord_raft::os::OsClock;
 use concord_raft::ports::Clock;
 
 use crate::backups::archive::{Past, Plan};
+use crate::backups::restricted::Restricted;
+use crate::configuration::settings::standing::{Role, Standing};
 use crate::configuration::settings::{BackupConfig, ConfigError, S3Config};
 use crate::error::Error;
 use crate::memory::budget::Budget;
@@ -19,7 +21,7 @@ use crate::requests::compression::blocking;
 use crate::surroundings::Surroundings;
 
 /// The default directory of backups, inside the data directory.
-const DIRECTORY: &str = "backups";
+pub(crate) const DIRECTORY: &str = "backups";
 
 /// The location of a node's backups, and the results of its backup runs.
 #[derive(Debug)]
@@ -36,6 +38,8 @@ pub struct BackupPlace {
     pub(crate) is_inside: bool,
     /// The file from which the next start reads the keys. `None` also for a pipe, which can be read only once.
     pub(crate) key_file: Option<PathBuf>,
+    /// The key of the program, if this process stands in for it and cannot use its backups.
+    unreached_key_id: Option<String>,
     archive: Option<Past>,
     /// The budget that counts the uploads to a bucket. It is known once the node runs.
     budget: Arc<OnceLock<Budget>>,
@@ -79,10 +83,27 @@ impl BackupPlace {
             is_bucket: config.s3.is_some(),
             is_inside,
             key_file: config.encryption_key_file.clone().filter(|file| file.is_file()),
+            unreached_key_id: None,
             archive: None,
             budget,
             clock: around.clock(),
         })
+    }
+
+    /// Keeps a reader from changing the location, and a stand-in from using another one than the program.
+    pub(crate) fn restricted(self, standing: &Standing) -> Self {
+        if standing.role != Role::Reader && standing.backups_gap.is_none() {
+            return self;
+        }
+        let restricted = Restricted {
+            target: Arc::clone(self.repository.plain_target()),
+            gap: standing.backups_gap.clone(),
+        };
+        Self {
+            repository: BackupRepository::new(Arc::new(restricted)).with_keys(self.repository.keys().clone()),
+            unreached_key_id: standing.key_id.clone(),
+            ..self
+        }
     }
 
     /// Starts the continuous archive of a node, if the settings ask for one.
@@ -125,7 +146,8 @@ impl BackupPlace {
 
     /// Returns the id of the key that encrypts new files, if there is one.
     pub fn key_id(&self) -> Option<String> {
-        self.repository.keys().ids().first().map(ToString::to_string)
+        let own = self.repository.keys().ids().first().map(ToString::to_string);
+        own.or_else(|| self.unreached_key_id.clone())
     }
 
     /// Returns the data directory and the location of the backups, as messages name them.

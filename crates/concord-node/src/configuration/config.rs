@@ -48,6 +48,7 @@ pub(crate) use self::tls::peer_tls;
 pub use self::tls::{TlsNames, open_tls};
 pub use crate::configuration::settings::error::{ConfigError, ConfigErrorKind, Place};
 pub use crate::configuration::settings::s3::{BUILD_S3, S3Config, S3Credentials};
+pub(crate) use crate::configuration::settings::standing::{Role, Standing};
 pub(crate) use crate::configuration::settings::temporary::Temporary;
 pub use crate::configuration::settings::{AuthMode, BackupConfig, CompressionConfig};
 use crate::limits;
@@ -138,6 +139,9 @@ pub struct Config {
     pub own_thread: bool,
     /// Whether other processes can use the data directory at the same time: see [`Config::shared()`].
     pub shared: bool,
+    /// Whether this process only stands in for the program of the directory: see [`Config::stand_in()`].
+    #[doc(hidden)]
+    pub stands_in: bool,
     /// Whether the node leaves the machine version as it is: for commands, whose release may be newer than the program's.
     #[doc(hidden)]
     pub keeps_machine_version: bool,
@@ -196,6 +200,7 @@ pub struct Config {
     pub interfaces: Vec<Arc<dyn Interface>>,
     /// Removes the data directory after the node has stopped.
     pub(crate) temporary: Option<Arc<Temporary>>,
+    pub(crate) standing: Standing,
 }
 
 /// The peer listener and how to find other nodes.
@@ -318,6 +323,7 @@ impl Config {
             value_bytes_max: limits::VALUE_BYTES_MAX,
             own_thread: false,
             shared: false,
+            stands_in: false,
             keeps_machine_version: false,
             watches_max: limits::WATCHES_MAX,
             memory_bytes: None,
@@ -357,6 +363,7 @@ impl Config {
             compaction_interval: None,
             interfaces: Vec::new(),
             temporary: None,
+            standing: Standing::default(),
         }
     }
 
@@ -444,13 +451,26 @@ impl Config {
     /// Shares the data directory with the other processes of this machine that open it in this way.
     ///
     /// The first process is the owner, and runs the node. The others are its guests: they send their operations over a
-    /// Unix socket in the directory. When the owner ends, a guest takes over, with its own settings and interfaces.
+    /// Unix socket in the directory. When the owner ends, a guest takes over, with its own interfaces. It keeps the
+    /// limit of the store, and the audit log, the archive and the key of the program unless it has its own.
     /// Writes in flight apply once, and the watches and locks of guests continue. The owner serves its guests until
     /// `Concord::shutdown`, even if its handles are dropped. On Windows, `Concord::open` fails.
     #[must_use]
     pub fn shared(mut self) -> Self {
         self.shared = true;
         self
+    }
+
+    /// Opens the shared directory of another program, as a cron job or a tool does.
+    ///
+    /// The process is a guest while the program runs. Otherwise it runs the node with the settings that the program has
+    /// recorded, and hands the directory over when the program starts. If it cannot keep to these settings,
+    /// `Concord::open` fails and names the cause. Of this configuration, it uses the timeout, the memory, and the secrets
+    /// for the audit log and for backups. In a directory without a store, it is the program.
+    #[must_use]
+    pub fn stand_in(mut self) -> Self {
+        self.stands_in = true;
+        self.shared()
     }
 
     /// States the memory of this node, if it shares that of its process or cannot see its limit. The limit of the store

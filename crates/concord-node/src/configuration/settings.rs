@@ -2,6 +2,7 @@
 
 pub(crate) mod error;
 pub(crate) mod s3;
+pub(crate) mod standing;
 pub(crate) mod temporary;
 
 use std::path::PathBuf;

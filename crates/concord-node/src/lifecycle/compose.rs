@@ -45,7 +45,7 @@ use self::no_transport::NoTransport;
 use crate::backups::archive::Plan;
 use crate::backups::location::BackupPlace;
 use crate::configuration::certificates::Certificates;
-use crate::configuration::config::{Config, ConfigError, PeerConfig};
+use crate::configuration::config::{Config, ConfigError, PeerConfig, Role};
 use crate::lifecycle::background::state::watch_state;
 use crate::lifecycle::background::uses;
 use crate::lifecycle::first_token::Root;
@@ -53,11 +53,10 @@ use crate::lifecycle::local::LocalNode;
 use crate::lifecycle::local::latest::Latest;
 use crate::lifecycle::local::running::Running;
 use crate::lifecycle::open_error::{OpenError, OpenErrorKind};
-use crate::memory::files::FilesInMemory;
 use crate::observability::telemetry::{NodeObserver, Telemetry};
 use crate::observability::trace::Traces;
 use crate::requests::service::{Service, ServiceConfig, budget_of};
-use crate::surroundings::{Step, Surroundings, System};
+use crate::surroundings::{Step, Surroundings};
 use concord_audit::Recorder;
 
 /// The parts that record what a node does.
@@ -65,14 +64,6 @@ struct Observers {
     audit: Recorder,
     traces: Traces,
     telemetry: Telemetry,
-}
-
-/// Opens a node on this machine.
-pub fn open(mut config: Config) -> BoxFuture<'static, Result<LocalNode, OpenError>> {
-    match FilesInMemory::fit(&mut config) {
-        Some(around) => open_with(config, Arc::new(around)),
-        None => open_with(config, Arc::new(System)),
-    }
 }
 
 /// Opens a node in the surroundings of a test or of the simulator.
@@ -104,8 +95,15 @@ pub fn open_with(
 
 async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<LocalNode, OpenError> {
     let mut addresses = Addresses::take(config, around.has_sockets()).await?;
-    let root = Root::settle(config)?;
+    // A command would create a first token that no user gets to see.
+    let is_command = matches!(config.standing.role, Role::Command | Role::Reader);
+    let root = if is_command { None } else { Root::settle(config)? };
     let directory = open_directory(config, around).await?;
+    around.take_directory().map_err(|reason| OpenError::Shared {
+        directory: config.data_dir.clone(),
+        kind: OpenErrorKind::InUse,
+        reason,
+    })?;
     let node_id = directory.identity().current().node_id;
     let audit = open_audit(config, around, node_id).await?;
     let certificates = open_certificates(config, around, node_id).await?;
@@ -156,15 +154,17 @@ async fn start_service(
         telemetry,
     }: Observers,
 ) -> Result<Service, OpenError> {
-    let backups = BackupPlace::open(&config.data_dir, &config.backup, &**around)?;
+    let backups =
+        BackupPlace::open(&config.data_dir, &config.backup, &**around)?.restricted(&config.standing);
     let node_observer = node_observer(running.node_id, &traces, &telemetry);
     let peer_address = running.peer_address().map(str::to_owned);
     let settings = node_config(config, around, peer_address, node_observer);
-    let backlog_bytes = config.has_archive().then(|| around.archive_backlog_bytes());
+    let backlog_bytes =
+        (config.has_archive() || config.standing.keeps_log).then(|| around.archive_backlog_bytes());
     let node = Node::<Store>::start_with_reader(settings, directory, ports(running, around), backlog_bytes);
     let node = node.boxed().await?;
     let members = node.status().members.len();
-    let checked = match config.peers.is_none() && members > 1 {
+    let checked = match config.peers.is_none() && members > 1 && !node.only_reads() {
         true => Err(OpenError::PeersMissing { members }),
         false => node
             .configure_voters(config.voter_settings())
@@ -364,6 +364,9 @@ async fn open_audit(
         return Ok(Recorder::off());
     };
     let data_dir = config.data_dir.clone();
+    if config.standing.role == Role::Reader {
+        return Ok(Recorder::only_reading(&audit, &data_dir));
+    }
     Ok(blocking(around, move || Recorder::open(&audit, &data_dir, node_id)).await??)
 }
 
@@ -444,6 +447,7 @@ fn service_config(config: &Config, around: &Arc<dyn Surroundings>) -> ServiceCon
         value_bytes_max: config.value_bytes_max,
         watches_max: config.watches_max,
         memory_bytes: config.memory_bytes,
+        keeps_capacity: config.standing.role != Role::Program,
         compression: config.compression,
         slow_request: config.slow_request,
         surroundings: Arc::clone(around),

@@ -261,6 +261,9 @@ impl LocalNode {
         self.service().audit().close().await;
         self.service().traces().flush().await;
         self.service().telemetry().close().await;
+        if let Some(after_stop) = self.inner.running.after_stop.lock().take() {
+            after_stop(node);
+        }
         stopped
     }
 }
@@ -273,9 +276,13 @@ impl Drop for Inner {
             return;
         }
         let (node, temporary) = (self.service.get().node().clone(), self.running.temporary());
+        let after_stop = self.running.after_stop.lock().take();
         // If the runtime has ended, the node's tasks have ended too, and this task is dropped immediately.
         self.runtime.spawn(async move {
             node.shutdown().boxed().await;
+            if let Some(after_stop) = after_stop {
+                after_stop(&node);
+            }
             // The node uses its directory until here.
             drop(temporary);
         });

@@ -17,7 +17,7 @@ use concord_raft::ports::Disk;
 
 use self::disk::{LimitedDisk, Space};
 use crate::configuration::config::Config;
-use crate::os::files_take_memory;
+use crate::os::{file_system_bytes, files_take_memory};
 use crate::surroundings::{Surroundings, System};
 
 const MIB: u64 = 1 << 20;
@@ -36,14 +36,19 @@ pub(crate) struct FilesInMemory {
 }
 
 impl FilesInMemory {
+    /// Returns the memory that the node shares with its files. `None`: they are on a disk, or the memory is unknown.
+    pub(crate) fn memory_with_files(config: &Config) -> Option<u64> {
+        let system = usable_memory_bytes();
+        match config.files_in_memory {
+            Some(true) => node_memory_bytes(config.memory_bytes, system),
+            Some(false) => None,
+            None => system.filter(|bytes| files_take_memory(&config.data_dir, *bytes)),
+        }
+    }
+
     /// Lowers the sizes of the log in `config`. Returns `None` if the directory is on a disk, or the memory is unknown.
     pub(crate) fn fit(config: &mut Config) -> Option<Self> {
-        let system = usable_memory_bytes();
-        let memory_bytes = match config.files_in_memory {
-            Some(true) => node_memory_bytes(config.memory_bytes, system)?,
-            Some(false) => return None,
-            None => system.filter(|bytes| files_take_memory(&config.data_dir, *bytes))?,
-        };
+        let memory_bytes = Self::memory_with_files(config)?;
         let node_bytes = node_bytes(memory_bytes);
         let files_bytes = memory_bytes - node_bytes;
         let (log, snapshot) = (&mut config.log, &mut config.snapshot);
@@ -54,7 +59,7 @@ impl FilesInMemory {
         snapshot.log_bytes_kept = snapshot.log_bytes_kept.min(files_bytes / 32);
         tracing::info!(
             "the data directory is in memory: its files get {} MiB, and the node {} MiB",
-            files_bytes / MIB,
+            files_bytes.min(file_system_bytes(&config.data_dir).unwrap_or(u64::MAX)) / MIB,
             node_bytes / MIB
         );
         Some(Self {

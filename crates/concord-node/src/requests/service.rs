@@ -74,6 +74,8 @@ pub(crate) struct ServiceConfig {
     pub(crate) value_bytes_max: usize,
     pub(crate) watches_max: usize,
     pub(crate) memory_bytes: Option<u64>,
+    /// Whether the node stands in for a program, whose capacity then stays in the state.
+    pub(crate) keeps_capacity: bool,
     pub(crate) compression: CompressionConfig,
     pub(crate) slow_request: Option<Duration>,
     pub(crate) surroundings: Arc<dyn Surroundings>,
@@ -124,12 +126,9 @@ impl Service {
         (traces, telemetry): (Traces, Telemetry),
         backups: BackupPlace,
     ) -> Self {
-        spawn_alone(size::report(
-            node.clone(),
-            budget.clone(),
-            Arc::clone(&config.surroundings),
-            config.memory_bytes,
-        ));
+        if !node.only_reads() {
+            spawn_alone(size::report(node.clone(), budget.clone(), config));
+        }
         let views = node.views();
         let watches = Hub::new(
             views.clone(),
@@ -364,6 +363,9 @@ impl Service {
         change: impl AsyncFnOnce(Node<Store>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let observed = self.observe(caller, Kind::Administration(request.action), &request)?;
+        if request.action != AdminAction::Backup {
+            self.check_writable()?;
+        }
         let outcome = match self.permit(caller, request.action, timeout).await {
             Ok(()) => change(self.node.clone()).await,
             Err(refused) => Err(refused),
@@ -379,6 +381,7 @@ impl Service {
         change: impl AsyncFnOnce(Node<Store>) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let observed = self.observe(caller, Kind::Administration(request.action), &request)?;
+        self.check_writable()?;
         // A new directory may replay a time at which a revoked token was still valid.
         let permitted = match caller.is_restricted() && !self.node.has_caught_up() {
             true => Err(Error::new(
@@ -396,6 +399,17 @@ impl Service {
             Err(refused) => Err(refused),
         };
         observed.finish(outcome, |_| None).await
+    }
+
+    /// Rejects a change on a node that only reads its directory.
+    fn check_writable(&self) -> Result<(), Error> {
+        match self.node.only_reads() {
+            true => Err(Error::new(
+                ErrorKind::Unsupported,
+                "no program runs, and this process only reads the data directory: start the program",
+            )),
+            false => Ok(()),
+        }
     }
 
     /// Authorizes a change of the cluster.

@@ -367,8 +367,7 @@ impl Past {
 
     /// Waits until the archive is known to have this node's own changes up to a revision, or cannot be written.
     async fn confirm(&self, revision: Revision) {
-        let is_over =
-            |progress: &Progress| progress.confirmed >= Some(revision) || progress.write_error.is_some();
+        let is_over = |progress: &Progress| progress.confirmed >= Some(revision) || progress.is_stuck();
         let confirming = async {
             while !self.read(is_over) {
                 self.reach(|end| end.revision >= revision).await;

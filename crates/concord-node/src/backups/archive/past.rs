@@ -213,7 +213,11 @@ impl Past {
                 .lineage()
                 .last()
                 .is_some_and(|series| series.bases.is_empty());
-            if !awaits_base || self.error().is_some() || Instant::now() >= deadline {
+            if !awaits_base
+                || self.error().is_some()
+                || self.0.node.only_reads()
+                || Instant::now() >= deadline
+            {
                 return Ok(catalog);
             }
             tokio::time::sleep(BASE_PAUSE).await;

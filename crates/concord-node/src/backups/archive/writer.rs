@@ -104,7 +104,22 @@ impl Writer {
         }
     }
 
+    /// Finds the end of the archive when a read first needs it. A node that only reads does nothing else.
+    async fn look_once(&mut self) {
+        self.past.0.hurry.notified().await;
+        let node = self.past.0.node.clone();
+        let state = Cut::of(&node, &node.status(), &node.published(), self.started_at);
+        let looked = self.look(node.status().node_id, state.mark, false).await;
+        self.past
+            .note(looked.as_ref().err(), |progress| &mut progress.write_error);
+        self.past.update(|progress| progress.is_final = true);
+    }
+
     async fn keep_writing(&mut self) {
+        if self.past.0.node.only_reads() {
+            self.look_once().await;
+            return std::future::pending().await;
+        }
         let mut ticks = tokio::time::interval(self.tick);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut may_hurry_at = Instant::now();
@@ -315,9 +330,10 @@ impl Writer {
     /// Lists all files, and finds the history of this cluster.
     async fn look_at_all(&mut self, writer: NodeId) -> Result<Result<(SeriesId, Mark), Obstacle>, Error> {
         let known = self.past.read(|progress| progress.history);
+        let may_clean_up = known.is_none() && !self.past.0.node.only_reads();
         let list = move |archive: &Archive| {
             let catalog = archive.catalog()?;
-            if known.is_none() {
+            if may_clean_up {
                 archive.remove_drafts(&catalog, writer)?;
             }
             Ok(catalog)

@@ -13,7 +13,7 @@ use concord_raft::offline::SurvivorFacts;
 use concord_raft::{Node, StartError, StartMode, StopReason};
 use futures::future::{BoxFuture, FutureExt as _};
 
-use crate::configuration::config::{Config, ConfigError, Start, peer_tls};
+use crate::configuration::config::{Config, ConfigError, Role, Start, peer_tls};
 use crate::lifecycle::local::running::Running;
 use crate::surroundings::{Step, Surroundings};
 
@@ -24,6 +24,8 @@ pub(super) fn rules(config: &Config) -> StartRules {
     let mut rules = StartRules::default();
     rules.forms_no_cluster = !config.allow_new_cluster;
     rules.keeps_machine_version = config.keeps_machine_version;
+    rules.counts_downtime = config.standing.counts_downtime;
+    rules.only_reads = config.standing.role == Role::Reader;
     rules.cluster_name.clone_from(&config.cluster_name);
     (rules.from_archive, rules.takeover_after) = (config.from_archive, config.takeover_after);
     rules.close_timeout = config.close_timeout;

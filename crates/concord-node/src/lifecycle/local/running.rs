@@ -25,6 +25,8 @@ use crate::error::Error;
 use concord_auth::Secret;
 use futures::future::BoxFuture;
 
+type AfterStop = Box<dyn FnOnce(&Node<Store>) + Send>;
+
 /// The first phase of a shutdown, in which clients switch to other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Leave {
@@ -72,6 +74,8 @@ pub struct Running {
     pub(crate) stopped: OnceCell<Result<(), Error>>,
     /// The temporary data directory, removed when the last handle is gone and the node has stopped.
     pub(crate) temporary: Option<Arc<Temporary>>,
+    /// Records the end of the node in its directory. Empty if the node does not write the files of this machine.
+    pub(crate) after_stop: Mutex<Option<AfterStop>>,
 }
 
 impl fmt::Debug for Running {
@@ -118,6 +122,7 @@ impl Running {
             addresses: Mutex::default(),
             stopped: OnceCell::new(),
             temporary,
+            after_stop: Mutex::new(None),
         }
     }
 

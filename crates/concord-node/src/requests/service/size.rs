@@ -64,19 +64,22 @@ fn measure(node: &Node<Store>, budget: &Budget, around: &dyn Surroundings, state
 }
 
 /// Keeps the capacities in the state up to date, bounds the history and logs warnings, until the node stops.
-pub(super) async fn report(
+pub(super) fn report(
     node: Node<Store>,
     budget: Budget,
-    around: Arc<dyn Surroundings>,
-    stated: Option<u64>,
-) {
-    let mut stopped = node.stopped();
-    tokio::select! {
-        biased;
-        _ = stopped.wait_for(Option::is_some) => {}
-        () = keep_reporting(&node, &budget, &*around, stated) => {}
-        () = keep_history_small(&node) => {}
-        () = count_old_views(&node, &budget) => {}
+    config: &ServiceConfig,
+) -> impl Future<Output = ()> + use<> {
+    let around = Arc::clone(&config.surroundings);
+    let (stated, keeps_capacity) = (config.memory_bytes, config.keeps_capacity);
+    async move {
+        let mut stopped = node.stopped();
+        tokio::select! {
+            biased;
+            _ = stopped.wait_for(Option::is_some) => {}
+            () = keep_reporting(&node, &budget, &*around, stated, keeps_capacity) => {}
+            () = keep_history_small(&node) => {}
+            () = count_old_views(&node, &budget) => {}
+        }
     }
 }
 
@@ -122,7 +125,13 @@ async fn keep_history_small(node: &Node<Store>) {
     }
 }
 
-async fn keep_reporting(node: &Node<Store>, budget: &Budget, around: &dyn Surroundings, stated: Option<u64>) {
+async fn keep_reporting(
+    node: &Node<Store>,
+    budget: &Budget,
+    around: &dyn Surroundings,
+    stated: Option<u64>,
+    keeps_capacity: bool,
+) {
     let (mut views, mut measured, mut level) = (node.views(), Instant::now(), Level::Low);
     loop {
         if measured.elapsed() >= MEASURE_EVERY {
@@ -135,10 +144,15 @@ async fn keep_reporting(node: &Node<Store>, budget: &Budget, around: &dyn Surrou
             let view = &views.load().view;
             level = level.log_change(view);
             let is_supported = view.version().version >= MachineVersion::FOURTH;
+            // I30: a stand-in reports its own capacity only if the program has reported none.
+            let kept = view
+                .capacities()
+                .find(|(id, _)| keeps_capacity && *id == status.node_id);
+            let capacity = kept.map(|(_, bytes)| bytes).or(budget.capacity());
             (
                 is_supported,
                 is_supported
-                    .then(|| correction(view, &status, budget.capacity()))
+                    .then(|| correction(view, &status, capacity))
                     .flatten(),
             )
         };

@@ -254,6 +254,7 @@ impl Service {
 
     /// Rejects what apply would reject, before it takes space in the log.
     fn admit_write(&self, request: &Request) -> Result<(), Error> {
+        self.check_writable()?;
         request.check(number(self.value_bytes_max))?;
         if self.node.is_disk_full() {
             self.reserve.admit(&request.command)?;

@@ -63,8 +63,8 @@ impl Past {
                 _ = stopped.wait_for(Option::is_some) => {}
                 () = past.keep_forgetting() => {}
                 () = past.keep_taking() => {}
-                () = keeper.keep_storing() => {}
-                () = past.keep_repairing(tick) => {}
+                () = keeper.keep_storing(), if !past.0.node.only_reads() => {}
+                () = past.keep_repairing(tick), if !past.0.node.only_reads() => {}
             }
         });
     }

@@ -103,7 +103,7 @@ mod tests {
         let mut config = Config::at(data);
         config.log.segment_bytes = 1 << 20;
         (config.from_archive, config.backup.dir) = (true, Some(place.clone()));
-        let node = crate::lifecycle::compose::open(config).await.unwrap();
+        let node = crate::open(config).await.unwrap();
         let are_ok = async || {
             super::super::examine(&node, Occasion::Routine, true).await;
             let levels = node.running().health_levels();

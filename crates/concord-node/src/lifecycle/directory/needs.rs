@@ -1,0 +1,182 @@
+//! The settings of a program that decide what its directory looks like, in the form in which they are recorded.
+//!
+//! A secret is recorded only by its id, and by the path of its file.
+
+mod audit;
+mod backup;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use concord_core::memory::node_memory_bytes;
+use concord_raft::os::usable_memory_bytes;
+use serde::{Deserialize, Serialize};
+
+pub(super) use self::audit::AuditNeeds;
+pub(super) use self::backup::BackupNeeds;
+use super::record::{absolute, root_of};
+use crate::configuration::config::{AuthMode, Config};
+use crate::memory::files::FilesInMemory;
+use crate::os;
+
+/// What a process must keep to when it stands in for the program.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(super) struct Needs {
+    pub(super) data_dir: Folder,
+    /// The user of the process, and that of a file which it has created. They differ on a mount that forces an owner.
+    pub(super) user: Option<u32>,
+    pub(super) files_user: Option<u32>,
+    pub(super) is_shared: bool,
+    pub(super) has_peers: bool,
+    pub(super) from_archive: bool,
+    pub(super) requires_tokens: bool,
+    pub(super) memory_bytes: Option<u64>,
+    pub(super) files_in_memory: bool,
+    pub(super) value_bytes_max: usize,
+    pub(super) segment_bytes: u64,
+    pub(super) audit: Option<AuditNeeds>,
+    pub(super) backup: BackupNeeds,
+}
+
+/// A folder. One inside the data directory has a relative path, so that it moves with that.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(super) struct Folder {
+    pub(super) path: String,
+    /// It tells the folder from another one at the same path, as in a container. `None` while it does not exist.
+    inode: Option<u64>,
+}
+
+/// The data directory, as a process sees it now.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Here<'a> {
+    pub(super) data_dir: &'a Path,
+    /// Whether it is the directory in which the record was written, and no copy.
+    pub(super) is_original: bool,
+}
+
+impl Needs {
+    /// Returns the needs of a running program. `key_id` is that of its backups.
+    pub(super) fn of(config: &Config, key_id: Option<String>) -> Self {
+        let data_dir = absolute(&config.data_dir);
+        Self {
+            data_dir: Folder::at(&data_dir),
+            user: os::user(),
+            files_user: os::user_of(&root_of(&data_dir).join(super::presence::NAME)),
+            is_shared: config.shared,
+            has_peers: config.peers.is_some(),
+            from_archive: config.from_archive,
+            requires_tokens: config.auth == AuthMode::On,
+            memory_bytes: memory_of(config),
+            files_in_memory: FilesInMemory::memory_with_files(config).is_some(),
+            value_bytes_max: config.value_bytes_max,
+            segment_bytes: config.log.segment_bytes,
+            audit: config
+                .audit
+                .as_ref()
+                .map(|audit| AuditNeeds::of(audit, &data_dir)),
+            backup: BackupNeeds::of(&config.backup, key_id, &data_dir),
+        }
+    }
+
+    /// Returns these needs of a guest that has taken over, with what only a start of the program changes.
+    pub(super) fn continuing(mut self, program: &Self) -> Self {
+        self.memory_bytes = program.memory_bytes;
+        self.requires_tokens |= program.requires_tokens;
+        self.backup.continue_from(&program.backup);
+        self
+    }
+
+    /// Looks again for the folders that did not exist at the start.
+    pub(super) fn find_folders(&mut self) {
+        let backups = self.backup.dir.as_mut();
+        for folder in self.audit.iter_mut().map(|audit| &mut audit.dir).chain(backups) {
+            if Path::new(&folder.path).is_absolute() && folder.inode.is_none() {
+                folder.inode = os::inode_of(Path::new(&folder.path));
+            }
+        }
+    }
+
+    pub(super) fn here<'a>(&self, data_dir: &'a Path) -> Here<'a> {
+        Here {
+            data_dir,
+            is_original: self.data_dir.inode == os::inode_of(data_dir),
+        }
+    }
+
+    /// Returns the settings of these needs that `next` lacks.
+    pub(super) fn dropped_by(&self, next: &Self) -> Vec<&'static str> {
+        let settings = [
+            ("the audit log", self.audit.is_some() && next.audit.is_none()),
+            ("the archive", self.backup.continuous && !next.backup.continuous),
+            (
+                "the encryption of backups",
+                self.backup.key_id.is_some() && next.backup.key_id.is_none(),
+            ),
+        ];
+        let dropped = settings.into_iter().filter(|(_, is_dropped)| *is_dropped);
+        dropped.map(|(name, _)| name).collect()
+    }
+}
+
+/// Returns the memory of a process with these settings, if that is known.
+pub(super) fn memory_of(config: &Config) -> Option<u64> {
+    node_memory_bytes(config.memory_bytes, usable_memory_bytes())
+}
+
+impl Folder {
+    fn at(path: &Path) -> Self {
+        Self {
+            path: text_of(path),
+            inode: os::inode_of(path),
+        }
+    }
+
+    fn of(path: &Path, data_dir: &Path) -> Self {
+        let path = absolute(path);
+        match path.strip_prefix(data_dir) {
+            Ok(inside) if !inside.starts_with("..") => Self::inside(&text_of(inside)),
+            Ok(_) | Err(_) => Self::at(&path),
+        }
+    }
+
+    pub(super) fn inside(name: &str) -> Self {
+        Self {
+            path: name.to_owned(),
+            inode: None,
+        }
+    }
+
+    /// Returns the path at which this process finds the folder of a setting, or why it does not.
+    fn reach(&self, setting: &str, here: Here<'_>) -> Result<PathBuf, String> {
+        let path = here.data_dir.join(&self.path);
+        if Path::new(&self.path).is_relative() {
+            return Ok(path);
+        }
+        let found = os::inode_of(&path);
+        // The program creates a missing folder when it needs it, but not on a volume that this process lacks.
+        let is_same = match self.inode {
+            Some(_) => found == self.inode,
+            None => path.parent().is_some_and(Path::is_dir),
+        };
+        match (here.is_original, is_same) {
+            (false, _) => Err(format!(
+                "this directory is a copy, and {setting} ({}) belongs to the original",
+                self.path
+            )),
+            (true, false) => Err(format!(
+                "{setting} ({}) is missing here, or is another folder than the program sees",
+                self.path
+            )),
+            (true, true) => Ok(path),
+        }
+    }
+}
+
+/// A path that is not UTF-8 is not found again, so a command then only reads.
+fn text_of(path: &Path) -> String {
+    path.to_string_lossy().into_owned()
+}
+
+fn millis(length: Duration) -> u64 {
+    u64::try_from(length.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,180 @@
+//! The backups and the archive of a program: how they are recorded, and how another process continues them.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Folder, Here, absolute, millis, text_of};
+use crate::configuration::config::{BackupConfig, S3Config, S3Credentials};
+
+/// The settings of backups, without their keys and credentials.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+pub(in crate::lifecycle::directory) struct BackupNeeds {
+    /// Without this and a bucket, the backups are in the data directory.
+    pub(super) dir: Option<Folder>,
+    bucket: Option<Bucket>,
+    pub(in crate::lifecycle::directory) key_id: Option<String>,
+    key_file: Option<String>,
+    pub(in crate::lifecycle::directory) continuous: bool,
+    pub(in crate::lifecycle::directory) interval_ms: Option<u64>,
+    keep_count: Option<usize>,
+    keep_days: Option<u64>,
+    archive_keep_ms: Option<u64>,
+    archive_interval_ms: Option<u64>,
+    archive_check_interval_ms: Option<u64>,
+    archive_bytes_max: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+struct Bucket {
+    url: String,
+    endpoint: Option<String>,
+    region: String,
+    path_style: bool,
+    allow_http: bool,
+    has_platform_credentials: bool,
+}
+
+impl BackupNeeds {
+    pub(super) fn of(backup: &BackupConfig, key_id: Option<String>, data_dir: &Path) -> Self {
+        Self {
+            dir: backup.dir.as_ref().map(|dir| Folder::of(dir, data_dir)),
+            bucket: backup.s3.as_ref().map(Bucket::of),
+            key_id,
+            key_file: backup
+                .encryption_key_file
+                .as_ref()
+                .map(|file| text_of(&absolute(file))),
+            continuous: backup.continuous,
+            interval_ms: backup.interval.map(millis),
+            keep_count: backup.keep_count,
+            keep_days: backup.keep_days,
+            archive_keep_ms: backup.archive_keep.map(millis),
+            archive_interval_ms: backup.archive_interval.map(millis),
+            archive_check_interval_ms: backup.archive_check_interval.map(millis),
+            archive_bytes_max: backup.archive_bytes_max,
+        }
+    }
+
+    /// Keeps the location and the key of the program, if a guest has none because it could not reach them.
+    pub(super) fn continue_from(&mut self, program: &Self) {
+        if self.dir.is_none() && self.bucket.is_none() {
+            self.dir.clone_from(&program.dir);
+            self.bucket.clone_from(&program.bucket);
+        }
+        if self.key_id.is_none() {
+            self.key_id.clone_from(&program.key_id);
+            self.key_file.clone_from(&program.key_file);
+        }
+    }
+
+    pub(in crate::lifecycle::directory) fn bucket_url(&self) -> Option<&str> {
+        self.bucket.as_ref().map(|bucket| bucket.url.as_str())
+    }
+
+    /// Fills in each setting that `backup` lacks, or returns why this process cannot. `supplied` may have the key, and
+    /// the credentials of the bucket.
+    pub(in crate::lifecycle::directory) fn complete(
+        &self,
+        mut backup: BackupConfig,
+        supplied: &BackupConfig,
+        here: Here<'_>,
+    ) -> Result<BackupConfig, String> {
+        if backup.dir.is_none() && backup.s3.is_none() {
+            let (dir, bucket) = (self.dir.as_ref(), self.bucket.as_ref());
+            backup.dir = dir.map(|dir| dir.reach("backup.dir", here)).transpose()?;
+            backup.s3 = bucket
+                .map(|bucket| bucket.reach(supplied.s3.as_ref(), here))
+                .transpose()?;
+        }
+        if let (Some(id), None, None) = (&self.key_id, &backup.encryption_key_file, &backup.encryption_key) {
+            let keys = self.keys(id, supplied)?;
+            backup.encryption_key_file = keys.encryption_key_file;
+            backup.encryption_key = keys.encryption_key;
+        }
+        let length = |millis: Option<u64>| millis.map(Duration::from_millis);
+        backup.continuous |= self.continuous;
+        backup.interval = backup.interval.or(length(self.interval_ms));
+        backup.keep_count = backup.keep_count.or(self.keep_count);
+        backup.keep_days = backup.keep_days.or(self.keep_days);
+        backup.archive_keep = backup.archive_keep.or(length(self.archive_keep_ms));
+        backup.archive_interval = backup.archive_interval.or(length(self.archive_interval_ms));
+        backup.archive_check_interval = backup
+            .archive_check_interval
+            .or(length(self.archive_check_interval_ms));
+        backup.archive_bytes_max = backup.archive_bytes_max.or(self.archive_bytes_max);
+        Ok(backup)
+    }
+
+    /// Returns the settings whose first key is that of the program.
+    fn keys(&self, id: &str, supplied: &BackupConfig) -> Result<BackupConfig, String> {
+        let recorded = BackupConfig {
+            // Opening another kind of file, such as a pipe, could block.
+            encryption_key_file: self
+                .key_file
+                .as_ref()
+                .map(PathBuf::from)
+                .filter(|file| file.is_file()),
+            ..BackupConfig::default()
+        };
+        let encrypts_alike = |backup: &&BackupConfig| {
+            let keys = backup.encryption_keys();
+            keys.is_ok_and(|keys| keys.ids().first().is_some_and(|first| first.to_string() == id))
+        };
+        let found = [&recorded, supplied].into_iter().find(encrypts_alike);
+        found.cloned().ok_or_else(|| {
+            let setting = match &self.key_file {
+                Some(file) => format!("backup.encryption_key_file = {file}"),
+                None => "backup.encryption_key".to_owned(),
+            };
+            format!(
+                "the program encrypts its backups with the key {id}, which this process lacks ({setting}): name its \
+                 file in CONCORD_BACKUP_ENCRYPTION_KEY_FILE"
+            )
+        })
+    }
+}
+
+impl Bucket {
+    fn of(s3: &S3Config) -> Self {
+        Self {
+            url: format!("s3://{}/{}", s3.bucket, s3.prefix),
+            endpoint: s3.endpoint.clone(),
+            region: s3.region.clone(),
+            path_style: s3.path_style,
+            allow_http: s3.allow_http,
+            has_platform_credentials: s3.credentials == S3Credentials::Platform,
+        }
+    }
+
+    fn reach(&self, supplied: Option<&S3Config>, here: Here<'_>) -> Result<S3Config, String> {
+        let setting = format!("backup.s3.url ({})", self.url);
+        if !here.is_original {
+            return Err(format!(
+                "this directory is a copy, and {setting} belongs to the original"
+            ));
+        }
+        if !cfg!(feature = "s3") {
+            return Err(format!(
+                "the program has {setting}, and this build lacks the feature `s3`"
+            ));
+        }
+        let credentials = match supplied {
+            Some(supplied) => supplied.credentials.clone(),
+            None if self.has_platform_credentials => S3Credentials::Platform,
+            None => {
+                return Err(format!(
+                    "this process has no credentials for {setting}: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, \
+                     or name the settings of the program in CONCORD_CONFIG"
+                ));
+            }
+        };
+        let mut s3 = S3Config::new(&self.url, credentials).map_err(|error| error.to_string())?;
+        s3.endpoint.clone_from(&self.endpoint);
+        s3.region.clone_from(&self.region);
+        s3.path_style = self.path_style;
+        s3.allow_http = self.allow_http;
+        Ok(s3)
+    }
+}
