@@ -49,7 +49,7 @@ mod watcher;
 mod node;
 mod remote;
 #[cfg(feature = "embedded")]
-mod shared;
+pub(crate) mod shared;
 
 pub mod access;
 mod clock;

@@ -32,6 +32,15 @@ pub use concord_node::{
 pub use crate::concord::{Answered, answer_call, report};
 pub use crate::concord::{predicate, ttl_millis};
 
+/// What the command line needs to open the data directory of a program.
+#[cfg(feature = "embedded")]
+#[doc(hidden)]
+pub mod directory {
+    pub use concord_node::directory::{ProgramState, Survey, check_other_views};
+
+    pub use crate::concord::shared::{Intent, Opened, forget_cluster, survey};
+}
+
 /// The parts of recipes that interfaces use.
 pub mod recipes {
     pub use crate::concord::background::detached;

@@ -48,11 +48,11 @@ mod other {
         None
     }
 
-    pub(crate) const fn is_root_in_foreign(_: &Path) -> bool {
+    pub(crate) const fn is_writable_by_all(_: &Path) -> bool {
         false
     }
 
-    pub(crate) const fn boot_id() -> Option<String> {
+    pub(crate) const fn user() -> Option<u32> {
         None
     }
 }

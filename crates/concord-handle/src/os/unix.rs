@@ -1,5 +1,7 @@
 //! Unix sockets in a directory. Every descriptor is closed when a child process starts its program.
 
+mod acl;
+
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::fd::AsRawFd as _;
@@ -56,11 +58,14 @@ pub(crate) fn follow_permissions(directory: &Path, name: &str) -> io::Result<()>
     let path = directory.join(name);
     let (wanted, socket) = (fs::metadata(directory)?, fs::symlink_metadata(&path)?);
     let mut writers = wanted.mode() & 0o222;
-    if writers & 0o020 != 0
-        && socket.gid() != wanted.gid()
-        && std::os::unix::fs::lchown(&path, None, Some(wanted.gid())).is_err()
-    {
-        writers &= !0o020;
+    let has_group = socket.gid() == wanted.gid()
+        || (writers & 0o020 != 0 && std::os::unix::fs::lchown(&path, None, Some(wanted.gid())).is_ok());
+    match acl::follow(directory, &path, has_group) {
+        // The list has set the mode too.
+        Ok(true) => return Ok(()),
+        Ok(false) if has_group => {}
+        // The bits of the group may be the mask of a list, which says nothing about the group itself.
+        Ok(false) | Err(_) => writers &= !0o020,
     }
     let mode = writers | writers << 1;
     if socket.mode() & 0o777 == mode {
@@ -81,13 +86,11 @@ pub(crate) fn peer(stream: &Stream) -> Option<(u32, Option<u32>)> {
     Some((peer.uid(), process.filter(|id| *id != 0)))
 }
 
-/// Returns whether root runs this process, and the file belongs to another user.
-pub(crate) fn is_root_in_foreign(path: &Path) -> bool {
-    rustix::process::geteuid().is_root() && fs::metadata(path).is_ok_and(|file| file.uid() != 0)
+/// Returns the user of this process.
+pub(crate) fn user() -> Option<u32> {
+    Some(rustix::process::geteuid().as_raw())
 }
 
-/// Returns what tells this run of the kernel from other machines. All its containers have the same. Only on Linux.
-pub(crate) fn boot_id() -> Option<String> {
-    let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    Some(id.trim().to_owned())
+pub(crate) fn is_writable_by_all(directory: &Path) -> bool {
+    fs::metadata(directory).is_ok_and(|found| found.mode() & 0o003 == 0o003)
 }

@@ -73,7 +73,7 @@ impl Local {
                 id: old.id,
                 expires_at: old.expires_at,
                 has_password: policy.has_password(old.id),
-                is_enforced: self.caller().is_restricted(),
+                is_enforced: self.caller().is_restricted() || self.service().requires_tokens(),
             };
             Ok((policy.rotate_token(old.id, hash, now, later(now, grace))?, issued))
         });
@@ -265,7 +265,7 @@ impl Local {
                 id: hash.id(),
                 expires_at,
                 has_password: false,
-                is_enforced: self.caller().is_restricted(),
+                is_enforced: self.caller().is_restricted() || self.service().requires_tokens(),
             };
             Ok((policy.create_token(&token)?, issued))
         });

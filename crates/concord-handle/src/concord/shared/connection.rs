@@ -12,6 +12,7 @@ use concord_core::Revision;
 use concord_core::wire::Wire as _;
 use concord_node::LocalNode;
 use concord_node::authorizer::Caller;
+use concord_node::directory::Fingerprint;
 use concord_node::limits::{ANSWER_SMALL_BYTES, BODY_BYTES_MAX, BODY_SMALL_BYTES, BODY_STALL_TIMEOUT};
 use concord_node::room::{self, Seat, Upload};
 use concord_remote::socket::{CALL_HEAD_BYTES, FrameHead, GREETING, Step, VERSION};
@@ -68,6 +69,7 @@ enum Open {
 
 struct Connection {
     node: LocalNode,
+    fingerprint: Option<Fingerprint>,
     /// The cluster that the last greeting has named.
     cluster: Option<u128>,
     /// Each future returns its share of `calls_bytes`, and its answer unless it was cancelled.
@@ -101,19 +103,21 @@ pub(super) async fn refuse(stream: &mut (impl AsyncWrite + Unpin), error: &Error
     drop(timeout(STALL_TIMEOUT, stream.write_all(&out)).await);
 }
 
-/// Serves a guest until it leaves. After `must_close`, it only completes the calls in flight.
+/// Serves a guest until it leaves. After `must_close`, it only completes the calls in flight. A reader begins a call only
+/// while the files have its `fingerprint`.
 pub(super) async fn serve(
     node: LocalNode,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     role: Role,
     must_close: watch::Receiver<bool>,
+    fingerprint: Option<Fingerprint>,
 ) -> End {
     let mut hello = [0; 2];
     let Ok(Ok(_)) = timeout(HELLO_TIMEOUT, stream.read_exact(&mut hello)).await else {
         return End::Closed;
     };
     match hello {
-        [VERSION, 1] if role == Role::Command => return End::ProgramArrived,
+        [VERSION, 1] if role != Role::Program => return End::ProgramArrived,
         [VERSION, _] => {}
         [other, _] => {
             let message = format!("its owner reads calls of version {VERSION}, not of version {other}");
@@ -123,6 +127,7 @@ pub(super) async fn serve(
     }
     let mut connection = Connection {
         node,
+        fingerprint,
         cluster: None,
         running: FuturesUnordered::new(),
         calls_bytes: 0,
@@ -185,6 +190,10 @@ impl Connection {
                 return Some(());
             }
         };
+        // I6: another process may have acknowledged a write since.
+        if self.fingerprint.as_ref().is_some_and(|it| !it.is_current()) {
+            return None;
+        }
         let (step, token, call) = Step::read(&body)?;
         let (bytes, work) = match step {
             Step::Call | Step::Open => {

@@ -6,16 +6,19 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use concord_core::version::MachineVersion;
 use concord_input::path::FileId;
 use concord_node::config::Config;
+use concord_node::directory::{
+    LastOwner, Opener, ProgramState, Refusal, Survey, boot_id, is_locked, program_state,
+};
 use concord_node::{OpenError, OpenErrorKind};
+use concord_raft::StorageError;
 use concord_raft::offline::node_files;
 use concord_raft::os::OsDisk;
 use concord_raft::ports::{Disk as _, DiskLock};
 use serde::{Deserialize, Serialize};
 
-use super::Role;
+use super::search::Found;
 use crate::os;
 
 pub(super) const LOCK: &str = "OWNER";
@@ -42,6 +45,15 @@ pub(super) const fn is_member(config: &Config) -> bool {
     config.peers.is_some() || config.from_archive
 }
 
+/// Who has a directory open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Holder {
+    None,
+    Owner,
+    /// A program without `shared`.
+    Unshared,
+}
+
 /// A data directory, by its absolute path.
 #[derive(Clone, Debug)]
 pub(super) struct Directory(PathBuf);
@@ -55,20 +67,28 @@ pub(super) struct Lock {
 }
 
 impl Directory {
-    /// Checks that this process may write the directory. A program creates it.
-    pub(super) fn open(path: &Path, role: Role) -> Result<Self, OpenError> {
-        let directory = Self(std::path::absolute(path).unwrap_or_else(|_| path.to_owned()));
-        let has_store = || fs::exists(node_files(path, &OsDisk).join("identity"));
-        match role {
-            Role::Program => OsDisk.create_dir_all(path),
-            Role::Command if matches!(has_store(), Ok(false)) && !directory.is_starting() => {
-                return Err(directory.no_store());
-            }
-            Role::Command => Ok(()),
-        }
-        .and_then(|()| os::check_writable(path))
-        .map_err(|error| directory.failed("this process cannot write it", &error))?;
+    pub(super) fn at(path: &Path) -> Self {
+        Self(std::path::absolute(path).unwrap_or_else(|_| path.to_owned()))
+    }
+
+    /// Creates the directory of a program, and checks that this process may write it.
+    pub(super) fn create(path: &Path) -> Result<Self, OpenError> {
+        let directory = Self::at(path);
+        let checked = OsDisk
+            .create_dir_all(path)
+            .and_then(|()| os::check_writable(path));
+        checked.map_err(|error| directory.failed("this process cannot write it", &error))?;
         Ok(directory)
+    }
+
+    /// Checks that the directory of a command has the files of a node, or is about to get them.
+    pub(super) fn find(config: &Config) -> Result<Self, OpenError> {
+        let directory = Self::at(&config.data_dir);
+        match fs::exists(node_files(&directory.0, &OsDisk).join("identity")) {
+            Ok(false) if !directory.is_starting() => Err(directory.no_store()),
+            Ok(_) => Ok(directory),
+            Err(error) => Err(directory.failed("this process cannot read it", &error)),
+        }
     }
 
     pub(super) fn no_store(&self) -> OpenError {
@@ -108,45 +128,79 @@ impl Directory {
             .unwrap_or_default()
     }
 
+    /// Returns whether an owner has the lock, and does not accept guests yet.
     pub(super) fn is_starting(&self) -> bool {
-        self.record().is_starting
+        self.record().is_starting && self.may_have_owner()
     }
 
-    /// Checks, without the lock, that this process could run the node.
-    pub(super) fn check_can_own(&self, config: &Config, role: Role) -> Result<(), OpenError> {
-        let (record, identity) = (self.record(), node_files(&self.0, &OsDisk).join("identity"));
-        let is_forbidden = |error: io::Error| error.kind() == io::ErrorKind::PermissionDenied;
-        let ids = record.node_id.zip(config.node_id.map(|id| id.get()));
-        let (kind, reason) = if os::is_root_in_foreign(&identity)
-            || os::check_writable(&identity).is_err_and(is_forbidden)
-        {
-            let reason = "its files belong to another user: run this process as that user";
-            (OpenErrorKind::Refused, reason.to_owned())
-        } else if record.machine_version > MachineVersion::NEWEST.get() {
-            let (found, known) = (record.machine_version, MachineVersion::NEWEST.get());
-            let reason =
-                format!("it has machine version {found}, and this release supports {known}: upgrade it");
-            (OpenErrorKind::NewerVersion, reason)
-        } else if record.is_member && role == Role::Command {
-            let reason =
-                "it belongs to the member of a cluster, which a command never runs: start its program";
-            (OpenErrorKind::Refused, reason.to_owned())
-        } else if record.is_member && !is_member(config) {
-            let reason = format!(
-                "it belongs to the member of a cluster: give this process the same settings for peers. If the node \
-                 runs alone now, delete {RECORD}"
-            );
-            (OpenErrorKind::Config, reason)
-        } else if let Some((found, wanted)) = ids.filter(|(found, wanted)| found != wanted) {
-            let reason = format!("it belongs to node {found}, and the configuration says node {wanted}");
-            (OpenErrorKind::Refused, reason)
-        } else {
-            return Ok(());
-        };
-        Err(self.error(
-            kind,
-            format!("this process cannot be its owner, because {reason}"),
-        ))
+    /// A process of another user cannot look at the lock.
+    pub(super) fn may_have_owner(&self) -> bool {
+        is_locked(&self.0.join(LOCK)) != Some(false)
+    }
+
+    /// Returns who has the directory open, as far as this process can see.
+    pub(super) fn holder(&self) -> Holder {
+        let node_lock = node_files(&self.0, &OsDisk).join("LOCK");
+        // In this order, because an owner takes its own lock first, and releases it last.
+        let has_node = is_locked(&node_lock) == Some(true);
+        match (has_node, is_locked(&self.0.join(LOCK)) == Some(true)) {
+            (_, true) => Holder::Owner,
+            (true, false) if is_locked(&node_lock) == Some(true) => Holder::Unshared,
+            (_, false) => Holder::None,
+        }
+    }
+
+    /// Collects what decides whether this process may own or read the directory.
+    pub(super) fn survey(&self, config: &Config, opener: Opener) -> Survey {
+        let (record, mut last_owner) = (self.record(), LastOwner::default());
+        last_owner.node_id = record.node_id;
+        last_owner.machine_version = record.machine_version;
+        last_owner.is_member = record.is_member;
+        Survey::of(config, opener, last_owner)
+    }
+
+    pub(super) fn program_state(&self, found: &Found) -> ProgramState {
+        match program_state(&self.0, matches!(found, Found::Owner(_))) {
+            // An owner of release 0.6 removes its socket when it stops in order.
+            ProgramState::Unknown if matches!(found, Found::Reader(..)) && self.file(SOCKET).is_some() => {
+                ProgramState::Crashed
+            }
+            state => state,
+        }
+    }
+
+    /// Returns a warning if every user of the machine can be a guest.
+    pub(super) fn openness(&self) -> Option<String> {
+        os::is_writable_by_all(&self.0).then(|| {
+            format!(
+                "every user of this machine may write {}, and so has all permissions in the store without a token: \
+                 run `chmod o-w` on it",
+                self.0.display()
+            )
+        })
+    }
+
+    /// Returns the error for a process that may not own the directory, or not even read it.
+    pub(super) fn refusal(&self, refusal: Refusal, can_read: bool) -> OpenError {
+        let what = if can_read { "be its owner" } else { "open it" };
+        self.error(
+            refusal.kind,
+            format!("this process cannot {what}, because {}", refusal.reason),
+        )
+    }
+
+    /// Returns the error for a directory whose program accepts no guests.
+    pub(super) fn unshared(&self) -> OpenError {
+        let directory = self.0.clone();
+        StorageError::Locked { directory }.into()
+    }
+
+    /// Returns the error for a user who may not connect to the owner.
+    pub(super) fn denied(&self, failure: &io::Error) -> OpenError {
+        let reason = format!(
+            "{SOCKET} refuses this user ({failure}): only users who may write the directory can be guests of its owner"
+        );
+        self.error(OpenErrorKind::Refused, reason)
     }
 
     /// Names the owner. `process` is its id as the system shows it to this process.
@@ -162,8 +216,12 @@ impl Directory {
 
     /// Returns the error for a lock that is held by a process that accepts no connection.
     pub(super) fn unreachable(&self, failure: &io::Error) -> OpenError {
-        let Record { process, boot_id, .. } = self.record();
-        let reason = match boot_id.zip(os::boot_id()) {
+        let Record {
+            process,
+            boot_id: theirs,
+            ..
+        } = self.record();
+        let reason = match theirs.zip(boot_id()) {
             Some((theirs, ours)) if theirs != ours => format!(
                 "process {process} of another machine owns it. A network file system shares the lock, but not the \
                  socket: run all processes on one machine, or form a cluster"
@@ -199,7 +257,7 @@ impl Lock {
     pub(super) fn change_record(&self, change: impl FnOnce(&mut Record)) {
         let (path, before) = (self.directory.0.join(RECORD), self.directory.record());
         let (mut record, temporary) = (before.clone(), path.with_extension("tmp"));
-        (record.process, record.boot_id) = (std::process::id(), os::boot_id());
+        (record.process, record.boot_id) = (std::process::id(), boot_id());
         change(&mut record);
         if record == before {
             return;

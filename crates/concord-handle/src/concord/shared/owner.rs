@@ -10,6 +10,7 @@ use concord_audit::Origin;
 use concord_core::memory::MemoryPlan;
 use concord_input::path::FileId;
 use concord_node::config::{Config, ConfigError};
+use concord_node::directory::GuestLock;
 use concord_node::interface::{Bound, Interface, Server, Tls};
 use concord_node::{LocalNode, OpenError, OpenErrorKind};
 use concord_raft::StopReason;
@@ -36,15 +37,13 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 pub(super) async fn open(config: &Config, role: Role, lock: Lock) -> Result<LocalNode, OpenError> {
     lock.change_record(|record| record.is_starting = true);
     let (directory, lock) = (lock.directory.clone(), Arc::new(Mutex::new(Some(lock))));
-    let mut config = config.clone().interface(Guests(Arc::clone(&lock), role));
-    // The working directory may have changed since the guest was opened.
-    directory.path().clone_into(&mut config.data_dir);
+    let config = config.clone().interface(Guests(Arc::clone(&lock), role));
     let opened = concord_node::open(config).await;
     if let Some(unused) = lock.lock().take() {
         unused.change_record(|record| record.is_starting = false);
     }
     opened.map_err(|error| match (role, &error) {
-        (Role::Command, OpenError::PeersMissing { .. }) => {
+        (Role::Command(_), OpenError::PeersMissing { .. }) => {
             let reason =
                 "it belongs to the member of a cluster, which a command never runs: start its program";
             directory.error(OpenErrorKind::Refused, reason)
@@ -98,6 +97,10 @@ impl Bound for Guests {
             address: lock.directory.path().join(SOCKET).display().to_string(),
             source,
         })?;
+        GuestLock::prepare(lock.directory.path());
+        if let Some(warning) = lock.directory.openness() {
+            tracing::warn!("{warning}");
+        }
         let (must_close, closing) = watch::channel(false);
         let listening = Listening {
             must_close,
@@ -234,7 +237,7 @@ impl Owner {
                 Ok(stream) => {
                     let origin = os::peer(&stream).map(|(user, process)| Origin::of_guest(user, process));
                     let serve =
-                        connection::serve(self.node.clone(), stream, self.role, must_close.subscribe());
+                        connection::serve(self.node.clone(), stream, self.role, must_close.subscribe(), None);
                     connections.spawn(concord_audit::scope(origin, serve));
                 }
                 Err(error) => {

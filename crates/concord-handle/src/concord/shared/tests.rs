@@ -2,19 +2,24 @@
 
 #![cfg(unix)]
 
+mod stand_ins;
+
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
+use std::time::Duration;
 
 use concord_core::options::ReadPlan;
 use concord_core::wire::Wire as _;
+use concord_node::OpenErrorKind;
 use concord_node::config::{AuditConfig, AuditSync, PeerConfig, Secret};
-use concord_remote::socket::{Step, VERSION};
+use concord_remote::socket::{SocketLink, Step, VERSION};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::directory::{RECORD, SOCKET};
 use super::*;
 use crate::concord::report::Report;
+use crate::error::ErrorKind;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -167,11 +172,7 @@ async fn the_socket_admits_those_who_may_write_the_directory() {
 #[tokio::test(start_paused = true)]
 async fn a_held_lock_without_an_answer_is_never_taken_and_its_holder_is_named() {
     let dir = tempfile::tempdir().unwrap();
-    let lock = Directory::open(dir.path(), Role::Program)
-        .unwrap()
-        .lock()
-        .unwrap()
-        .unwrap();
+    let lock = Directory::create(dir.path()).unwrap().lock().unwrap().unwrap();
     let refusal = async || {
         let refused = Concord::open(config(dir.path())).await.unwrap_err();
         assert_eq!(refused.kind(), OpenErrorKind::InUse);
@@ -391,6 +392,34 @@ async fn a_watch_ends_with_an_error_if_the_next_owner_has_another_store() {
     );
     guest.shutdown().await.unwrap();
     new.shutdown().await.unwrap();
+}
+
+/// A guest of release 0.6.0 sends and expects these bytes, and its owner writes this record.
+#[tokio::test]
+async fn the_greeting_and_the_record_of_the_first_release_stay() {
+    let dir = tempfile::tempdir().unwrap();
+    let owner = open(dir.path()).await;
+    let (mut stream, mut frame) = (os::connect(dir.path(), SOCKET).await.unwrap(), [0; 33]);
+    stream.write_all(&[1, 1]).await.unwrap();
+    stream.read_exact(&mut frame).await.unwrap();
+    let cluster_id = owner.status().unwrap().cluster_id.unwrap();
+    assert_eq!(
+        frame[..],
+        [
+            &b"\0\0\0\0\0\0\0\0\0\0\0\0\x01\0\0\0\x10"[..],
+            &cluster_id.to_be_bytes()
+        ]
+        .concat()
+    );
+    owner.shutdown().await.unwrap();
+
+    let released =
+        r#"{"process":7,"boot_id":"b","is_starting":false,"node_id":3,"machine_version":7,"is_member":true}"#;
+    fs::write(dir.path().join(RECORD), released).unwrap();
+    assert_eq!(
+        serde_json::to_string(&Directory::at(dir.path()).record()).unwrap(),
+        released
+    );
 }
 
 /// Commands and owners of different releases exchange these bytes.

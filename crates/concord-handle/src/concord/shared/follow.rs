@@ -1,0 +1,149 @@
+//! Carries the calls of a handle to each owner in turn, and to the node of its own process.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use concord_audit::Origin;
+use concord_node::LocalNode;
+use concord_node::authorizer::Caller;
+use concord_node::directory::{Fingerprint, GuestLock};
+use concord_raft::StopReason;
+use concord_remote::Calls;
+use tokio::sync::watch;
+
+use super::search::{Found, Search};
+use super::{End, Guest, GuestHandle, Intent, Progress, Role, connection, owner, unless_stopped};
+use crate::concord::remote::Remote;
+use crate::concord::{Backend, Concord};
+use crate::error::{Error, ErrorKind};
+use crate::os;
+
+/// The buffer between a guest and the node in its own process.
+const PIPE_BYTES: usize = 64 << 10;
+/// How often a reader with a watch looks for a later owner.
+const READER_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Search {
+    /// Returns a handle whose calls go to each owner in turn.
+    pub(super) fn follow(self, found: Found) -> Concord {
+        if let (Role::Program, Err(unable)) = (self.role, self.survey(true).to_own()) {
+            tracing::warn!(
+                reason = unable.reason,
+                "this process is a guest, and cannot take the directory over"
+            );
+        }
+        let name = self.directory.path().display().to_string();
+        let calls = Calls::over_socket(self.link.clone(), name, self.config.request_timeout);
+        let ((must_stop, stop), progress) = (watch::channel(false), Arc::<Progress>::default());
+        let end = End(Arc::clone(&progress), calls.clone());
+        concord_raft::tasks::spawn_alone(async move {
+            let ended = self.run(found, stop, &end.0).await;
+            end.1.close();
+            drop(end.0.ended.set(ended));
+        });
+        let guest = GuestHandle {
+            guest: Arc::new(Guest { must_stop, progress }),
+            caller: Caller::Embedder,
+            local: OnceLock::new(),
+        };
+        Concord(Backend::Remote(Remote::of_guest(calls, guest)))
+    }
+
+    async fn run(
+        &self,
+        mut found: Found,
+        mut must_stop: watch::Receiver<bool>,
+        progress: &Progress,
+    ) -> (StopReason, Result<(), Error>) {
+        let may_hold_leases = matches!(self.role, Role::Program | Role::Command(Intent::Write));
+        let mut is_alive = None;
+        loop {
+            if may_hold_leases && is_alive.is_none() {
+                is_alive = GuestLock::take(self.directory.path());
+            }
+            match found {
+                Found::Owner(stream) => drop(unless_stopped(&mut must_stop, self.link.run(stream)).await),
+                Found::Node(node) => {
+                    if let Some(ended) = self.own(&node, &mut must_stop, progress).await {
+                        return ended;
+                    }
+                }
+                Found::Reader(node, fingerprint, _) => {
+                    let follows = matches!(self.role, Role::Command(intent) if intent.follows());
+                    let reading = self.use_node(&node, follows.then_some(fingerprint));
+                    let reason = unless_stopped(&mut must_stop, reading).await;
+                    let stopped = node.shutdown().await;
+                    if reason != Some(StopReason::Shutdown) {
+                        return (reason.unwrap_or(StopReason::Shutdown), stopped);
+                    }
+                }
+            }
+            match self.next(&mut must_stop).await {
+                Ok(Some(next)) => found = next,
+                Ok(None) => return (StopReason::Shutdown, Ok(())),
+                Err(error) => {
+                    let error = Error::new(ErrorKind::NotReady, error.to_string());
+                    return (StopReason::Shutdown, Err(error));
+                }
+            }
+        }
+    }
+
+    /// Runs the node of this process. Returns `None` if a command has given it to a program.
+    async fn own(
+        &self,
+        node: &LocalNode,
+        must_stop: &mut watch::Receiver<bool>,
+        progress: &Progress,
+    ) -> Option<(StopReason, Result<(), Error>)> {
+        let is_program = self.role == Role::Program;
+        if is_program {
+            tracing::info!(directory = %self.directory.path().display(), "this process is now the owner");
+            drop(progress.node.set(node.clone()));
+        }
+        // The audit log names the user of a command, as it does while the program runs.
+        let origin = os::user().filter(|_| !is_program);
+        let origin = origin.map(|user| Origin::of_guest(user, Some(std::process::id())));
+        let reason = unless_stopped(must_stop, concord_audit::scope(origin, self.use_node(node, None))).await;
+        if is_program && reason.is_none() && !*must_stop.borrow() {
+            // All handles were dropped. The node continues for its guests.
+            return Some((StopReason::Shutdown, Ok(())));
+        }
+        let stopped = node.shutdown().await;
+        (is_program || reason != Some(StopReason::Shutdown))
+            .then(|| (reason.unwrap_or(StopReason::Shutdown), stopped))
+    }
+
+    /// Carries calls to the node of this process until it stops: those in flight, and the watches that are open. A reader
+    /// ends as soon as the files no longer have its fingerprint.
+    async fn use_node(&self, node: &LocalNode, fingerprint: Option<Fingerprint>) -> StopReason {
+        self.link.set_peer("the node of this process".to_owned());
+        let is_current = || fingerprint.as_ref().is_none_or(Fingerprint::is_current);
+        let carry = async {
+            while is_current() {
+                let (mut near, far) = tokio::io::duplex(PIPE_BYTES);
+                let (_open, closing) = watch::channel(false);
+                let serve = connection::serve(node.clone(), far, Role::Program, closing, fingerprint.clone());
+                let call = async move {
+                    if let Ok(Ok(())) = self.link.greet(&mut near, false).await {
+                        self.link.run(near).await;
+                    }
+                };
+                tokio::join!(serve, call);
+            }
+        };
+        let outdated = async {
+            let mut looks = tokio::time::interval(READER_INTERVAL);
+            while is_current() {
+                looks.tick().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            // The connection to a current node has no end.
+            reason = owner::stopped(node) => reason,
+            () = carry => StopReason::Shutdown,
+            () = outdated, if fingerprint.is_some() => StopReason::Shutdown,
+        }
+    }
+}
