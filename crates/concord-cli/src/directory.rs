@@ -1,76 +1,157 @@
 //! `--dir` and `concord console`: commands for the data directory of a program, which need not serve HTTP.
 //!
 //! The command is a guest of that directory. What it would ask the routes of a server, it asks the same routes in its
-//! own process, which use the guest.
+//! own process, which use the guest. Only the console opens a port.
 
-use std::path::Path;
+mod intent;
+
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use concord_http::Gateway;
-use concord_kv::{Concord, Config};
-use concord_remote::http::{Client, ClientTls};
+use concord_auth::{Permission, Permissions};
+use concord_http::{Gateway, GuestRoutes};
+use concord_input::value::Origin;
+use concord_kv::config::AuditConfig;
+use concord_kv::interface::directory::{Intent, ProgramState, survey};
+use concord_kv::{Concord, Config, Secret};
+use concord_remote::http::Client;
+use futures::FutureExt as _;
 
+pub(crate) use self::intent::Purpose;
 use crate::args::{ClientArgs, ConsoleArgs, Output};
 use crate::error::CliError;
-use crate::input;
 use crate::os::Signals;
-use crate::output::Out;
+use crate::output::{self, Out};
+use crate::{input, node, node_settings};
 
 /// How much longer the client of the routes waits than the guest behind them, whose error names the owner.
 const ROUTES_GRACE: Duration = Duration::from_secs(1);
 
-/// A guest, and the routes that use it.
+/// The guest of a command.
 #[derive(Debug)]
 pub(crate) struct Directory {
     pub(crate) db: Concord,
-    gateway: Gateway,
-    secret: concord_kv::Secret,
+    /// The state of the program when the command began.
+    pub(crate) program: ProgramState,
+    /// Whether the command has loaded the store itself, only to read it.
+    pub(crate) is_reader: bool,
+    /// Whether other members of its cluster may have newer data.
+    pub(crate) is_member: bool,
 }
 
 impl Directory {
     async fn open(
         path: &Path,
+        purpose: Purpose,
         timeout: Duration,
         token_file: Option<&Path>,
-        port: u16,
     ) -> Result<Self, CliError> {
-        let (token, mut random) = (input::token(token_file)?, [0; 16]);
-        getrandom::fill(&mut random).map_err(|error| {
-            CliError::io("cannot make a secret", std::io::Error::other(error.to_string()))
-        })?;
-        let secret = format!("{:032x}", u128::from_be_bytes(random));
+        let token = input::token(token_file)?;
         let timeout = timeout.min(concord_kv::limits::REQUEST_TIMEOUT_MAX);
         // A command blocks on its input and output. If it is the owner, its guests must not wait for that.
-        let db = Concord::open_for_command(Config::at(path).request_timeout(timeout).own_thread()).await?;
-        let db = token.map_or_else(|| db.clone(), |token| db.as_principal(&token));
-        let gateway = Gateway::start(db.clone(), &secret, port).await;
+        let config = with_secrets(Config::at(path).request_timeout(timeout).own_thread());
+        let found = survey(&config);
+        let opened = Concord::open_for(config, purpose.intent).await?;
+        opened.notes.iter().for_each(|note| output::note(note));
+        if opened.program != ProgramState::Running {
+            if let Some(gap) = found.archive_gap().filter(|_| purpose.reads_past) {
+                output::note(&format!(
+                    "no program runs, and this command cannot read its archive: {gap}"
+                ));
+            }
+            if purpose.uses_backups && !found.knows_program() {
+                output::note(
+                    "no program runs, and none has recorded its settings: this command uses the folder `backups` of the \
+                     directory, and encrypts only if that is encrypted already",
+                );
+            }
+        }
         Ok(Self {
-            gateway: gateway
-                .map_err(|error| CliError::io(format!("cannot listen on 127.0.0.1:{port}"), error))?,
-            secret: concord_kv::Secret::new(secret),
-            db,
+            db: token.map_or_else(|| opened.db.clone(), |token| opened.db.as_principal(&token)),
+            program: opened.program,
+            is_reader: opened.is_reader,
+            is_member: found.member_by().is_some(),
         })
     }
 
     /// Opens the directory of a client command, and returns it with a client of its routes.
-    pub(crate) async fn with_client(path: &Path, args: &ClientArgs) -> Result<(Self, Client), CliError> {
-        let directory = Self::open(path, args.timeout, args.token_file.as_deref(), 0).await?;
-        let (endpoints, timeout) = (
-            [directory.gateway.address().to_string()],
-            args.timeout.saturating_add(ROUTES_GRACE),
-        );
-        let client = Client::secured(
-            endpoints,
-            timeout,
-            &ClientTls::default(),
-            Some(directory.secret.expose()),
-        )?;
+    pub(crate) async fn with_client(
+        path: &Path,
+        purpose: Purpose,
+        args: &ClientArgs,
+    ) -> Result<(Self, Client), CliError> {
+        let directory = Self::open(path, purpose, args.timeout, args.token_file.as_deref()).await?;
+        let routes =
+            GuestRoutes::new(directory.db.clone()).map_err(|error| CliError::io("cannot start", error))?;
+        let client = Client::in_process(args.timeout.saturating_add(ROUTES_GRACE), move |request| {
+            let routes = routes.clone();
+            let answer = async move {
+                let response = routes.call::<reqwest::Body>(request.try_into()?).await;
+                Ok(response.map(reqwest::Body::wrap_stream).into())
+            };
+            answer.boxed()
+        })?;
         Ok((directory, client))
+    }
+
+    /// Says why no program answers. `None` if one does.
+    pub(crate) fn absence(&self) -> Option<&'static str> {
+        match self.program {
+            ProgramState::Running => None,
+            ProgramState::Crashed => {
+                Some("no program runs: it has crashed, or has ended without `shutdown()`")
+            }
+            ProgramState::Stopped => Some("no program runs: it has stopped in order"),
+            ProgramState::Unknown | _ => {
+                Some("no program runs, and the directory does not show how it has ended")
+            }
+        }
     }
 
     /// Leaves the directory. If this command runs the node, another process can then take over at once.
     pub(crate) async fn close(self) -> Result<(), CliError> {
         Ok(self.db.shutdown().await?)
+    }
+}
+
+/// Adds the secrets that the variables of a node supply. One that cannot be read counts as missing: a command may not need
+/// it, and a refusal names the variable.
+fn with_secrets(mut config: Config) -> Config {
+    let file_in = |variable: &str| {
+        let resolved = concord_input::path::resolve(&std::env::var(variable).ok()?, Origin::Variable);
+        Some(PathBuf::from(resolved.ok()?.path)).filter(|path| path.is_file())
+    };
+    let (settings, found) = (file_in("CONCORD_CONFIG"), survey(&config));
+    config.backup = node_settings::backup_keys(None, settings.as_deref()).unwrap_or_default();
+    let bucket = found.bucket_url().zip(node::commands().ok());
+    config.backup.s3 = bucket.and_then(|(url, node)| (node.bucket)(url, settings.as_deref()).ok()?);
+    let secret = file_in("CONCORD_AUDIT_SECRET_FILE").map(|file| concord_input::secret::read_shared(&file));
+    if let Some(Ok(secret)) = secret {
+        config.audit.insert(AuditConfig::new()).secret = Some(Secret::new(secret.as_str()));
+    }
+    config
+}
+
+/// Returns the folder with the audit log of the program of a directory.
+pub(crate) fn audit_dir(path: &Path) -> PathBuf {
+    survey(&Config::at(path)).audit_dir()
+}
+
+/// Checks that the token of a command, if it has one, may read the audit log of a directory.
+pub(crate) async fn check_auditor(path: &Path, args: &ClientArgs) -> Result<(), CliError> {
+    if input::token(args.token_file.as_deref())?.is_none() {
+        return Ok(());
+    }
+    let purpose = Purpose::of_intent(Intent::Inspect);
+    let directory = Directory::open(path, purpose, args.timeout, args.token_file.as_deref()).await?;
+    let who = directory.db.whoami().await;
+    directory.close().await?;
+    match who?.everywhere.covers(Permissions::of(&[Permission::Admin])) {
+        true => Ok(()),
+        false => Err(CliError::request(
+            "forbidden",
+            "this token may not read the audit log",
+        )),
     }
 }
 
@@ -81,10 +162,21 @@ pub(crate) async fn console(args: &ConsoleArgs) -> Result<(), CliError> {
         CliError::Usage("`console` needs `--dir`. A server has its console at /console".to_owned())
     })?;
     let mut signals = Signals::new()?;
-    let directory = Directory::open(path, args.timeout, args.token_file.as_deref(), args.port).await?;
-    let (address, secret) = (directory.gateway.address(), directory.secret.expose());
+    let secret = format!("{:032x}", u128::from_be_bytes(*concord_kv::interface::random()?));
+    let purpose = Purpose::of_intent(Intent::Browse);
+    let directory = Directory::open(path, purpose, args.timeout, args.token_file.as_deref()).await?;
+    let gateway = match Gateway::start(directory.db.clone(), &secret, args.port).await {
+        Ok(gateway) => gateway,
+        Err(error) => {
+            directory.close().await?;
+            return Err(CliError::io(
+                format!("cannot listen on 127.0.0.1:{}", args.port),
+                error,
+            ));
+        }
+    };
     let mut out = Out::new(Output::Table);
-    out.line(format!("http://{address}/{secret}/console/"))?;
+    out.line(format!("http://{}/{secret}/console/", gateway.address()))?;
     out.hint("this address gives access to the data: keep it to yourself. Ctrl-C stops the console")?;
     out.flush()?;
     drop(out);

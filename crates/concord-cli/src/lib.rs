@@ -11,6 +11,7 @@ mod args;
 mod credentials;
 mod input;
 mod node;
+mod node_settings;
 mod os;
 mod temporary_file;
 

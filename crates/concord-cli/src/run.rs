@@ -17,11 +17,13 @@ use crate::commands::data::{
 use crate::commands::files::{cert, context, doctor, manual, recover};
 use crate::commands::options;
 use crate::commands::recipes::{election, hold, lease, queue, registry};
+use crate::directory::{self, Purpose};
 use crate::error::CliError;
 use crate::node::{self, NodeCommands};
 use crate::output::{self, Out};
 use crate::session::Session;
 use concord_auth::without_secrets;
+use concord_kv::interface::directory::check_other_views;
 
 /// Runs the command line of this process. `node` contains the commands that need the settings of a node.
 pub fn main(node: NodeCommands) -> ExitCode {
@@ -146,9 +148,10 @@ fn pass_directory(before: &mut BeforeArgs, command: &mut Command) {
         args.token_file = args.token_file.take().or(before.token_file.take());
         args.timeout = before.timeout.take().unwrap_or(args.timeout);
     } else if let Command::Audit(command) = command
-        && let Some(files) = command.dir_mut()
+        && let Some((files, data_dir)) = command.dirs_mut()
     {
-        *files = files.take().or(before.dir.take().map(|dir| dir.join("audit")));
+        *data_dir = before.dir.take().filter(|_| files.is_none());
+        *files = files.take().or(data_dir.as_deref().map(directory::audit_dir));
     }
 }
 
@@ -258,9 +261,12 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
         Command::Completions { shell } => completions(shell),
         Command::Man { dir } => manual::write(dir.as_deref()),
         Command::Backup(command) if command.client_args().is_none() => backup::run_here(&command),
-        Command::Recover(args) => recover::run(&args),
+        Command::Recover(args) => {
+            block_on(async { Ok(check_other_views(&args.data_dir, args.yes).await?) })?;
+            recover::run(&args)
+        }
         Command::Doctor(args) => doctor::run(&args),
-        Command::Console(args) => block_on(crate::directory::console(&args)),
+        Command::Console(args) => block_on(directory::console(&args)),
         Command::Status(_)
         | Command::Ready(_)
         | Command::Health(_)
@@ -306,13 +312,25 @@ async fn ask(command: Command, client: Option<ClientArgs>) -> Result<(), CliErro
     let Some(client) = client else {
         return Ok(());
     };
-    let mut session = Session::new(&client).await?;
+    if let Command::Audit(audit) = &command
+        && let Some(path) = audit.data_dir()
+    {
+        directory::check_auditor(path, &client).await?;
+    }
+    let purpose = Purpose::of(&command);
+    if let Command::Ready(args) = &command
+        && client.dir.is_some()
+    {
+        return status::ready_of_directory(&client, purpose, args.wait).await;
+    }
+    let mut session = Session::new(&client, purpose).await?;
     let done = dispatch(&mut session, command, &client).await;
     match session.directory {
-        Some(directory) => {
-            let closed = directory.close().await;
-            done.and(closed)
-        }
+        Some(directory) => match (done, directory.close().await) {
+            // The end of the guest is the cause.
+            (Err(error), closed @ Err(_)) if error.code() == "shutting_down" => closed,
+            (done, closed) => done.and(closed),
+        },
         None => done,
     }
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::args::ClientArgs;
 use crate::credentials::{self, Variables};
-use crate::directory::Directory;
+use crate::directory::{Directory, Purpose};
 use crate::error::CliError;
 use crate::output::Out;
 
@@ -29,10 +29,10 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) async fn new(args: &ClientArgs) -> Result<Self, CliError> {
+    pub(crate) async fn new(args: &ClientArgs, purpose: Purpose) -> Result<Self, CliError> {
         let (db, client, directory) = match &args.dir {
             Some(path) => {
-                let (directory, client) = Directory::with_client(path, args).await?;
+                let (directory, client) = Directory::with_client(path, purpose, args).await?;
                 (directory.db.clone(), client, Some(directory))
             }
             None => {

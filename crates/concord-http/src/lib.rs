@@ -25,6 +25,6 @@ mod server;
 
 pub use self::routes::openapi_json;
 #[doc(hidden)]
-pub use self::server::gateway::Gateway;
+pub use self::server::gateway::{Gateway, GuestRoutes};
 pub use self::server::interface::Http;
 pub use concord_kv::config::HttpConfig;

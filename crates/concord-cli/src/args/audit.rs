@@ -1,6 +1,6 @@
 //! The arguments of `concord audit`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueHint};
 
@@ -53,8 +53,11 @@ pub(crate) struct AuditDirArgs {
     /// Read the files in this directory instead of sending a request.
     #[arg(long, value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(crate) dir: Option<PathBuf>,
+    /// The data directory to which `dir` belongs, if the command line has named that.
+    #[arg(skip)]
+    data_dir: Option<PathBuf>,
     /// A file with the secret of the log, to find keys that are stored as hashes.
-    #[arg(long, value_name = "FILE", requires = "dir", value_hint = ValueHint::FilePath)]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) secret_file: Option<PathBuf>,
 }
 
@@ -95,14 +98,17 @@ pub(crate) struct AuditVerifyArgs {
     /// Verify the files in this directory, without a node. Without it, the node verifies its own log.
     #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
     pub(crate) dir: Option<PathBuf>,
+    /// The data directory to which `dir` belongs, if the command line has named that.
+    #[arg(skip)]
+    data_dir: Option<PathBuf>,
     /// A file with the secret that seals the lines. Can be repeated if the secret was changed.
-    #[arg(long, value_name = "FILE", requires = "dir", value_hint = ValueHint::FilePath)]
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     pub(crate) secret_file: Vec<PathBuf>,
     /// A line that you recorded earlier and that must exist, as its number and hash.
-    #[arg(long, value_name = "SEQ:HASH", requires = "dir")]
+    #[arg(long, value_name = "SEQ:HASH")]
     pub(crate) expect: Vec<String>,
     /// The directory is a copy of some files, without the file head.json that states the end of the log.
-    #[arg(long, requires = "dir")]
+    #[arg(long)]
     pub(crate) copy: bool,
     #[command(flatten)]
     pub(crate) client: ClientArgs,
@@ -120,12 +126,45 @@ impl AuditCommand {
 }
 
 impl AuditCommand {
-    /// Returns the option with the directory of the files, if the command can read them.
-    pub(crate) const fn dir_mut(&mut self) -> Option<&mut Option<PathBuf>> {
+    /// Returns the directory of the files and their data directory, if the command can read files.
+    pub(crate) fn dirs_mut(&mut self) -> Option<(&mut Option<PathBuf>, &mut Option<PathBuf>)> {
         match self {
-            Self::Query(args) => Some(&mut args.place.dir),
-            Self::Export(args) => Some(&mut args.place.dir),
-            Self::Verify(args) => Some(&mut args.dir),
+            Self::Query(args) => Some((&mut args.place.dir, &mut args.place.data_dir)),
+            Self::Export(args) => Some((&mut args.place.dir, &mut args.place.data_dir)),
+            Self::Verify(args) => Some((&mut args.dir, &mut args.data_dir)),
+            Self::Status(_) => None,
+        }
+    }
+
+    /// Returns an option that is given although the command reads no files. `--dir` before the command names files too,
+    /// which the parser of the command cannot see.
+    pub(crate) fn option_without_files(&self) -> Option<&'static str> {
+        let of_place = |place: &AuditDirArgs| {
+            (place.dir.is_none() && place.secret_file.is_some()).then_some("--secret-file")
+        };
+        match self {
+            Self::Query(args) => of_place(&args.place),
+            Self::Export(args) => of_place(&args.place),
+            Self::Verify(args) if args.dir.is_none() => {
+                let options = [
+                    ("--secret-file", !args.secret_file.is_empty()),
+                    ("--expect", !args.expect.is_empty()),
+                    ("--copy", args.copy),
+                ];
+                options
+                    .into_iter()
+                    .find_map(|(name, is_given)| is_given.then_some(name))
+            }
+            Self::Verify(_) | Self::Status(_) => None,
+        }
+    }
+
+    /// Returns the data directory whose files the command reads.
+    pub(crate) fn data_dir(&self) -> Option<&Path> {
+        match self {
+            Self::Query(args) => args.place.data_dir.as_deref(),
+            Self::Export(args) => args.place.data_dir.as_deref(),
+            Self::Verify(args) => args.data_dir.as_deref(),
             Self::Status(_) => None,
         }
     }

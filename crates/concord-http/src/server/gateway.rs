@@ -1,14 +1,15 @@
-//! Serves the routes and the console for a guest, on loopback, to the process that has started it.
+//! Serves the routes for a guest: to its own process without a socket, or with the console on loopback.
 //!
 //! Every user of the machine can connect to loopback, and the guest has all permissions. So each request must show a
 //! random secret: as its token, or as the first segment of its path. A cookie would also go to other ports.
 
 use std::convert::Infallible;
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::{fmt, io};
 
-use axum::body::Body;
+use axum::BoxError;
+use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{Request, Uri};
 use axum::response::{IntoResponse as _, Response};
@@ -36,7 +37,8 @@ const OF_NODE: [(&str, &str); 6] = [
     ),
     (
         "/api/v1/backups/restore",
-        "stop all processes, and use `concord backup restore FILE --data-dir DIR`",
+        "use `concord backup restore FILE --data-dir NEW_DIR`. Then stop all processes, and put NEW_DIR in the place of \
+         this directory",
     ),
     ("/metrics", "give the program an HTTP interface"),
     ("/api/v1/watches", "give the program an HTTP interface"),
@@ -60,15 +62,8 @@ impl Gateway {
     pub async fn start(concord: Concord, secret: &str, port: u16) -> io::Result<Self> {
         let socket = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
         let config = HttpConfig::new(socket.local_addr()?.to_string());
-        let body_bytes_max = config.body_bytes_max;
-        let (router, _) = crate::routes::build(Arc::new(Common { body_bytes_max }), &config)?;
         let routes = Routes {
-            app: App {
-                concord,
-                body_bytes_max,
-                stats: None,
-            },
-            handlers: Handlers::all(router),
+            routes: GuestRoutes::new(concord)?,
             secret_hash: Sha256::digest(secret).into(),
         };
         Listener::start(socket, routes, &Limits::new(&config), None).map(Self)
@@ -80,10 +75,79 @@ impl Gateway {
     }
 }
 
+/// The routes of a server, for a guest. They check no secret.
 #[derive(Clone)]
-struct Routes {
+#[doc(hidden)]
+pub struct GuestRoutes {
     app: App,
     handlers: Handlers,
+}
+
+impl GuestRoutes {
+    /// Builds the routes.
+    ///
+    /// # Errors
+    ///
+    /// If the description of the routes cannot be made.
+    pub fn new(concord: Concord) -> io::Result<Self> {
+        let config = HttpConfig::new(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).to_string());
+        let body_bytes_max = config.body_bytes_max;
+        let (router, _) = crate::routes::build(Arc::new(Common { body_bytes_max }), &config)?;
+        Ok(Self {
+            app: App {
+                concord,
+                body_bytes_max,
+                stats: None,
+            },
+            handlers: Handlers::all(router),
+        })
+    }
+
+    /// Answers a request.
+    pub async fn call<B>(&self, request: Request<B>) -> Response<BodyDataStream>
+    where
+        B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+    {
+        let response = self.answer(request.map(Body::new)).await;
+        response.map(Body::into_data_stream)
+    }
+
+    async fn answer(&self, mut request: Request<Body>) -> Response {
+        let path = request.uri().path();
+        let is_restore = path.starts_with("/api/v1/backups/") && path.ends_with("/restore");
+        let path = if is_restore {
+            "/api/v1/backups/restore"
+        } else {
+            path
+        };
+        let before = self.app.concord.revision();
+        if let Some((_, advice)) = OF_NODE.iter().find(|(route, _)| path.starts_with(route)) {
+            let refusal = Error::new(
+                ErrorKind::Unsupported,
+                format!("{path:.60} is not available with --dir: {advice}"),
+            );
+            return stamped(ApiError::from(refusal).into_response(), before);
+        }
+        request.extensions_mut().insert(Visitor {
+            address: None,
+            has_credentials: true,
+            login_ttl: concord_kv::limits::ETCD_TOKEN_TTL,
+        });
+        let Ok(response) = self.handlers.call(self.app.clone(), request).await;
+        stamped(response, before)
+    }
+}
+
+impl fmt::Debug for GuestRoutes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GuestRoutes").finish_non_exhaustive()
+    }
+}
+
+/// The same routes behind a secret.
+#[derive(Clone)]
+struct Routes {
+    routes: GuestRoutes,
     /// The time of a comparison of hashes says nothing about the secret.
     secret_hash: [u8; 32],
 }
@@ -110,28 +174,8 @@ impl Routes {
             return ApiError::new(ErrorKind::Unauthorized, message).into_response();
         };
         progress.trust();
-        let is_restore = target.path().starts_with("/api/v1/backups/") && target.path().ends_with("/restore");
-        let path = if is_restore {
-            "/api/v1/backups/restore"
-        } else {
-            target.path()
-        };
-        let before = self.app.concord.revision();
-        if let Some((_, advice)) = OF_NODE.iter().find(|(route, _)| path.starts_with(route)) {
-            let refusal = Error::new(
-                ErrorKind::Unsupported,
-                format!("{path:.60} is not available with --dir: {advice}"),
-            );
-            return stamped(ApiError::from(refusal).into_response(), before);
-        }
         *request.uri_mut() = target;
-        request.extensions_mut().insert(Visitor {
-            address: None,
-            has_credentials: true,
-            login_ttl: concord_kv::limits::ETCD_TOKEN_TTL,
-        });
-        let Ok(response) = self.handlers.call(self.app.clone(), request).await;
-        stamped(response, before)
+        self.routes.answer(request).await
     }
 }
 

@@ -175,7 +175,7 @@ impl Follow {
         let silent = |reason: &str| ClientError::Unreachable {
             tried: vec![format!("{endpoint}: {reason}")],
         };
-        let sent = tokio::time::timeout(patience, request.send())
+        let sent = tokio::time::timeout(patience, self.client.execute(request))
             .await
             .map_err(|_| silent("timed out"))?;
         let response = sent.map_err(|error| ClientError::transport(&endpoint, &error, Effect::Reads))?;

@@ -58,9 +58,8 @@ impl Client {
             let sent = request
                 .build(&self.http, endpoint, Some(left))
                 .headers(credentials)
-                .timeout(left)
-                .send()
-                .await;
+                .timeout(left);
+            let sent = self.execute(sent).await;
             let response =
                 sent.map_err(|error| ClientError::transport(endpoint, &error, request.effect()))?;
             Ok(receive(endpoint, response, request.effect(), request.takes_absence()).await?)

@@ -1,5 +1,7 @@
 //! `--dir` and `concord console`, against a program that serves no HTTP.
 
+mod stand_in;
+
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Output, Stdio};
@@ -53,6 +55,13 @@ impl Running {
                 .spawn()
                 .unwrap(),
         )
+    }
+
+    /// Puts `--dir` before the words, which may end with a command to run.
+    fn start_before(dir: &Path, words: &[&str]) -> Self {
+        let mut command = concord();
+        command.arg("--dir").arg(dir).args(words);
+        Self(command.stdout(Stdio::piped()).spawn().unwrap())
     }
 
     fn line(&mut self) -> String {
@@ -117,7 +126,13 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
         "forbidden",
     );
 
-    // The watch outlasts the program, runs the node meanwhile, and gives it to the next program.
+    fails(
+        dir,
+        &format!("audit query --token-file {}", token.display()),
+        "may not read the audit log",
+    );
+
+    // The watch outlasts the program, reads the files meanwhile, and follows each later owner.
     let from = db.revision().next().to_string();
     let mut watch = Running::start(dir, &["watch", "w", "--from-revision", &from]);
     db.put("w", "before").await.unwrap();
@@ -144,6 +159,26 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
         !inherited.contains("/data/") && !inherited.contains("socket"),
         "{inherited}"
     );
+    // No socket of the command, which is an ancestor of this shell, is one of TCP.
+    let owner = r#"$(sed 's/.*"process":\([0-9]*\).*/\1/' "$0/running.json")"#;
+    let script = format!("ls -l /proc/{owner}/fd; echo TCP; cat /proc/net/tcp");
+    let mut command = concord();
+    command
+        .arg("--dir")
+        .arg(dir)
+        .args(["lock", "l", "--", "sh", "-c", &script]);
+    let listed = command.arg(dir).output().unwrap();
+    let (files, tcp) = stdout(&listed).split_once("TCP\n").unwrap();
+    let sockets: Vec<_> = files
+        .split("socket:[")
+        .skip(1)
+        .filter_map(|it| it.split(']').next())
+        .collect();
+    let is_tcp = |inode: &&str| {
+        tcp.lines()
+            .any(|line| line.split_whitespace().nth(9) == Some(inode))
+    };
+    assert!(!sockets.is_empty() && !sockets.iter().any(is_tcp), "{files}");
 }
 
 #[tokio::test]
@@ -168,6 +203,17 @@ async fn a_guest_becomes_the_same_member_and_a_command_recovers_its_cluster() {
 
     other.shutdown().await.unwrap();
     fails(&dirs[1], "get k", "a command never runs");
+    assert!(["one\n", "two\n"].contains(&ok(&dirs[1], "get k --consistency eventual").as_str()));
+    // So it is with the directory of an earlier release and of a program without `shared`.
+    for name in ["program.json", "owner.json"] {
+        std::fs::rename(dirs[1].join(name), root.path().join(name)).unwrap();
+    }
+    let terms = std::fs::read(dirs[1].join("terms")).unwrap();
+    fails(&dirs[1], "put k lost", "a command never runs");
+    assert!(std::fs::read(dirs[1].join("terms")).unwrap() == terms && !dirs[1].join("owner.json").exists());
+    for name in ["program.json", "owner.json"] {
+        std::fs::rename(root.path().join(name), dirs[1].join(name)).unwrap();
+    }
     // The recovery replaces the node. The guest that waits for the directory does not get it meanwhile.
     let waiting = member(0).await.unwrap();
     eventually("the cluster is recovered", async || {
@@ -182,6 +228,11 @@ async fn a_guest_becomes_the_same_member_and_a_command_recovers_its_cluster() {
     assert!(waiting.is_guest() && guest.members().await.unwrap().len() == 1);
     waiting.shutdown().await.unwrap();
     guest.shutdown().await.unwrap();
+
+    let mut recover = concord();
+    recover.args(["recover", "--force-new-cluster", "--yes", "--data-dir"]);
+    assert!(recover.arg(&dirs[1]).output().unwrap().status.success());
+    ok(&dirs[1], "put k alone");
 }
 
 #[tokio::test]

@@ -25,6 +25,11 @@ const AUDIT: &str = "/api/v1/audit";
 
 /// `concord audit ...`
 pub(crate) async fn run(session: &mut Session, command: &AuditCommand) -> Result<(), CliError> {
+    if let Some(option) = command.option_without_files() {
+        return Err(CliError::Usage(format!(
+            "`{option}` needs the directory of the files: give DIR, or `--dir`"
+        )));
+    }
     // Every node has its own log. Only a query can search all of them, through any endpoint.
     if !matches!(command, AuditCommand::Query(_)) {
         session.client = session.client.first_only();
@@ -168,7 +173,11 @@ fn warn(session: &mut Session, warnings: impl IntoIterator<Item = impl Display>)
 fn row(line: &Value) -> Vec<String> {
     let who = line.get("principal").map(|who| {
         let field = |name| who.get(name).filter(|value| !value.is_null());
-        plain(field("name").or(field("id")).or(field("kind")))
+        let name = plain(field("name").or(field("id")).or(field("kind")));
+        match line.pointer("/guest/user") {
+            Some(user) => format!("{name}@uid:{user}"),
+            None => name,
+        }
     });
     let kind = plain(line.get("kind"));
     let operation = match kind.as_str() {

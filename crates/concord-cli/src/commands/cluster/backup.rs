@@ -6,7 +6,6 @@ mod download;
 pub(crate) mod keys;
 mod place;
 mod restore;
-mod settings;
 mod tokens;
 mod verify;
 
@@ -109,9 +108,8 @@ async fn create(session: &mut Session, args: &CreateBackupArgs) -> Result<(), Cl
             encryption.unwrap_or_default()
         ));
     };
-    let request = Request::get(format!("{BACKUPS}/now")).query("consistency", consistency);
     place::check_file(to)?;
-    download::to(session, &request, to, &keys::of(&args.keys, None)?).await
+    download::to(session, args.consistency, to, &keys::of(&args.keys, None)?).await
 }
 
 /// Each node has its own backups, unless several nodes share a bucket. All given endpoints are therefore
@@ -320,7 +318,7 @@ fn verify(
 fn restore_to(args: &RestoreArgs, data_dir: &Path) -> Result<(), CliError> {
     let node_id = match args.node_id {
         Some(id) => Some(NodeId::new(id)),
-        None => settings::node_id(args.config.as_deref())?,
+        None => crate::node_settings::node_id(args.config.as_deref())?,
     };
     let (file, warnings) = archive::backup_for(args)?;
     let mut out = Out::new(args.client.output);

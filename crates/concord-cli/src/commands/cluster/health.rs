@@ -2,10 +2,12 @@
 //!
 //! Every endpoint is asked, because one node may be cut off from a cluster that works.
 
+use concord_kv::interface::directory::ProgramState;
 use concord_remote::http::{Client, ClientError, Request};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use crate::directory::Directory;
 use crate::error::CliError;
 use crate::escape::shown;
 use crate::output::Out;
@@ -13,6 +15,8 @@ use crate::session::Session;
 
 /// The levels, in the order of the output.
 const LEVELS: [&str; 4] = ["unavailable", "degraded", "warning", "ok"];
+/// The checks whose results depend on the process of the program.
+const OF_PROGRAM: [&str; 5] = ["archive", "audit", "backups", "encryption", "memory"];
 
 #[derive(Debug, Deserialize, Serialize)]
 struct Health {
@@ -38,7 +42,10 @@ struct Finding {
 pub(crate) async fn health(session: &mut Session) -> Result<(), CliError> {
     let nodes = session.client.each();
     let answers = join_all(nodes.iter().map(ask)).await;
-    let health = combined(session.client.endpoints().iter().zip(answers).collect())?;
+    let mut health = combined(session.client.endpoints().iter().zip(answers).collect())?;
+    if let Some(directory) = &session.directory {
+        add_program(&mut health, directory);
+    }
     let printed = print(&mut session.out, &health);
     let failing = health.findings.iter().filter(|found| found.level == health.state);
     let mut checks: Vec<&str> = failing.map(|found| found.check.as_str()).collect();
@@ -50,6 +57,31 @@ pub(crate) async fn health(session: &mut Session) -> Result<(), CliError> {
     };
     let message = format!("the cluster is {}: see {}", health.state, checks.join(", "));
     Err(CliError::request(code, message))
+}
+
+/// Adds that no program runs in a directory. A reader has tried none of the things that only the program does.
+fn add_program(health: &mut Health, directory: &Directory) {
+    let Some(absence) = directory.absence() else {
+        return;
+    };
+    let mut message = format!("{absence}. A command has opened the store");
+    if directory.is_reader {
+        health
+            .findings
+            .retain(|found| !OF_PROGRAM.contains(&found.check.as_str()));
+        message += &format!(", and has not checked: {}", OF_PROGRAM.join(", "));
+    }
+    let is_down = directory.program == ProgramState::Crashed || directory.is_member;
+    health.findings.push(Finding {
+        check: "program".to_owned(),
+        level: if is_down { "unavailable" } else { "warning" }.to_owned(),
+        node_id: None,
+        message,
+        advice: Some("start the program".to_owned()),
+        secondary: false,
+    });
+    let has = |level: &&&str| health.findings.iter().any(|found| found.level == **level);
+    health.state = LEVELS.iter().find(has).copied().unwrap_or_default().to_owned();
 }
 
 async fn ask(node: &Client) -> Result<Health, CliError> {

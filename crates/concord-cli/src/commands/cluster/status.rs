@@ -3,16 +3,21 @@
 use std::io::Write as _;
 use std::time::Duration;
 
+use concord_kv::interface::directory::ProgramState;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
+use crate::args::ClientArgs;
+use crate::directory::Purpose;
 use crate::error::{CliError, Exit};
-use crate::output::plain;
+use crate::output::{note, plain};
 use crate::session::Session;
 use concord_remote::http::Request;
 
 /// The pause before a node that is not ready is asked again.
 const READY_PAUSE: Duration = Duration::from_millis(100);
+/// The same for a directory without a program. Each attempt loads its store.
+const RESTART_PAUSE: Duration = Duration::from_millis(500);
 
 /// `concord ready`
 pub(crate) async fn ready(session: &mut Session, wait: Option<Duration>) -> Result<(), CliError> {
@@ -33,10 +38,47 @@ pub(crate) async fn ready(session: &mut Session, wait: Option<Duration>) -> Resu
     session.out.line("ready")
 }
 
+/// `concord --dir DIR ready`. It waits for a program that has crashed, which a supervisor may start again.
+pub(crate) async fn ready_of_directory(
+    args: &ClientArgs,
+    purpose: Purpose,
+    wait: Option<Duration>,
+) -> Result<(), CliError> {
+    let end = Instant::now() + wait.unwrap_or_default();
+    loop {
+        let mut session = Session::new(args, purpose).await?;
+        let Some(directory) = session.directory.take() else {
+            return Ok(());
+        };
+        let is_down = directory.program == ProgramState::Crashed || directory.is_member;
+        let done = match directory.absence() {
+            Some(absence) if is_down => Err(CliError::request("not_ready", absence)),
+            absence => {
+                absence.inspect(|absence| note(&format!("{absence}. The store can be read")));
+                let left = end.saturating_duration_since(Instant::now());
+                ready(&mut session, Some(left))
+                    .await
+                    .and_then(|()| session.out.flush())
+            }
+        };
+        let waits = is_down && directory.absence().is_some() && Instant::now() < end;
+        let closed = directory.close().await;
+        if !waits {
+            return done.and(closed);
+        }
+        sleep(RESTART_PAUSE.min(end.saturating_duration_since(Instant::now()))).await;
+    }
+}
+
 /// `concord status`
 pub(crate) async fn status(session: &mut Session) -> Result<(), CliError> {
     let answer = session.client.send(&Request::get("/api/v1/status")).await?;
     let status: Value = answer.data()?;
+    if let Some(absence) = session.directory.as_ref().and_then(|it| it.absence()) {
+        note(&format!(
+            "{absence}. This is the status of the store as a command has opened it"
+        ));
+    }
     if session.out.is_json() {
         return session.out.json(&status);
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use concord_core::Store;
 use concord_core::ids::{Millis, Revision};
 use concord_core::plural::counted;
+use concord_kv::interface::directory::forget_cluster;
 use concord_raft::StorageError;
 use concord_raft::offline::{Forced, Loss, OfflineError, Survivor, SurvivorFacts, resume_recovery};
 use concord_raft::os::{OsClock, OsDisk, OsEntropy};
@@ -33,6 +34,9 @@ pub(crate) fn run(args: &RecoverArgs) -> Result<(), CliError> {
         .then(|| survivor.force_new_cluster(OsClock.now(), &OsEntropy))
         .transpose()
         .map_err(refused)?;
+    if forced.is_some() {
+        note_recovery(args);
+    }
     let mut out = Out::new(args.local.output);
     if args.local.output == Output::Json {
         out.json(&as_json(&facts, last_revision, loss.as_ref(), forced.as_ref()))?;
@@ -64,6 +68,7 @@ fn resume(args: &RecoverArgs) -> Result<(), CliError> {
         let again = survivor.force_new_cluster(later, &OsEntropy);
         forced.identity = again.map_err(refused)?.identity;
     }
+    note_recovery(args);
     let mut out = Out::new(args.local.output);
     if args.local.output == Output::Json {
         out.json(&json!({
@@ -78,6 +83,15 @@ fn resume(args: &RecoverArgs) -> Result<(), CliError> {
         print_forced(&mut out, &forced)?;
     }
     out.flush()
+}
+
+/// Lets `--dir` own the directory, which no longer belongs to the member of a larger cluster.
+fn note_recovery(args: &RecoverArgs) {
+    if let Err(error) = forget_cluster(&args.data_dir) {
+        crate::output::note(&format!(
+            "`--dir` treats the directory as a member until its program starts: {error}"
+        ));
+    }
 }
 
 /// Reads the directory. Also returns what is lost, if it is damaged and that is accepted.

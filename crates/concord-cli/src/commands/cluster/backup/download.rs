@@ -4,14 +4,17 @@ use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use concord_raft::backup::{BackupFile, EncryptionKeys};
 use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
 use concord_remote::http::Request;
+use futures::stream::{self, LocalBoxStream, StreamExt as _, TryStreamExt as _};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use super::{described, encryption, key_id, place, storage};
+use super::{BACKUPS, described, encryption, key_id, place, storage};
+use crate::args::Consistency;
 use crate::error::CliError;
 use crate::output::progress::Progress;
 use crate::session::Session;
@@ -75,10 +78,10 @@ impl Destination {
     }
 }
 
-/// Writes the answer to the request to a file or a stream, and reports it. With a key, it encrypts the answer.
+/// Writes a new backup to a file or a stream, and reports it. With a key, it encrypts the backup.
 pub(super) async fn to(
     session: &mut Session,
-    request: &Request,
+    consistency: Option<Consistency>,
     to: &Path,
     keys: &EncryptionKeys,
 ) -> Result<(), CliError> {
@@ -92,13 +95,13 @@ pub(super) async fn to(
     let backup = match &destination {
         Destination::File(path) => {
             let file = temporary_file::beside(path, 0o600).map_err(failed)?;
-            let backup = store(session, request, (file.as_file(), keys), to, failed).await?;
+            let backup = store(session, consistency, (file.as_file(), keys), to, failed).await?;
             land(file, path).map_err(failed)?;
             backup
         }
         Destination::Stream(stream) | Destination::Output(stream) => {
             let file = input::temporary().map_err(failed)?;
-            let backup = store(session, request, (&file, keys), to, |error| {
+            let backup = store(session, consistency, (&file, keys), to, |error| {
                 failed(input::in_temporary(error))
             })
             .await?;
@@ -149,17 +152,17 @@ async fn key_of_cluster(session: &Session) -> Option<String> {
 /// Downloads the answer into a file, encrypts it if there is a key, and verifies the file.
 async fn store(
     session: &Session,
-    request: &Request,
+    consistency: Option<Consistency>,
     (file, keys): (&File, &EncryptionKeys),
     name: &Path,
     failed: impl Fn(io::Error) -> CliError,
 ) -> Result<BackupFile, CliError> {
     if keys.is_empty() {
-        receive(session, request, file, &failed).await?;
+        receive(session, consistency, file, &failed).await?;
     } else {
         // The plain bytes must not reach the directory of the destination.
         let mut plain = input::temporary().map_err(&failed)?;
-        receive(session, request, &plain, |error| {
+        receive(session, consistency, &plain, |error| {
             failed(input::in_temporary(error))
         })
         .await?;
@@ -174,20 +177,40 @@ async fn store(
 /// Downloads the answer into a file.
 async fn receive(
     session: &Session,
-    request: &Request,
+    consistency: Option<Consistency>,
     mut file: &File,
     failed: impl Fn(io::Error) -> CliError,
 ) -> Result<(), CliError> {
-    let mut download = session.client.download(request).await?;
+    let mut pieces = pieces(session, consistency).await?;
     let mut progress = Progress::new("receiving", None);
     let mut received = 0_u64;
-    while let Some(chunk) = download.chunk().await? {
+    while let Some(chunk) = pieces.try_next().await? {
         file.write_all(&chunk).map_err(&failed)?;
         received = received.saturating_add(chunk.len() as u64);
         progress.show(received);
     }
     progress.end();
     Ok(())
+}
+
+/// Begins a backup, and returns its bytes.
+async fn pieces(
+    session: &Session,
+    consistency: Option<Consistency>,
+) -> Result<LocalBoxStream<'static, Result<Bytes, CliError>>, CliError> {
+    // A stream of HTTP can only break off. That of a guest also has the cause.
+    if session.directory.is_some() {
+        let consistency = consistency.unwrap_or(Consistency::Leader).into();
+        let (_, _, pieces) = session.db.stream_backup(consistency).await?;
+        return Ok(pieces.err_into().boxed_local());
+    }
+    let request =
+        Request::get(format!("{BACKUPS}/now")).query("consistency", consistency.map(Consistency::name));
+    let download = session.client.download(&request).await?;
+    let pieces = stream::try_unfold(download, async |mut download| {
+        Ok(download.chunk().await?.map(|chunk| (chunk, download)))
+    });
+    Ok(pieces.boxed_local())
 }
 
 /// Gives the file its final name, durably.

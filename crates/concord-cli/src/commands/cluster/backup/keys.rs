@@ -2,13 +2,10 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use concord_input::value::Origin;
-use concord_kv::Secret;
-use concord_kv::config::{BackupConfig, ConfigError};
 use concord_raft::backup::EncryptionKeys;
 use concord_raft::os::BackupDisk;
 use concord_raft::ports::Disk as _;
@@ -18,59 +15,11 @@ use zeroize::Zeroizing;
 use crate::args::{EncryptionArgs, Output};
 use crate::error::CliError;
 use crate::output::Out;
-use crate::{input, os};
-
-const SETTING: &str = "backup.encryption_key_file";
-const VARIABLE: &str = "CONCORD_BACKUP_ENCRYPTION_KEY_FILE";
-const TEXT_SETTING: &str = "backup.encryption_key";
-const TEXT_VARIABLE: &str = "CONCORD_BACKUP_ENCRYPTION_KEY";
+use crate::{input, node_settings, os};
 
 /// Reads the keys that the flag names, or else the variables, or else the settings of a node in `config`.
 pub(crate) fn of(args: &EncryptionArgs, config: Option<&Path>) -> Result<EncryptionKeys, CliError> {
-    let mut backup = BackupConfig::default();
-    backup.encryption_key_file.clone_from(&args.encryption_key_file);
-    if backup.encryption_key_file.is_none() {
-        backup.encryption_key_file = path_in(&std::env::var(VARIABLE).unwrap_or_default(), Origin::Variable)?;
-        let text = Zeroizing::new(std::env::var(TEXT_VARIABLE).unwrap_or_default());
-        let text = concord_input::value::clean(&text, Origin::Variable);
-        backup.encryption_key = (!text.is_empty()).then(|| Secret::new(text));
-    }
-    if let Some(config) = config.filter(|_| backup == BackupConfig::default()) {
-        read_settings(config, &mut backup)?;
-    }
-    Ok(backup.encryption_keys()?)
-}
-
-/// Returns the path that a value means, as a node reads it. `None` if the value is empty.
-fn path_in(written: &str, origin: Origin) -> Result<Option<PathBuf>, ConfigError> {
-    let resolved = concord_input::path::resolve(written, origin);
-    let path = resolved
-        .map_err(|error| ConfigError::invalid(SETTING, error.to_string()))?
-        .path;
-    Ok((!path.is_empty()).then(|| path.into()))
-}
-
-fn read_settings(config: &Path, backup: &mut BackupConfig) -> Result<(), CliError> {
-    let settings = match super::settings::read(config) {
-        Ok(settings) => settings,
-        // A plain backup in a file needs no settings.
-        Err(error) => {
-            let warning = format!(
-                "warning: cannot look for a key file in {}: {error}",
-                config.display()
-            );
-            return Out::new(Output::default()).hint(&warning);
-        }
-    };
-    let text = |setting: &'static str, what: &str| {
-        let nested = || settings.get("backup")?.get(setting.trim_start_matches("backup."));
-        let invalid = || ConfigError::invalid(setting, format!("must be {what} in quotes"));
-        let value = settings.get(setting).or_else(nested);
-        value.map(|value| value.as_str().ok_or_else(invalid)).transpose()
-    };
-    backup.encryption_key_file = path_in(text(SETTING, "a path")?.unwrap_or_default(), Origin::Other)?;
-    backup.encryption_key = text(TEXT_SETTING, "text")?.map(Secret::new);
-    Ok(())
+    Ok(node_settings::backup_keys(args.encryption_key_file.clone(), config)?.encryption_keys()?)
 }
 
 /// `concord backup new-key FILE`

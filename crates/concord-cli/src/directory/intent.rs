@@ -1,0 +1,132 @@
+//! Which commands only read. With `--dir` and no owner, these change no file.
+//!
+//! A command that is not named here may write. A reader refuses every change, so a wrong entry loses no write.
+
+use concord_kv::interface::directory::Intent;
+
+use crate::args::{
+    AclCommand, BackupCommand, ClusterCommand, Command, Consistency, ElectionCommand, IndexCommand,
+    LeaseCommand, PolicyCommand, QueueCommand, ReadArgs, RegistryCommand, RoleCommand, SubscriptionCommand,
+    TenantCommand, TokenCommand, UnderCluster,
+};
+
+const READ: Intent = Intent::Read { accepts_old: false };
+
+/// What a command needs of a directory.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Purpose {
+    pub(super) intent: Intent,
+    /// Whether it may need the archive.
+    pub(super) reads_past: bool,
+    /// Whether it uses the location of the backups.
+    pub(super) uses_backups: bool,
+}
+
+impl Purpose {
+    pub(super) const fn of_intent(intent: Intent) -> Self {
+        Self {
+            intent,
+            reads_past: false,
+            uses_backups: false,
+        }
+    }
+
+    pub(crate) fn of(command: &Command) -> Self {
+        let is_past = |read: &ReadArgs| read.revision.is_some() || read.at.is_some();
+        Self {
+            intent: intent_of(command),
+            reads_past: read_args(command).is_some_and(is_past)
+                || matches!(
+                    command,
+                    Command::History(_) | Command::Changes(_) | Command::Diff(_)
+                )
+                || matches!(command, Command::Export(args) if args.revision.is_some() || args.at.is_some()),
+            uses_backups: matches!(
+                command,
+                Command::Backup(BackupCommand::List(_) | BackupCommand::Cleanup(_))
+            ) || matches!(command, Command::Backup(BackupCommand::Create(args)) if args.to.is_none()),
+        }
+    }
+}
+
+fn read_args(command: &Command) -> Option<&ReadArgs> {
+    if let Command::Get(args) = command {
+        Some(&args.read)
+    } else if let Command::Scan(args) = command {
+        Some(&args.read)
+    } else if let Command::Query(args) = command {
+        Some(&args.read)
+    } else if let Command::Index(IndexCommand::Lookup(args)) = command {
+        Some(&args.read)
+    } else {
+        None
+    }
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "a new command may write until it is named here"
+)]
+fn intent_of(command: &Command) -> Intent {
+    if let Some(read) = read_args(command) {
+        let accepts_old = read.consistency == Some(Consistency::Eventual) && read.max_staleness.is_none();
+        return Intent::Read { accepts_old };
+    }
+    match command {
+        Command::Status(_)
+        | Command::Ready(_)
+        | Command::Health(_)
+        | Command::Members(_)
+        | Command::Top(_)
+        | Command::Audit(_)
+        | Command::Backup(BackupCommand::List(_) | BackupCommand::Restore(_))
+        | Command::Cluster(UnderCluster::Status(_) | UnderCluster::Members(_)) => Intent::Inspect,
+        Command::Watch(_)
+        | Command::Election(ElectionCommand::Observe { .. })
+        | Command::Registry(RegistryCommand::Watch { .. }) => Intent::Follow,
+        Command::Backup(BackupCommand::Create(args)) if args.to.is_some() => Intent::Backup {
+            accepts_old: args.consistency == Some(Consistency::Eventual),
+        },
+        Command::Export(_)
+        | Command::Diff(_)
+        | Command::Ttl(_)
+        | Command::History(_)
+        | Command::Changes(_)
+        | Command::Whoami(_)
+        | Command::CanI(_)
+        | Command::ExplainAccess(_)
+        | Command::Lease(LeaseCommand::Info { .. })
+        | Command::Index(IndexCommand::List(_) | IndexCommand::Show { .. })
+        | Command::Election(ElectionCommand::Leader { .. } | ElectionCommand::List { .. })
+        | Command::Registry(RegistryCommand::List { .. })
+        | Command::Queue(QueueCommand::List { .. } | QueueCommand::Dead { .. })
+        | Command::Subscription(SubscriptionCommand::List(_) | SubscriptionCommand::Show(_))
+        | Command::Cluster(UnderCluster::Change(
+            ClusterCommand::Voters { number: None, .. }
+            | ClusterCommand::Limit { limit: None, .. }
+            | ClusterCommand::Settings { change: None, .. },
+        )) => READ,
+        Command::Lock(args) if args.name == "list" && args.command.is_empty() => READ,
+        Command::Import(args) if args.dry_run => READ,
+        Command::Backup(BackupCommand::Cleanup(args)) if args.dry_run => READ,
+        Command::Policy(command) | Command::Cluster(UnderCluster::Policy(command)) if only_reads(command) => {
+            READ
+        }
+        _ => Intent::Write,
+    }
+}
+
+const fn only_reads(command: &PolicyCommand) -> bool {
+    matches!(
+        command,
+        PolicyCommand::Token(TokenCommand::Generate(_) | TokenCommand::List(_) | TokenCommand::Show(_))
+            | PolicyCommand::Role(RoleCommand::List(_) | RoleCommand::Show(_))
+            | PolicyCommand::Acl(AclCommand::List { .. })
+            | PolicyCommand::Tenant(
+                TenantCommand::List(_)
+                    | TenantCommand::Show(_)
+                    | TenantCommand::Usage(_)
+                    | TenantCommand::Export { .. }
+            )
+    )
+}
