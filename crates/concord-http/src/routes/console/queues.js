@@ -36,8 +36,8 @@ function actionsOf(name, { id, state }, next) {
 async function showJob(root, name, id, signal) {
   const job = await get(pathOf(name, "jobs", segment(id)), {}, signal);
   const about = facts(["State", job.state], ["Attempts", number(job.attempts)], ["Due", time(job.due)], ["Last error", job.error && visible(job.error)], ["Failed", past(job.failed_at)]);
-  const value = h("pre", {}, JSON.stringify(job.value, null, 2));
-  root.append(card(["Job ", code(id)], h("div", { class: "stack" }, about, value), actionsOf(name, job, href("queues", { view: job.state }, name))));
+  const value = h("pre", { class: "lines" }, JSON.stringify(job.value, null, 2));
+  root.append(card(["Job ", code(id)], h("div", { class: "padded stack" }, about, value), actionsOf(name, job, href("queues", { view: job.state }, name))));
 }
 
 function showJobs(root, name, state, signal) {
@@ -84,7 +84,7 @@ function addForm(name) {
     go(href("queues", { view: "waiting" }, name));
   };
   const fields = [field("Value as JSON", "value", { required: true }), field("Id", "id", { placeholder: "random" }), field("Delay", "after", { placeholder: "none, or 10m" })];
-  return card("Add a job", form({ work }, fields, h("button", { class: "primary" }, "Add")));
+  return card("Add a job", form({ work, class: "padded row" }, fields, h("button", { class: "primary" }, "Add")));
 }
 
 async function showQueue(root, name, { view, job }, signal) {
