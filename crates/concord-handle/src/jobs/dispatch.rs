@@ -185,7 +185,7 @@ impl Session {
         }
         // A look at the voters is not cheap, so `claim` takes the first one when it meets a suspect.
         let was_needed = self.is_needed.is_some_and(|(is_needed, _)| is_needed);
-        let takes_suspect = !self.attempts.has_suspect && !(was_needed && self.is_needed());
+        let takes_suspect = !(self.attempts.has_suspect || was_needed && self.is_needed());
         if takes_suspect && !self.took_suspect {
             self.backlog.recall_suspects();
         }

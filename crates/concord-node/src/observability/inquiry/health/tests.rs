@@ -161,7 +161,11 @@ fn only_voters_count_for_the_quorum() {
     assert_eq!(without(&[1, 3])[0], ("quorum", Unavailable, 0));
     assert_eq!(
         problems(|cluster| cluster.leader = None),
-        [("quorum", Unavailable, 0), ("lag", Warning, 0)]
+        [
+            ("quorum", Unavailable, 0),
+            ("lag", Warning, 0),
+            ("clock", Warning, 0)
+        ]
     );
     let older = problems(|cluster| {
         cluster.members[1].1 = Err(InquiryError::Older);
@@ -399,8 +403,8 @@ fn a_silent_member_may_have_the_subject_of_any_check() {
         let findings = cluster.findings();
         let absent =
             HealthFinding::checks().filter(|check| findings.iter().all(|found| found.check != *check));
-        // The node that asks knows the subjects of these two.
-        assert_eq!(absent.collect::<Vec<_>>(), ["zones", "epoch"]);
+        // The node that asks knows the subjects of these.
+        assert_eq!(absent.collect::<Vec<_>>(), ["zones", "epoch", "queues"]);
         for check in ["alarms", "archive", "audit", "encryption"] {
             let found = findings.iter().find(|found| found.check == check).unwrap();
             assert!(
