@@ -68,7 +68,7 @@ async fn dead_jobs_are_listed_retried_and_deleted() {
 }
 
 #[tokio::test]
-async fn jobs_schedules_and_pauses_are_steered_and_measured() {
+async fn jobs_and_pauses_are_steered_and_measured() {
     let cluster = Cluster::start(1).await;
     let (node, name) = (&cluster.nodes[0], "a\"b");
     let queue = |words: &[&str]| ok(node, &[&["queue", words[0], name], &words[1..]].concat());
@@ -125,32 +125,35 @@ async fn jobs_schedules_and_pauses_are_steered_and_measured() {
     let resumed = send(Request::post(format!("{path}/resume"))).await.unwrap();
     assert_eq!(resumed, json!({"is_paused": false, "has_changed": true}));
 
-    let db = Concord::connect([node.http.to_string()]).unwrap();
-    for schedule in ["s", "t"] {
-        let nightly = concord_kv::Schedule::cron("30 2 * * *", "Europe/Berlin").unwrap();
-        db.queue(name)
-            .ensure_schedule(schedule, nightly, &1)
-            .await
-            .unwrap();
-    }
-    assert!(queue(&["schedules"]).contains("30 2 * * * in Europe/Berlin"));
-    assert_eq!(
-        send(Request::get(format!("{path}/schedules"))).await.unwrap(),
-        answer(&["schedules"])
-    );
-    assert_eq!(queue(&["unschedule", "s"]), "deleted\n");
     assert_eq!(queue(&["cancel", "x"]), "cancelled a waiting job\n");
-    for target in ["schedules/t", "jobs/y%2F1"] {
-        let delete = || send(Request::delete(format!("{path}/{target}")));
-        delete().await.unwrap();
-        assert_eq!(delete().await.unwrap_err().code(), "not_found");
+    let cancel = || send(Request::delete(format!("{path}/jobs/y%2F1")));
+    cancel().await.unwrap();
+    assert_eq!(cancel().await.unwrap_err().code(), "not_found");
+    for command in ["cancel", "show"] {
+        fails(node, &["queue", command, name, "x"], 3, "not_found");
     }
-    for words in [
-        ["cancel", name, "x"],
-        ["show", name, "x"],
-        ["unschedule", name, "s"],
-    ] {
-        fails(node, &[&["queue"], &words[..]].concat(), 3, "not_found");
+}
+
+#[tokio::test]
+async fn schedules_are_listed_and_deleted() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    let config = RemoteConfig::new([node.http.to_string()]).timeout(Duration::from_secs(60));
+    let db = Concord::connect_with(config).unwrap();
+    for name in ["s", "t"] {
+        let nightly = concord_kv::Schedule::cron("30 2 * * *", "Europe/Berlin").unwrap();
+        db.queue("q").ensure_schedule(name, nightly, &1).await.unwrap();
     }
+    assert!(ok(node, &["queue", "schedules", "q"]).contains("30 2 * * * in Europe/Berlin"));
+    let listed: Value = serde_json::from_str(&ok(node, &["queue", "schedules", "q", "-o", "json"])).unwrap();
+    let (client, path) = (node.client(), "/api/v1/queues/q/schedules");
+    let served: Value = client.send(&Request::get(path)).await.unwrap().data().unwrap();
+    assert_eq!(served, listed);
+
+    assert_eq!(ok(node, &["queue", "unschedule", "q", "s"]), "deleted\n");
+    fails(node, &["queue", "unschedule", "q", "s"], 3, "not_found");
+    let delete = Request::delete(format!("{path}/t"));
+    client.send(&delete).await.unwrap();
+    assert_eq!(client.send(&delete).await.unwrap_err().code(), "not_found");
     assert_eq!(db.scan().count().await.unwrap().count, 0);
 }

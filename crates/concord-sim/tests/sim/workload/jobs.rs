@@ -118,9 +118,11 @@ impl Client {
             tx.add(&receipts, id, 1)?;
             tx.cancel(queue, id).await
         });
-        self.trace.mark(match cancel.await? {
-            JobState::Running => "running job cancelled",
-            _ => "job cancelled",
+        let was_running = cancel.await? == JobState::Running;
+        self.trace.mark(if was_running {
+            "running job cancelled"
+        } else {
+            "job cancelled"
         });
         Ok(())
     }
