@@ -145,7 +145,9 @@ impl Lines {
             self.blank.end_answer();
             return Ok(false);
         };
-        if let Some(note) = found.note.filter(|note| !self.notes.contains(note)) {
+        let item = Some(&found.text).filter(|_| found.place.is_item && !found.is_etcd);
+        let note = found.note.or_else(|| foreign::note_on_item(item?));
+        if let Some(note) = note.filter(|note| !self.notes.contains(note)) {
             crate::output::note(&format!("{}, and perhaps later lines: {note}", found.place));
             self.notes.push(note);
         }

@@ -44,6 +44,8 @@ pub(super) struct Table {
     trims: bool,
     /// The name of each column, or `None` if it is ignored.
     columns: Vec<Option<String>>,
+    /// The cells of the first line.
+    names: Vec<String>,
     /// The note about the last row.
     note: Option<&'static str>,
     /// Whether the names of the columns have spaces around them. Such spaces in a cell may then be no part of it.
@@ -84,6 +86,7 @@ impl Table {
             note: None,
             source: Cursor::new(head).chain(source),
             columns: Vec::new(),
+            names: Vec::new(),
             is_padded: false,
             line: 1,
             start: 1,
@@ -97,6 +100,7 @@ impl Table {
         }
         table.columns = columns(&names, &options.skip_column).map_err(|reason| table.error(&reason))?;
         table.is_padded = !options.trim && has_padding(&names);
+        table.names = names;
         Ok(table)
     }
 
@@ -117,6 +121,13 @@ impl Table {
             return Err(
                 self.error("a cell has spaces around it, as the first line has: remove them from both, or use `concord import --trim`")
             );
+        }
+        let is_name = |(name, cell): (&String, &String)| {
+            cell.trim_start_matches('\u{feff}')
+                .eq_ignore_ascii_case(name.trim())
+        };
+        if cells.len() == self.names.len() && self.names.iter().zip(&cells).all(is_name) {
+            return Err(self.error("this row repeats the names of the columns: remove it"));
         }
         let record = record(&self.columns, &cells).map_err(|reason| self.error(&reason))?;
         let (note, record) = (self.note, Found::converted(self.start, record));
@@ -246,13 +257,6 @@ fn columns(names: &[String], skipped: &[String]) -> Result<Vec<Option<String>>, 
 
 /// Returns a row as JSON.
 fn record(columns: &[Option<String>], cells: &[String]) -> Result<String, String> {
-    let is_name = |(name, cell): (&Option<String>, &String)| {
-        name.as_ref()
-            .is_none_or(|name| cell.trim_start_matches('\u{feff}').eq_ignore_ascii_case(name))
-    };
-    if cells.len() == columns.len() && columns.iter().zip(cells).all(is_name) {
-        return Err("this row repeats the names of the columns: remove it".to_owned());
-    }
     let mut named = BTreeMap::new();
     for (place, cell) in cells.iter().enumerate() {
         let name = match columns.get(place) {

@@ -2,6 +2,8 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
 /// All fields of a record of etcd. The first three are in each one.
@@ -118,6 +120,24 @@ pub(super) fn of_other(fields: &Fields) -> Result<Other, String> {
     Err("this object has no `key` and `value`: make a record of each of its fields with `concord import --format \
          object`, or store it whole with `concord put KEY --json --file FILE`"
         .to_owned())
+}
+
+/// Returns a note for an item of an array that may be a record of Consul without `flags`.
+pub(super) fn note_on_item(text: &str) -> Option<&'static str> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Item {
+        #[serde(rename = "key")]
+        _key: IgnoredAny,
+        value: String,
+    }
+    let bytes = BASE64_STANDARD.decode(serde_json::from_str::<Item>(text).ok()?.value);
+    let decoded = String::from_utf8(bytes.ok()?).ok()?;
+    let is_text = !decoded.is_empty() && decoded.chars().all(|c| c.is_whitespace() || !c.is_control());
+    is_text.then_some(
+        "a value looks like Base64, and is stored as it is: if the file is for `consul kv import`, add `\"flags\": 0` \
+         to each record",
+    )
 }
 
 /// Names the form of a text that is no JSON, and how to read it. It proposes no other program, which could change values.

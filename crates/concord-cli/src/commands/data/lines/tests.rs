@@ -151,6 +151,20 @@ fn records_of_etcd_and_consul_are_decoded() {
 }
 
 #[test]
+fn a_record_of_consul_without_flags_gets_a_note() {
+    for (fields, has_note) in [
+        (r#""value":"aGVsbG8gd29ybGQ=""#, true),
+        (r#""value":"aGVsbG8gd29ybGQ=","flags":0"#, false),
+        (r#""value":"aGVsbG8gd29ybGQ=","format":"text""#, false),
+        (r#""value":"shop""#, false),
+        (r#""value":"""#, false),
+    ] {
+        let lines = read(format!(r#"[{{"key":"a",{fields}}}]"#).as_bytes(), 1).unwrap();
+        assert_eq!(lines.notes.concat().contains("Base64"), has_note, "{fields}");
+    }
+}
+
+#[test]
 fn own_records_that_look_like_base64_stay_as_they_are() {
     for (rest, key) in [
         ("", "YQ=="),

@@ -18,6 +18,8 @@ const SHELL_NOTE: &str = "a backslash outside of quotes is stored as it is: if a
      --format env-shell`";
 const PYTHON_NOTE: &str = "`\\\\` in single quotes is stored as two backslashes: if python-dotenv wrote the file, use \
      `concord import --format env-python`";
+const ESCAPE_NOTE: &str = "one `$` or backslash before `${` keeps the variable as text: if it belongs before the value \
+     of the variable, use `concord import --format env-python`";
 
 /// Whose rules for quotes and backslashes apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -222,6 +224,18 @@ impl Values<'_> {
     /// Adds a character, or the value of the variable that it starts.
     fn character<'t>(&mut self, c: char, rest: &'t str) -> Rest<'t> {
         let is_shell = self.dialect == Dialect::Shell;
+        // `$${` is the escape of Compose, and `\${` that of most other programs.
+        if self.dialect == Dialect::Common
+            && !self.keep_variables
+            && matches!(c, '$' | '\\')
+            && let Some(rest) = rest.strip_prefix("${")
+        {
+            self.note = Some(ESCAPE_NOTE);
+            if self.value.last().map(|byte| char::from(*byte)) != Some(c) {
+                self.value.extend_from_slice(b"${");
+                return Ok(rest);
+            }
+        }
         let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
         let (name, rest) = match (c, first_char(rest)) {
             ('$', Some(('{', inner))) if !self.keep_variables => inner.split_once('}').ok_or(VARIABLE)?,
@@ -242,7 +256,13 @@ impl Values<'_> {
                 return Ok(rest);
             }
         };
+        let (name, default) = name
+            .split_once(":-")
+            .map_or((name, None), |(name, it)| (name, Some(it)));
         let (_, value) = self.earlier.get(name).ok_or(VARIABLE)?;
+        if default.is_some_and(|default| value.is_empty() || default.contains(['{', '"', '\'', '\\', '\n'])) {
+            return Err(VARIABLE.to_owned());
+        }
         self.expanded_bytes += value.len();
         if self.expanded_bytes > EXPANDED_BYTES_MAX {
             return Err(format!(

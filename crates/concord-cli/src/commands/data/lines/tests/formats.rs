@@ -142,6 +142,35 @@ fn variables_of_earlier_lines_are_expanded_within_a_limit() {
 }
 
 #[test]
+fn an_escaped_variable_stays_text_and_a_set_one_needs_no_default() {
+    for (format, written, value, has_note) in [
+        (Env, "$${HOST}/x", "${HOST}/x", true),
+        (Env, r#""$${HOST}/x""#, "${HOST}/x", true),
+        (Env, r"\${HOST}/x", "${HOST}/x", true),
+        (Env, r"\\${HOST}\x", r"\\db\x", true),
+        (EnvPython, "$${HOST}/x", "$db/x", false),
+        (Env, "pa$$word", "pa$$word", false),
+        (Env, "${HOST:-localhost}:1", "db:1", false),
+    ] {
+        let text = format!("HOST=db\nT={written}\n");
+        let (values, notes) = stored_with(format, &InputArgs::default(), text.as_bytes(), 1).unwrap();
+        assert_eq!(
+            (&values["T"], !notes.is_empty()),
+            (&json!(value), has_note),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn only_a_row_with_all_names_repeats_the_first_line() {
+    let found = stored(Csv, b"key,value,version\nkey,value,1", 1);
+    assert_eq!(found, Ok(json!({"key": "value"})));
+    let error = stored(Csv, b"key,value,version\nKey,Value,Version", 1).unwrap_err();
+    assert!(error.starts_with("line 2: this row repeats"), "{error}");
+}
+
+#[test]
 fn options_remove_columns_and_spaces() {
     let skip_column = vec!["note".to_owned(), String::new()];
     let options = InputArgs {
