@@ -3,6 +3,7 @@
 mod descendants;
 mod guard;
 mod job;
+mod pause;
 
 use std::fs::File;
 use std::io;

@@ -125,6 +125,27 @@ async fn no_process_outlives_a_signal_or_the_lock() {
     }
 }
 
+#[tokio::test]
+async fn the_whole_job_stops_and_continues_with_the_holder() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    for starter in [su(), "timeout 600 sh -c"] {
+        let mut held = start(
+            node,
+            "1s",
+            &format!("{starter} 'echo $$; read x; exit 0'; exit 0"),
+        );
+        let stat = Path::new("/proc").join(held.line()).join("stat");
+        let is_stopped = || std::fs::read_to_string(&stat).unwrap().contains(") T ");
+        held.signal(Signal::STOP);
+        eventually("the job stops", async || is_stopped().then_some(())).await;
+        held.signal(Signal::CONT);
+        eventually("the job continues", async || (!is_stopped()).then_some(())).await;
+        held.end_input();
+        assert_eq!(held.exit_code().await, Some(0), "{starter}");
+    }
+}
+
 fn pid(text: &str) -> Pid {
     Pid::from_raw(text.parse().unwrap()).unwrap()
 }

@@ -18,6 +18,8 @@ pub(super) struct Descendants {
 
 /// A line of the process table.
 struct Process {
+    /// By a signal, and not by a debugger.
+    is_stopped: bool,
     parent: i32,
     session: i32,
 }
@@ -81,6 +83,11 @@ pub(super) fn is_listed(pid: Pid) -> bool {
     Process::read(pid).is_some()
 }
 
+/// Returns whether a signal has stopped a process.
+pub(super) fn is_stopped(pid: Pid) -> bool {
+    Process::read(pid).is_some_and(|process| process.is_stopped)
+}
+
 impl Process {
     /// Returns `None` if the process is gone.
     fn read(pid: Pid) -> Option<Self> {
@@ -89,7 +96,8 @@ impl Process {
         let rest = line.rsplit(|byte| *byte == b')').next()?;
         let mut fields = str::from_utf8(rest).ok()?.split_whitespace();
         Some(Self {
-            parent: fields.nth(1)?.parse().ok()?,
+            is_stopped: fields.next()? == "T",
+            parent: fields.next()?.parse().ok()?,
             session: fields.nth(1)?.parse().ok()?,
         })
     }

@@ -23,8 +23,9 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::timeout;
 
+use super::descendants::Descendants;
 use super::job::{Job, started_by};
-use super::{Signals, system_signal};
+use super::{Signals, pause, system_signal};
 use crate::os::Outcome;
 
 /// The name of the process. It lacks the word `concord`, so that a kill by that name spares the guard.
@@ -163,6 +164,7 @@ async fn serve(socket: &OsStr, command: Command) -> io::Result<()> {
     let holder = holder.ok_or(io::ErrorKind::PermissionDenied)?;
     let (mut orders, mut reports) = stream.into_split();
     let (mut job, signals) = (Job::new()?, Signals::listen_for_job()?);
+    let descendants = Descendants::adopt();
     orders.read_u8().await?;
     let command = match job.start(command) {
         Ok(command) => command,
@@ -179,6 +181,7 @@ async fn serve(socket: &OsStr, command: Command) -> io::Result<()> {
         release = orders.read_u8() => release.map(drop),
         ended = report(&mut job, command, &mut reports) => ended,
         never = relay(signals, holder) => match never {},
+        never = pause::follow(holder, descendants) => match never {},
     };
     if outcome.is_err() {
         job.kill_all().await;
