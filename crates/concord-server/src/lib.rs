@@ -24,7 +24,7 @@
 //! | `etcd` | the etcd v3 API | yes |
 //! | `cli` | the `concord` binary | yes |
 //! | `otlp` | export of spans to an OTLP collector | with `cli` |
-//! | `s3` | backups to an S3 bucket | no |
+//! | `s3` | backups to an S3 bucket | yes |
 
 #[cfg(feature = "cli")]
 mod commands;
