@@ -50,8 +50,11 @@ impl Fence {
         let has_sign = matches!(finding, Finding::Unchanged | Finding::Asked);
         // During a pause, another view may have taken over, written, and removed its own sign again.
         let may_have_run = had_sign && !has_sign && is_late && presence.has_directory();
-        if finding == Finding::TakenOver || may_have_run {
-            self.is_lost.store(true, SeqCst);
+        if (finding == Finding::TakenOver || may_have_run) && !self.is_lost.swap(true, SeqCst) {
+            tracing::error!(
+                file = presence::NAME,
+                "another process has taken the data directory over through another mount, so this node writes no more"
+            );
         }
         self.had_sign.store(has_sign, SeqCst);
         self.looked_at_ms.fetch_max(began, SeqCst);
