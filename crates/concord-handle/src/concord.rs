@@ -35,6 +35,7 @@ pub mod txn;
 mod ensure_index;
 mod index;
 mod index_guard;
+mod index_samples;
 mod index_value;
 mod query;
 mod table_indexes;

@@ -14,6 +14,7 @@ use concord_input::value::distance;
 use concord_value::row::Presence;
 use tracing::subscriber::NoSubscriber;
 
+use super::index_samples::Samples;
 use crate::error::{Error, ErrorKind};
 use crate::shape::has_ignored_value;
 
@@ -31,6 +32,7 @@ pub(super) struct Guard {
     /// The paths at which a unique index would ignore an object.
     pub(super) opaque: Vec<Vec<PathStep>>,
     pub(super) unproven: Vec<Unproven>,
+    pub(super) samples: Samples,
 }
 
 /// A field that no stored row has shown.
@@ -53,13 +55,16 @@ pub(super) struct Written<'a> {
 
 impl Guard {
     pub(super) fn is_empty(&self) -> bool {
-        self.opaque.is_empty() && self.unproven.is_empty()
+        self.opaque.is_empty() && self.unproven.is_empty() && self.samples.is_empty()
     }
 
     /// Rejects a row with a value that the index would ignore, if it is unique.
     pub(super) fn check(&self, index: &str, row: &Written<'_>) -> Result<(), Error> {
         if !row.key.as_bytes().starts_with(&self.prefix) {
             return Ok(());
+        }
+        if row.type_name == self.type_name {
+            self.samples.check(index, row.value);
         }
         let checked = self.check_names(index, row).and_then(|()| self.check_forms(row));
         checked.map_err(|problem| {

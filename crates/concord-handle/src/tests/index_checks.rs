@@ -295,6 +295,51 @@ async fn warnings_of_rows<T: Serialize>(db: &Concord, table: &crate::Table<T>, r
 }
 
 #[tokio::test]
+async fn written_rows_show_what_an_index_cannot_compare() {
+    #[derive(Serialize, Deserialize)]
+    struct Row {
+        text: String,
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        code: String,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        note: Option<String>,
+    }
+    let db = open().await;
+    let table = db.table::<Row>("t:");
+    for (extractor, text, expected) in [
+        ("$.text", "2030-01-31T13:00:00+01:00", Some("a time as text")),
+        (
+            "$.text",
+            "2030-01-31 12:00:00.0 +00:00:00",
+            Some("a time as text"),
+        ),
+        ("$.text", "-9.50", Some("a decimal")),
+        ("$.text", "2030-01-31", None),
+        ("$.text", "1.2.3", None),
+        ("($.text, $.code)", "a", Some("`$.code` is omitted")),
+        ("$.note", "a", None),
+    ] {
+        table.ensure_typed_index("i", extractor).await.unwrap();
+        let rows = ["first", text, text].map(|text| Row {
+            text: text.to_owned(),
+            code: String::new(),
+            note: None,
+        });
+        let warnings = warnings_of_rows(&db, &table, &rows).await;
+        assert_eq!(
+            warnings.len(),
+            usize::from(expected.is_some()),
+            "{text}: {warnings:?}"
+        );
+        assert!(
+            warnings.concat().contains(expected.unwrap_or_default()),
+            "{warnings:?}"
+        );
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn the_first_write_names_a_misspelled_path_that_no_type_or_stored_row_has_shown() {
     let db = open().await;
     let empty = json!({"userName": null, "home": null, "tags": []});

@@ -45,7 +45,16 @@ pub(super) async fn check(concord: &Concord, index: &IndexDefinition, row: &RowT
         }
         for path in &paths.indexed {
             let found = row.at(path);
-            check_form(index, path, &found)?;
+            if !check_form(index, path, &found)? {
+                // An `Option` or an empty list has nothing to index.
+                let is_plain = found.form == Form::Scalar && !found.type_name.contains('<');
+                let is_required = is_plain
+                    && !paths.has_choice
+                    && path.len() == 1
+                    && !found.is_in_variant
+                    && is_field(path, &found);
+                guard.samples.add(path.clone(), is_required);
+            }
             if index.is_unique() && matches!(found.form, Form::Unknown | Form::Missing(_)) {
                 guard.opaque.push(path.clone());
             }
@@ -173,7 +182,13 @@ fn no_such_path(index: &IndexDefinition, row: &RowType, path: &Path) -> Error {
     )
 }
 
-fn check_form(index: &IndexDefinition, path: &Path, found: &Found) -> Result<(), Error> {
+/// Returns whether a path is a field of a struct. A map may lack any key.
+fn is_field(path: &Path, found: &Found) -> bool {
+    matches!(path.last(), Some(PathStep::Field(name)) if found.names.contains(&name.as_str()))
+}
+
+/// Returns whether it has warned.
+fn check_form(index: &IndexDefinition, path: &Path, found: &Found) -> Result<bool, Error> {
     let is = |crates: &[&str]| crates.iter().any(|name| found.type_name.contains(name));
     let (is_fatal, problem) = match found.form {
         Form::Object | Form::Tuple if is(&["::SystemTime", "DateTime", "time::date::Date"]) => (
@@ -200,14 +215,14 @@ fn check_form(index: &IndexDefinition, path: &Path, found: &Found) -> Result<(),
             false,
             "is a list, each item of which the index takes alone: index a struct by its fields",
         ),
-        Form::Unknown | Form::Scalar | Form::Missing(_) => return Ok(()),
+        Form::Unknown | Form::Scalar | Form::Missing(_) => return Ok(false),
     };
     let problem = format!("`{}` {problem}", text(path));
     if is_fatal && index.is_unique() {
         return Err(rejection(index, &problem));
     }
     warn(index, &problem);
-    Ok(())
+    Ok(true)
 }
 
 fn warn(index: &IndexDefinition, problem: &str) {

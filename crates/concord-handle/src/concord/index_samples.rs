@@ -1,0 +1,102 @@
+//! Judges the fields of a typed index by what the first written rows contain.
+//!
+//! The name of a type does not show that it writes a time or a decimal as text, or that it omits a default value.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+
+use concord_core::document::Document;
+use concord_core::index::{Extractor, PathStep};
+use concord_core::value::Value;
+
+use super::index_guard::warn;
+use crate::shape::values_at;
+
+/// The number of written rows that are decoded for an index.
+const ROWS_MAX: usize = 1_000;
+
+/// The fields of one index that its type has left without a warning.
+#[derive(Default)]
+pub(super) struct Samples {
+    fields: Vec<Field>,
+    rows_seen: AtomicUsize,
+}
+
+struct Field {
+    path: Vec<PathStep>,
+    /// Whether each value of the type has this field, written or not.
+    is_required: bool,
+    has_warned: AtomicBool,
+}
+
+impl Samples {
+    pub(super) fn add(&mut self, path: Vec<PathStep>, is_required: bool) {
+        self.fields.push(Field {
+            path,
+            is_required,
+            has_warned: AtomicBool::new(false),
+        });
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.fields.is_empty()
+    }
+
+    /// Warns once for each field that the index cannot compare.
+    pub(super) fn check(&self, index: &str, row: &Value) {
+        if self.is_empty() || self.rows_seen.load(Relaxed) >= ROWS_MAX {
+            return;
+        }
+        self.rows_seen.fetch_add(1, Relaxed);
+        let Some(row) = row.to_document() else {
+            return;
+        };
+        for field in &self.fields {
+            let problem = match values_at(&row, &field.path).as_slice() {
+                [] if field.is_required => Some(
+                    "is omitted from a written row, which the index then ignores: remove its `skip_serializing_if`",
+                ),
+                values => values.iter().find_map(|value| problem_of(value)),
+            };
+            if let Some(problem) = problem
+                && !field.has_warned.swap(true, Relaxed)
+            {
+                warn(
+                    index,
+                    &format!("`{}` {problem}", Extractor::Path(field.path.clone())),
+                );
+            }
+        }
+    }
+}
+
+fn problem_of(value: &Document) -> Option<&'static str> {
+    if let Document::Array(items) = value {
+        return problem_of(items.first()?);
+    }
+    let Document::String(text) = value else {
+        return None;
+    };
+    if is_time(text) {
+        return Some("is a time as text, which is not in the order of time: store it as `table::Time`");
+    }
+    is_decimal(text).then_some(
+        "looks like a decimal as text, in which 100.00 comes before 9.50: store an integer of the smallest unit",
+    )
+}
+
+/// A date alone is in the order of time. With a time of day, offsets and fractions break that order.
+fn is_time(text: &str) -> bool {
+    const START: &[u8] = b"0000-00-00T00:00";
+    let fits = |(byte, wanted): (u8, &u8)| match wanted {
+        b'0' => byte.is_ascii_digit(),
+        b'T' => matches!(byte, b'T' | b't' | b' '),
+        _ => byte == *wanted,
+    };
+    text.len() >= START.len() && text.bytes().zip(START).all(fits)
+}
+
+fn is_decimal(text: &str) -> bool {
+    let is_digits = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    let parts = text.strip_prefix('-').unwrap_or(text).split_once('.');
+    parts.is_some_and(|(whole, fraction)| is_digits(whole) && is_digits(fraction))
+}
