@@ -26,6 +26,7 @@ use crate::{input, node, node_settings};
 
 /// How much longer the client of the routes waits than the guest behind them, whose error names the owner.
 const ROUTES_GRACE: Duration = Duration::from_secs(1);
+const OUT_OF_SIGHT: &str = "the program has crashed, or runs through another mount: only a process that may write the directory can tell";
 
 /// The guest of a command.
 #[derive(Debug)]
@@ -53,6 +54,9 @@ impl Directory {
         let found = survey(&config);
         let opened = Concord::open_for(config, purpose.intent).await?;
         opened.notes.iter().for_each(|note| output::note(note));
+        if opened.program == ProgramState::OutOfSight {
+            output::note(&format!("{OUT_OF_SIGHT}. The data may be old"));
+        }
         if opened.program != ProgramState::Running {
             if let Some(gap) = found.archive_gap().filter(|_| purpose.reads_past) {
                 output::note(&format!(
@@ -101,11 +105,17 @@ impl Directory {
             ProgramState::Crashed => {
                 Some("no program runs: it has crashed, or has ended without `shutdown()`")
             }
+            ProgramState::OutOfSight => Some(OUT_OF_SIGHT),
             ProgramState::Stopped => Some("no program runs: it has stopped in order"),
             ProgramState::Unknown | _ => {
                 Some("no program runs, and the directory does not show how it has ended")
             }
         }
+    }
+
+    /// Returns whether the absence of the program makes `health` and `ready` fail.
+    pub(crate) fn is_down(&self) -> bool {
+        matches!(self.program, ProgramState::Crashed | ProgramState::OutOfSight) || self.is_member
     }
 
     /// Leaves the directory. If this command runs the node, another process can then take over at once.
@@ -114,13 +124,14 @@ impl Directory {
     }
 }
 
+fn file_in(variable: &str) -> Option<PathBuf> {
+    let resolved = concord_input::path::resolve(&std::env::var(variable).ok()?, Origin::Variable);
+    Some(PathBuf::from(resolved.ok()?.path)).filter(|path| path.is_file())
+}
+
 /// Adds the secrets that the variables of a node supply. One that cannot be read counts as missing: a command may not need
 /// it, and a refusal names the variable.
 fn with_secrets(mut config: Config) -> Config {
-    let file_in = |variable: &str| {
-        let resolved = concord_input::path::resolve(&std::env::var(variable).ok()?, Origin::Variable);
-        Some(PathBuf::from(resolved.ok()?.path)).filter(|path| path.is_file())
-    };
     let (settings, found) = (file_in("CONCORD_CONFIG"), survey(&config));
     config.backup = node_settings::backup_keys(None, settings.as_deref()).unwrap_or_default();
     let bucket = found.bucket_url().zip(node::commands().ok());
@@ -135,6 +146,12 @@ fn with_secrets(mut config: Config) -> Config {
 /// Returns the folder with the audit log of the program of a directory.
 pub(crate) fn audit_dir(path: &Path) -> PathBuf {
     survey(&Config::at(path)).audit_dir()
+}
+
+/// Returns the file with the secret of that audit log, if this process has it.
+pub(crate) fn audit_secret_file(path: &Path) -> Option<PathBuf> {
+    let of_program = survey(&Config::at(path)).audit_secret_file().map(Path::to_owned);
+    of_program.or_else(|| file_in("CONCORD_AUDIT_SECRET_FILE"))
 }
 
 /// Checks that the token of a command, if it has one, may read the audit log of a directory.

@@ -152,6 +152,8 @@ fn pass_directory(before: &mut BeforeArgs, command: &mut Command) {
     {
         *data_dir = before.dir.take().filter(|_| files.is_none());
         *files = files.take().or(data_dir.as_deref().map(directory::audit_dir));
+        let secret = data_dir.as_deref().and_then(directory::audit_secret_file);
+        command.default_secret(secret);
     }
 }
 

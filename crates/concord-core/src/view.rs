@@ -304,6 +304,15 @@ impl ReadView {
         Self::new(Arc::new(state))
     }
 
+    /// Returns this view under an earlier revision, after which keys have only expired.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn numbered(&self, revision: Revision) -> Self {
+        let mut state = State::clone(&self.state);
+        state.revision = revision.min(state.revision).max(state.compact_revision);
+        Self::new(Arc::new(state))
+    }
+
     /// Returns the settings that the state machine uses.
     #[must_use]
     pub fn settings(&self) -> Settings {

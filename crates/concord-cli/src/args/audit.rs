@@ -136,6 +136,16 @@ impl AuditCommand {
         }
     }
 
+    /// Uses this file unless the command names a secret.
+    pub(crate) fn default_secret(&mut self, file: Option<PathBuf>) {
+        match self {
+            Self::Query(args) => args.place.secret_file = args.place.secret_file.take().or(file),
+            Self::Export(args) => args.place.secret_file = args.place.secret_file.take().or(file),
+            Self::Verify(args) if args.secret_file.is_empty() => args.secret_file.extend(file),
+            Self::Verify(_) | Self::Status(_) => {}
+        }
+    }
+
     /// Returns an option that is given although the command reads no files. `--dir` before the command names files too,
     /// which the parser of the command cannot see.
     pub(crate) fn option_without_files(&self) -> Option<&'static str> {

@@ -11,6 +11,7 @@ use crate::args::{
 };
 
 const READ: Intent = Intent::Read { accepts_old: false };
+const READ_PAST: Intent = Intent::ReadPast { accepts_old: false };
 
 /// What a command needs of a directory.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +33,6 @@ impl Purpose {
     }
 
     pub(crate) fn of(command: &Command) -> Self {
-        let is_past = |read: &ReadArgs| read.revision.is_some() || read.at.is_some();
         Self {
             intent: intent_of(command),
             reads_past: read_args(command).is_some_and(is_past)
@@ -47,6 +47,10 @@ impl Purpose {
             ) || matches!(command, Command::Backup(BackupCommand::Create(args)) if args.to.is_none()),
         }
     }
+}
+
+const fn is_past(read: &ReadArgs) -> bool {
+    read.revision.is_some() || read.at.is_some()
 }
 
 fn read_args(command: &Command) -> Option<&ReadArgs> {
@@ -70,7 +74,10 @@ fn read_args(command: &Command) -> Option<&ReadArgs> {
 fn intent_of(command: &Command) -> Intent {
     if let Some(read) = read_args(command) {
         let accepts_old = read.consistency == Some(Consistency::Eventual) && read.max_staleness.is_none();
-        return Intent::Read { accepts_old };
+        return match is_past(read) {
+            true => Intent::ReadPast { accepts_old },
+            false => Intent::Read { accepts_old },
+        };
     }
     match command {
         Command::Status(_)
@@ -87,15 +94,16 @@ fn intent_of(command: &Command) -> Intent {
         Command::Backup(BackupCommand::Create(args)) if args.to.is_some() => Intent::Backup {
             accepts_old: args.consistency == Some(Consistency::Eventual),
         },
+        Command::Export(args) if args.revision.is_some() || args.at.is_some() => READ_PAST,
+        Command::Diff(_) => READ_PAST,
         Command::Export(_)
-        | Command::Diff(_)
         | Command::Ttl(_)
         | Command::History(_)
         | Command::Changes(_)
         | Command::Whoami(_)
         | Command::CanI(_)
         | Command::ExplainAccess(_)
-        | Command::Lease(LeaseCommand::Info { .. })
+        | Command::Lease(LeaseCommand::Info { .. } | LeaseCommand::List { .. })
         | Command::Index(IndexCommand::List(_) | IndexCommand::Show { .. })
         | Command::Election(ElectionCommand::Leader { .. } | ElectionCommand::List { .. })
         | Command::Registry(RegistryCommand::List { .. })

@@ -85,6 +85,8 @@ pub(crate) struct ServiceConfig {
 pub struct Service {
     node: Opaque<Node<Store>>,
     views: Views<ReadView>,
+    /// The last revision in the files of a node that only reads. The next owner gives later ones to other changes.
+    pub(crate) stored_revision: std::sync::OnceLock<concord_core::ids::Revision>,
     budget: Budget,
     value_bytes_max: usize,
     compression: CompressionConfig,
@@ -149,6 +151,7 @@ impl Service {
             passwords: Passwords::new(),
             bcrypt_cost: config.bcrypt_cost,
             views,
+            stored_revision: std::sync::OnceLock::new(),
             budget,
             value_bytes_max: config.value_bytes_max,
             compression: config.compression,

@@ -2,7 +2,6 @@
 //!
 //! Every endpoint is asked, because one node may be cut off from a cluster that works.
 
-use concord_kv::interface::directory::ProgramState;
 use concord_remote::http::{Client, ClientError, Request};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -65,13 +64,17 @@ fn add_program(health: &mut Health, directory: &Directory) {
         return;
     };
     let mut message = format!("{absence}. A command has opened the store");
-    if directory.is_reader {
+    if directory.is_reader && directory.is_member {
+        // A reader asks no other member, and would report them all as lost.
+        health.findings.clear();
+        message += ", and has not checked the cluster: ask one of its running nodes";
+    } else if directory.is_reader {
         health
             .findings
             .retain(|found| !OF_PROGRAM.contains(&found.check.as_str()));
         message += &format!(", and has not checked: {}", OF_PROGRAM.join(", "));
     }
-    let is_down = directory.program == ProgramState::Crashed || directory.is_member;
+    let is_down = directory.is_down();
     health.findings.push(Finding {
         check: "program".to_owned(),
         level: if is_down { "unavailable" } else { "warning" }.to_owned(),

@@ -3,7 +3,6 @@
 use std::io::Write as _;
 use std::time::Duration;
 
-use concord_kv::interface::directory::ProgramState;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -50,7 +49,7 @@ pub(crate) async fn ready_of_directory(
         let Some(directory) = session.directory.take() else {
             return Ok(());
         };
-        let is_down = directory.program == ProgramState::Crashed || directory.is_member;
+        let is_down = directory.is_down();
         let done = match directory.absence() {
             Some(absence) if is_down => Err(CliError::request("not_ready", absence)),
             absence => {

@@ -19,6 +19,11 @@ pub enum Intent {
         /// Whether that state may be stale.
         accepts_old: bool,
     },
+    /// It reads the state at a revision or a time.
+    ReadPast {
+        /// Whether that state may be stale.
+        accepts_old: bool,
+    },
     /// It copies one state completely, which an audit log records.
     Backup {
         /// Whether that state may be stale.
@@ -57,11 +62,14 @@ impl Intent {
     pub(super) fn way(self, survey: &Survey) -> Result<Way, Refusal> {
         let time = match self {
             Self::Write => return survey.to_own().map(|_| Way::Own),
+            // It may run for days.
+            Self::Follow if survey.blocks_program() => Time::Stored,
             _ if (self == Self::Browse || self.is_audited(survey)) && survey.to_own().is_ok() => {
                 return Ok(Way::Own);
             }
-            Self::Read { .. } | Self::Backup { .. } | Self::Inspect => Time::Present,
-            Self::Follow | Self::Browse => Time::Stored,
+            Self::Read { .. } => Time::Present,
+            Self::ReadPast { .. } => Time::Past,
+            Self::Backup { .. } | Self::Inspect | Self::Follow | Self::Browse => Time::Stored,
         };
         survey.check_read()?;
         match survey.member_by().and(survey.to_own().err()) {
@@ -76,7 +84,9 @@ impl Intent {
 
     const fn accepts_old(self) -> bool {
         match self {
-            Self::Read { accepts_old } | Self::Backup { accepts_old } => accepts_old,
+            Self::Read { accepts_old } | Self::ReadPast { accepts_old } | Self::Backup { accepts_old } => {
+                accepts_old
+            }
             Self::Inspect => true,
             Self::Write | Self::Follow | Self::Browse => false,
         }
@@ -86,7 +96,9 @@ impl Intent {
     fn is_audited(self, survey: &Survey) -> bool {
         match self {
             Self::Backup { .. } => survey.audit().is_some(),
-            Self::Read { .. } | Self::Follow | Self::Browse => survey.audit() == Some(true),
+            Self::Read { .. } | Self::ReadPast { .. } | Self::Follow | Self::Browse => {
+                survey.audit() == Some(true)
+            }
             Self::Write | Self::Inspect => false,
         }
     }
@@ -119,6 +131,12 @@ impl Intent {
                     "the audit log does not record this read. This process cannot own the directory, because {}",
                     refusal.reason
                 ));
+            }
+            Ok(_) if self.is_audited(survey) => {
+                notes.push(
+                    "the audit log does not record this read, because its line would keep the program from starting"
+                        .to_owned(),
+                );
             }
             Ok(_) | Err(_) => {}
         }

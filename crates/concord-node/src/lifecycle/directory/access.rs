@@ -140,7 +140,9 @@ fn why_not_own(facts: &Facts) -> Option<Refusal> {
         return Some(too_large(facts.store.data_bytes, memory));
     }
     let gap = facts.audit_gap.as_ref().or(facts.archive_gap.as_ref())?;
-    refused(format!("{gap}. Or start the program"))
+    refused(format!(
+        "{gap}. With `shared`, this also works while the program runs"
+    ))
 }
 
 fn why_not_member(facts: &Facts) -> Option<Refusal> {

@@ -5,6 +5,7 @@
 mod audit;
 mod backup;
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -15,9 +16,13 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::audit::AuditNeeds;
 pub(super) use self::backup::BackupNeeds;
 use super::record::{absolute, root_of};
+use crate::backups::location;
 use crate::configuration::config::{AuthMode, Config};
 use crate::memory::files::FilesInMemory;
 use crate::os;
+
+/// How the name of the folder of an archive begins.
+pub(super) const ARCHIVE_FOLDER: &str = "archive-";
 
 /// What a process must keep to when it stands in for the program.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
@@ -36,6 +41,11 @@ pub(super) struct Needs {
     pub(super) segment_bytes: u64,
     pub(super) audit: Option<AuditNeeds>,
     pub(super) backup: BackupNeeds,
+    /// The size of what the settings leave unused. It grows only if a program of an earlier release uses it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unused_audit_bytes: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    unused_archive_bytes: Option<u64>,
 }
 
 /// A folder. One inside the data directory has a relative path, so that it moves with that.
@@ -75,7 +85,18 @@ impl Needs {
                 .as_ref()
                 .map(|audit| AuditNeeds::of(audit, &data_dir)),
             backup: BackupNeeds::of(&config.backup, key_id, &data_dir),
+            unused_audit_bytes: config.audit.is_none().then(|| audit_bytes(&data_dir)),
+            unused_archive_bytes: (!config.has_archive()).then(|| archive_bytes(&data_dir)),
         }
+    }
+
+    /// Returns whether a program that records nothing has written an audit log or an archive since.
+    pub(super) fn is_outdated(&self, data_dir: &Path) -> bool {
+        self.unused_audit_bytes
+            .is_some_and(|bytes| audit_bytes(data_dir) > bytes)
+            || self
+                .unused_archive_bytes
+                .is_some_and(|bytes| archive_bytes(data_dir) > bytes)
     }
 
     /// Returns these needs of a guest that has taken over, with what only a start of the program changes.
@@ -116,6 +137,34 @@ impl Needs {
         let dropped = settings.into_iter().filter(|(_, is_dropped)| *is_dropped);
         dropped.map(|(name, _)| name).collect()
     }
+}
+
+fn audit_bytes(data_dir: &Path) -> u64 {
+    bytes_in(&data_dir.join(AuditNeeds::DEFAULT_DIR))
+}
+
+fn archive_bytes(data_dir: &Path) -> u64 {
+    let entries = fs::read_dir(data_dir.join(location::DIRECTORY))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let archives = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(ARCHIVE_FOLDER));
+    archives.map(|archive| bytes_in(&archive.path())).sum()
+}
+
+/// Returns the size of the files in a folder, and in the folders below it.
+fn bytes_in(folder: &Path) -> u64 {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    let bytes = |entry: fs::DirEntry| {
+        // This follows no link.
+        let file = entry.metadata().ok()?;
+        Some(if file.is_dir() {
+            bytes_in(&entry.path())
+        } else {
+            file.len()
+        })
+    };
+    entries.filter_map(bytes).sum()
 }
 
 /// Returns the memory of a process with these settings, if that is known.
@@ -160,11 +209,12 @@ impl Folder {
         };
         match (here.is_original, is_same) {
             (false, _) => Err(format!(
-                "this directory is a copy, and {setting} ({}) belongs to the original",
+                "this directory is a copy, and {setting} ({}) belongs to the original: give the copy its own",
                 self.path
             )),
             (true, false) => Err(format!(
-                "{setting} ({}) is missing here, or is another folder than the program sees",
+                "{setting} ({}) is missing here, or is another folder than the program sees: run this process where the \
+                 program runs",
                 self.path
             )),
             (true, true) => Ok(path),

@@ -111,6 +111,11 @@ pub async fn check_other_views(data_dir: &Path, to_own: bool) -> Result<(), Open
     Ok(())
 }
 
+/// Returns whether the sign is that of another view, which this process cannot ask.
+pub(super) fn is_out_of_sight(root: &Path) -> bool {
+    read(root).is_some_and(|owner| owner.view != View::of(root)) && os::check_writable(root).is_err()
+}
+
 fn alive(owner: &Owner) -> String {
     format!(
         "process {} runs in it through another mount or on another machine, which does not share its locks with this \

@@ -32,8 +32,11 @@ use crate::surroundings::Surroundings;
 pub enum Time {
     /// That of the last entry. Each of its revisions is one that the next owner has too.
     Stored,
-    /// That of the present: without the keys and leases that the next owner will find expired.
+    /// That of the present: without the keys and leases that the next owner will find expired. It has the revision of
+    /// the last entry, so a watch that continues from it misses no expiry.
     Present,
+    /// For a read of an earlier revision or time. The last revision keeps the keys that have expired since.
+    Past,
 }
 
 /// The files that every start of a node changes, with their identities, lengths and times.
@@ -120,8 +123,13 @@ impl Survey {
         let Ok(mut latest) = raft.read(ReadConsistency::Leader, deadline).await else {
             return Ok(());
         };
+        if time == Time::Present {
+            node.service()
+                .stored_revision
+                .get_or_init(|| latest.view.revision());
+        }
         // One entry deletes only so many keys.
-        while time == Time::Present && latest.view.now() < now {
+        while time != Time::Stored && latest.view.now() < now {
             let before = latest.view.revision();
             advance_clock(raft).await?;
             latest = raft.read(ReadConsistency::Leader, deadline).await?;

@@ -139,6 +139,8 @@ pub enum ProgramState {
     Stopped,
     /// It has ended in another way.
     Crashed,
+    /// It has crashed, or runs through another mount. This process cannot write the directory, so it cannot ask.
+    OutOfSight,
     /// It does not run, and has left no usable record of its end.
     Unknown,
 }
@@ -151,6 +153,7 @@ pub fn program_state(data_dir: &Path, has_owner: bool) -> ProgramState {
     let is_running = found.record().is_some_and(|record| record.is_running);
     match (has_owner, is_command) {
         (true, None | Some(false)) => ProgramState::Running,
+        (false, Some(false)) if presence::is_out_of_sight(&root) => ProgramState::OutOfSight,
         (false, Some(false)) => ProgramState::Crashed,
         _ if is_running => ProgramState::Crashed,
         _ if found.needs().is_some() => ProgramState::Stopped,

@@ -9,7 +9,7 @@ use concord_raft::offline::overview;
 use concord_raft::os::OsDisk;
 
 use super::access::{self, Access, Facts, LastOwner, Opener, Refusal};
-use super::needs::{AuditNeeds, Needs, memory_of};
+use super::needs::{ARCHIVE_FOLDER, AuditNeeds, Needs, memory_of};
 use super::record::{self, Found, Usage};
 use crate::backups::location;
 use crate::configuration::config::{AuthMode, BackupConfig, Config, Role};
@@ -18,7 +18,7 @@ use crate::os;
 const FROM_ARCHIVE: &str = "cluster.from_archive";
 const PEERS: &str = "peers";
 /// How a refusal continues if only a folder shows what the program needs.
-const UNRECORDED: &str = "and no start of this release has recorded its settings";
+const UNRECORDED: &str = "and its last program has recorded no settings: start the program with this release";
 
 /// What a process has found in a directory.
 #[derive(Clone, Debug)]
@@ -35,7 +35,10 @@ impl Survey {
     pub fn of(config: &Config, opener: Opener, last_owner: LastOwner) -> Self {
         let data_dir = record::absolute(&config.data_dir);
         let root = record::root_of(&data_dir);
-        let (found, identity) = (Found::read(&root), root.join("identity"));
+        let (mut found, identity) = (Found::read(&root), root.join("identity"));
+        if let Found::Intact(record) = &mut found {
+            record.program.take_if(|needs| needs.is_outdated(&data_dir));
+        }
         // A start names any other damage of the identity.
         let overview = overview(&data_dir, &OsDisk).ok();
         let follows_record = overview.is_some_and(|it| it.follows_record);
@@ -97,7 +100,7 @@ impl Survey {
         self.config.standing.is_takeover = self.facts.opener == Opener::Guest;
         match self.found.needs().cloned() {
             Some(needs) => self.follow_record(&needs, own),
-            None if self.facts.opener == Opener::Guest && self.found != Found::Absent => {}
+            None if self.facts.opener == Opener::Guest && matches!(self.found, Found::Unusable(_)) => {}
             None => self.follow_folders(own),
         }
     }
@@ -159,7 +162,7 @@ impl Survey {
         if has_audit && config.audit.is_none() {
             self.facts.audit_gap = Some(format!("it has an audit log (audit.enabled), {UNRECORDED}"));
         }
-        if backups.iter().any(|name| name.starts_with("archive-")) && !config.has_archive() {
+        if backups.iter().any(|name| name.starts_with(ARCHIVE_FOLDER)) && !config.has_archive() {
             self.facts.archive_gap = Some(format!("it has an archive (backup.continuous), {UNRECORDED}"));
             // For a reader.
             config.backup.continuous = true;
@@ -234,6 +237,16 @@ impl Survey {
     /// Returns whether the settings of the program are recorded.
     pub fn knows_program(&self) -> bool {
         self.found.needs().is_some()
+    }
+
+    /// Returns whether a process that owns the directory keeps the program from starting.
+    pub fn blocks_program(&self) -> bool {
+        self.found.needs().is_some_and(|needs| !needs.is_shared)
+    }
+
+    /// Returns the file with the secret of the audit log, if this process continues the log with it.
+    pub fn audit_secret_file(&self) -> Option<&Path> {
+        self.config.audit.as_ref()?.secret_file.as_deref()
     }
 
     /// Returns whether the program has an audit log, and whether that records reads.

@@ -96,11 +96,15 @@ impl Service {
     }
 
     /// Returns the view as a principal reads it, if that differs: without the history that the principal may not read,
-    /// and with the time that has passed since the last entry.
+    /// with the time that has passed since the last entry, and under a revision that is on disk.
     #[inline]
     fn adjusted(&self, view: &ReadView, principal: &Principal) -> Option<ReadView> {
         let begins = principal.past_begins();
         let shortened = (begins > view.compact_revision()).then(|| view.since(begins));
+        let shortened = match self.stored_revision.get() {
+            Some(stored) => Some(shortened.as_ref().unwrap_or(view).numbered(*stored)),
+            None => shortened,
+        };
         let age = || Millis::new(u64::try_from(self.views.clock_age().as_millis()).unwrap_or(u64::MAX));
         shortened.as_ref().unwrap_or(view).advanced(age).or(shortened)
     }

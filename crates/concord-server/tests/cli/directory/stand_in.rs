@@ -169,6 +169,11 @@ fn check_stopped_member(program: &Program) {
         ),
     );
     fails(dir, "ready", "no program runs");
+    let health = stdout(&run(dir, "health"));
+    assert!(
+        health.contains("has not checked the cluster") && !health.contains("recover"),
+        "{health}"
+    );
     program.assert_unchanged(&before);
 }
 
@@ -177,7 +182,9 @@ fn check_reads(program: &Program, state: State, revision: u64) {
     let (dir, before) = (&program.path("data"), program.files());
     assert_eq!(ok(dir, "get k"), "first\n");
     assert_eq!(ok(dir, &format!("get k --revision {revision}")), "first\n");
-    ok(dir, "backup list");
+    for line in ["backup list", "lease list", "lock list", "queue list"] {
+        ok(dir, line);
+    }
     let mut watch = Running::start(dir, &["watch", "k", "--from-revision", &revision.to_string()]);
     assert!(watch.line().contains("first"));
     let (health, ready) = (run(dir, "health"), run(dir, "ready"));
@@ -246,10 +253,11 @@ async fn check_case(setting: Setting, state: State) {
 fn check_records(program: &Program, setting: Setting, written: Option<u64>) {
     let dir = &program.path("data");
     if setting == Setting::Audit {
-        let report = json(
+        ok(
             dir,
             &format!("audit verify --secret-file {}", program.path("secret").display()),
         );
+        let report = json(dir, "audit verify");
         assert!(
             report["intact"] == true && report["lost"] == 0 && report["keyed"] == true,
             "{report}"
@@ -342,6 +350,55 @@ async fn i30_a_command_that_lacks_a_secret_or_the_archive_refuses_and_changes_no
             succeeded(command.args(line.split(' ')).output().unwrap()).unwrap();
         }
     }
+}
+
+#[tokio::test]
+async fn a_record_does_not_hide_what_a_program_of_an_earlier_release_has_turned_on() {
+    for (file, setting) in [
+        ("audit/lines.jsonl", "audit.enabled"),
+        ("backups/archive-1/part", "backup.continuous"),
+    ] {
+        let root = tempfile::tempdir().unwrap();
+        let (dir, file) = (root.path(), root.path().join(file));
+        let run_program = async || {
+            Concord::open(Config::at(dir))
+                .await
+                .unwrap()
+                .shutdown()
+                .await
+                .unwrap()
+        };
+        run_program().await;
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(&file, "written since").unwrap();
+        fails(dir, "put k v", setting);
+        // This program has turned the setting off on purpose.
+        run_program().await;
+        ok(dir, "put k v");
+    }
+}
+
+#[tokio::test]
+async fn a_reader_hides_an_expired_key_and_names_only_a_stored_revision() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path();
+    Concord::open(Config::at(dir))
+        .await
+        .unwrap()
+        .shutdown()
+        .await
+        .unwrap();
+    ok(dir, "put lasting v");
+    let stored = json(dir, "put brief v --ttl 4s")["revision"].clone();
+    eventually("the key expires", async || {
+        (!ok(dir, "scan").contains("brief")).then_some(())
+    })
+    .await;
+    assert_eq!(json(dir, "scan")["revision"], stored);
+    assert_eq!(ok(dir, &format!("get brief --revision {stored}")), "v\n");
+    assert!(!ok(dir, "changes").contains("expired"));
+    ok(dir, "put later v");
+    assert!(ok(dir, "changes").contains("expired"));
 }
 
 #[tokio::test]

@@ -152,7 +152,7 @@ impl Bucket {
         let setting = format!("backup.s3.url ({})", self.url);
         if !here.is_original {
             return Err(format!(
-                "this directory is a copy, and {setting} belongs to the original"
+                "this directory is a copy, and {setting} belongs to the original: give the copy its own"
             ));
         }
         if !cfg!(feature = "s3") {
