@@ -107,7 +107,13 @@ fn intent_of(command: &Command) -> Intent {
         | Command::Index(IndexCommand::List(_) | IndexCommand::Show { .. })
         | Command::Election(ElectionCommand::Leader { .. } | ElectionCommand::List { .. })
         | Command::Registry(RegistryCommand::List { .. })
-        | Command::Queue(QueueCommand::List { .. } | QueueCommand::Dead { .. })
+        | Command::Queue(
+            QueueCommand::List { .. }
+            | QueueCommand::Dead { .. }
+            | QueueCommand::Jobs { .. }
+            | QueueCommand::Show(_)
+            | QueueCommand::Schedules(_),
+        )
         | Command::Subscription(SubscriptionCommand::List(_) | SubscriptionCommand::Show(_))
         | Command::Cluster(UnderCluster::Change(
             ClusterCommand::Voters { number: None, .. }

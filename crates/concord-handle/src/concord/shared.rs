@@ -16,6 +16,7 @@ mod directory;
 mod follow;
 mod owner;
 mod search;
+mod second;
 #[cfg(test)]
 mod tests;
 
