@@ -160,12 +160,12 @@ impl Directory {
     }
 
     pub(super) fn program_state(&self, found: &Found) -> ProgramState {
-        match program_state(&self.0, matches!(found, Found::Owner(_))) {
-            // An owner of release 0.6 removes its socket when it stops in order.
-            ProgramState::Unknown if matches!(found, Found::Reader(..)) && self.file(SOCKET).is_some() => {
-                ProgramState::Crashed
-            }
-            state => state,
+        let state = program_state(&self.0, matches!(found, Found::Owner(_)));
+        // An owner of release 0.6 removes its socket when it stops in order.
+        let has_left_socket = || matches!(found, Found::Reader(..)) && self.file(SOCKET).is_some();
+        match state == ProgramState::Unknown && has_left_socket() {
+            true => ProgramState::Crashed,
+            false => state,
         }
     }
 
