@@ -32,28 +32,53 @@ pub(super) struct Connector {
     pub(super) keys: Option<Arc<Keys>>,
 }
 
+/// Returns whether the server may still accept another attempt of the same request. S3 answers 409 while one is in progress.
+fn is_inconclusive(answer: &Result<HttpResponse, HttpError>) -> bool {
+    !answer.as_ref().is_ok_and(|answer| {
+        let status = answer.status();
+        !status.is_server_error() && ![StatusCode::CONFLICT, StatusCode::TOO_MANY_REQUESTS].contains(&status)
+    })
+}
+
+/// Returns whether two attempts of a request may overlap.
+fn may_repeat(request: &HttpRequest) -> bool {
+    // A POST begins or completes an upload, and must take effect once. A part that arrives twice may get another ETag.
+    let is_part = request
+        .uri()
+        .query()
+        .is_some_and(|query| query.contains("partNumber="));
+    request.method() != Method::POST && !is_part
+}
+
 impl Connector {
-    /// Returns the first answer to a request or to one of its repetitions. Earlier attempts go on, because the server may only
-    /// be slow. So each repetition gets another connection.
+    /// Returns the first conclusive answer to a request or to one of its repetitions, or else the last answer. Earlier attempts
+    /// go on, because the server may only be slow. So each repetition gets another connection.
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let kib = u32::try_from(request.body().content_length() >> 10).unwrap_or(u32::MAX);
         let mut pause = REPEAT_AFTER + S3_KIB_TIMEOUT * kib;
-        // A POST begins or completes an upload, and must take effect once.
-        let repetitions = if request.method() == Method::POST {
-            0
-        } else {
-            REPETITIONS_MAX
-        };
+        let repetitions = if may_repeat(&request) { REPETITIONS_MAX } else { 0 };
         let mut attempts = FuturesUnordered::new();
         for _ in 0..repetitions {
             attempts.push(self.client.call(request.clone()));
-            if let Ok(Some(answer)) = tokio::time::timeout(pause, attempts.next()).await {
+            if let Ok(answer) = tokio::time::timeout(pause, conclusion(&mut attempts)).await {
                 return answer;
             }
             pause *= 2;
         }
         attempts.push(self.client.call(request));
-        attempts.select_next_some().await
+        conclusion(&mut attempts).await
+    }
+}
+
+/// Waits for the answer that counts among at least one attempt.
+async fn conclusion(
+    attempts: &mut FuturesUnordered<impl Future<Output = Result<HttpResponse, HttpError>>>,
+) -> Result<HttpResponse, HttpError> {
+    loop {
+        let answer = attempts.select_next_some().await;
+        if attempts.is_empty() || !is_inconclusive(&answer) {
+            return answer;
+        }
     }
 }
 
@@ -111,5 +136,25 @@ impl HttpService for Connector {
             Ok(HttpResponse::from_parts(head, body.into()))
         }
         .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::client::HttpRequestBody;
+
+    use super::*;
+
+    #[test]
+    fn a_part_is_never_sent_twice_at_once() {
+        let may_repeat = |method: Method, uri: &str| {
+            let mut request = HttpRequest::new(HttpRequestBody::empty());
+            *request.method_mut() = method;
+            *request.uri_mut() = uri.parse().unwrap();
+            may_repeat(&request)
+        };
+        assert!(may_repeat(Method::PUT, "/b/1.record") && may_repeat(Method::GET, "/b?list-type=2"));
+        assert!(!may_repeat(Method::PUT, "/b/1.backup?partNumber=3&uploadId=u"));
+        assert!(!may_repeat(Method::POST, "/b/1.backup?uploadId=u"));
     }
 }
