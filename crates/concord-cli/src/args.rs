@@ -292,6 +292,23 @@ pub(crate) enum UnderCluster {
         #[command(flatten)]
         client: ClientArgs,
     },
+    /// Compare the clusters of a deployment that has more than one, and keep one of them.
+    ///
+    /// Without --keep, it shows their data, and asks on a terminal. The chosen cluster continues above the revisions of all.
+    /// The nodes of the others keep their files in `given-up-ID`, and join it. If it is interrupted, run it again.
+    Choose {
+        /// The id of the cluster to keep.
+        #[arg(long, value_name = "CLUSTER", requires = "yes")]
+        keep: Option<String>,
+        /// The plan that was shown for that cluster. The choice is refused if its facts have changed.
+        #[arg(long, requires = "keep")]
+        plan: Option<String>,
+        /// Give up the writes of the other clusters.
+        #[arg(long, requires = "keep")]
+        yes: bool,
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     #[command(flatten)]
     Change(ClusterCommand),
     #[command(flatten)]

@@ -383,6 +383,9 @@ async fn dispatch(s: &mut Session, mut command: Command, client: &ClientArgs) ->
         Command::Cluster(UnderCluster::Recover { yes, survivor, .. }) => {
             crate::commands::cluster::recover::run(s, yes, survivor).await
         }
+        Command::Cluster(UnderCluster::Choose { keep, plan, .. }) => {
+            crate::commands::cluster::choose::run(s, keep, plan).await
+        }
         Command::Cluster(UnderCluster::Change(command)) => change::run(s, &command).await,
         Command::Backup(command) => backup::run(s, &command).await,
         Command::Start(_)
@@ -472,9 +475,11 @@ impl Command {
             Self::Queue(command) => Some(command.client_args()),
             Self::Subscription(command) => Some(command.client_args()),
             Self::Audit(command) => Some(command.client_args()),
-            Self::Cluster(UnderCluster::Keep { client, .. } | UnderCluster::Recover { client, .. }) => {
-                Some(client)
-            }
+            Self::Cluster(
+                UnderCluster::Keep { client, .. }
+                | UnderCluster::Recover { client, .. }
+                | UnderCluster::Choose { client, .. },
+            ) => Some(client),
             Self::Cluster(UnderCluster::Change(command)) => Some(command.client_args()),
         }
     }

@@ -78,6 +78,8 @@ pub mod batch;
 pub mod calendar;
 mod changelog;
 mod check;
+#[doc(hidden)]
+pub mod clusters;
 pub mod codec;
 pub mod command;
 mod crc32c;

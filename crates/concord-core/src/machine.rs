@@ -17,6 +17,7 @@ use core::fmt;
 use bytes::Bytes;
 
 use crate::batch::Batch;
+use crate::clusters::Contents;
 use crate::codec::DecodeError;
 use crate::ids::{LogIndex, Revision, Term, Timestamp};
 use crate::trace::TraceContext;
@@ -119,6 +120,12 @@ pub trait Machine: Send + 'static {
     fn size_of(view: &Self::View) -> Option<u64> {
         let _ = view;
         None
+    }
+
+    /// Returns what an operator is shown of a view when two clusters meet. It must take a few milliseconds at most.
+    #[doc(hidden)]
+    fn contents_of(view: &Self::View) -> Contents {
+        Contents::upto(Self::revision_of(view))
     }
 
     /// Begins to count the memory that a view keeps while the machine moves on. The result must not keep the view. With

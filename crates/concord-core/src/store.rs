@@ -468,6 +468,10 @@ impl Machine for Store {
         Some(view.whole_bytes())
     }
 
+    fn contents_of(view: &ReadView) -> crate::clusters::Contents {
+        view.contents()
+    }
+
     fn count_old_view(view: &ReadView) -> Option<crate::machine::CountOldView<ReadView>> {
         Some(crate::view::OldViewCounter::of(view).boxed())
     }

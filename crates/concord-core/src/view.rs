@@ -5,6 +5,7 @@
 //! use the history that the view holds (I11).
 
 mod changes;
+mod contents;
 mod filter;
 mod history;
 mod index;

@@ -1,5 +1,6 @@
 //! The state of the node, of its cluster, and of the stored data.
 
+pub use concord_core::clusters::{ClusterChoice, ClusterSummary};
 use concord_core::ids::Revision;
 pub use concord_core::ids::{LogIndex, NodeId, Term, Timestamp};
 pub use concord_core::settings::{Compaction, Settings};

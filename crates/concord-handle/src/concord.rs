@@ -90,7 +90,7 @@ pub use self::local::serve::{Answered, answer_call};
 pub use self::operation::Operation;
 pub use self::query::{CountQuery, DeleteWhere, DeletedWhere, ExplainQuery, Query, QueryPage, RunQuery};
 pub use self::read::{Exists, Get, GetDoc, GetSettings, GetTtl, History, HistoryEntries};
-pub use self::recovery::{Archived, RecoverCluster};
+pub use self::recovery::{Archived, ChooseCluster, RecoverCluster};
 pub use self::scan::{Page, Scan};
 pub use self::subscription::{
     AckSubscription, Acked, Consume, CreateSubscription, DeleteSubscription, GetSubscription,

@@ -1,3 +1,3 @@
-//! Calls that concern the loss of nodes: the recovery of a cluster, and the wait for the archive.
+//! Calls that concern the loss of nodes: the recovery of a cluster, the choice between two, and the wait for the archive.
 
-pub use crate::concord::{Archived, RecoverCluster};
+pub use crate::concord::{Archived, ChooseCluster, RecoverCluster};

@@ -115,6 +115,7 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(cluster::leave))
         .routes(routes!(voters::get_voters, voters::set_voters))
         .routes(routes!(recovery::recover_cluster))
+        .routes(routes!(recovery::choose_cluster))
         .routes(routes!(cluster::snapshot))
         .routes(routes!(cluster::compact))
         .routes(routes!(settings::settings, settings::configure))

@@ -58,6 +58,8 @@ pub use consensus::proposer::ProposeError;
 pub use consensus::read::{ReadConsistency, ReadError, ReadRequest};
 pub use error::{ErrorKind, MembershipError, StartError, StopReason};
 pub use lifecycle::bootstrap::epoch::Continuation;
+#[doc(hidden)]
+pub use lifecycle::choice::ChoicePlan;
 pub use lifecycle::recovery::{RecoveryNode, RecoveryPlan};
 pub use node::Node;
 pub use observe::{AppliedEntry, Observer, SnapshotTaken, Standing};

@@ -61,7 +61,6 @@ use crate::consensus::read::{Demand, ReadConsistency, ReadError, Reads};
 use crate::error::{MembershipError, StartError, StopReason};
 use crate::lifecycle::bootstrap::promise::PromiseBook;
 use crate::lifecycle::bootstrap::{Formation, markers};
-use crate::lifecycle::decision::reasons;
 use crate::lifecycle::driver::Driver;
 use crate::lifecycle::membership::Members;
 use crate::mutants::mutant;
@@ -159,11 +158,7 @@ impl<M: Machine> Node<M> {
         let started = recovery::start::<M>(&config, &directory, &ports, &stop).await?;
         started.log.hold(directory.lock());
         let (engine, lost_files) = (started.engine, lost_files::LostFiles::new(directory.root()));
-        let replaced = marks.replaced_by.as_deref().map(reasons::replaced);
         let formation = Formation::new(Arc::clone(&engine), directory, (promises, marks), &ports, &config);
-        if let Some(reason) = replaced {
-            formation.hold(reason, None);
-        }
         let formation = Arc::new(formation);
         let transport = Arc::clone(&ports.transport);
         let members = Members::new(

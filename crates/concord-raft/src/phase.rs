@@ -39,8 +39,7 @@ pub(crate) enum Phase {
     /// It is a member, but serves no client because of another cluster.
     Held {
         reason: String,
-        since: Instant,
-        /// That cluster. `None`: it has replaced this one for good.
+        /// That cluster, while the rank of the two may still change. `None`: only an operator ends the hold (I28).
         other: Option<u128>,
     },
     /// It is a member, but serves no client until the cluster record names its log.
@@ -50,18 +49,34 @@ pub(crate) enum Phase {
     /// It is the last voter, and closes the cluster record.
     Closing,
     /// It is a member, but accepts no entry and gives no vote, so that a recovery can compare its log with others.
-    Frozen {
-        attempt: u128,
-        since: Instant,
-    },
+    Frozen(Freeze),
     /// It has stopped. Its shutdown prepares the directory for the next start.
     Restarting(Restart),
+}
+
+/// The part of a member in a recovery.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Freeze {
+    pub(crate) attempt: u128,
+    pub(crate) since: Instant,
+    /// Whether the recovery carries out the choice between two clusters.
+    pub(crate) is_for_choice: bool,
+    /// Whether it was frozen for an earlier attempt too. That may still take effect, so this one cannot cancel the freeze.
+    pub(crate) was_frozen: bool,
+    /// The phase before the first freeze.
+    pub(crate) before: Box<Phase>,
 }
 
 impl Phase {
     /// Returns whether the node has no cluster yet.
     pub(crate) const fn is_outside(&self) -> bool {
         matches!(self, Self::Outside | Self::Entering | Self::Joining)
+    }
+
+    /// Returns the phase that a freeze has interrupted, or else this one.
+    pub(crate) fn unfrozen(&self) -> &Self {
+        let Self::Frozen(freeze) = self else { return self };
+        &freeze.before
     }
 }
 
@@ -104,12 +119,12 @@ impl State {
             | Phase::AwaitsRecord { reason }
             | Phase::Restarting(Restart { reason, .. }) => Some(reason),
             Phase::Closing => Some(CLOSING),
-            Phase::Frozen { .. } => Some(FROZEN),
+            Phase::Frozen(_) => Some(FROZEN),
         }
     }
 
     pub(crate) const fn is_frozen(&self) -> bool {
-        matches!(self.phase, Phase::Frozen { .. })
+        matches!(self.phase, Phase::Frozen(_))
     }
 }
 
@@ -240,6 +255,13 @@ impl Lifecycle {
         })
     }
 
+    /// Returns whether only an operator can end the hold of this node.
+    #[inline]
+    pub(crate) fn is_held_for_good(&self) -> bool {
+        let is_lasting = |state: &State| matches!(state.phase.unfrozen(), Phase::Held { other: None, .. });
+        !self.is_open.load(Ordering::Acquire) && self.read(is_lasting)
+    }
+
     /// Waits until the life cycle keeps clients away.
     pub(crate) async fn until_held(&self) {
         self.until(|state| state.held().is_some()).await;
@@ -285,14 +307,7 @@ mod tests {
         lifecycle.reach(Progress::Reopened);
         assert!(lifecycle.is_open() && lifecycle.may_rejoin());
         let reason = "another cluster".to_owned();
-        lifecycle.enter(
-            |_| true,
-            Phase::Held {
-                reason,
-                since: Instant::now(),
-                other: None,
-            },
-        );
+        lifecycle.enter(|_| true, Phase::Held { reason, other: None });
         lifecycle.reach(Progress::CaughtUp);
         assert_eq!(lifecycle.held().as_deref(), Some("another cluster"));
         assert!(!lifecycle.may_rejoin());

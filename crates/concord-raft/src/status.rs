@@ -1,6 +1,8 @@
 //! The status of a node, for interfaces, health checks and metrics.
 
+use concord_core::clusters::ClusterSummary;
 use concord_core::ids::{LogIndex, NodeId, Revision, Term, Timestamp};
+use concord_core::plural::counted;
 use concord_core::version::{ClusterVersion, MachineVersion};
 
 use crate::cluster_id::{Lineage, Origin};
@@ -148,18 +150,25 @@ pub struct OtherCluster {
     pub members: usize,
     /// The highest revision among its nodes that have answered.
     pub revision: Revision,
+    /// Its keys and their bytes, if its release states them.
+    pub(crate) size: Option<(u64, u64)>,
 }
 
-/// Shows the cluster with its date, members and revision.
+/// Shows the cluster with its date, size, members and revision.
 impl std::fmt::Display for OtherCluster {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let cluster = describe_cluster(self.cluster_id, self.members, self.revision);
+        let cluster = describe_cluster(self.cluster_id, self.size, self.members, self.revision);
         write!(f, "{cluster} at {}", self.address)
     }
 }
 
 /// Returns the facts by which an operator tells two clusters apart.
-pub(crate) fn describe_cluster(id: u128, members: usize, revision: Revision) -> String {
+pub(crate) fn describe_cluster(
+    id: u128,
+    size: Option<(u64, u64)>,
+    members: usize,
+    revision: Revision,
+) -> String {
     let lineage = Lineage::of(id);
     let date = lineage.formed_by().map_or_else(
         || "date unknown".to_owned(),
@@ -170,8 +179,9 @@ pub(crate) fn describe_cluster(id: u128, members: usize, revision: Revision) -> 
         Origin::Restored => " from a backup",
         Origin::RecoveredOffline | Origin::RecoveredOnline => ", recovered since",
     };
-    let members = concord_core::plural::counted(members as u64, "member");
-    format!("{id:032x} ({date}{origin}, {members}, revision {revision})")
+    let size = size.map(|(keys, bytes)| format!("{}, {}, ", counted(keys, "key"), counted(bytes, "byte")));
+    let (size, members) = (size.unwrap_or_default(), counted(members as u64, "member"));
+    format!("{id:032x} ({date}{origin}, {size}{members}, revision {revision})")
 }
 
 /// The progress of a snapshot that a node receives from the leader.
@@ -236,6 +246,8 @@ pub struct NodeStatus {
     pub yields_to_other_cluster: bool,
     /// The other clusters that it has found in the last seconds.
     pub other_clusters: Vec<OtherCluster>,
+    /// The clusters among which an operator must choose, with its own. Empty if there is only one.
+    pub clusters: Vec<ClusterSummary>,
     /// What it knows of the cluster record. `None`: its settings name none.
     pub epoch: Option<EpochStatus>,
     /// Conditions that need an operator's attention.
@@ -254,8 +266,14 @@ impl NodeStatus {
     /// Shows the cluster of this node as [`OtherCluster`] shows another one.
     #[doc(hidden)]
     pub fn describe_cluster(&self) -> String {
+        let id = self.cluster_id.unwrap_or_default();
+        let own = self
+            .clusters
+            .iter()
+            .find(|cluster| cluster.cluster_id == format!("{id:032x}"));
         describe_cluster(
-            self.cluster_id.unwrap_or_default(),
+            id,
+            own.and_then(|own| own.keys.zip(own.bytes)),
             self.members.len(),
             self.revision,
         )

@@ -15,10 +15,12 @@ impl Stop {
         Self(Arc::new(watch::Sender::new(None)))
     }
 
-    /// Records the reason, unless there is one already: later reasons follow from the first.
+    /// Records the reason, unless there is one already: later reasons follow from the first. Only a defect prevents a restart.
     pub(crate) fn set(&self, reason: StopReason) {
         self.0.send_if_modified(|current| {
-            let first = current.is_none();
+            let is_defect = matches!(reason, StopReason::Defect { .. });
+            let first =
+                current.is_none() || (is_defect && matches!(current, Some(StopReason::Restart { .. })));
             if first {
                 // The runtime also ends when a program returns from `main`.
                 let is_restart = matches!(reason, StopReason::Restart { .. });

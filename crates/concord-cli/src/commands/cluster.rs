@@ -6,6 +6,7 @@
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod change;
+pub(crate) mod choose;
 pub(crate) mod health;
 pub(crate) mod recover;
 pub(crate) mod status;

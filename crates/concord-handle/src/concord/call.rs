@@ -41,7 +41,7 @@ use super::{
     Concord, HistoryEntries, LeaseInfo, Leased, LookupPage, Operation, Page, SubscriptionInfo, by_backend,
 };
 use crate::answer::{Answer, Entry, Remaining};
-use crate::cluster::{ClusterRecovery, Member};
+use crate::cluster::{ClusterChoice, ClusterRecovery, Member};
 use crate::error::Error;
 
 /// The number of a write: its compression, then the request as the log has it, without a trace context or a guard.
@@ -240,4 +240,7 @@ calls! { local:
         = later!(local.undo(plan, request, Some(last), true));
     88 Reads archived[plan](revision: Revision) -> ()
         = later!(local.archived(plan, revision));
+
+    140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
+        = later!(local.choose_cluster(keep, shown));
 }

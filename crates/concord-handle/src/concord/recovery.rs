@@ -1,4 +1,5 @@
-//! The recovery of a cluster that has lost its quorum, and the wait for a write to survive the loss of all nodes.
+//! The recovery of a cluster that has lost its quorum, the choice between two clusters, and the wait for a write to survive
+//! the loss of all nodes.
 
 use std::future::IntoFuture;
 
@@ -6,7 +7,7 @@ use concord_core::ids::{NodeId, Revision};
 use concord_core::options::ReadPlan;
 
 use super::{Concord, Operation, call};
-use crate::cluster::ClusterRecovery;
+use crate::cluster::{ClusterChoice, ClusterRecovery};
 use crate::error::Error;
 
 /// # Recovery of the cluster
@@ -35,6 +36,34 @@ impl Concord {
             concord: self,
             is_confirmed: false,
             survivor: None,
+        }
+    }
+
+    /// Compares the clusters of a deployment that has more than one. With [`ChooseCluster::keep`], continues one of them.
+    ///
+    /// That cluster is [recovered](Concord::recover_cluster) above the revisions of all. The nodes of the others keep their
+    /// files in `given-up-ID`, and join it. Any node takes the call, also one that serves no client.
+    ///
+    /// ```no_run
+    /// # async fn example(db: concord_kv::Concord, wanted: usize) -> Result<(), concord_kv::Error> {
+    /// let found = db.choose_cluster().await?;
+    /// println!("{:#?}", found.clusters);
+    /// let chosen = &found.clusters[wanted];
+    /// db.choose_cluster().keep(&chosen.cluster_id).plan(&chosen.plan).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// `invalid_request` for an unknown cluster, a changed plan, or a node that cannot take part; `forbidden`. Nothing has
+    /// changed then. `outcome_unknown` if the node is not ready within a minute. After any error, the same call finishes the
+    /// work.
+    pub const fn choose_cluster(&self) -> ChooseCluster<'_> {
+        ChooseCluster {
+            concord: self,
+            keep: None,
+            plan: None,
         }
     }
 
@@ -103,6 +132,39 @@ impl<'a> IntoFuture for RecoverCluster<'a> {
                 Err(error) => Err(error),
             }
         })
+    }
+}
+
+/// A choice between clusters, which runs when it is awaited: see [`Concord::choose_cluster`].
+#[derive(Debug)]
+#[must_use = "an operation does nothing until it is awaited"]
+pub struct ChooseCluster<'a> {
+    concord: &'a Concord,
+    keep: Option<String>,
+    plan: Option<String>,
+}
+
+impl ChooseCluster<'_> {
+    /// Continues the cluster with this id, and gives up the writes of the others.
+    pub fn keep(mut self, cluster_id: impl Into<String>) -> Self {
+        self.keep = Some(cluster_id.into());
+        self
+    }
+
+    /// Names the [plan](crate::cluster::ClusterSummary::plan) that was shown for that cluster. The choice is refused if its
+    /// facts have changed.
+    pub fn plan(mut self, plan: impl Into<String>) -> Self {
+        self.plan = Some(plan.into());
+        self
+    }
+}
+
+impl<'a> IntoFuture for ChooseCluster<'a> {
+    type Output = Result<ClusterChoice, Error>;
+    type IntoFuture = Operation<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        call::choose_cluster(self.concord, self.keep, self.plan)
     }
 }
 

@@ -24,7 +24,7 @@ pub use self::backups::{
     VerifiedAnswer,
 };
 pub use self::browse::{BrowseAnswer, BrowseRequest};
-pub use self::health::ClusterHealth;
+pub use self::health::{ClusterHealth, ComparedCluster};
 pub use self::holders::{HOLDERS_MAX, LeaseHolder, NameBody, NamesAnswer, all_keys, name_of};
 pub use self::status::{MemberBody, MembersAnswer, SizeBody, StatusAnswer, VotersAnswer};
 use super::call::{self, REPORT};

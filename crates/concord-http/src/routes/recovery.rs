@@ -1,6 +1,7 @@
-//! The request that recovers a cluster without a quorum, and the wait for the archive.
+//! The requests that recover a cluster without a quorum or choose between two, and the wait for the archive.
 
 use concord_kv::cluster::{ClusterRecovery, NodeId, SurvivingNode};
+use concord_kv::interface::report::ComparedCluster;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -120,6 +121,56 @@ pub(crate) async fn recover_cluster(
         recovery
     };
     unversioned(RecoveryAnswer::of(recovery.await?))
+}
+
+/// Which cluster to keep.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ChooseBody {
+    /// The id of the cluster that continues. The writes of the others are given up. Without it, the answer only compares the
+    /// clusters.
+    keep: Option<String>,
+    /// The `plan` that was shown for that cluster. The choice is refused if its facts have changed.
+    plan: Option<String>,
+}
+
+/// The clusters among which an operator chooses.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct ChoiceAnswer {
+    /// Whether the chosen cluster serves.
+    done: bool,
+    /// The id under which it continues. Null if nothing has changed.
+    continued_as: Option<String>,
+    /// The clusters before the choice. With one cluster, there is nothing to choose.
+    clusters: Vec<ComparedCluster>,
+    /// What to know before the choice, such as voters that do not answer.
+    warnings: Vec<String>,
+}
+
+/// Compares the clusters of a deployment that has more than one, and continues one of them above the revisions of all. The
+/// nodes of the others keep their files, and join it. A repeated request finishes an interrupted one.
+#[utoipa::path(
+    post, path = "/api/v1/cluster/choose", tag = "cluster",
+    request_body = ChooseBody,
+    responses(
+        (status = 200, description = "The clusters, and the result of the choice",
+            body = crate::respond::answer::Ok<ChoiceAnswer>),
+        WriteRefusals))]
+pub(crate) async fn choose_cluster(app: App, _: NoQuery, _: Bare, Json(body): Json<ChooseBody>) -> ApiResult {
+    let mut choice = app.concord.choose_cluster();
+    if let Some(keep) = body.keep {
+        choice = choice.keep(keep);
+    }
+    if let Some(plan) = body.plan {
+        choice = choice.plan(plan);
+    }
+    let choice = choice.await?;
+    unversioned(ChoiceAnswer {
+        done: choice.continued_as.is_some(),
+        continued_as: choice.continued_as,
+        clusters: choice.clusters.into_iter().map(ComparedCluster::from).collect(),
+        warnings: choice.warnings,
+    })
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

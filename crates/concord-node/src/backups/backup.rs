@@ -6,6 +6,7 @@ mod schedule;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
+use std::time::Duration;
 
 use bytes::Bytes;
 use concord_auth::AdminAction;
@@ -38,12 +39,14 @@ use crate::memory::room;
 use crate::observability::telemetry::Event;
 use crate::requests::authorizer::Caller;
 use crate::requests::compression::blocking;
-use concord_audit::Facts;
+use concord_audit::{AdminRequest, Facts};
 pub use concord_auth::policy::TokenChanges;
 
 /// How many parts of a streamed backup may wait for the receiver.
 const PIECES_AHEAD: usize = 4;
 const DAY_MS: u64 = 86_400_000;
+/// How long a node that is not ready asks for a leader, before it authorizes a backup by its own state.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The backups of a node: see `Concord::backups`.
 #[derive(Debug)]
@@ -141,7 +144,8 @@ impl<'a> Backups<'a> {
     }
 
     /// Sets the consistency level of new backups. By default, a backup contains every write that was acknowledged
-    /// before it started. With `Eventual`, it contains what this node has applied, and works without a quorum.
+    /// before it started. With `Eventual`, it contains what this node has applied. That works without a quorum, and on a
+    /// node that serves no client.
     #[must_use]
     pub const fn consistency(mut self, consistency: ReadConsistency) -> Self {
         self.consistency = consistency;
@@ -378,12 +382,25 @@ impl<'a> Backups<'a> {
     /// can leave the node with it.
     async fn cut(&self, change: &str) -> Result<(BackupHeader, ReadView), Error> {
         let (consistency, timeout) = (self.consistency, self.node()?.request_timeout());
-        let cut = async |node: Node<Store>| {
-            let view = node.read(consistency, Instant::now() + timeout).await?;
-            Ok((node.status(), view))
+        let (local, facts) = (self.node()?, what(change, None));
+        let service = local.service();
+        let is_last_resort = consistency == ReadConsistency::Eventual && is_cut_off(service.node()).await;
+        let (status, view) = if is_last_resort {
+            let request = AdminRequest {
+                action: AdminAction::Backup,
+                facts,
+            };
+            let cut = async |node: Node<Store>| Ok((node.status(), node.read_applied()?));
+            service
+                .administer_without_quorum(local.caller(), request, cut)
+                .await?
+        } else {
+            let cut = async |node: Node<Store>| {
+                let view = node.read(consistency, Instant::now() + timeout).await?;
+                Ok((node.status(), view))
+            };
+            local.administer(AdminAction::Backup, facts, cut).await?
         };
-        let facts = what(change, None);
-        let (status, view) = self.node()?.administer(AdminAction::Backup, facts, cut).await?;
         let cluster_id = status.cluster_id.ok_or_else(outside)?;
         let header = header_of(cluster_id, &status, &view, OsClock.now());
         // Data of a restore in progress is not part of the current state.
@@ -396,6 +413,12 @@ impl LocalNode {
     pub fn past(&self) -> Option<Past> {
         self.service().backups().archive().cloned()
     }
+}
+
+/// Returns whether a node has data, but gets no confirmation of its policy. It may have the only copy of that data.
+async fn is_cut_off(node: &Node<Store>) -> bool {
+    let confirmed = node.read(ReadConsistency::Leader, Instant::now() + CONFIRMATION_TIMEOUT);
+    node.has_caught_up() && !node.status().is_ready() && confirmed.await.is_err()
 }
 
 fn outside() -> Error {

@@ -138,9 +138,17 @@ impl BackupPlace {
 
     /// Archives the last changes, and ends all waits for a disk or a bucket.
     pub(crate) async fn close(&self) {
+        self.finish_archive().await;
+        self.end_waits();
+    }
+
+    pub(crate) async fn finish_archive(&self) {
         if let Some(archive) = &self.archive {
             archive.finish().await;
         }
+    }
+
+    pub(crate) fn end_waits(&self) {
         self.repository.close();
     }
 

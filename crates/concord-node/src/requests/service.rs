@@ -373,7 +373,7 @@ impl Service {
         observed.finish(outcome, |_| None).await
     }
 
-    /// Does the same by the last policy that this node has applied, for the one change that must work without a quorum.
+    /// Does the same by the last policy that this node has applied, for the requests that must work without a quorum.
     pub(crate) async fn administer_without_quorum<T>(
         &self,
         caller: &Caller,
@@ -386,7 +386,8 @@ impl Service {
         let permitted = match caller.is_restricted() && !self.node.has_caught_up() {
             true => Err(Error::new(
                 ErrorKind::NotReady,
-                "this node has no complete data, so it cannot check a token: ask a node that has data",
+                "this node has not caught up, so it cannot check a token: ask a node that has data. If there is none, look for \
+                 the folder `damaged` in the data directories",
             )),
             false => self.views.peek(|latest| {
                 self.authorizer

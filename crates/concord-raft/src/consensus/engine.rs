@@ -301,7 +301,8 @@ impl<M: Machine> Consensus<M> for Engine<M> {
     }
 
     fn next_deadline(&self) -> Option<Timestamp> {
-        self.deadline.get()
+        // I28: expiry would raise the revision, by which release 0.6.0 ranks two clusters.
+        self.deadline.get().filter(|_| !self.lifecycle.is_held_for_good())
     }
 }
 

@@ -137,6 +137,18 @@ impl<M: Machine> Formation<M> {
                 .lifecycle
                 .enter(|phase| *phase == Phase::Member, Phase::AwaitsRecord { reason });
         }
+        // I28: a recorded hold applies before the first survey.
+        let replaced = marks
+            .replaced_by
+            .as_ref()
+            .map(|by| reasons::replaced(directory.rules(), by));
+        let held = marks
+            .hold
+            .map(|hold| reasons::recorded_hold(directory.rules(), hold.other));
+        if let Some(reason) = replaced.or(held) {
+            let held = Phase::Held { reason, other: None };
+            engine.lifecycle.enter(|phase| !phase.is_outside(), held);
+        }
         Self {
             epochs: Epochs::new(uptime, marks.claim()),
             engine,
@@ -275,7 +287,7 @@ impl<M: Machine> Formation<M> {
             reason,
         ) {
             (before, now)
-                if before.as_deref().map(without_revisions) == now.as_deref().map(without_revisions) => {}
+                if before.as_deref().map(without_figures) == now.as_deref().map(without_figures) => {}
             (_, Some(reason)) => tracing::warn!("this node waits: {reason}"),
             (_, None) => tracing::info!("this node no longer waits"),
         }
@@ -476,9 +488,7 @@ impl<M: Machine> Formation<M> {
             return Err(Refusal::for_good(REPLICA_JOINS));
         }
         if self.returns_to().is_some() {
-            return Err(Refusal::for_now(
-                "it has lost its data, and returns to its cluster",
-            ));
+            return Err(Refusal::for_now("it returns to an earlier cluster"));
         }
         if self.rules.forms_no_cluster {
             return Err(Refusal::for_now(reasons::NEW_CLUSTER_FORBIDDEN));
@@ -538,8 +548,14 @@ impl<M: Machine> Formation<M> {
 }
 
 /// Returns the parts of a reason that stay the same while another cluster serves.
-fn without_revisions(reason: &str) -> Vec<&str> {
-    let parts = reason.split("revision ");
+fn without_figures(reason: &str) -> Vec<&str> {
+    let is_size = |part: &&str| {
+        [" key", " keys", " byte", " bytes"]
+            .iter()
+            .any(|unit| part.ends_with(unit))
+    };
+    let parts = reason.split(", ").filter(|part| !is_size(part));
+    let parts = parts.flat_map(|part| part.split("revision "));
     parts
         .map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit()))
         .collect()

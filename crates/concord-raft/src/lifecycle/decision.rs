@@ -8,11 +8,13 @@
 //!
 //! This module is pure. `driver` collects the inputs, and acts on the decision. The table of decisions is in
 //! `docs/reference/life-cycle.md`. [`admission`] judges a peer, [`voters`] chooses the voters, and [`survivor`] chooses the
-//! log from which a cluster is recovered.
+//! log from which a cluster is recovered. [`comparison`] has the facts for the choice of an operator.
 
 pub(crate) mod admission;
+pub(crate) mod comparison;
 pub(crate) mod epoch;
 mod founder;
+mod hold;
 mod inputs;
 mod joiner;
 mod member;
@@ -27,6 +29,7 @@ pub(crate) use self::inputs::{Answer, Founding, Inputs, Source};
 pub(crate) use self::joiner::only_cluster;
 pub(crate) use self::member::after_refusal;
 use crate::consensus::message::admin::Seat;
+use crate::consensus::message::inventory::RecordedHold;
 pub(crate) use crate::phase::next_start::{NextStart, Place, Restart};
 use crate::ports::PeerAddress;
 
@@ -89,12 +92,14 @@ pub(crate) enum Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hold {
     pub(crate) reason: String,
-    /// The cluster that it yields to. `None`: it has recorded that its own was replaced.
+    /// The cluster that it yields to, while the rank of the two may still change. `None`: only an operator ends the hold.
     pub(crate) other: Option<u128>,
     /// The addresses at which the other cluster has answered.
     pub(crate) addresses: Vec<String>,
     /// The cluster that has replaced this one for good, if a recovery on running nodes has.
     pub(crate) replaced_by: Option<u128>,
+    /// What the node must record, so that the hold lasts.
+    pub(crate) recorded: Option<RecordedHold>,
 }
 
 /// Why a member stops.

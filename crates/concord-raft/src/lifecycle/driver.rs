@@ -20,6 +20,7 @@ use crate::consensus::engine::Engine;
 use crate::consensus::message::recovery::Notice;
 use crate::consensus::message::{self, Empty, Kind};
 use crate::error::{StartError, StopReason};
+use crate::lifecycle::assertions;
 use crate::lifecycle::bootstrap::{self, ANSWER_TIMEOUT, Formation, Scope, Setback, markers};
 use crate::lifecycle::decision::epoch::{Awaited, EpochStep, Seen};
 use crate::lifecycle::decision::{self, Cause, Decision, Founding, Hold, Inputs, Step};
@@ -280,6 +281,7 @@ impl<M: Machine> Driver<M> {
         let asks_members = matches!(&scope, Scope::All(members) if !members.is_empty());
         let mut inputs = self.formation.survey(scope).await;
         self.formation.note_findings(&inputs, asks_members);
+        self.formation.learn_beginning(&inputs).await;
         let mut decision = decision::decide(&inputs);
         if let Decision::Start(Step::RecordCluster(address)) = &decision {
             // The same answers suffice for the next step.
@@ -324,6 +326,13 @@ impl<M: Machine> Driver<M> {
     /// Gives a decision its effect on this node.
     async fn act(&self, decision: Decision, inputs: &Inputs) -> Result<(), Setback> {
         let (lifecycle, formation) = (&self.engine.lifecycle, &self.formation);
+        if let Err(broken) = assertions::check_decision(inputs, &decision) {
+            let reason = broken.to_string();
+            self.engine.stop.set(StopReason::Defect {
+                reason: reason.clone(),
+            });
+            return Err(Setback::Wait(reason));
+        }
         match decision {
             // A request to another cluster can take long. The node first starts its interfaces, which say what it waits for.
             Decision::Start(Step::Join(_) | Step::Return { .. })
@@ -386,8 +395,12 @@ impl<M: Machine> Driver<M> {
                     None
                 }
             },
-            Decision::Hold(Hold { addresses, .. }) if !addresses.is_empty() => {
-                self.tell_members(addresses, inputs).await;
+            Decision::Hold(hold) if !hold.addresses.is_empty() || hold.recorded.is_some() => {
+                self.tell_members(hold.addresses, inputs).await;
+                if !inputs.is_held {
+                    // Only a survey after the stop can record the hold.
+                    self.request_round();
+                }
                 None
             }
             Decision::Serve
@@ -419,8 +432,14 @@ impl<M: Machine> Driver<M> {
             other,
             addresses,
             replaced_by,
+            recorded,
         } = hold;
-        self.formation.hold(reason, other);
+        self.formation.hold(inputs, reason, other);
+        if let Some(recorded) = recorded.filter(|_| inputs.own_hold().is_none()) {
+            self.formation
+                .mark(markers::HELD, &markers::hold_text(recorded))
+                .await;
+        }
         if !inputs.is_held {
             let addresses = addresses.join("\n");
             self.formation.mark(markers::OTHER_CLUSTER, &addresses).await;

@@ -91,4 +91,11 @@ pub enum OfflineError {
         /// What it has lost.
         loss: Box<Loss>,
     },
+    /// The new cluster would break a rule of the life cycle, which is a defect. No file was changed.
+    #[error("the life cycle has broken its rule that {rule}. No file was changed. Report this defect")]
+    #[non_exhaustive]
+    BrokenRule {
+        /// The rule.
+        rule: &'static str,
+    },
 }

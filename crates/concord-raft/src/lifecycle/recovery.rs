@@ -16,17 +16,17 @@ use concord_core::machine::Machine;
 use futures::future::join_all;
 use tokio::time::Instant;
 
-use crate::consensus::message::admin::{Describe, Seat};
+use crate::consensus::message::admin::Describe;
 use crate::consensus::message::profile::Profile;
 use crate::consensus::message::recovery::{RecoveryRequest, RecoveryStep};
 use crate::consensus::message::{self, Kind, Refusal};
 use crate::error::MembershipError;
 use crate::lifecycle::bootstrap::{CALL_TIMEOUT, Formation, Scope, Setback};
 use crate::lifecycle::decision::survivor::{self, HAS_QUORUM, Participant, Participants};
-use crate::lifecycle::decision::{NextStart, Restart};
+use crate::lifecycle::decision::{Inputs, NextStart, Restart};
 use crate::lifecycle::membership::Members;
 use crate::mutants::mutant;
-use crate::phase::Phase;
+use crate::phase::{Freeze, Phase};
 
 /// How a cluster without a quorum is recovered, and what that may lose.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub struct RecoveryNode {
     pub revision: Revision,
 }
 
-fn refused(reason: String) -> MembershipError {
+pub(super) fn refused(reason: String) -> MembershipError {
     MembershipError::Invalid { reason }
 }
 
@@ -137,33 +137,49 @@ impl RecoveryPlan {
     }
 }
 
+/// Asks all members, and then the nodes that their answers name.
+pub(super) async fn survey_everyone<M: Machine>(formation: &Formation<M>, members: &Members<M>) -> Inputs {
+    let mut addresses = members.addresses();
+    let mut inputs = formation.survey(Scope::Everyone(addresses.clone())).await;
+    // This node may have no membership, or an old one. A member may know another cluster, which then names its voters.
+    for _ in 0..2 {
+        let stated = inputs.found().filter_map(|(_, node)| node.details.as_ref());
+        let voters = stated.clone().flat_map(|details| details.voters.iter().flatten());
+        let others = stated
+            .flat_map(|details| &details.inventory)
+            .flat_map(|inventory| &inventory.others);
+        let named = voters
+            .map(|voter| &voter.peer.address)
+            .chain(others.map(|(_, address)| address));
+        let is_new = |address: &&String| {
+            inputs.answers.iter().all(|answer| answer.address != **address)
+                && !address.is_empty()
+                && Some(address.as_str()) != formation.address()
+        };
+        let further: Vec<String> = named.filter(is_new).cloned().collect();
+        if further.is_empty() {
+            break;
+        }
+        addresses.extend(inputs.found().map(|(answer, _)| answer.address.clone()));
+        addresses.extend(further);
+        inputs = formation.survey(Scope::Everyone(addresses.clone())).await;
+    }
+    formation.note_findings(&inputs, true);
+    inputs
+}
+
 /// See [`Node::plan_recovery`](crate::Node::plan_recovery).
 pub(crate) async fn plan<M: Machine>(
     formation: &Formation<M>,
     members: &Members<M>,
 ) -> Result<RecoveryPlan, MembershipError> {
-    let mut addresses = members.addresses();
-    let mut inputs = formation.survey(Scope::Everyone(addresses.clone())).await;
-    // This node may have no membership, or an old one.
-    let voters = inputs.found().filter_map(|(_, node)| node.details.as_ref());
-    let voters = voters.flat_map(|details| details.voters.iter().flatten());
-    let is_new = |address: &String| inputs.answers.iter().all(|answer| answer.address != *address);
-    let further: Vec<String> = voters
-        .map(|voter| voter.peer.address.clone())
-        .filter(|address| is_new(address) && Some(address.as_str()) != formation.address())
-        .collect();
-    if !further.is_empty() {
-        addresses.extend(inputs.found().map(|(answer, _)| answer.address.clone()));
-        addresses.extend(further);
-        inputs = formation.survey(Scope::Everyone(addresses)).await;
-    }
-    formation.note_findings(&inputs, true);
+    let inputs = survey_everyone(formation, members).await;
     let mut plan = RecoveryPlan::of(survivor::participants(&inputs).map_err(refused)?)?;
     let others = inputs.other_clusters();
     let others = others.iter().filter(|other| other.id != plan.cluster_id).map(|other| {
         let other = other.status(&inputs);
         let state = if other.serves { "serves" } else { "serves no client" };
-        format!("another cluster answers, and {state}: {other}. The recovered cluster may stop it, and lacks its writes")
+        format!("another cluster answers, and {state}: {other}. The recovered cluster may stop it, and lacks its writes. To keep only one, use `concord cluster choose`")
     });
     plan.warnings.extend(others.collect::<Vec<_>>());
     Ok(plan)
@@ -175,63 +191,98 @@ pub(crate) async fn carry_out<M: Machine>(
     plan: RecoveryPlan,
 ) -> Result<RecoveryPlan, MembershipError> {
     plan.check(plan.confirmed)?;
-    let (cluster_id, attempt) = (plan.cluster_id, formation.draw());
-    let (confirmed, newest_seen, warnings) = (plan.confirmed, plan.participants.newest_seen, plan.warnings);
-    let request = |step| RecoveryRequest {
-        cluster_id,
-        attempt,
-        step,
+    let attempt = Attempt {
+        formation,
+        id: formation.draw(),
     };
-    let nodes = plan.participants.nodes;
+    let nodes = &plan.participants.nodes;
     let recovering = async {
-        let mut frozen = Vec::new();
-        for node in &nodes {
-            let answer = formation.send(node, request(RecoveryStep::Freeze)).await;
-            let profile = answer.map_err(|setback| refused(setback.into_reason()))?;
-            frozen.push(Participant {
-                address: node.address.clone(),
-                details: profile.details.clone().unwrap_or_default(),
-                profile,
-            });
-        }
-        let mut plan = RecoveryPlan::of(Participants {
-            cluster_id,
-            nodes: frozen,
-            newest_seen,
+        let mut frozen = RecoveryPlan::of(Participants {
+            nodes: attempt.freeze(nodes, &RecoveryStep::Freeze).await?,
+            ..plan.participants.clone()
         })?;
-        plan.check(confirmed)?;
-        plan.warnings = warnings;
-        let survivor = plan.participants.survivor().map_err(refused)?;
-        match formation.send(survivor, request(RecoveryStep::Recover)).await {
-            Ok(_) => Ok(plan),
+        frozen.check(plan.confirmed)?;
+        frozen.warnings.clone_from(&plan.warnings);
+        let survivor = frozen.participants.survivor().map_err(refused)?;
+        attempt.finish(survivor, RecoveryStep::Recover).await?;
+        Ok(frozen)
+    };
+    attempt.cancel_if_refused(nodes.iter(), recovering.await).await
+}
+
+/// One attempt of this node to recover a cluster.
+pub(super) struct Attempt<'a, M: Machine> {
+    pub(super) formation: &'a Formation<M>,
+    pub(super) id: u128,
+}
+
+impl<M: Machine> Attempt<'_, M> {
+    /// Freezes nodes one after the other. Returns them as they are then.
+    pub(super) async fn freeze(
+        &self,
+        nodes: &[Participant],
+        step: &RecoveryStep,
+    ) -> Result<Vec<Participant>, MembershipError> {
+        let mut frozen = Vec::new();
+        for node in nodes {
+            let answer = self.send(node, step.clone()).await;
+            let profile = answer.map_err(|setback| refused(setback.into_reason()))?;
+            frozen.push(Participant::new(&node.address, profile));
+        }
+        Ok(frozen)
+    }
+
+    /// Tells the survivor to write the new cluster.
+    pub(super) async fn finish(
+        &self,
+        survivor: &Participant,
+        step: RecoveryStep,
+    ) -> Result<(), MembershipError> {
+        match self.send(survivor, step).await {
+            Ok(_) => Ok(()),
             Err(Setback::Refused(refusal)) => Err(refused(refusal.reason)),
             Err(Setback::Wait(_)) => Err(MembershipError::OutcomeUnknown {
                 waited_ms: u64::try_from(CALL_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
             }),
         }
-    };
-    let outcome = recovering.await;
-    if matches!(outcome, Err(MembershipError::Invalid { .. })) {
-        // A node that misses this request ends its freeze after a while.
-        let cancelled = nodes
-            .iter()
-            .map(|node| formation.send(node, request(RecoveryStep::Cancel)));
-        join_all(cancelled.collect::<Vec<_>>()).await;
     }
-    outcome
+
+    /// Ends the freeze of nodes if the attempt has certainly failed. Returns its outcome.
+    pub(super) async fn cancel_if_refused<T>(
+        &self,
+        nodes: impl IntoIterator<Item = &Participant>,
+        outcome: Result<T, MembershipError>,
+    ) -> Result<T, MembershipError> {
+        if matches!(outcome, Err(MembershipError::Invalid { .. })) {
+            let mut cancelled = Vec::new();
+            for node in nodes {
+                cancelled.push(self.send(node, RecoveryStep::Cancel));
+            }
+            // A node that misses this request ends its freeze after a while.
+            join_all(cancelled).await;
+        }
+        outcome
+    }
+
+    /// Sends a step to a node, which may be this one.
+    async fn send(&self, node: &Participant, step: RecoveryStep) -> Result<Profile, Setback> {
+        let (formation, description) = (self.formation, &node.profile.description);
+        let request = RecoveryRequest {
+            cluster_id: description.cluster_id.unwrap_or_default(),
+            attempt: self.id,
+            step,
+        };
+        if description.node == formation.seat() {
+            return Ok(formation.take_part(request).await?);
+        }
+        let request = message::encode(Kind::Recovery, &request);
+        formation
+            .ask(&node.address, Some(description.node.node_id), request)
+            .await
+    }
 }
 
 impl<M: Machine> Formation<M> {
-    /// Sends a step to a node, which may be this one.
-    async fn send(&self, node: &Participant, request: RecoveryRequest) -> Result<Profile, Setback> {
-        let seat: &Seat = &node.profile.description.node;
-        if *seat == self.seat() {
-            return Ok(self.take_part(request).await?);
-        }
-        let request = message::encode(Kind::Recovery, &request);
-        self.ask(&node.address, Some(seat.node_id), request).await
-    }
-
     /// Takes a step of a recovery.
     pub(crate) async fn take_part(&self, request: RecoveryRequest) -> Result<Profile, Refusal> {
         let own = Describe { asker: self.seat() };
@@ -241,42 +292,90 @@ impl<M: Machine> Formation<M> {
                 "this node takes no part in a recovery of that cluster",
             ));
         }
-        let (lifecycle, attempt) = (&self.engine.lifecycle, request.attempt);
-        let is_ours =
-            |phase: &Phase| matches!(phase, Phase::Frozen { attempt: frozen, .. } if *frozen == attempt);
-        let obstacle = || {
-            Refusal::for_good(
-                lifecycle
-                    .held()
-                    .unwrap_or_else(|| "the recovery was cancelled".to_owned()),
+        let attempt = request.attempt;
+        let recover = |choice| {
+            let restart = Restart {
+                reason: "this node has the newest log, and recovers its cluster".to_owned(),
+                next: NextStart::Recover(choice),
+            };
+            self.restart_from(
+                |phase| matches!(phase, Phase::Frozen(freeze) if freeze.attempt == attempt),
+                restart,
             )
         };
-        match request.step {
+        let is_taken = match request.step {
             RecoveryStep::Freeze => {
                 let has_quorum = before.has_leader && before.states(|own| own.leads_in.is_some());
                 if has_quorum && !mutant!("recovery-ignores-the-quorum") {
                     return Err(Refusal::for_good(HAS_QUORUM));
                 }
-                let since = Instant::now();
-                if !self.switch_phase(|phase| *phase == Phase::Member, Phase::Frozen { attempt, since }) {
-                    return Err(obstacle());
-                }
-                // Entries that consensus has accepted before are in the log when it has handled this call.
-                let raft = self.engine.raft.clone();
-                let handled = async move { raft.with_raft_state(|_| ()).await.is_ok() };
-                self.engine.tasks.scope(handled).await;
+                self.freeze(attempt, false).await
             }
-            RecoveryStep::Cancel => drop(self.switch_phase(is_ours, Phase::Member)),
-            RecoveryStep::Recover => {
-                let restart = Restart {
-                    reason: "this node has the newest log, and recovers its cluster".to_owned(),
-                    next: NextStart::Recover,
-                };
-                if !self.restart_from(is_ours, restart) {
-                    return Err(obstacle());
+            RecoveryStep::FreezeForChoice(chosen) => {
+                let is_frozen = !self.rules.from_archive && self.freeze(attempt, true).await;
+                for address in chosen.addresses {
+                    self.note_caller(address);
                 }
+                is_frozen
             }
+            RecoveryStep::Cancel => {
+                self.cancel_freeze(attempt);
+                true
+            }
+            RecoveryStep::Recover => recover(None),
+            RecoveryStep::Continue(choice) => recover(Some(choice)),
+        };
+        if !is_taken {
+            let reason = self.engine.lifecycle.held();
+            return Err(Refusal::for_good(reason.unwrap_or_else(|| {
+                "the recovery was cancelled, or this node has cluster.from_archive".to_owned()
+            })));
         }
         Ok(self.profile(&own))
+    }
+
+    /// Returns whether the phase of this node allows the freeze.
+    async fn freeze(&self, attempt: u128, is_for_choice: bool) -> bool {
+        let is_frozen = self.engine.lifecycle.change(|state| {
+            let is_allowed = match &state.phase {
+                Phase::Member => true,
+                Phase::Held { .. } => is_for_choice,
+                // An attempt needs its survivor to be frozen for it. So of two that both reach this node, only one takes effect.
+                Phase::Frozen(earlier) => is_for_choice && earlier.is_for_choice && earlier.attempt < attempt,
+                Phase::Outside
+                | Phase::Entering
+                | Phase::Joining
+                | Phase::AwaitsRecord { .. }
+                | Phase::Closing
+                | Phase::Restarting(_) => false,
+            };
+            if is_allowed {
+                state.phase = Phase::Frozen(Freeze {
+                    attempt,
+                    since: Instant::now(),
+                    is_for_choice,
+                    was_frozen: state.is_frozen(),
+                    before: Box::new(state.phase.unfrozen().clone()),
+                });
+            }
+            is_allowed
+        });
+        self.engine.phase_changed();
+        // Entries that consensus has accepted before are in the log when it has handled this call.
+        let raft = self.engine.raft.clone();
+        let handled = async move { raft.with_raft_state(|_| ()).await.is_ok() };
+        if is_frozen {
+            self.engine.tasks.scope(handled).await;
+        }
+        is_frozen
+    }
+
+    fn cancel_freeze(&self, attempt: u128) {
+        self.engine.lifecycle.change(|state| {
+            if matches!(&state.phase, Phase::Frozen(freeze) if freeze.attempt == attempt && !freeze.was_frozen) {
+                state.phase = state.phase.unfrozen().clone();
+            }
+        });
+        self.engine.phase_changed();
     }
 }

@@ -8,9 +8,10 @@ use super::bootstrap::{Formation, markers, rejoin_state};
 use super::decision::epoch::Awaited;
 use super::decision::reasons;
 use crate::consensus::interface::Consensus as _;
+use crate::error::StopReason;
 use crate::lifecycle::offline::{self, OfflineError};
 use crate::mutants::mutant;
-use crate::phase::next_start::{NewEpoch, NextStart, Restart};
+use crate::phase::next_start::{Choice, NewEpoch, NextStart, Restart};
 use crate::phase::{Phase, Progress};
 use crate::storage::identity::DataDirectory;
 
@@ -31,6 +32,10 @@ impl<M: Machine> Formation<M> {
             return;
         };
         if let Err(error) = self.prepare_start(directory, next, has_writes).await {
+            if matches!(error, OfflineError::BrokenRule { .. }) {
+                let reason = error.to_string();
+                return self.engine.stop.set(StopReason::Defect { reason });
+            }
             let cause = std::error::Error::source(&error).map(tracing::field::display);
             tracing::error!(%error, cause, "cannot prepare the data directory for the next start");
         }
@@ -43,23 +48,21 @@ impl<M: Machine> Formation<M> {
         has_writes: bool,
     ) -> Result<(), OfflineError> {
         let entropy = Arc::clone(&self.entropy);
+        let has_caught_up = self.engine.lifecycle.progress() > Progress::New;
         match next {
             NextStart::Unchanged => {}
-            NextStart::Recover => {
-                let now = self.clock.now();
-                let recover = move || offline::recover_running::<M>(&directory, now, &*entropy);
-                let forced = self.blocking.run(move || on_thread(recover)).await?;
-                tracing::warn!(
-                    cluster = format!("{:032x}", forced.identity.cluster_id.unwrap_or_default()),
-                    saved = %forced.saved.display(),
-                    "this node has recovered its cluster. Writes that only the missing voters had are lost"
-                );
+            NextStart::Recover(choice) => self.prepare_recovery(directory, choice).await?,
+            NextStart::GiveUp(place) => {
+                let state = rejoin_state(&place);
+                let leave = move || directory.give_up_for(place.cluster_id, state, has_caught_up, &*entropy);
+                let kept = self.blocking.run(leave).await?;
+                tracing::warn!("{}", reasons::kept_files(&kept));
             }
             NextStart::Epoch(new) => self.prepare_epoch(directory, new).await?,
             NextStart::Follow { place, has_more } => {
                 let leave = move || directory.leave_epoch(rejoin_state(&place), has_more, &*entropy);
                 if let Some(kept) = self.blocking.run(leave).await? {
-                    tracing::warn!("{}", reasons::kept_epoch(&kept));
+                    tracing::warn!("{}", reasons::kept_files(&kept));
                 }
             }
             NextStart::Enter { node_id, place, .. } if self.identity().cluster_id.is_none() => {
@@ -73,7 +76,6 @@ impl<M: Machine> Formation<M> {
                     || mutant!("sole-voter-gives-up-its-writes")
                     || mutant!("later-log-follows-a-recovery")
                 {
-                    let has_caught_up = self.engine.lifecycle.progress() > Progress::New;
                     let state = rejoin_state(&place);
                     let leave =
                         move || directory.leave_for(place.cluster_id, state, has_caught_up, &*entropy);
@@ -81,6 +83,26 @@ impl<M: Machine> Formation<M> {
                 }
             }
         }
+        Ok(())
+    }
+
+    async fn prepare_recovery(
+        &self,
+        directory: Arc<DataDirectory>,
+        choice: Option<Choice>,
+    ) -> Result<(), OfflineError> {
+        let (now, entropy) = (self.clock.now(), Arc::clone(&self.entropy));
+        let outcome = match choice {
+            Some(_) => "this node continues the cluster that an operator has chosen",
+            None => "this node has recovered its cluster. Writes that only the missing voters had are lost",
+        };
+        let recover = move || offline::recover_running::<M>(&directory, choice, now, &*entropy);
+        let forced = self.blocking.run(move || on_thread(recover)).await?;
+        tracing::warn!(
+            cluster = format!("{:032x}", forced.identity.cluster_id.unwrap_or_default()),
+            saved = %forced.saved.display(),
+            "{outcome}"
+        );
         Ok(())
     }
 

@@ -37,6 +37,18 @@ impl<M: Machine> Node<M> {
         }
     }
 
+    /// Returns whether the node has stopped in order to begin an epoch. Its owner must then run [`Node::keep_claim`].
+    #[doc(hidden)]
+    pub fn has_claim(&self) -> bool {
+        self.inner.formation.restarts_for_claim().is_some()
+    }
+
+    /// Renews that claim through the archive location of this node. Never ends: drop it when the next node has started.
+    #[doc(hidden)]
+    pub fn keep_claim(&self) -> BoxFuture<'_, ()> {
+        self.inner.formation.keep_claim().boxed()
+    }
+
     /// Returns whether the entries of this node may go to the archive. They may not while the cluster record does not name
     /// its log, or while the location may have lost that record.
     pub fn may_archive(&self) -> bool {

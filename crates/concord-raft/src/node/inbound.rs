@@ -25,7 +25,8 @@ use crate::consensus::engine::Engine;
 use crate::consensus::fast_failover;
 use crate::consensus::inquiry::{self, Responder};
 use crate::consensus::message::admin::{Join, Joined, MembershipChange, Return, Seat, VersionsKnown};
-use crate::consensus::message::recovery::Notice;
+use crate::consensus::message::profile::Profile;
+use crate::consensus::message::recovery::{Notice, RecoveryRequest, RecoveryStep};
 use crate::consensus::message::{self, Body, Empty, Kind, Refusal};
 use crate::consensus::proposer::Proposer;
 use crate::consensus::read::{ReadConsistency, Reads};
@@ -146,6 +147,15 @@ impl<M: Machine> Server<M> {
         stated
     }
 
+    /// Takes a step of a recovery. A node of another cluster may only carry out a choice between the two.
+    async fn take_part(&self, peer: &PeerIdentity, request: RecoveryRequest) -> Result<Profile, Refusal> {
+        let is_of_other_cluster = peer.cluster_id.is_some_and(|theirs| theirs != request.cluster_id);
+        if !is_of_other_cluster || matches!(request.step, RecoveryStep::Freeze | RecoveryStep::Recover) {
+            self.check_not_barred(peer)?;
+        }
+        self.formation.take_part(request).await
+    }
+
     /// Makes the life cycle ask the addresses at which a member has found another cluster.
     fn take_notice(&self, notice: Notice) {
         for address in notice.addresses {
@@ -238,10 +248,7 @@ impl<M: Machine> Server<M> {
                 read::<VersionsKnown>(request)?;
                 Ok(answer(Ok(self.stated())))
             }
-            (Lane::Forward, Kind::Recovery) => {
-                self.check_not_barred(&peer)?;
-                Ok(answer(self.formation.take_part(read(request)?).await))
-            }
+            (Lane::Forward, Kind::Recovery) => Ok(answer(self.take_part(&peer, read(request)?).await)),
             (Lane::Forward, Kind::Notice) => {
                 self.check_member(&peer).await?;
                 self.take_notice(read(request)?);

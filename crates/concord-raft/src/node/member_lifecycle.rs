@@ -10,8 +10,11 @@ use openraft::ServerState;
 
 use super::{Inner, Node};
 use crate::config::StartMode;
+use crate::consensus::interface::Published;
+use crate::consensus::read::ReadError;
 use crate::error::{MembershipError, StartError};
 use crate::lifecycle::bootstrap;
+use crate::lifecycle::choice::{self, ChoicePlan};
 use crate::lifecycle::decision::{NextStart, Restart};
 use crate::lifecycle::recovery::{self, RecoveryPlan};
 use crate::phase::Progress;
@@ -61,6 +64,21 @@ impl<M: Machine> Node<M> {
         engine.lifecycle.progress() > Progress::New || engine.sole_voter.decides()
     }
 
+    /// Returns the applied state, also while the node serves no client. For the backup of an administrator.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`ReadError::NotServing`] while the node has no data in memory.
+    #[doc(hidden)]
+    pub fn read_applied(&self) -> Result<Arc<Published<M::View>>, ReadError> {
+        let latest = self.published();
+        if M::has_data(&latest.view) {
+            return Ok(latest);
+        }
+        let reason = "this node is replacing its state, and has no data in memory".to_owned();
+        Err(ReadError::NotServing { reason })
+    }
+
     /// Stops the node with [`StopReason::Restart`](crate::StopReason::Restart), so that its owner starts it again with
     /// other settings. The directory stays as it is.
     pub fn restart(&self, reason: String) {
@@ -91,6 +109,36 @@ impl<M: Machine> Node<M> {
     /// with the newest log has not answered the last request.
     pub async fn recover(&self, plan: RecoveryPlan) -> Result<RecoveryPlan, MembershipError> {
         recovery::carry_out(&self.inner.formation, plan).boxed().await
+    }
+
+    /// Asks all nodes that this one reaches, and compares their clusters. Changes nothing.
+    #[doc(hidden)]
+    pub async fn plan_choice(&self) -> Result<ChoicePlan, MembershipError> {
+        choice::plan(&self.inner.formation, &self.inner.members)
+            .boxed()
+            .await
+    }
+
+    /// Begins to recover the cluster `keep`, and to make the nodes of all other clusters of a plan join it. Does nothing if
+    /// that has begun already. `confirmed` is the `plan` that the operator was shown for that cluster.
+    ///
+    /// Returns the id for [`Node::continues`]. Errors and restarts are those of [`Node::recover`].
+    #[doc(hidden)]
+    pub async fn choose(
+        &self,
+        plan: ChoicePlan,
+        keep: u128,
+        confirmed: Option<&str>,
+    ) -> Result<u128, MembershipError> {
+        choice::carry_out(&self.inner.formation, plan, keep, confirmed)
+            .boxed()
+            .await
+    }
+
+    /// Returns whether the cluster of this node is the result of choosing this one.
+    #[doc(hidden)]
+    pub fn continues(&self, chosen: u128) -> bool {
+        self.inner.formation.continues(chosen)
     }
 }
 

@@ -81,8 +81,9 @@ impl<M: Machine> Inner<M> {
             yields_to_other_cluster: self
                 .engine
                 .lifecycle
-                .read(|state| matches!(state.phase, Phase::Held { .. })),
+                .read(|state| matches!(state.phase.unfrozen(), Phase::Held { .. })),
             other_clusters: self.formation.other_clusters(),
+            clusters: self.formation.summaries(),
             epoch: self.epoch_status(),
             machine,
             machine_known: self.engine.versions.own().machine,
@@ -100,10 +101,10 @@ impl<M: Machine> Inner<M> {
             )
         });
         status.warnings.extend(others);
-        let kept = self.formation.kept_epochs();
+        let kept = self.formation.kept_files();
         status
             .warnings
-            .extend(kept.iter().map(|kept| reasons::kept_epoch(kept)));
+            .extend(kept.iter().map(|kept| reasons::kept_files(kept)));
         status.unready = self.obstacle(&status);
         status
     }

@@ -30,10 +30,29 @@ pub(crate) enum NextStart {
     },
     /// The only member of a new epoch.
     Epoch(NewEpoch),
+    /// A node without data that asks for this place, because an operator has given its cluster up. It keeps its files for good.
+    GiveUp(Place),
     /// The only member of a recovered cluster.
-    Recover,
+    Recover(Option<Choice>),
     /// The same member, with other settings.
     Unchanged,
+}
+
+/// The decision of an operator between clusters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Choice {
+    /// The cluster whose data continues, in a successor.
+    pub(crate) kept: u128,
+    pub(crate) given_up: Vec<u128>,
+    /// The highest revision that any of them is known to have issued.
+    pub(crate) issued: Revision,
+}
+
+impl Choice {
+    /// Returns whether the nodes of a cluster must enter the successor.
+    pub(crate) fn ends(&self, cluster_id: u128) -> bool {
+        self.kept == cluster_id || self.given_up.contains(&cluster_id)
+    }
 }
 
 /// The place in a cluster that a new directory asks for.

@@ -43,6 +43,8 @@ pub(crate) const OUTDATED: &str = "outdated";
 pub(crate) const DAMAGED: &str = "damaged";
 /// How the name of a subdirectory begins whose data is from before a takeover, and is kept for good.
 pub(crate) const EARLIER_EPOCH: &str = "earlier-epoch-";
+/// The same for the data of a cluster that an operator has given up.
+pub(crate) const GIVEN_UP: &str = "given-up-";
 pub(crate) const RESTORING: &str = "restoring";
 /// The subdirectory in which a recovery writes the new state.
 pub(crate) const RECOVERING: &str = "recovering";
@@ -288,8 +290,21 @@ impl DataDirectory {
     ) -> Result<Option<PathBuf>, StorageError> {
         let store_id = self.identity.current().store_id;
         self.leave_for(ANY_CLUSTER, next, true, entropy)?;
-        let keep = || keep_earlier_epoch(&*self.disk, &self.root.join(DAMAGED), store_id);
+        let keep = || keep_for_good(&*self.disk, &self.root.join(DAMAGED), EARLIER_EPOCH, store_id);
         has_more.then(keep).transpose()
+    }
+
+    /// Does the same for a cluster that an operator has chosen. The files are kept for good. Returns where.
+    pub(crate) fn give_up_for(
+        &self,
+        cluster_id: u128,
+        next: RejoinState,
+        has_caught_up: bool,
+        entropy: &dyn Entropy,
+    ) -> Result<PathBuf, StorageError> {
+        let store_id = self.identity.current().store_id;
+        self.leave_for(cluster_id, next, has_caught_up, entropy)?;
+        keep_for_good(&*self.disk, &self.root.join(DAMAGED), GIVEN_UP, store_id)
     }
 
     /// Writes the identity file again if it is damaged or missing. Returns the damage.
@@ -544,13 +559,14 @@ fn create_identity(
     Ok(stored)
 }
 
-/// Gives the former files of a directory the name by which the status reports writes that a takeover may have lost.
-pub(crate) fn keep_earlier_epoch(
+/// Gives the former files of a directory a name that no repair removes, and that the status reports.
+pub(crate) fn keep_for_good(
     disk: &dyn Disk,
     saved: &Path,
+    prefix: &str,
     store_id: u128,
 ) -> Result<PathBuf, StorageError> {
-    let kept = saved.with_file_name(format!("{EARLIER_EPOCH}{:08x}", store_id & u128::from(u32::MAX)));
+    let kept = saved.with_file_name(format!("{prefix}{:08x}", store_id & u128::from(u32::MAX)));
     let renamed = disk.rename(saved, &kept);
     renamed.map_err(|e| StorageError::io("rename", saved, 0, e))?;
     small_file::sync_parent(disk, &kept).map(|()| kept)

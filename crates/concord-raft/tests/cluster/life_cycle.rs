@@ -307,9 +307,16 @@ async fn of_two_clusters_of_one_the_smaller_waits_until_an_operator_chooses() {
         Err(ProposeError::NotServing { .. })
     ));
     site.lose_disk(1).await;
-    site.ends("still held", &[0, 2], "node-1:1 has answered for another cluster")
+    site.ends("still held", &[0, 2], "until an operator chooses")
         .await;
     site.start(1).await;
+    site.ends("held beside new nodes", &[0, 1, 2], "until an operator chooses")
+        .await;
+    let node = site.cluster.node(0);
+    let own = node.cluster_id().unwrap();
+    node.choose(node.plan_choice().await.unwrap(), own, None)
+        .await
+        .unwrap();
     site.ends("one cluster", &[], "").await;
 }
 

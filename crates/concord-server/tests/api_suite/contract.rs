@@ -134,6 +134,7 @@ const PROMISED: &[&str] = &[
     "post /api/v1/cluster/transfer",
     "post /api/v1/cluster/leave",
     "post /api/v1/cluster/recover",
+    "post /api/v1/cluster/choose",
     "get /api/v1/archived",
     "get /api/v1/cluster/voters",
     "put /api/v1/cluster/voters",

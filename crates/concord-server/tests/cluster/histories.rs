@@ -1,5 +1,7 @@
 //! Two histories meet, in processes that all have the same names as their seeds (I28).
 
+mod choice;
+
 use std::path::PathBuf;
 use std::process::Output;
 
@@ -59,7 +61,12 @@ impl Site {
     }
 
     fn start(&mut self, ids: &[u64]) {
-        let seeds = [1, 2, 3].map(|id| format!("localhost:{}", self.node(id).peer.port()));
+        self.start_with(ids, &[1, 2, 3], &[]);
+    }
+
+    fn start_with(&mut self, ids: &[u64], seeds: &[u64], settings: &[(&str, &str)]) {
+        let seed = |id: &u64| format!("localhost:{}", self.node(*id).peer.port());
+        let seeds: Vec<String> = seeds.iter().map(seed).collect();
         for id in ids {
             let (node, mut command) = (self.0.node(*id), concord());
             command.args([
@@ -77,6 +84,7 @@ impl Site {
                 ("CONCORD_PEERS_SECRET", "a secret for tests only"),
                 ("CONCORD_LOG_SEGMENT_BYTES", "1MiB"),
             ]);
+            command.envs(settings.iter().copied());
             node.start_as(command);
         }
     }
@@ -271,6 +279,7 @@ async fn of_two_recoveries_the_earlier_one_serves() {
     cluster.node(3).start();
     // The survey of the plan waits for the silent addresses, which takes longer than the unit of the time in an id.
     prints(cluster.node(3), &["cluster", "recover", "--yes"], "done:").await;
+    put(cluster.node(3), "other").await;
     links.cut([]);
     eventually("the later recovery yields", async || {
         has_yielded(cluster.node(3)).then_some(())
@@ -292,21 +301,11 @@ async fn a_mistaken_recovery_names_the_way_back() {
         prints(
             cluster.node(id),
             &["cluster", "recover"],
-            "`concord recover --force-new-cluster` on this directory",
+            "Run `concord cluster choose`",
         )
         .await;
     }
-    (1..=3).for_each(|id| cluster.node(id).kill());
-    let node = &*cluster.node(1);
-    let directory = node.data_dir().to_str().unwrap();
-    succeeded(run(
-        node,
-        &["recover", "--data-dir", directory, "--force-new-cluster", "--yes"],
-    ))
-    .unwrap();
-    cluster.node(2).wipe();
-    cluster.node(3).wipe();
-    cluster.start_all();
+    choice::keep_own(cluster.node(1)).await;
     has(cluster.node(3), "majority").await;
 }
 

@@ -1,6 +1,8 @@
 //! Processes with `cluster.from_archive`, on their second day: other settings, other keys, copies, and a bucket that fails
 //! (I27, I28).
 
+mod bad_starts;
+
 use std::collections::BTreeMap;
 use std::process::{Command, Output};
 
@@ -206,6 +208,11 @@ async fn a_directory_with_writes_that_no_record_knows_waits_beside_a_later_epoch
     fleet.start_ready(&[2]).await;
     fleet.start(&[1]);
     fleet.says(1, "has run without cluster.from_archive").await;
+    let refused = run(fleet.node(1), &["cluster", "choose"]);
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("Two histories"),
+        "{refused:?}"
+    );
     fleet.stop(&[1, 2]).await;
     fleet.set(&[("CONCORD_CLUSTER_FROM_ARCHIVE", "false")]);
     fleet.start_ready(&[1]).await;
@@ -314,6 +321,11 @@ async fn an_operator_continues_from_a_closed_record_with_a_missing_part_or_from_
             .contains("--older-copy")
     );
     succeeded(fleet.continue_with(&["--older-copy", "--yes"])).unwrap();
+    let again = succeeded(fleet.continue_with(&["--older-copy", "--yes"])).unwrap();
+    assert!(
+        again.contains("done already") && !again.contains("add --older-copy"),
+        "{again}"
+    );
     fleet.start_ready(&[4]).await;
     fleet.has(4, "k").await;
     assert!(fleet.put(4, "last").await > issued);

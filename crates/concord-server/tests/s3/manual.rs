@@ -145,8 +145,11 @@ async fn each_command_of_the_pages_for_a_bad_day_works() {
         for (example, comment) in all {
             let (code, output) = scene.run(&example).await;
             let is_expected = match example.as_str() {
-                // `cluster/histories.rs` runs these without a quorum.
+                // `cluster/histories.rs` runs these without a quorum, and with two clusters.
                 recovery if recovery.starts_with("cluster recover") => output.contains("needs no recovery"),
+                choice if choice.starts_with("cluster choose") => {
+                    output.contains("nothing to choose") || output.contains("is unknown")
+                }
                 "health" => output.contains("archive"),
                 _ => code == Some(if comment.contains("exits with 2") { 2 } else { 0 }),
             };

@@ -1,6 +1,6 @@
 //! An S3 server in memory, with the operations that backups need.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,6 +59,8 @@ pub(crate) enum Fault {
     Swallow([&'static str; 2]),
     /// Checks the condition of a write some time before it performs the write.
     Race,
+    /// Takes three seconds for each write of a name that has this text. Answers 409 to another write of the name meanwhile.
+    SlowWrite(&'static str),
 }
 
 #[derive(Debug, Default)]
@@ -73,6 +75,8 @@ pub(crate) struct State {
     /// The largest body that came.
     pub(crate) body_bytes: usize,
     drawn: u64,
+    /// The keys of slow writes in progress.
+    writing: BTreeSet<String>,
     fault_changed: watch::Sender<()>,
 }
 
@@ -183,6 +187,14 @@ async fn answer(
         // tidy-allow(sleep): the fault is this delay
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         state.lock().unwrap().objects.remove(key);
+    }
+    if matches!(fault, Some(Fault::SlowWrite(text)) if head.method == Method::PUT && key.contains(text)) {
+        if !state.lock().unwrap().writing.insert(key.to_owned()) {
+            return Ok(refusal(StatusCode::CONFLICT, "ConditionalRequestConflict"));
+        }
+        // tidy-allow(sleep): the fault is this delay
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+        state.lock().unwrap().writing.remove(key);
     }
     if fault == Some(Fault::Pause) {
         fault_changed.changed().await.unwrap();

@@ -204,6 +204,8 @@ pub(crate) enum Outage {
     LeftoverMember,
     EmptyCluster,
     TwoRecoveries,
+    AbandonedRecovery,
+    Choice,
     /// The instances have no lasting disks: see `world/epochs.rs`.
     Diskless(Diskless),
 }
@@ -222,7 +224,7 @@ pub(crate) enum Diskless {
 }
 
 impl Outage {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::RecoveryInPartition,
         Self::CachedAnswers,
         Self::KillingDeploy,
@@ -240,6 +242,8 @@ impl Outage {
         Self::Diskless(Diskless::OffAndOn),
         Self::Diskless(Diskless::WrongKey),
         Self::Diskless(Diskless::RacyBucket),
+        Self::AbandonedRecovery,
+        Self::Choice,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -258,6 +262,8 @@ impl Outage {
             Self::LeftoverMember => "outage: a leftover member",
             Self::EmptyCluster => "outage: an empty cluster",
             Self::TwoRecoveries => "outage: two recoveries",
+            Self::AbandonedRecovery => "outage: an abandoned recovery",
+            Self::Choice => "outage: a choice between two clusters",
             Self::Diskless(Diskless::OffAndOn) => "without disks: the setting off and on",
             Self::Diskless(Diskless::WrongKey) => "without disks: a wrong key",
             Self::Diskless(Diskless::RacyBucket) => "without disks: a race in the bucket",

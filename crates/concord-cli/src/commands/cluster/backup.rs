@@ -457,6 +457,7 @@ pub(crate) fn refused(error: OfflineError) -> CliError {
         OfflineError::Storage(error) => return storage(error),
         OfflineError::NotEmpty { .. } => "already_exists",
         OfflineError::NothingIntact { .. } => "corrupt",
+        OfflineError::BrokenRule { .. } => "internal",
         // Includes variants that later versions may add.
         OfflineError::NoMember { .. } | _ => "not_found",
     };

@@ -7,6 +7,7 @@ use concord_remote::http::{Client, ClientError, Request};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 
+use super::choose::{Cluster, print_clusters};
 use crate::directory::Directory;
 use crate::error::CliError;
 use crate::escape::shown;
@@ -24,6 +25,9 @@ struct Health {
     node_id: u64,
     cluster_id: Option<String>,
     findings: Vec<Finding>,
+    /// Release 0.6 does not send it.
+    #[serde(default)]
+    clusters: Vec<Cluster>,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -129,7 +133,7 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
             Ok(other) if other.cluster_id.is_some() && other.cluster_id != health.cluster_id => (
                 "degraded",
                 format!("{endpoint} belongs to another cluster than {first}"),
-                "correct the endpoints; if they are right, two clusters have formed and do not share their data",
+                "correct the endpoints; if they are right, two clusters have formed: run `concord cluster choose`",
             ),
             Ok(other) if other.state == "unavailable" && health.state != "unavailable" => (
                 "warning",
@@ -177,6 +181,9 @@ fn print(out: &mut Out, health: &Health) -> Result<(), CliError> {
         if let Some(advice) = &found.advice {
             out.line(shown(&format!("{:<26} to do: {advice}", "")))?;
         }
+    }
+    if !health.clusters.is_empty() {
+        print_clusters(out, &health.clusters)?;
     }
     let state = match health.state.as_str() {
         "warning" => "healthy, with warnings",
@@ -227,6 +234,7 @@ mod tests {
                     node_id,
                     cluster_id: Some(cluster.to_owned()),
                     findings: Vec::new(),
+                    clusters: Vec::new(),
                 });
                 (
                     &endpoint,

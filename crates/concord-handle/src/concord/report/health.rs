@@ -1,6 +1,7 @@
 //! The health of a cluster.
 
-use concord_core::ids::NodeId;
+use concord_core::clusters::ClusterSummary;
+use concord_core::ids::{NodeId, Revision, Timestamp};
 use concord_node::inquiry::health::{Health, HealthLevel};
 use serde::Serialize;
 
@@ -18,6 +19,54 @@ pub struct ClusterHealth {
     findings: Vec<HealthFinding>,
     /// The figures of the members that have answered.
     members: Vec<MemberFigures>,
+    /// The clusters among which an operator must choose. Empty if the node has found only its own.
+    clusters: Vec<ComparedCluster>,
+}
+
+/// One of several clusters of a deployment.
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct ComparedCluster {
+    /// Its id, 32 hexadecimal digits.
+    cluster_id: String,
+    /// The peer address of one of its nodes. Empty if none answers.
+    address: String,
+    /// Whether it has a leader with a quorum, and accepts clients.
+    serves: bool,
+    /// The number of its members.
+    members: u64,
+    /// The number of its nodes that have answered.
+    answering: u64,
+    /// The number of its keys. Null if no node of release 0.7.0 or later has answered.
+    keys: Option<u64>,
+    /// The bytes of its keys and their values.
+    bytes: Option<u64>,
+    /// Its highest known revision.
+    revision: Option<u64>,
+    /// Whether clients may have written to it. The data of a restore or a recovery does not count.
+    has_own_writes: bool,
+    /// When a client last wrote a key, in milliseconds since 1970. Null: never, or the history no longer has that write.
+    last_write_ms: Option<u64>,
+    /// Identifies the facts on which a choice of this cluster rests.
+    plan: String,
+}
+
+impl From<ClusterSummary> for ComparedCluster {
+    fn from(summary: ClusterSummary) -> Self {
+        Self {
+            cluster_id: summary.cluster_id,
+            address: summary.address,
+            serves: summary.serves,
+            members: summary.members,
+            answering: summary.answering,
+            keys: summary.keys,
+            bytes: summary.bytes,
+            revision: summary.revision.map(Revision::get),
+            has_own_writes: summary.has_own_writes,
+            last_write_ms: summary.last_write.map(Timestamp::get),
+            plan: summary.plan,
+        }
+    }
 }
 
 /// The figures of a member.
@@ -75,5 +124,6 @@ pub(super) fn answer(health: Health) -> ClusterHealth {
         cluster_id: health.cluster_id.map(|id| format!("{id:032x}")),
         findings: findings.collect(),
         members: members.collect(),
+        clusters: health.clusters.into_iter().map(ComparedCluster::from).collect(),
     }
 }

@@ -23,6 +23,7 @@ use crate::configuration::config::Config;
 use crate::lifecycle::local::running::Running;
 use crate::lifecycle::local::{LocalNode, WeakNode};
 use crate::lifecycle::open_error::OpenError;
+use crate::requests::service::Service;
 use crate::surroundings::{Step, Surroundings};
 
 /// The most starts within [`RESTARTS_WITHIN`]. Each one leads on, unless the directory cannot be written.
@@ -116,22 +117,30 @@ async fn close_listener(running: &Running) {
     }
 }
 
-async fn reopen(
+/// Shuts the old consensus node down, and starts the next one. Peers cannot reach that yet.
+async fn replace_node(
     concord: &LocalNode,
     config: &Config,
     around: &Arc<dyn Surroundings>,
-) -> Result<(), OpenError> {
+) -> Result<Service, OpenError> {
     let (old, running) = (concord.service(), concord.running());
     old.end_watches();
-    old.backups().close().await;
+    old.backups().finish_archive().await;
+    if !old.node().has_claim() {
+        old.backups().end_waits();
+    }
     if let Some(task) = running.forming.lock().take() {
         task.abort();
     }
     // A recovery takes place here. The old listener tells the other nodes that it is in progress.
     old.node().shutdown().boxed().await;
+    let stopped = old.node().stopped().borrow().clone();
+    if let Some(defect @ StopReason::Defect { .. }) = stopped {
+        return Err(StartError::Stopped(defect).into());
+    }
     let directory = open_directory(config, around).await?;
     running.identity.store(directory.identity());
-    let (bound, next_address) = (running.peers_listen_on(), running.next_address.lock().take());
+    let next_address = running.next_address.lock().take();
     if let Some(address) = next_address {
         // The old listener states the old address. The new node would take it for the original, and itself for a copy.
         close_listener(running).await;
@@ -145,7 +154,23 @@ async fn reopen(
         traces: old.traces().clone(),
         telemetry: old.telemetry().clone(),
     };
-    let service = start_service(config, around, directory, running, observers).await?;
+    start_service(config, around, directory, running, observers).await
+}
+
+async fn reopen(
+    concord: &LocalNode,
+    config: &Config,
+    around: &Arc<dyn Surroundings>,
+) -> Result<(), OpenError> {
+    let (old, running) = (concord.service(), concord.running());
+    let bound = running.peers_listen_on();
+    let replaced = tokio::select! {
+        biased; // the next node renews the claim itself
+        replaced = replace_node(concord, config, around).boxed() => replaced,
+        () = old.node().keep_claim() => unreachable!("it never ends"),
+    };
+    old.backups().end_waits();
+    let service = replaced?;
     let node = service.node().clone();
     let begun = async {
         if let (Some(bound), Some(peers), Some(transport)) = (bound, &config.peers, &running.transport) {

@@ -6,7 +6,7 @@
 use concord_core::Store;
 use concord_core::ids::NodeId;
 use concord_raft::node::{Node, SnapshotError};
-use concord_raft::{MembershipError, RecoveryPlan};
+use concord_raft::{ChoicePlan, MembershipError, RecoveryPlan};
 use futures::future::{BoxFuture, FutureExt as _};
 
 /// A running change of the membership.
@@ -55,6 +55,21 @@ pub(super) fn plan_recovery(node: Node<Store>) -> Change<RecoveryPlan> {
 #[inline(never)]
 pub(super) fn recover(node: Node<Store>, plan: RecoveryPlan) -> Change<RecoveryPlan> {
     async move { node.recover(plan).await }.boxed()
+}
+
+#[inline(never)]
+pub(super) fn plan_choice(node: Node<Store>) -> Change<ChoicePlan> {
+    async move { node.plan_choice().await }.boxed()
+}
+
+#[inline(never)]
+pub(super) fn choose(
+    node: Node<Store>,
+    plan: ChoicePlan,
+    keep: u128,
+    confirmed: Option<String>,
+) -> Change<u128> {
+    async move { node.choose(plan, keep, confirmed.as_deref()).await }.boxed()
 }
 
 #[inline(never)]

@@ -106,6 +106,8 @@ pub struct Health {
     pub findings: Vec<HealthFinding>,
     /// The figures of the members that have answered.
     pub members: Vec<MemberFigures>,
+    /// The clusters among which an operator must choose. Empty if the node has found only its own.
+    pub clusters: Vec<concord_core::clusters::ClusterSummary>,
 }
 
 /// The figures of a member in a [`Health`].
@@ -224,7 +226,6 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
     let mut cluster = checks::Cluster {
         comparison,
         description,
-        revision: status.revision,
         found_clusters: status.other_clusters,
         is_held: status.yields_to_other_cluster,
         quorum_lost: status.quorum_lost,
@@ -261,6 +262,7 @@ async fn examine(node: &LocalNode, occasion: Occasion, names_indexes: bool) -> H
         cluster_id: status.cluster_id,
         findings,
         members: figures(&cluster),
+        clusters: status.clusters,
     };
     routine::record(node, &health);
     health

@@ -7,6 +7,7 @@ use concord_core::ids::NodeId;
 
 use super::Body;
 use super::admin::{Acquaintance, Description, Seat, read_seat, write_seat};
+use super::inventory::{Beginning, Inventory};
 use super::wire::{Reader, Writer};
 use crate::limits::{ADDRESS_BYTES_MAX, CLUSTER_NAME_BYTES_MAX, SEEDS_MAX, VOTER_SETS_MAX, VOTERS_MAX};
 use crate::types::LogPosition;
@@ -73,8 +74,10 @@ pub(crate) struct Details {
     pub(crate) recovered_from: Option<RecoveredFrom>,
     /// For how long no other instance can take its cluster over. Zero if it has no lease.
     pub(crate) lease_left: Duration,
-    /// `None` from release 0.5.0, which ranks two clusters by their age.
+    /// `None` from release 0.5.0.
     pub(crate) findings: Option<Findings>,
+    /// `None` from a release before 0.7.0.
+    pub(crate) inventory: Option<Inventory>,
 }
 
 /// What a node has found out about other histories.
@@ -138,6 +141,23 @@ impl Profile {
     /// Returns the findings of the node, if its release states them.
     pub(crate) fn findings(&self) -> Option<Findings> {
         self.details.as_ref()?.findings
+    }
+
+    /// Returns the inventory of the node, if its release states one.
+    pub(crate) fn inventory(&self) -> Option<&Inventory> {
+        self.details.as_ref()?.inventory.as_ref()
+    }
+
+    /// Returns how the cluster of the node began, if the node knows that.
+    pub(crate) fn beginning(&self) -> Option<&Beginning> {
+        let beginning = self.inventory()?.beginning.as_ref();
+        beginning.filter(|beginning| Some(beginning.cluster_id) == self.description.cluster_id)
+    }
+
+    /// Returns whether an operator has put the cluster of the node in the place of this one.
+    pub(crate) fn is_chosen_over(&self, cluster_id: u128) -> bool {
+        let choice = self.beginning().and_then(|beginning| beginning.choice.as_ref());
+        choice.is_some_and(|choice| choice.ends(cluster_id))
     }
 
     /// Returns whether the node serves no client because of another cluster, or because of the cluster record.
@@ -241,6 +261,9 @@ impl Body for Details {
         out.u32(u32::try_from(self.lease_left.as_millis()).unwrap_or(u32::MAX));
         if let Some(findings) = &self.findings {
             findings.write(out);
+            if let Some(inventory) = &self.inventory {
+                inventory.write(out);
+            }
         }
     }
 
@@ -270,6 +293,11 @@ impl Body for Details {
                 .end()
                 .is_err()
                 .then(|| Findings::read(reader))
+                .transpose()?,
+            inventory: reader
+                .end()
+                .is_err()
+                .then(|| Inventory::read(reader))
                 .transpose()?,
         })
     }

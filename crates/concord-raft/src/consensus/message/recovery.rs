@@ -5,6 +5,7 @@ use concord_core::codec::DecodeError;
 use super::Body;
 use super::wire::{Reader, Writer};
 use crate::limits::{ADDRESS_BYTES_MAX, CALLERS_MAX};
+use crate::phase::next_start::Choice;
 
 /// Tells a member at which addresses the sender has found a cluster that outranks theirs. The member asks there itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,16 +14,16 @@ pub(crate) struct Notice {
 }
 
 /// A step of a recovery. The answer is the [`Profile`](super::profile::Profile) of the receiver after the step.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RecoveryRequest {
-    /// The cluster that has lost its quorum.
+    /// The cluster of the receiver.
     pub(crate) cluster_id: u128,
     /// A random id that all steps of one recovery have.
     pub(crate) attempt: u128,
     pub(crate) step: RecoveryStep,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum RecoveryStep {
     /// Accept no entry, give no vote, and take part in no other recovery.
     Freeze,
@@ -30,6 +31,11 @@ pub(crate) enum RecoveryStep {
     Cancel,
     /// Become the only member of the recovered cluster.
     Recover,
+    /// Freeze, also with a quorum or during a hold, and watch the nodes of the chosen cluster at these addresses. A higher
+    /// attempt replaces a lower one.
+    FreezeForChoice(Notice),
+    /// Recover, and take the place of the other clusters too.
+    Continue(Choice),
 }
 
 impl Body for Notice {
@@ -47,11 +53,19 @@ impl Body for RecoveryRequest {
     fn write(&self, out: &mut Writer) {
         out.u128(self.cluster_id);
         out.u128(self.attempt);
-        out.u8(match self.step {
-            RecoveryStep::Freeze => 0,
-            RecoveryStep::Cancel => 1,
-            RecoveryStep::Recover => 2,
-        });
+        match &self.step {
+            RecoveryStep::Freeze => out.u8(0),
+            RecoveryStep::Cancel => out.u8(1),
+            RecoveryStep::Recover => out.u8(2),
+            RecoveryStep::FreezeForChoice(chosen) => {
+                out.u8(3);
+                chosen.write(out);
+            }
+            RecoveryStep::Continue(choice) => {
+                out.u8(4);
+                choice.write(out);
+            }
+        }
     }
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -62,6 +76,8 @@ impl Body for RecoveryRequest {
                 0 => RecoveryStep::Freeze,
                 1 => RecoveryStep::Cancel,
                 2 => RecoveryStep::Recover,
+                3 => RecoveryStep::FreezeForChoice(Notice::read(reader)?),
+                4 => RecoveryStep::Continue(Choice::read(reader)?),
                 _ => return Err(reader.error("unknown step of a recovery")),
             },
         })
@@ -88,6 +104,30 @@ mod tests {
         };
         let bytes = encode(Kind::Notice, &notice);
         assert_eq!(bytes, &b"\x01\x1b\x01\0\0\0\x03\0\0\0a:1"[..]);
-        assert_eq!(decode(&bytes), Ok(notice));
+        assert_eq!(decode(&bytes), Ok(notice.clone()));
+        let choice = Choice {
+            kept: 1,
+            given_up: Vec::new(),
+            issued: concord_core::ids::Revision::new(2),
+        };
+        for (step, end) in [
+            (
+                RecoveryStep::FreezeForChoice(notice),
+                b"\x03\x01\0\0\0\x03\0\0\0a:1".to_vec(),
+            ),
+            (
+                RecoveryStep::Continue(choice),
+                [&[4, 1][..], &[0; 19], &[2], &[0; 7]].concat(),
+            ),
+        ] {
+            let request = RecoveryRequest {
+                cluster_id: 7,
+                attempt: 8,
+                step,
+            };
+            let bytes = encode(Kind::Recovery, &request);
+            assert_eq!(bytes.slice(34..), end);
+            assert_eq!(decode(&bytes), Ok(request));
+        }
     }
 }

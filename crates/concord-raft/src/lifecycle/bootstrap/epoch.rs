@@ -8,10 +8,12 @@
 //! An *epoch* is the time from one claim or opening of the record to the next. The decisions are in `decision/epoch.rs`.
 
 mod access;
+mod claim;
 mod closing;
 mod keeper;
 mod operator;
 pub(crate) mod record;
+mod restorable;
 mod steps;
 mod store;
 
@@ -55,6 +57,8 @@ pub(crate) struct Epochs<M> {
     uptime: Uptime,
     /// The claim for which the directory was made, if this start is its first.
     pub(super) own_claim: Option<u128>,
+    /// Held while this node writes a version that follows its claim, so that a renewal conflicts with no other write.
+    claim_writes: tokio::sync::Mutex<()>,
     /// The state with which the next start begins.
     pub(crate) loaded: Mutex<Option<Source<M>>>,
     /// Why this node has stopped without closing the record.
@@ -101,6 +105,7 @@ impl<M> Epochs<M> {
                 ..Known::default()
             }),
             own_claim,
+            claim_writes: tokio::sync::Mutex::new(()),
             wake: Notify::new(),
             uptime,
             loaded: Mutex::new(None),

@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use concord_core::clusters::ClusterSummary;
 use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
 use tokio::time::Instant;
 
-use super::Formation;
+use super::{Formation, markers};
 use crate::consensus::message::admin::Describe;
+use crate::lifecycle::decision::comparison::Comparison;
 use crate::lifecycle::decision::{self, Answer, Inputs, Source, reasons, survivor};
 use crate::limits::CALLERS_MAX;
 use crate::ports::PeerIdentity;
@@ -32,6 +34,8 @@ pub(super) struct Memory {
     /// The callers whose answer has shown no such cluster, and when.
     ignored: BTreeMap<String, Instant>,
     others: Vec<OtherCluster>,
+    /// These clusters and its own. Empty if there is nothing to choose.
+    summaries: Vec<ClusterSummary>,
     /// The newest log that has answered since the cluster has lost its quorum, and its node.
     pub(super) newest_log: Option<(LogPosition, NodeId)>,
     /// Since when DNS has given answers that may be cut.
@@ -52,6 +56,8 @@ impl<M: Machine> Formation<M> {
     pub(crate) fn note_findings(&self, inputs: &Inputs, has_asked_members: bool) {
         let own = inputs.own.description.cluster_id;
         let has_cluster = |answer: &&Answer| match &answer.profile {
+            // The chosen cluster will continue at one of these addresses.
+            _ if inputs.awaits_choice && (answer.had_cluster || answer.source == Source::Caller) => true,
             Ok(profile) => inputs.shows_other_cluster(answer, profile),
             // A node that serves does not depend on the other cluster.
             Err(_) => answer.had_cluster && (own.is_none() || inputs.is_held),
@@ -62,7 +68,12 @@ impl<M: Machine> Formation<M> {
             .iter()
             .filter(|_| own.is_some())
             .map(|other| other.status(inputs));
+        let comparison = Comparison::of(inputs);
         let mut memory = self.memory.lock();
+        memory.summaries = match comparison.sides.len() > 1 {
+            true => comparison.summaries(),
+            false => Vec::new(),
+        };
         memory.others = others.take(CALLERS_MAX).collect();
         memory.had_cluster = shown
             .iter()
@@ -132,7 +143,7 @@ impl<M: Machine> Formation<M> {
         match serving {
             _ if self.engine.lifecycle.held().is_some() => trouble,
             Some(serving) if !self.without_quorum().is_zero() => {
-                format!("{trouble}. {}", reasons::leftover(&serving))
+                format!("{trouble}. {}", reasons::leftover(&self.rules, &serving))
             }
             _ if self.has_lost_quorum() => {
                 format!("{trouble}. {}", reasons::quorum_lost(self.rules.members_only))
@@ -144,6 +155,35 @@ impl<M: Machine> Formation<M> {
     /// Returns the other clusters that the last survey has found.
     pub(crate) fn other_clusters(&self) -> Vec<OtherCluster> {
         self.memory.lock().others.clone()
+    }
+
+    /// Returns the clusters among which an operator must choose, by the last survey.
+    pub(crate) fn summaries(&self) -> Vec<ClusterSummary> {
+        self.memory.lock().summaries.clone()
+    }
+
+    /// Copies the beginning of the cluster that this node belongs to or joins. Its rank must not depend on its first node.
+    pub(crate) async fn learn_beginning(&self, inputs: &Inputs) {
+        let joined = || Some(decision::only_cluster(inputs).ok()??.id);
+        let Some(cluster_id) = inputs.own.description.cluster_id.or_else(joined) else {
+            return;
+        };
+        let stated = inputs.nodes_of(cluster_id).find_map(|(_, node)| node.beginning());
+        if let Some(stated) = stated.filter(|stated| self.marks.lock().beginning.as_ref() != Some(stated)) {
+            self.mark(markers::BEGINNING, &markers::beginning_text(stated))
+                .await;
+        }
+    }
+
+    /// Returns whether the cluster of this node is the result of choosing this one.
+    pub(crate) fn continues(&self, chosen: u128) -> bool {
+        let (own, marks) = (self.identity().cluster_id, self.marks.lock());
+        let beginning = marks
+            .beginning
+            .as_ref()
+            .filter(|beginning| Some(beginning.cluster_id) == own);
+        let choice = beginning.and_then(|beginning| beginning.choice.as_ref());
+        choice.is_some_and(|choice| choice.kept == chosen)
     }
 
     /// Records the question of a node. If that node belongs to another cluster, the next survey asks it.

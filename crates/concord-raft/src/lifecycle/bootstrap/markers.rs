@@ -4,15 +4,18 @@
 
 use std::path::{Path, PathBuf};
 
+use concord_core::ids::Revision;
 use concord_core::machine::Machine;
 
 use super::Formation;
+use crate::consensus::message::inventory::{Beginning, RecordedHold};
 use crate::consensus::message::profile::RecoveredFrom;
 use crate::error::StartError;
 use crate::lifecycle::decision::epoch::Awaited;
 use crate::limits;
+use crate::phase::next_start::Choice;
 use crate::ports::Disk;
-use crate::storage::identity::{DataDirectory, EARLIER_EPOCH};
+use crate::storage::identity::{self, DAMAGED, DataDirectory, EARLIER_EPOCH, GIVEN_UP, LOG};
 use crate::storage::small_file::{self, Kind};
 use crate::storage_error::StorageError;
 use crate::types::LogPosition;
@@ -31,6 +34,12 @@ pub(crate) const OTHER_CLUSTER: &str = "other-cluster";
 pub(crate) const SEEN_CLUSTER: &str = "seen-cluster";
 /// A recovery on running nodes has replaced the cluster of this directory. The text is the id of the new cluster.
 pub(crate) const REPLACED: &str = "replaced";
+/// The cluster of this directory has stopped serving, and another one has continued. The text has the id and the revision of
+/// that one.
+pub(crate) const HELD: &str = "held";
+/// The cluster of this directory was restored or recovered. The text has its id and its first revision. After a choice, the
+/// highest revision before it follows, then the id of the kept cluster, and those of the others.
+pub(crate) const BEGINNING: &str = "beginning";
 /// This directory was recovered. The text has the id of the former cluster, and the term and index of its last entry.
 pub(crate) const RECOVERED_FROM: &str = "recovered-from";
 /// The directory serves only when the cluster record names it. The text is `closed`, `earlier`, or `claim` and an id.
@@ -44,11 +53,15 @@ pub(crate) struct Marks {
     pub(super) other_cluster: String,
     pub(super) seen_cluster: Option<String>,
     pub(crate) replaced_by: Option<String>,
+    pub(super) hold: Option<RecordedHold>,
+    pub(super) beginning: Option<Beginning>,
     pub(super) recovered_from: Option<RecoveredFrom>,
+    /// The subdirectory `damaged`, if it has a log.
+    pub(super) damaged: Option<PathBuf>,
     awaits_record: Option<Awaited>,
     record_location: Option<String>,
-    /// The subdirectories with files of earlier epochs that may have writes that the cluster lacks.
-    kept_epochs: Vec<PathBuf>,
+    /// The subdirectories with files from before a takeover or a choice, which may have writes that the cluster lacks.
+    kept_files: Vec<PathBuf>,
 }
 
 impl Marks {
@@ -96,15 +109,21 @@ pub(crate) fn check(directory: &DataDirectory) -> Result<Marks, StartError> {
                 .any(|name| name == AWAITS_RECORD)
                 .then_some(Awaited::Fenced),
         },
-        kept_epochs: names
+        kept_files: names
             .iter()
-            .filter(|name| name.starts_with(EARLIER_EPOCH))
+            .filter(|name| name.starts_with(EARLIER_EPOCH) || name.starts_with(GIVEN_UP))
             .map(|name| root.join(name))
             .collect(),
         record_location: read(directory, RECORD_LOCATION)?,
         other_cluster: read(directory, OTHER_CLUSTER)?.unwrap_or_default(),
         seen_cluster: read(directory, SEEN_CLUSTER)?,
         replaced_by: read(directory, REPLACED)?,
+        hold: read(directory, HELD)?.map(|text| parse_hold(&text)),
+        beginning: read(directory, BEGINNING)?.and_then(|text| parse_beginning(&text)),
+        // An unreadable folder must not keep the node from starting.
+        damaged: identity::has_files(directory.disk(), &root.join(DAMAGED).join(LOG))
+            .unwrap_or(true)
+            .then(|| root.join(DAMAGED)),
         recovered_from: read(directory, RECOVERED_FROM)?.and_then(|text| parse_recovered_from(&text)),
     })
 }
@@ -137,6 +156,65 @@ pub(crate) fn write_awaited(
     awaited: Awaited,
 ) -> Result<(), StorageError> {
     write(disk, &root.join(AWAITS_RECORD), store_id, &awaited_text(awaited))
+}
+
+/// A damaged mark still holds its directory.
+fn parse_hold(text: &str) -> RecordedHold {
+    let (other, revision) = text.split_once(' ').unwrap_or_default();
+    RecordedHold {
+        other: u128::from_str_radix(other, 16).unwrap_or(0),
+        revision: Revision::new(revision.parse().unwrap_or(0)),
+    }
+}
+
+pub(crate) fn hold_text(hold: RecordedHold) -> String {
+    format!("{:032x} {}", hold.other, hold.revision)
+}
+
+fn parse_beginning(text: &str) -> Option<Beginning> {
+    let id = |word: &str| u128::from_str_radix(word, 16).ok();
+    let revision = |word: &str| word.parse().ok().map(Revision::new);
+    let words: Vec<&str> = text.split(' ').collect();
+    let (cluster_id, first, choice) = match words.as_slice() {
+        [cluster_id, first] => (cluster_id, first, None),
+        [cluster_id, first, issued, kept, given_up @ ..] => {
+            let choice = Choice {
+                kept: id(kept)?,
+                given_up: given_up.iter().copied().map(id).collect::<Option<_>>()?,
+                issued: revision(issued)?,
+            };
+            (cluster_id, first, Some(choice))
+        }
+        _ => return None,
+    };
+    Some(Beginning {
+        cluster_id: id(cluster_id)?,
+        revision: revision(first)?,
+        choice,
+    })
+}
+
+pub(crate) fn beginning_text(beginning: &Beginning) -> String {
+    let mut words = vec![
+        format!("{:032x}", beginning.cluster_id),
+        beginning.revision.to_string(),
+    ];
+    if let Some(choice) = &beginning.choice {
+        words.push(choice.issued.to_string());
+        let ids = std::iter::once(&choice.kept).chain(&choice.given_up);
+        words.extend(ids.map(|id| format!("{id:032x}")));
+    }
+    words.join(" ")
+}
+
+/// Records how the cluster in the directory of this store id begins. Blocks.
+pub(crate) fn write_beginning(
+    disk: &dyn Disk,
+    root: &Path,
+    store_id: u128,
+    beginning: &Beginning,
+) -> Result<(), StorageError> {
+    write(disk, &root.join(BEGINNING), store_id, &beginning_text(beginning))
 }
 
 fn parse_recovered_from(text: &str) -> Option<RecoveredFrom> {
@@ -197,11 +275,17 @@ impl<M: Machine> Formation<M> {
             SEEN_CLUSTER => self.marks.lock().seen_cluster = Some(text.clone()),
             RECORD_LOCATION => self.marks.lock().record_location = Some(text.clone()),
             REPLACED => self.marks.lock().replaced_by = Some(text.clone()),
+            HELD => self.marks.lock().hold = Some(parse_hold(&text)),
+            BEGINNING => self.marks.lock().beginning = parse_beginning(&text),
             AWAITS_RECORD => self.marks.lock().awaits_record = Some(parse_awaited(&text)),
             _ => {}
         }
         let write = move || write(directory.disk(), &directory.root().join(name), store_id, &text);
         self.blocking.run(write).await
+    }
+
+    pub(super) fn damaged(&self) -> Option<PathBuf> {
+        self.marks.lock().damaged.clone()
     }
 
     pub(super) fn seen_cluster(&self) -> Option<String> {
@@ -227,8 +311,8 @@ impl<M: Machine> Formation<M> {
         self.marks.lock().recovered_from.map(|from| from.last)
     }
 
-    pub(crate) fn kept_epochs(&self) -> Vec<PathBuf> {
-        self.marks.lock().kept_epochs.clone()
+    pub(crate) fn kept_files(&self) -> Vec<PathBuf> {
+        self.marks.lock().kept_files.clone()
     }
 
     /// Removes a mark that a member no longer needs. If it stays, it does no harm.
@@ -256,5 +340,24 @@ mod tests {
         let from = parse_recovered_from("000000000000000000000000000000ff 3 41").unwrap();
         assert_eq!((from.cluster_id, from.last.term, from.last.index), (255, 3, 41));
         assert_eq!(parse_recovered_from(""), None);
+    }
+
+    #[test]
+    fn the_committed_texts_of_a_hold_and_of_a_beginning_are_read_and_written() {
+        let text = format!("{:032x} 41", 255);
+        let hold = parse_hold(&text);
+        assert_eq!((hold.other, hold.revision.get()), (255, 41));
+        assert_eq!(hold_text(hold), text);
+        assert_eq!(parse_hold("").other, 0);
+        assert_eq!(beginning_text(&parse_beginning(&text).unwrap()), text);
+        let text = format!("{text} 40 {:032x} {:032x}", 1, 2);
+        let beginning = parse_beginning(&text).unwrap();
+        assert_eq!(beginning_text(&beginning), text);
+        let choice = beginning.choice.unwrap();
+        assert_eq!(
+            (choice.issued.get(), choice.kept, choice.given_up),
+            (40, 1, vec![2])
+        );
+        assert_eq!(parse_beginning(""), None);
     }
 }

@@ -1,12 +1,18 @@
 //! The phases in which a member serves no client.
 
 use concord_core::machine::Machine;
-use tokio::time::Instant;
 
 use super::Formation;
 use crate::error::StopReason;
 use crate::lifecycle::decision::{Inputs, NextStart, Restart};
-use crate::phase::Phase;
+use crate::phase::{Freeze, Phase};
+
+/// Returns whether a freeze began before a survey.
+fn has_seen(inputs: &Inputs, freeze: &Freeze) -> bool {
+    inputs
+        .frozen_for
+        .is_some_and(|time| freeze.since.elapsed() >= time)
+}
 
 impl<M: Machine> Formation<M> {
     /// Enters a phase if `is_from` accepts the present one. Returns whether it has.
@@ -20,7 +26,7 @@ impl<M: Machine> Formation<M> {
     pub(crate) fn serve(&self, inputs: &Inputs) {
         let is_over = |phase: &Phase| match phase {
             Phase::Held { .. } | Phase::AwaitsRecord { .. } => true,
-            Phase::Frozen { since, .. } => inputs.frozen_for.is_some_and(|time| since.elapsed() >= time),
+            Phase::Frozen(freeze) => has_seen(inputs, freeze),
             Phase::Outside
             | Phase::Entering
             | Phase::Joining
@@ -32,23 +38,13 @@ impl<M: Machine> Formation<M> {
         self.engine.lifecycle.change(|state| state.has_served = true);
     }
 
-    /// Keeps clients away from a member.
-    pub(crate) fn hold(&self, reason: String, other: Option<u128>) {
-        let since = self.held_since().map_or_else(Instant::now, |(since, _)| since);
-        self.switch_phase(
-            |phase| !matches!(phase, Phase::Closing | Phase::Restarting(_)),
-            Phase::Held { reason, since, other },
-        );
-    }
-
-    /// Returns since when this node serves no client because of another cluster, and that cluster.
-    pub(super) fn held_since(&self) -> Option<(Instant, Option<u128>)> {
-        self.engine.lifecycle.read(|state| {
-            let Phase::Held { since, other, .. } = state.phase else {
-                return None;
-            };
-            Some((since, other))
-        })
+    /// Keeps clients away from a member. A choice that has frozen it since the survey goes on.
+    pub(crate) fn hold(&self, inputs: &Inputs, reason: String, other: Option<u128>) {
+        let may_end = |phase: &Phase| {
+            !matches!(phase, Phase::Closing | Phase::Restarting(_))
+                && !matches!(phase, Phase::Frozen(freeze) if freeze.is_for_choice && !has_seen(inputs, freeze))
+        };
+        self.switch_phase(may_end, Phase::Held { reason, other });
     }
 
     /// Does the same until the cluster record names its log.

@@ -48,7 +48,10 @@ impl<M: Machine> Formation<M> {
                 }
             }
             Step::Return { place, was_removed } => match self.return_to(&place, was_removed).await {
-                Err(Setback::Wait(reason)) => Err(Setback::Wait(reasons::cannot_return(&reason))),
+                Err(Setback::Wait(reason)) => Err(Setback::Wait(reasons::cannot_return(
+                    inputs.damaged.as_deref(),
+                    &reason,
+                ))),
                 returned => returned,
             },
         }

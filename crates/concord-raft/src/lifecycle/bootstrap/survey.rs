@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use concord_core::clusters::Contents;
 use concord_core::ids::NodeId;
 use concord_core::machine::Machine;
 use futures::future::join_all;
@@ -16,6 +17,7 @@ use super::{ANSWER_TIMEOUT, Formation, Setback};
 use crate::config::StartMode;
 use crate::consensus::interface::Consensus as _;
 use crate::consensus::message::admin::{Acquaintance, Describe, Seat};
+use crate::consensus::message::inventory::Inventory;
 use crate::consensus::message::profile::{Details, Findings, Profile};
 use crate::consensus::message::{self, Cause, Kind};
 use crate::lifecycle::decision::{Answer, Founding, Inputs, NextStart, Restart, Source};
@@ -113,11 +115,11 @@ impl<M: Machine> Formation<M> {
     pub(crate) async fn survey(&self, scope: Scope) -> Inputs {
         let (engine, seat, promise) = (&self.engine, self.seat(), self.promises.held());
         let promise = promise.filter(|_| self.identity().cluster_id.is_none());
-        let frozen_for = engine.lifecycle.read(|state| {
-            let Phase::Frozen { since, .. } = state.phase else {
+        let freeze = engine.lifecycle.read(|state| {
+            let Phase::Frozen(freeze) = &state.phase else {
                 return None;
             };
-            Some(since.elapsed())
+            Some((freeze.since.elapsed(), freeze.is_for_choice))
         });
         // The addresses that are asked must be those of this record.
         let (epoch, mut plan) = (self.epoch_inputs(), self.plan(&seat.peer.address).await);
@@ -138,27 +140,22 @@ impl<M: Machine> Formation<M> {
         let founders = promise.iter().flat_map(|promise| &promise.members);
         members.extend(founders.map(|founder| founder.peer.address.clone()));
         // I28: a later revision would be ahead of the answers, so each of two busy clusters could find its own to be higher.
-        let revision = self
-            .shows_all_writes()
-            .then(|| M::revision_of(&engine.views().load().view).get());
+        let before = self.shows_all_writes().then(|| {
+            let view = &engine.views().load().view;
+            (M::revision_of(view).get(), M::contents_of(view))
+        });
         let answers = self.ask_all(&plan, members, asked_max).await;
         if engine.is_sole_voter() && answers.iter().any(|answer| answer.profile.is_ok()) {
             // The state shows all writes only when the node has elected itself.
             let elected = engine.until(|_| engine.sole_voter.decides());
             drop(timeout(self.timing.election_max * 2, elected).await);
         }
-        let has_writes = self.log_has_writes().await;
-        let mut own = self.profile(&Describe { asker: seat });
-        own.has_writes |= has_writes;
-        if let Some((details, revision)) = own.details.as_mut().zip(revision) {
-            details.revision = revision;
-        }
+        let own = self.own_profile(before).await;
         let listen = LISTEN_MAX.min(self.timing.election_max * 2);
         let has_log = promise.is_some() && engine.raft.is_initialized().await.unwrap_or(false);
         let replaced_by = self.marks.lock().replaced_by.clone();
         Inputs {
             is_held: own.is_held(),
-            yielded_for: self.held_since().map(|(since, _)| since.elapsed()),
             own,
             has_log,
             promise,
@@ -169,7 +166,9 @@ impl<M: Machine> Formation<M> {
             is_listening: self.rules.listens
                 && engine.lifecycle.read(|state| state.was_new)
                 && self.started.elapsed() < listen,
-            frozen_for,
+            frozen_for: freeze.map(|(time, _)| time),
+            awaits_choice: freeze.is_some_and(|(_, is_for_choice)| is_for_choice),
+            damaged: self.damaged(),
             seen_cluster: self.seen_cluster(),
             replaced_by,
             resolves_seeds: self.resolves_seeds(),
@@ -182,6 +181,20 @@ impl<M: Machine> Formation<M> {
             suggested: plan.suggestions.iter().map(|member| member.cluster_id).collect(),
             answers,
         }
+    }
+
+    /// Returns the profile of this node, with the revision and the contents that it had before the survey.
+    async fn own_profile(&self, before: Option<(u64, Contents)>) -> Profile {
+        let has_writes = self.log_has_writes().await;
+        let mut own = self.profile(&Describe { asker: self.seat() });
+        own.has_writes |= has_writes;
+        if let Some((details, (revision, contents))) = own.details.as_mut().zip(before) {
+            details.revision = revision;
+            if let Some(inventory) = &mut details.inventory {
+                inventory.contents = contents;
+            }
+        }
+        own
     }
 
     /// Returns whether the applied state has every write that this node may have acknowledged.
@@ -423,19 +436,11 @@ impl<M: Machine> Formation<M> {
             seeds,
             cluster_name: self.rules.cluster_name.clone(),
             has_seen_cluster,
-            is_held: matches!(
-                phase,
-                Phase::Held { .. }
-                    | Phase::AwaitsRecord { .. }
-                    | Phase::Restarting(Restart {
-                        next: NextStart::Enter { .. } | NextStart::Follow { .. } | NextStart::Epoch(_),
-                        ..
-                    })
-            ),
+            is_held: is_held(&phase),
             is_recovering: matches!(
                 phase,
                 Phase::Restarting(Restart {
-                    next: NextStart::Recover,
+                    next: NextStart::Recover(_),
                     ..
                 })
             ),
@@ -461,13 +466,49 @@ impl<M: Machine> Formation<M> {
                 .lease()
                 .map_or(Duration::ZERO, |lease| lease.left()),
             findings: Some(Findings {
-                yields_to: self.held_since().and_then(|(_, other)| other),
+                yields_to: yields_to(&phase),
                 newest_log,
                 claim: self.epochs.own_claim,
                 record: self.epochs.stated_record(),
             }),
+            inventory: Some(self.inventory(&latest.view)),
         }
     }
+
+    fn inventory(&self, view: &M::View) -> Inventory {
+        let others = self.other_clusters().into_iter();
+        let others = others.filter(|other| other.address.len() <= ADDRESS_BYTES_MAX);
+        let (contents, marks) = (M::contents_of(view), self.marks.lock());
+        Inventory {
+            contents,
+            beginning: marks.beginning.clone(),
+            hold: marks.hold,
+            others: others.map(|other| (other.cluster_id, other.address)).collect(),
+            has_damaged: marks.damaged.is_some(),
+        }
+    }
+}
+
+fn is_held(phase: &Phase) -> bool {
+    matches!(
+        phase.unfrozen(),
+        Phase::Held { .. }
+            | Phase::AwaitsRecord { .. }
+            | Phase::Restarting(Restart {
+                next: NextStart::Enter { .. }
+                    | NextStart::Follow { .. }
+                    | NextStart::GiveUp(_)
+                    | NextStart::Epoch(_),
+                ..
+            })
+    )
+}
+
+fn yields_to(phase: &Phase) -> Option<u128> {
+    let Phase::Held { other, .. } = phase.unfrozen() else {
+        return None;
+    };
+    *other
 }
 
 /// Asks a node for its profile. Returns the reason if it does not answer within the limit.

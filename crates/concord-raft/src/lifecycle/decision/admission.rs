@@ -34,7 +34,7 @@ pub(crate) enum Access {
     Member,
     /// Those of a node that looks for a cluster.
     Outsider,
-    /// Only the question for a description.
+    /// Only the question for a description, and from another cluster the steps of a choice.
     Barred(Refusal),
 }
 

@@ -15,7 +15,6 @@ use crate::cluster_id::{self, Lineage};
 use crate::consensus::message::profile::Profile;
 use crate::lifecycle::bootstrap::epoch::record::{ClusterRecord, State, log_epoch};
 use crate::mutants::mutant;
-use crate::status::describe_cluster;
 use crate::storage::identity::ANY_CLUSTER;
 
 /// The time between two reads of the record by a leader, in longest election timeouts.
@@ -110,6 +109,9 @@ fn form(inputs: &Inputs, location: &str) -> Decision {
         )
     };
     match founder::check_all_new(inputs) {
+        Ok(()) if inputs.seat().peer.is_replica() => {
+            Decision::Wait(explain(reasons::REPLICA_JOINS.to_owned()))
+        }
         Ok(()) => Decision::Epoch(EpochStep::Claim(None)),
         Err(Decision::Wait(reason)) if inputs.rules.forms_no_cluster => Decision::Wait(explain(reason)),
         Err(Decision::Refuse(reason)) if inputs.rules.forms_no_cluster => Decision::Refuse(explain(reason)),
@@ -353,7 +355,7 @@ impl Found<'_> {
             record.cluster_id,
             record.epoch,
             record.revision,
-            describe_cluster(own_id, self.inputs.own.members, self.inputs.revision_of(own_id)),
+            reasons::own_cluster(self.inputs),
         ))
     }
 

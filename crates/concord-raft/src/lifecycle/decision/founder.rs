@@ -77,12 +77,12 @@ pub(super) fn check_all_new(inputs: &Inputs) -> Result<(), Decision> {
              addresses out of the seeds of all nodes"
         )
     } else if let Some(address) = inputs.silent_cluster() {
-        reasons::silent_cluster(address)
-    } else if let Some((address, _)) = seeds(inputs).find(|(_, profile)| profile.is_returning) {
         format!(
-            "{address} has lost its data, and returns to its cluster. Start the members of that cluster. To form a new \
-             one instead, clear the data directory of that node"
+            "{address} has answered for another cluster, and is silent now. Start that node. If its cluster has ended, \
+             restart this node"
         )
+    } else if let Some((address, other)) = seeds(inputs).find(|(_, profile)| profile.is_returning) {
+        reasons::returning(address, other)
     } else if let Some((address, other)) = seeds(inputs).find(|(_, profile)| has_other_name(profile)) {
         reasons::other_name(address, other, inputs.cluster_name())
     } else if let Some((address, _)) = seeds(inputs).find(|(_, profile)| has_seen_cluster(profile)) {

@@ -2,13 +2,16 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
+use concord_core::clusters::Contents;
 use concord_core::ids::{NodeId, Revision};
 
 use crate::cluster_id::{Lineage, Origin};
 use crate::config::StartRules;
 use crate::consensus::message::admin::{PromiseRequest, Seat};
+use crate::consensus::message::inventory::RecordedHold;
 use crate::consensus::message::profile::{Details, Profile};
 use crate::mutants::mutant;
 use crate::ports::PeerAddress;
@@ -31,12 +34,14 @@ pub(crate) struct Inputs {
     pub(crate) is_removed: bool,
     /// Whether it has stopped serving because of another cluster.
     pub(crate) is_held: bool,
-    /// For how long it has yielded to that cluster.
-    pub(crate) yielded_for: Option<Duration>,
     /// Whether a cluster that misses this node may not have called yet.
     pub(crate) is_listening: bool,
     /// For how long it has been frozen for a recovery.
     pub(crate) frozen_for: Option<Duration>,
+    /// Whether that recovery carries out the choice of an operator.
+    pub(crate) awaits_choice: bool,
+    /// The folder with the data that it has set aside.
+    pub(crate) damaged: Option<PathBuf>,
     /// The address at which it has once seen a cluster under its name, while it had none itself.
     pub(crate) seen_cluster: Option<String>,
     /// The cluster that has replaced its own, as it has recorded.
@@ -115,15 +120,32 @@ impl Cluster<'_> {
 
     /// Returns what an operator is shown of it.
     pub(crate) fn status(&self, inputs: &Inputs) -> OtherCluster {
+        let contents = contents_of(inputs.nodes_of(self.id).map(|(_, node)| node));
         OtherCluster {
             cluster_id: self.id,
             address: self.lowest_address().to_owned(),
-            // Voters that answer this node may not reach each other.
-            serves: self.profile.has_leader && inputs.has_quorum(self.id) && !inputs.has_yielded(self.id),
+            serves: inputs.serves(self.id),
             members: self.profile.members,
             revision: inputs.revision_of(self.id),
+            size: contents.map(|contents| (contents.keys, contents.bytes)),
         }
     }
+}
+
+/// Returns the contents of the latest state among nodes of one cluster. `None`: they all have a release before 0.7.0.
+pub(super) fn contents_of<'a>(nodes: impl Iterator<Item = &'a Profile>) -> Option<Contents> {
+    let stated = nodes.filter_map(|node| Some((node.applied, node.inventory()?.contents)));
+    let latest = stated.max_by_key(|(applied, contents)| (contents.written, *applied));
+    latest.map(|(_, contents)| contents)
+}
+
+/// I28: returns whether clients may have written to the cluster of these nodes since its restore or recovery.
+pub(super) fn has_own_writes<'a>(mut nodes: impl Iterator<Item = &'a Profile> + Clone) -> bool {
+    let beginning = nodes.clone().find_map(Profile::beginning);
+    let is_inherited = beginning
+        .zip(contents_of(nodes.clone()))
+        .is_some_and(|(beginning, contents)| contents.written <= beginning.revision);
+    nodes.any(|node| node.has_writes) && (!is_inherited || mutant!("inherited-writes-count"))
 }
 
 impl Inputs {
@@ -132,7 +154,7 @@ impl Inputs {
     }
 
     /// Returns the nodes that have answered.
-    pub(crate) fn found(&self) -> impl Iterator<Item = (&Answer, &Profile)> {
+    pub(crate) fn found(&self) -> impl Iterator<Item = (&Answer, &Profile)> + Clone {
         let answers = self.answers.iter();
         answers.filter_map(|answer| Some((answer, answer.profile.as_ref().ok()?)))
     }
@@ -171,6 +193,30 @@ impl Inputs {
     /// Returns whether all answering nodes of a cluster have stopped serving.
     pub(super) fn has_yielded(&self, cluster_id: u128) -> bool {
         self.nodes_of(cluster_id).all(|(_, node)| node.is_held())
+    }
+
+    /// Returns whether a cluster accepts clients. Voters that answer this node may not reach each other.
+    pub(super) fn serves(&self, cluster_id: u128) -> bool {
+        self.nodes_of(cluster_id).any(|(_, node)| node.has_leader)
+            && self.has_quorum(cluster_id)
+            && !self.has_yielded(cluster_id)
+    }
+
+    /// Returns the hold that this node has recorded.
+    pub(crate) fn own_hold(&self) -> Option<RecordedHold> {
+        self.own.inventory()?.hold
+    }
+
+    /// Returns the hold that any node of a cluster has recorded. That of this node comes first.
+    pub(super) fn hold_of(&self, cluster_id: u128) -> Option<RecordedHold> {
+        self.nodes_of(cluster_id)
+            .find_map(|(_, node)| node.inventory()?.hold)
+    }
+
+    /// Returns whether an operator has put one cluster in the place of another.
+    pub(super) fn is_chosen_over(&self, cluster_id: u128, ended: u128) -> bool {
+        self.nodes_of(cluster_id)
+            .any(|(_, node)| node.is_chosen_over(ended))
     }
 
     /// Returns the highest revision among the answering nodes of a cluster.
@@ -212,6 +258,20 @@ impl Inputs {
         has_other_seeds || self.has_other_cluster_name(node)
     }
 
+    /// Returns whether a node has the `cluster.name` of this one, or all of its seeds and no other name. Either proves that
+    /// both belong to one deployment.
+    pub(super) fn has_same_settings(&self, node: &Profile) -> bool {
+        let Some((own, theirs)) = self.own.details.as_ref().zip(node.details.as_ref()) else {
+            return false;
+        };
+        match own.cluster_name.as_ref().zip(theirs.cluster_name.as_ref()) {
+            Some((own, theirs)) => own == theirs,
+            None => {
+                !own.seeds.is_empty() && BTreeSet::from_iter(&own.seeds) == BTreeSet::from_iter(&theirs.seeds)
+            }
+        }
+    }
+
     /// Returns whether a node has the seed name of this one. Of an earlier release, only DNS says that.
     pub(super) fn is_under_own_name(&self, answer: &Answer, node: &Profile) -> bool {
         self.resolves_seeds
@@ -226,6 +286,9 @@ impl Inputs {
         let Some(theirs) = node.description.cluster_id.filter(|theirs| Some(*theirs) != own) else {
             return false;
         };
+        if own.is_some_and(|own| node.is_chosen_over(own) || self.has_same_settings(node)) {
+            return true;
+        }
         if answer.source == Source::Settings {
             return !self.has_other_cluster_name(node);
         }

@@ -37,6 +37,7 @@ pub(crate) fn only_cluster(inputs: &Inputs) -> Result<Option<Cluster<'_>>, Strin
     }
     let mut ids: BTreeSet<u128> = inputs.suggested.iter().copied().filter(may_join).collect();
     ids.extend(clusters.iter().map(|cluster| cluster.id));
+    ids.retain(|id| !clusters.iter().any(|other| inputs.is_chosen_over(other.id, *id)));
     let is_replaced = |id: u128| clusters.iter().any(|other| cluster_id::replaces(other.id, id));
     let is_used = |id: u128| inputs.has_quorum(id) && inputs.nodes_of(id).any(|(_, node)| node.has_writes);
     // A cluster that has yielded to another one takes no members.

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use super::inputs::Cluster;
-use super::{Cause, Decision, Hold, Inputs, NextStart, Place, Restart, rank, reasons};
-use crate::cluster_id::{self, Lineage, Origin};
+use super::{Cause, Decision, Inputs, NextStart, Place, Restart, hold, rank, reasons};
 use crate::consensus::message::admin::{Acquaintance, Seat};
-use crate::consensus::message::profile::{Details, Profile};
+use crate::consensus::message::profile::Profile;
 use crate::consensus::message::{self, Refusal};
 use crate::generation;
 use crate::mutants::mutant;
@@ -89,78 +88,39 @@ fn successor<'a>(own: &Seat, profile: &'a Profile) -> Option<&'a Seat> {
 
 /// I14, I28: decides whether this member serves beside the other clusters that it has found.
 fn beside_others(inputs: &Inputs) -> Decision {
+    let own_id = inputs.own.description.cluster_id.unwrap_or_default();
     let others = inputs.other_clusters();
-    let mut outranking = others.iter().filter(|other| rank::yields_to(inputs, other));
+    let is_chosen = |other: &Cluster<'_>| inputs.is_chosen_over(other.id, own_id);
     // A cluster that has itself yielded is of no use.
-    let serving = outranking.clone().find(|other| !other.profile.is_held());
-    if let Some(other) = serving.or_else(|| outranking.next()) {
-        return leave_for(inputs, other).map_or_else(|| hold_for(inputs, other), Decision::Restart);
-    }
-    let yields_to = inputs.own.findings().and_then(|found| found.yields_to);
-    let hold = |reason: String, other: Option<u128>| {
-        Decision::Hold(Hold {
-            reason,
-            other,
-            addresses: Vec::new(),
-            replaced_by: None,
-        })
-    };
-    if let Some(successor) = &inputs.replaced_by {
-        return hold(reasons::replaced(successor), None);
-    }
-    let former = others.iter().find(|other| Some(other.id) == yields_to);
-    if let Some(other) = former.filter(|other| may_have_served(inputs, other)) {
-        return hold_for(inputs, other);
-    }
-    // A quorum that has yielded also keeps the silent nodes of its cluster from serving.
-    let has_ended = former.is_some_and(|other| inputs.has_quorum(other.id) && inputs.has_yielded(other.id));
+    let outranking = others
+        .iter()
+        .filter(|other| rank::yields_to(inputs, other))
+        .min_by_key(|other| (!is_chosen(other), other.profile.is_held()));
     let is_recovering = |(_, node): (_, &Profile)| node.states(|details| details.is_recovering);
-    match (inputs.silent_cluster(), inputs.frozen_for) {
-        (Some(address), _) if inputs.is_held && !has_ended => {
-            hold(reasons::silent_cluster(address), yields_to)
-        }
-        (_, Some(time)) if time < FROZEN_MAX || inputs.found().any(is_recovering) => Decision::AwaitRecovery,
+    let is_frozen = inputs
+        .frozen_for
+        .is_some_and(|time| time < FROZEN_MAX || inputs.found().any(is_recovering));
+    // During a choice, the rank no longer counts.
+    let awaits_choice = is_frozen && inputs.awaits_choice;
+    let next = outranking.filter(|other| !awaits_choice || is_chosen(other));
+    if let Some(restart) = next.and_then(|other| leave_for(inputs, other)) {
+        return Decision::Restart(restart);
+    }
+    match hold::decide(inputs, outranking, &others) {
+        Some(hold) if !awaits_choice => Decision::Hold(hold),
+        _ if is_frozen => Decision::AwaitRecovery,
         _ if inputs.is_sole_voter && inputs.is_listening => Decision::Listen,
         _ => Decision::Serve,
     }
 }
 
-/// Returns whether the cluster that this member has yielded to may have served since, and has not yielded itself. An outage
-/// of that cluster must not give its clients to this one.
-fn may_have_served(inputs: &Inputs, other: &Cluster<'_>) -> bool {
-    let (time, has_quorum) = (
-        inputs.yielded_for.unwrap_or_default(),
-        inputs.has_quorum(other.id),
-    );
-    // A node states this time in whole seconds.
-    let had_no_quorum = |node: &Details| !has_quorum && node.without_quorum + Duration::from_secs(1) >= time;
-    let mut nodes = inputs.nodes_of(other.id).map(|(_, node)| node);
-    nodes.clone().any(|node| node.has_writes)
-        && nodes.any(|node| !node.is_held() && !node.states(had_no_quorum))
-}
-
-fn hold_for(inputs: &Inputs, other: &Cluster<'_>) -> Decision {
-    let own_id = inputs.own.description.cluster_id.unwrap_or_default();
-    let is_replaced = cluster_id::replaces(other.id, own_id);
-    let is_for_good = is_replaced && Lineage::of(other.id).origin == Origin::RecoveredOnline;
-    Decision::Hold(Hold {
-        reason: match is_replaced {
-            true => reasons::replaced(&format!("{:032x}", other.id)),
-            false => reasons::second_cluster(inputs, other),
-        },
-        other: (!is_for_good && inputs.replaced_by.is_none()).then_some(other.id),
-        addresses: other
-            .through
-            .iter()
-            .map(|member| member.address.clone())
-            .collect(),
-        replaced_by: is_for_good.then_some(other.id),
-    })
-}
-
-/// I5: a member gives its directory up only if the other cluster has all of its acknowledged writes.
+/// I5: a member gives its directory up only for a cluster that serves, and that has all of its acknowledged writes or was
+/// chosen by an operator.
 fn leave_for(inputs: &Inputs, other: &Cluster<'_>) -> Option<Restart> {
-    if !inputs.may_return || inputs.has_other_token(other.profile.at_address.as_ref()) {
+    if !inputs.may_return
+        || inputs.has_other_token(other.profile.at_address.as_ref())
+        || !inputs.serves(other.id)
+    {
         return None;
     }
     let (own, own_id) = (&inputs.own, inputs.own.description.cluster_id?);
@@ -169,7 +129,7 @@ fn leave_for(inputs: &Inputs, other: &Cluster<'_>) -> Option<Restart> {
     let kept_upto = inputs
         .nodes_of(other.id)
         .filter_map(|(_, node)| node.details.as_ref()?.recovered_from)
-        .find(|from| from.cluster_id == own_id && other.profile.has_leader && joins_by_itself)
+        .find(|from| from.cluster_id == own_id && joins_by_itself)
         .map(|from| from.last)
         .filter(|kept| own.states(|own| own.last <= Some(*kept)) || mutant!("later-log-follows-a-recovery"));
     // With several members, a write may be in flight until they have stopped serving.
@@ -177,17 +137,6 @@ fn leave_for(inputs: &Inputs, other: &Cluster<'_>) -> Option<Restart> {
         || (inputs.is_held && joins_by_itself && inputs.nodes_of(own_id).all(|(_, node)| !node.has_writes))
         || (own.states(|own| own.last.is_none()) && joins_by_itself)
         || mutant!("sole-voter-gives-up-its-writes");
-    let reason = match kept_upto {
-        Some(_) => format!(
-            "{} has recovered the cluster, and has all entries of this node",
-            other.address
-        ),
-        None if is_unused => format!(
-            "this node has no writes of clients, and belongs in the cluster of {}",
-            other.address
-        ),
-        None => return None,
-    };
     let place = Place {
         // An unused cluster may itself yield to a third one.
         cluster_id: if other.profile.is_unused() {
@@ -199,8 +148,22 @@ fn leave_for(inputs: &Inputs, other: &Cluster<'_>) -> Option<Restart> {
         was_voter: kept_upto.is_some() && own.asker_votes,
         through: other.through.clone(),
     };
+    let (address, node_id) = (other.address, inputs.seat().node_id);
+    let reason = match kept_upto {
+        Some(_) => format!("{address} has recovered the cluster, and has all entries of this node"),
+        None if is_unused => {
+            format!("this node has no writes of clients, and belongs in the cluster of {address}")
+        }
+        None if inputs.is_chosen_over(other.id, own_id) && joins_by_itself => {
+            return Some(Restart {
+                reason: format!("an operator has chosen the cluster of {address}, and this node joins it"),
+                next: NextStart::GiveUp(place),
+            });
+        }
+        None => return None,
+    };
     let next = NextStart::Enter {
-        node_id: inputs.seat().node_id,
+        node_id,
         place,
         kept_upto,
     };

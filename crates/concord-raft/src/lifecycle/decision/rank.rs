@@ -1,7 +1,7 @@
-//! Decides which of two clusters stops serving (I28, ADR 105).
+//! Decides which of two clusters stops serving (I28, ADR 119).
 //!
 //! The nodes of both clusters call [`yields`] with the same facts, so at most one of the two stops. The facts can change
-//! between their calls. Then both may stop for a moment, and one serves again.
+//! between their calls. Then both may stop for a moment. `hold` records the result when it is certain.
 
 #[cfg(test)]
 mod tests;
@@ -9,7 +9,7 @@ mod tests;
 use std::cmp::Reverse;
 
 use super::Inputs;
-use super::inputs::Cluster;
+use super::inputs::{Cluster, contents_of, has_own_writes};
 use crate::cluster_id::{self, Lineage, Origin};
 use crate::consensus::message::profile::Profile;
 use crate::mutants::mutant;
@@ -18,30 +18,55 @@ use crate::mutants::mutant;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct History {
     id: u128,
-    /// Whether it may have writes of clients.
+    /// Whether it may have writes of clients, also those of a former cluster.
     has_writes: bool,
+    /// Whether it may have any since its restore or recovery.
+    has_own_writes: bool,
     /// Whether it serves, or could do so if the other cluster stopped.
     has_quorum: bool,
     revision: u64,
+    /// The revision of its last client write.
+    written: u64,
     members: usize,
     is_sole_voter: bool,
     /// Whether its settings lead to the other cluster.
     seeks_other: bool,
-    has_served: bool,
-    /// Whether one of its nodes has release 0.5.0 or an earlier one.
+    /// Whether one of its nodes has a release before 0.7.0.
     has_old_node: bool,
 }
 
 /// What shows that two clusters belong to one deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Relation {
+    /// Whether their seeds are one name in DNS.
     has_same_seed: bool,
+    /// Whether they have the same list of seeds, or the same `cluster.name`.
+    has_same_settings: bool,
     /// Whether one was recovered from the other, or both from a third one.
     has_same_family: bool,
 }
 
 /// I28: returns whether `own` must not serve beside `other`.
 fn yields(own: &History, other: &History, relation: Relation) -> bool {
+    if !own.has_old_node && !other.has_old_node {
+        return is_outranked(own, other, relation);
+    }
+    // Both sides must use the facts that release 0.6.0 knows.
+    let (own, other) = (&own.as_released(), &other.as_released());
+    let known = Relation {
+        has_same_settings: false,
+        ..relation
+    };
+    // Where that release would serve on, only the cluster without its nodes can stop.
+    let would_both_serve = own.has_quorum && other.has_quorum && !is_outranked(other, own, known);
+    is_outranked(own, other, known)
+        || (would_both_serve
+            && relation.has_same_settings
+            && !own.has_old_node
+            && (other.has_writes || !own.has_writes))
+}
+
+fn is_outranked(own: &History, other: &History, relation: Relation) -> bool {
     // An operator, or `cluster.takeover_after`, has given the former cluster up.
     if other.replaces(own, relation) {
         return !mutant!("replaced-cluster-keeps-serving");
@@ -50,16 +75,14 @@ fn yields(own: &History, other: &History, relation: Relation) -> bool {
         return false;
     }
     let can_both_serve = own.has_quorum && other.has_quorum;
-    match (can_both_serve, own.has_old_node, other.has_old_node) {
-        (true, true, _) => return old_node_yields(own, other, relation),
-        (true, false, true) => return !old_node_yields(other, own, relation),
-        (false, ..) | (true, false, false) => {}
-    }
     if own.has_writes != other.has_writes {
         return other.has_writes != mutant!("empty-cluster-outranks-data");
     }
     if !can_both_serve && !mutant!("leftover-member-outranks-a-cluster") {
         return other.has_quorum && !own.has_writes;
+    }
+    if own.has_own_writes != other.has_own_writes {
+        return other.has_own_writes;
     }
     own.rank(other, relation) < other.rank(own, relation) && !mutant!("outranked-cluster-keeps-serving")
 }
@@ -67,17 +90,30 @@ fn yields(own: &History, other: &History, relation: Relation) -> bool {
 impl History {
     fn of(inputs: &Inputs, id: u128, best: &Profile) -> Self {
         let nodes = inputs.nodes_of(id).map(|(_, node)| node);
+        let revision = inputs.revision_of(id);
         Self {
             id,
             has_writes: nodes.clone().any(|node| node.has_writes),
+            has_own_writes: has_own_writes(nodes.clone()),
             has_quorum: inputs.has_quorum(id),
-            revision: inputs.revision_of(id).get(),
+            revision: revision.get(),
+            written: contents_of(nodes.clone())
+                .map_or(revision, |contents| contents.written)
+                .get(),
             members: best.members,
             is_sole_voter: best.members == 1
                 || best.states(|details| matches!(details.voters.as_slice(), [voters] if voters.len() == 1)),
             seeks_other: best.seeks_asker,
-            has_served: best.has_served,
-            has_old_node: nodes.clone().any(|node| node.findings().is_none()),
+            has_old_node: nodes.clone().any(|node| node.inventory().is_none()),
+        }
+    }
+
+    /// Release 0.6.0 counts inherited writes and expiry.
+    const fn as_released(&self) -> Self {
+        Self {
+            has_own_writes: self.has_writes,
+            written: self.revision,
+            ..*self
         }
     }
 
@@ -104,6 +140,7 @@ impl History {
     fn may_stop_for(&self, other: &Self, relation: Relation) -> bool {
         let origins = [self.lineage().origin, other.lineage().origin];
         relation.has_same_seed
+            || relation.has_same_settings
             || (relation.has_same_family && origins.contains(&Origin::RecoveredOnline))
             || (self.is_sole_voter && self.seeks_other && (self.members == 1 || other.members != 1))
     }
@@ -123,34 +160,10 @@ impl History {
             !self.may_be_copy_of(other),
             is_sibling.then_some(self.id),
             // Two empty clusters need an order that never changes, because the one that yields gives its directory up.
-            self.has_writes.then_some(self.revision),
+            self.has_writes.then_some(self.written),
             Reverse((self.lineage().formed_at, self.id)),
         )
     }
-}
-
-/// Returns what release 0.5.0 decides if both clusters have a leader. The other side must decide the opposite.
-fn old_node_yields(own: &History, other: &History, relation: Relation) -> bool {
-    if relation.has_same_family && cluster_id::replaces(other.id, own.id) {
-        return false;
-    }
-    if own.is_sibling_of(other, relation) {
-        return own.id < other.id;
-    }
-    let (ages, both) = ([own, other].map(|one| one.lineage().formed_at), [own, other]);
-    if relation.has_same_seed
-        && !relation.has_same_family
-        && ages != [0; 2]
-        && both.iter().any(|one| one.members != 1)
-        && both.iter().all(|one| one.members != 1 || one.has_writes)
-    {
-        return (own.lineage().formed_at, own.id) > (other.lineage().formed_at, other.id);
-    }
-    let rank = |one: &History| (one.has_writes, one.has_served, one.id);
-    let is_outranked = other.has_writes || !other.seeks_other || rank(own) < rank(other);
-    own.is_sole_voter
-        && own.may_stop_for(other, relation)
-        && (other.members != 1 || (own.members == 1 && is_outranked))
 }
 
 /// Returns whether this member must not serve beside another cluster.
@@ -158,6 +171,13 @@ pub(super) fn yields_to(inputs: &Inputs, other: &Cluster<'_>) -> bool {
     let Some(own_id) = inputs.own.description.cluster_id else {
         return false;
     };
+    if inputs.is_chosen_over(other.id, own_id) {
+        return true;
+    }
+    let their_hold = inputs.hold_of(other.id);
+    if inputs.is_chosen_over(own_id, other.id) || their_hold.is_some_and(|hold| hold.other == own_id) {
+        return false;
+    }
     let own = History {
         is_sole_voter: inputs.is_sole_voter && !mutant!("sole-voter-ignores-other-clusters"),
         seeks_other: true,
@@ -165,16 +185,22 @@ pub(super) fn yields_to(inputs: &Inputs, other: &Cluster<'_>) -> bool {
     };
     let mut theirs = History::of(inputs, other.id, other.profile);
     // A cluster that has stopped for another reason would not serve in the place of this one.
-    theirs.has_quorum &= !inputs.nodes_of(other.id).all(|(_, node)| {
-        node.is_held()
-            && node
-                .findings()
-                .is_some_and(|found| found.yields_to != Some(own_id))
-    });
+    theirs.has_quorum &= their_hold.is_none()
+        && !inputs.nodes_of(other.id).all(|(_, node)| {
+            node.is_held()
+                && node
+                    .findings()
+                    .is_some_and(|found| found.yields_to != Some(own_id))
+        });
+    let has_same_settings = inputs
+        .nodes_of(other.id)
+        .any(|(_, node)| inputs.has_same_settings(node));
+    let is_mixed = own.has_old_node || theirs.has_old_node;
     let relation = Relation {
         has_same_seed: other.is_under_own_name,
+        has_same_settings,
         has_same_family: own.lineage().is_related_to(theirs.lineage())
-            && !inputs.has_other_name(other.profile),
+            && ((has_same_settings && !is_mixed) || !inputs.has_other_name(other.profile)),
     };
     yields(&own, &theirs, relation)
 }

@@ -1,15 +1,18 @@
 //! What a node tells its operator when it waits or stops: the other node concerned, and the way out.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use concord_core::ids::NodeId;
 
-use super::inputs::Cluster;
+use super::inputs::{Cluster, contents_of};
 use super::{Inputs, Source};
+use crate::config::StartRules;
 use crate::consensus::message::Cause;
 use crate::consensus::message::admin::Seat;
 use crate::consensus::message::profile::Profile;
 use crate::status::{OtherCluster, describe_cluster};
+use crate::storage::identity::GIVEN_UP;
 
 /// Why a node with `cluster.allow_new = false` founds nothing.
 pub(crate) const NEW_CLUSTER_FORBIDDEN: &str = "this node has no data and has found no cluster, and cluster.allow_new forbids a new one. Start a node that has \
@@ -38,8 +41,69 @@ pub(crate) fn removed(node: NodeId) -> String {
     )
 }
 
-pub(crate) fn cannot_return(reason: &str) -> String {
-    format!("this node has lost its data, and its cluster cannot take it back yet: {reason}")
+/// `damaged` is the folder with the data that the node has set aside.
+pub(crate) fn cannot_return(damaged: Option<&Path>, reason: &str) -> String {
+    match damaged {
+        None => format!("this node has lost its data, and its cluster cannot take it back yet: {reason}"),
+        Some(folder) => format!(
+            "this node has set its data aside, and its cluster cannot take it back yet: {reason}. {}",
+            former_data(&format!("Its former data is in {}", folder.display()))
+        ),
+    }
+}
+
+/// Returns why no cluster forms beside a node that returns to an earlier one.
+pub(super) fn returning(address: &str, node: &Profile) -> String {
+    match node.inventory().is_some_and(|inventory| inventory.has_damaged) {
+        true => format!(
+            "{address} has set its data aside, and returns to its cluster. Start the members of that cluster. {}",
+            former_data("Its former data is in its folder `damaged`")
+        ),
+        false => format!(
+            "{address} has lost its data, and returns to its cluster. Start the members of that cluster. To form a new \
+             one instead, clear the data directory of that node"
+        ),
+    }
+}
+
+/// Adds the way back to a sentence about a folder `damaged`.
+fn former_data(folder: &str) -> String {
+    format!(
+        "{folder}. If no other copy is left, continue from it: see \"Continue from the folder damaged\" in \
+         docs/operations/outage.md"
+    )
+}
+
+/// Returns why a recovery has no log to continue from.
+pub(super) fn no_data(inputs: &Inputs) -> String {
+    let answers = inputs.found().map(|(_, node)| node).chain([&inputs.own]);
+    let with_copy = answers.filter(|node| node.inventory().is_some_and(|inventory| inventory.has_damaged));
+    let addresses: BTreeSet<&str> = with_copy
+        .map(|node| node.description.node.peer.address.as_str())
+        .collect();
+    if addresses.is_empty() {
+        return "no node that answers has data of the cluster. Start one that has, or restore a backup"
+            .to_owned();
+    }
+    let copies = format!(
+        "Former data is in the folder `damaged` in the data directory of {}",
+        Vec::from_iter(addresses).join(" and ")
+    );
+    format!(
+        "no node that answers runs with a log of the cluster. Start one that has it. {}",
+        former_data(&copies)
+    )
+}
+
+/// Returns what an operator does about two clusters.
+pub(super) const fn how_to_choose(rules: &StartRules) -> &'static str {
+    if rules.from_archive {
+        "Keep the data directories of both, and see \"Two histories\" in docs/operations/without-disks.md"
+    } else if rules.members_only {
+        "Keep the data directories of both, and see \"Two clusters under etcd\" in docs/operations/outage.md"
+    } else {
+        "Run `concord cluster choose`: see \"Two clusters\" in docs/operations/outage.md"
+    }
 }
 
 pub(super) fn outdated(later: &Seat) -> String {
@@ -66,35 +130,61 @@ pub(super) fn two_clusters(inputs: &Inputs, ids: &BTreeSet<u128>, clusters: &[Cl
         found.map_or_else(|| format!("{id:032x}"), |found| found.status(inputs).to_string())
     });
     format!(
-        "found members of two clusters, {}: stop the nodes of the wrong one, or start this node with --join and the \
-         address of a member of the right one. Give each cluster its own secret",
-        named.collect::<Vec<_>>().join(" and ")
+        "found members of two clusters, {}. If both must stay, start this node with --join and the address of a member \
+         of the right one, and give each cluster its own secret. Otherwise choose one. {}",
+        named.collect::<Vec<_>>().join(" and "),
+        how_to_choose(&inputs.rules)
     )
 }
 
-pub(super) fn second_cluster(inputs: &Inputs, other: &Cluster<'_>) -> String {
+/// Describes the cluster of this node.
+pub(super) fn own_cluster(inputs: &Inputs) -> String {
     let own = inputs.own.description.cluster_id.unwrap_or_default();
+    let contents = contents_of(inputs.nodes_of(own).map(|(_, node)| node));
+    let size = contents.map(|contents| (contents.keys, contents.bytes));
+    describe_cluster(own, size, inputs.own.members, inputs.revision_of(own))
+}
+
+pub(super) fn second_cluster(inputs: &Inputs, other: &Cluster<'_>) -> String {
     format!(
         "this node belongs to cluster {}, but its peer belongs to another cluster, {}. This node keeps its data and serves \
-         no client. Keep the data directories of both, and see \"Two clusters\" in docs/operations/outage.md",
-        describe_cluster(own, inputs.own.members, inputs.revision_of(own)),
-        other.status(inputs)
+         no client. {}",
+        own_cluster(inputs),
+        other.status(inputs),
+        how_to_choose(&inputs.rules)
+    )
+}
+
+/// Returns why a member serves no client although the other cluster does not answer.
+pub(crate) fn recorded_hold(rules: &StartRules, other: u128) -> String {
+    format!(
+        "this node has stopped serving because a peer belongs to another cluster, {other:032x}, which may have had writes \
+         since. This node keeps its data until an operator chooses one. {}",
+        how_to_choose(rules)
+    )
+}
+
+pub(super) fn given_up(chosen: u128) -> String {
+    format!(
+        "an operator has put cluster {chosen:032x} in the place of the cluster of this node. This node joins it when it \
+         serves, if cluster.replace_damaged is on"
     )
 }
 
 /// Returns what a member without a quorum says in place of [`quorum_lost`].
-pub(crate) fn leftover(serving: &OtherCluster) -> String {
+pub(crate) fn leftover(rules: &StartRules, serving: &OtherCluster) -> String {
     format!(
-        "Another cluster serves: {serving}. This node may be left over from an earlier one. See \"Two clusters\" in \
-         docs/operations/outage.md"
+        "Another cluster serves: {serving}. This node may be left over from an earlier one, or may have the only copy of \
+         the data that you need. {}",
+        how_to_choose(rules)
     )
 }
 
-pub(crate) fn replaced(successor: &str) -> String {
+pub(crate) fn replaced(rules: &StartRules, successor: &str) -> String {
     format!(
         "a recovery has replaced the cluster of this node by cluster {successor}, which may lack writes that this node \
-         has. It keeps its files and serves no client. To continue with its writes instead, stop both clusters, and run \
-         `concord recover --force-new-cluster` on this directory. See \"Old voters return\" in docs/operations/outage.md"
+         has. It keeps its files and serves no client. {}",
+        how_to_choose(rules)
     )
 }
 
@@ -132,10 +222,10 @@ pub(crate) const fn quorum_lost(is_in_place_of_etcd: bool) -> &'static str {
     }
 }
 
-pub(super) fn silent_cluster(address: &str) -> String {
+pub(super) fn silent_cluster(rules: &StartRules, address: &str) -> String {
     format!(
-        "{address} has answered for another cluster, and is silent now. Start that node. If its cluster has ended, \
-         restart all nodes of this one with their data directories"
+        "{address} has answered for another cluster, and is silent now. Start that node, or choose this cluster. {}",
+        how_to_choose(rules)
     )
 }
 
@@ -184,20 +274,25 @@ pub(super) fn no_member(inputs: &Inputs, waits_for: &str) -> String {
 }
 
 pub(super) fn cluster_not_found(inputs: &Inputs) -> String {
-    match useless_seeds(inputs) {
-        Some(why) => format!("{}. Start its members", cannot_return(&why)),
-        None => "this node has lost its data, and its settings name no other member of its cluster: set peers.join".to_owned(),
-    }
+    let why = match useless_seeds(inputs) {
+        Some(why) => format!("{why}. Start its members"),
+        None => "its settings name no other member of its cluster: set peers.join".to_owned(),
+    };
+    cannot_return(inputs.damaged.as_deref(), &why)
 }
 
 /// Why a member serves no client in the first moment after its start.
 pub(crate) const READS_RECORD: &str = "this node reads the cluster record";
 
-/// Names the files of an earlier epoch that a node has kept.
-pub(crate) fn kept_epoch(directory: &std::path::Path) -> String {
+/// Names the files that a node has kept after a takeover or a choice.
+pub(crate) fn kept_files(directory: &Path) -> String {
+    let name = directory.file_name().unwrap_or_default().to_string_lossy();
+    let origin = match name.starts_with(GIVEN_UP) {
+        true => "is from a cluster that an operator has given up",
+        false => "is from before a takeover",
+    };
     format!(
-        "{} is from before a takeover, and may have writes that the cluster lacks. Copy it and read it with `concord \
-         recover`, or delete it",
+        "{} {origin}, and may have writes that the cluster lacks. Copy it and read it with `concord recover`, or delete it",
         directory.display()
     )
 }

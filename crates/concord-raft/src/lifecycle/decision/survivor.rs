@@ -20,6 +20,31 @@ pub(crate) struct Participant {
     pub(crate) details: Details,
 }
 
+impl Participant {
+    pub(crate) fn new(address: &str, profile: Profile) -> Self {
+        Self {
+            address: address.to_owned(),
+            details: profile.details.clone().unwrap_or_default(),
+            profile,
+        }
+    }
+
+    /// Returns the answering nodes of a cluster, in the order of their ids.
+    pub(super) fn all_of(inputs: &Inputs, cluster_id: u128) -> Vec<Self> {
+        let mut seen = BTreeSet::new();
+        // One node may answer at several addresses.
+        let distinct = inputs.nodes_of(cluster_id).filter(|(_, profile)| {
+            let node = &profile.description.node;
+            seen.insert((node.node_id, node.peer.store_id))
+        });
+        let mut nodes: Vec<Self> = distinct
+            .map(|(address, profile)| Self::new(address, profile.clone()))
+            .collect();
+        nodes.sort_by_key(|node| node.profile.description.node.node_id);
+        nodes
+    }
+}
+
 /// The nodes of a cluster that can be recovered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Participants {
@@ -28,6 +53,8 @@ pub(crate) struct Participants {
     pub(crate) nodes: Vec<Participant>,
     /// The newest log that any node has seen since the loss of the quorum, and its node.
     pub(crate) newest_seen: Option<(LogPosition, NodeId)>,
+    /// What an operator is told if none of them has a log.
+    pub(crate) no_data: String,
 }
 
 /// Chooses the newest log among nodes of one cluster. It has every entry that any of the others knows to be committed.
@@ -57,12 +84,16 @@ pub(crate) fn participants(inputs: &Inputs) -> Result<Participants, String> {
     }
     let cluster_id = match inputs.own.description.cluster_id {
         Some(own) => own,
-        None => joiner::only_cluster(inputs)?.ok_or(NO_DATA)?.id,
+        None => {
+            joiner::only_cluster(inputs)?
+                .ok_or_else(|| reasons::no_data(inputs))?
+                .id
+        }
     };
     if let Some(successor) = &inputs.replaced_by {
         return Err(format!(
             "the cluster was recovered already: {}",
-            reasons::replaced(successor)
+            reasons::replaced(&inputs.rules, successor)
         ));
     }
     let successors = inputs.other_clusters();
@@ -78,9 +109,9 @@ pub(crate) fn participants(inputs: &Inputs) -> Result<Participants, String> {
     if inputs.has_quorum(cluster_id) && !mutant!("recovery-ignores-the-quorum") {
         return Err(HAS_QUORUM.to_owned());
     }
-    let (mut nodes, mut seen) = (Vec::new(), BTreeSet::new());
-    for (address, profile) in inputs.nodes_of(cluster_id) {
-        let details = profile.details.clone().ok_or_else(|| {
+    let nodes = Participant::all_of(inputs, cluster_id);
+    for Participant { address, profile, .. } in &nodes {
+        let details = profile.details.as_ref().ok_or_else(|| {
             format!(
                 "{address} has a release before 0.5.0: stop the nodes, and use `concord recover --force-new-cluster`"
             )
@@ -88,23 +119,14 @@ pub(crate) fn participants(inputs: &Inputs) -> Result<Participants, String> {
         if details.is_recovering {
             return Err(format!("{address} recovers the cluster already"));
         }
-        let node = &profile.description.node;
-        // One node may answer at several addresses.
-        if seen.insert((node.node_id, node.peer.store_id)) {
-            nodes.push(Participant {
-                address: address.to_owned(),
-                profile: profile.clone(),
-                details,
-            });
-        }
     }
-    nodes.sort_by_key(|node| node.profile.description.node.node_id);
     let witnesses = nodes.iter().map(|node| &node.profile).chain([&inputs.own]);
     let newest_seen = witnesses.filter_map(|node| node.findings()?.newest_log).max();
     Ok(Participants {
         cluster_id,
         nodes,
         newest_seen,
+        no_data: reasons::no_data(inputs),
     })
 }
 
@@ -112,14 +134,12 @@ pub(crate) fn participants(inputs: &Inputs) -> Result<Participants, String> {
 pub(crate) const HAS_QUORUM: &str = "a quorum of the voters answers, so the cluster needs no recovery. If it has no leader, check the network between the \
      voters";
 
-const NO_DATA: &str = "no node that answers has data of the cluster. Start one that has, or restore a backup";
-
 impl Participants {
     /// Returns the node with the newest log.
     pub(crate) fn survivor(&self) -> Result<&Participant, String> {
         match newest(self.nodes.iter().map(|node| (node, &node.profile))) {
             Some((survivor, _)) => Ok(survivor),
-            None if self.nodes.iter().all(|node| node.details.last.is_none()) => Err(NO_DATA.to_owned()),
+            None if self.nodes.iter().all(|node| node.details.last.is_none()) => Err(self.no_data.clone()),
             None => Err(
                 "only read replicas have data: stop one, and use `concord recover --force-new-cluster`"
                     .to_owned(),

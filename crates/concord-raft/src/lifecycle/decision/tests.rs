@@ -3,18 +3,20 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use concord_core::ids::{NodeId, Timestamp};
+use concord_core::clusters::Contents;
+use concord_core::ids::{NodeId, Revision, Timestamp};
 
 use super::*;
 use crate::cluster_id::{self, Origin};
 use crate::config::StartRules;
 use crate::consensus::message::admin::{Acquaintance, Description, PromiseRequest};
+use crate::consensus::message::inventory::Inventory;
 use crate::consensus::message::profile::{Details, Findings, Profile};
 use crate::consensus::message::{decode_answer, encode_answer};
 use crate::types::LogPosition;
 use crate::types::Peer;
 
-fn seat(id: u64) -> Seat {
+pub(super) fn seat(id: u64) -> Seat {
     let (address, store_id) = (format!("n{id}:1"), id.into());
     Seat {
         node_id: NodeId::new(id),
@@ -50,9 +52,10 @@ pub(super) fn inputs(own: &Profile, seeds: &[Profile]) -> Inputs {
         has_moved: false,
         is_removed: false,
         is_held: false,
-        yielded_for: None,
         is_listening: false,
         frozen_for: None,
+        awaits_choice: false,
+        damaged: None,
         seen_cluster: None,
         replaced_by: None,
         resolves_seeds: false,
@@ -109,7 +112,7 @@ fn founders_wait_for_every_node_under_their_name() {
 }
 
 /// A member of this release with a leader, in a cluster of three with writes.
-fn member(id: u64, cluster_id: u128, revision: u64) -> Profile {
+pub(super) fn member(id: u64, cluster_id: u128, revision: u64) -> Profile {
     Profile {
         members: 3,
         details: Some(Details {
@@ -117,6 +120,13 @@ fn member(id: u64, cluster_id: u128, revision: u64) -> Profile {
             last: Some(LogPosition { term: 1, index: 9 }),
             revision,
             findings: Some(Findings::default()),
+            inventory: Some(Inventory {
+                contents: Contents::upto(Revision::new(revision)),
+                beginning: None,
+                hold: None,
+                others: Vec::new(),
+                has_damaged: false,
+            }),
             ..Details::default()
         }),
         ..node(id, Some(cluster_id))
@@ -149,6 +159,10 @@ fn a_sole_voter_serves_beside_a_stray_node_or_a_former_minority() {
         members,
         has_leader,
         seeks_asker: true,
+        details: member(id, id.into(), id).details.map(|details| Details {
+            seeds: Vec::new(),
+            ..details
+        }),
         ..member(id, id.into(), id)
     };
     let serves = |own, other| {
@@ -225,12 +239,20 @@ fn the_committed_bytes_of_a_profile_are_read_with_later_fields() {
     let latest = [&later[..], &[1], &id(1), &[0, 1], &id(2), &[1], &log].concat();
     assert_eq!(encode_answer(&Ok(profile.clone())), latest);
     assert_eq!(
+        decode_answer(&latest.into()),
+        Ok(Ok(profile.clone())),
+        "release 0.6.0"
+    );
+
+    profile.details.as_mut().unwrap().inventory = member(1, 1, 1).inventory().cloned();
+    let latest = encode_answer(&Ok(profile.clone()));
+    assert_eq!(
         decode_answer(&[&latest[..], b"later"].concat().into()),
         Ok(Ok(profile))
     );
 }
 
-fn under_one_name(own: &Profile, other: &Profile) -> Inputs {
+pub(super) fn under_one_name(own: &Profile, other: &Profile) -> Inputs {
     Inputs {
         resolves_seeds: true,
         ..inputs(own, std::slice::from_ref(other))
@@ -265,52 +287,6 @@ fn of_two_clusters_under_one_name_the_one_with_less_data_or_the_replaced_one_sto
     let mut new = inputs(&node(3, None), &[production, leftover]);
     (new.resolves_seeds, new.own.details) = (true, member(3, 0, 0).details);
     assert_eq!(only_cluster(&new).unwrap().unwrap().id, 7);
-}
-
-/// I28.
-#[test]
-fn a_cluster_that_has_yielded_serves_again_only_if_the_other_cannot_have_served() {
-    let yielded = |mut node: Profile, other: u128| {
-        let details = node.details.as_mut().unwrap();
-        (details.is_held, details.findings) = (
-            true,
-            Some(Findings {
-                yields_to: Some(other),
-                ..Findings::default()
-            }),
-        );
-        node
-    };
-    let without_quorum = |seconds| {
-        let mut node = Profile {
-            has_leader: false,
-            ..member(2, 2, 5)
-        };
-        node.details.as_mut().unwrap().without_quorum = Duration::from_secs(seconds);
-        node
-    };
-    for (other, serves) in [
-        (member(2, 2, 5), false),
-        (yielded(member(2, 2, 5), 1), true),
-        (yielded(member(2, 2, 20), 1), false),
-        (yielded(member(2, 2, 20), 3), true),
-        (without_quorum(3), false),
-        (without_quorum(30), true),
-        (
-            Profile {
-                has_writes: false,
-                ..member(2, 2, 1)
-            },
-            true,
-        ),
-    ] {
-        let inputs = Inputs {
-            is_held: true,
-            yielded_for: Some(Duration::from_secs(20)),
-            ..under_one_name(&yielded(member(1, 1, 9), 2), &other)
-        };
-        assert_eq!(decide(&inputs) == Decision::Serve, serves, "{other:?}");
-    }
 }
 
 #[test]

@@ -192,7 +192,7 @@ pub fn examine_with_keys(data_dir: &Path, disk: Arc<dyn Disk>, keys: EncryptionK
 }
 
 fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Examination) {
-    const OURS: [&str; 23] = [
+    const OURS: [&str; 24] = [
         LOCK,
         IDENTITY,
         RESTORING,
@@ -202,6 +202,7 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         markers::OTHER_CLUSTER,
         markers::SEEN_CLUSTER,
         markers::RECOVERED_FROM,
+        markers::BEGINNING,
         markers::AWAITS_RECORD,
         markers::RECORD_LOCATION,
         "removed",
@@ -234,10 +235,17 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
                 None,
                 "this directory was refused as a copy of another one",
             );
+        } else if name == markers::HELD {
+            let what =
+                "the cluster to which this directory belonged then has stopped serving beside another one";
+            found.note(Severity::Note, &path, None, what);
         } else if name == markers::REPLACED {
             let what = "a recovery has replaced the cluster to which this directory belonged then";
             found.note(Severity::Note, &path, None, what);
-        } else if name.starts_with(identity::DAMAGED) || name.starts_with(identity::EARLIER_EPOCH) {
+        } else if [identity::DAMAGED, identity::EARLIER_EPOCH, identity::GIVEN_UP]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
+        {
             let what =
                 "data that this node had before it joined again; it may have writes that the cluster lacks";
             found.note(Severity::Note, &path, None, what);

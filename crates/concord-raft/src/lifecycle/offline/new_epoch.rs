@@ -13,7 +13,7 @@ use crate::cluster_id::Origin;
 use crate::limits::TERMS_PER_EPOCH;
 use crate::phase::next_start::{NewEpoch, Source};
 use crate::ports::Entropy;
-use crate::storage::identity::{DataDirectory, LOG, SNAPSHOTS, keep_earlier_epoch};
+use crate::storage::identity::{DataDirectory, EARLIER_EPOCH, LOG, SNAPSHOTS, keep_for_good};
 use crate::storage_error::StorageError;
 use crate::types::log_id;
 
@@ -43,6 +43,7 @@ pub(crate) fn begin_epoch<M: Machine>(
     let recovery = |issued: Revision| Succession::Recovery {
         former: Some(new.cluster_id),
         origin: Origin::RecoveredOnline,
+        choice: None,
         least_revision: Some(Revision::new(known.max(issued).get().saturating_add(SKIPPED_MIN))),
     };
     let successor = Successor {
@@ -56,7 +57,12 @@ pub(crate) fn begin_epoch<M: Machine>(
     let saved = successor.write((root, &disk), now, entropy, mark)?.saved;
     // I28: the new state has all that the directory had only if it follows the directory's own cluster.
     if former.cluster_id.is_some_and(|own| own != new.cluster_id) {
-        return Ok(Some(keep_earlier_epoch(&*disk, &saved, former.store_id)?));
+        return Ok(Some(keep_for_good(
+            &*disk,
+            &saved,
+            EARLIER_EPOCH,
+            former.store_id,
+        )?));
     }
     if former.cluster_id.is_some() && new.issued.is_some() {
         return Ok(Some(saved));

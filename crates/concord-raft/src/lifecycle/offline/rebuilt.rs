@@ -10,7 +10,7 @@ use concord_core::machine::{Machine, Meta};
 use crate::consensus::adapter::state_machine::recover;
 use crate::consensus::versions;
 use crate::ports::Disk;
-use crate::storage::identity::{LOG, SNAPSHOTS};
+use crate::storage::identity::{self, LOG, SNAPSHOTS};
 use crate::storage::log::{Host, Survey};
 use crate::storage::snapshot_store::SnapshotStore;
 use crate::storage_error::StorageError;
@@ -49,7 +49,12 @@ impl<M: Machine> Rebuilt<M> {
         disk: &Arc<dyn Disk>,
         cluster_id: Option<u128>,
     ) -> Result<Self, StorageError> {
-        let store = SnapshotStore::as_is(&root.join(SNAPSHOTS), Arc::clone(disk));
+        // A folder such as `damaged` lacks this one if its node had no snapshot. The replay notices a missing snapshot.
+        let folder = root.join(SNAPSHOTS);
+        if !identity::has_files(&**disk, &folder)? {
+            return Ok(Self::empty());
+        }
+        let store = SnapshotStore::as_is(&folder, Arc::clone(disk));
         let Some(file) = store.newest()? else {
             return Ok(Self::empty());
         };

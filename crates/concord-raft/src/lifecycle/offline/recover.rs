@@ -19,6 +19,7 @@ use super::successor::{Succession, Successor};
 use crate::cluster_id::{Lineage, Origin};
 use crate::consensus::message::profile::RecoveredFrom;
 use crate::lifecycle::bootstrap::markers;
+use crate::phase::next_start::Choice;
 use crate::ports::{Disk, DiskLock, Entropy, PeerIdentity};
 use crate::storage::identity::{self, DataDirectory, IDENTITY, LOG, RECOVERING};
 use crate::storage::log;
@@ -209,12 +210,13 @@ impl<M: Machine> Survivor<M> {
     /// The storage error. The previous contents then still exist, and no node starts with a mixture. Open the
     /// directory again to continue.
     pub fn force_new_cluster(self, now: Timestamp, entropy: &dyn Entropy) -> Result<Forced, OfflineError> {
-        self.replace_cluster(Origin::RecoveredOffline, now, entropy)
+        self.replace_cluster(Origin::RecoveredOffline, None, now, entropy)
     }
 
     fn replace_cluster(
         self,
         origin: Origin,
+        choice: Option<Choice>,
         now: Timestamp,
         entropy: &dyn Entropy,
     ) -> Result<Forced, OfflineError> {
@@ -224,6 +226,7 @@ impl<M: Machine> Survivor<M> {
                 former,
                 origin,
                 least_revision: (!self.has_skipped).then_some(self.facts.revision),
+                choice,
             },
             machine: self.machine,
             // The term of the next leader must be later than any term that the old cluster's members have sent to this
@@ -241,18 +244,19 @@ impl<M: Machine> Survivor<M> {
                 )
             })
         };
-        Ok(successor.write((&self.root, &self.disk), now, entropy, mark)?)
+        successor.write((&self.root, &self.disk), now, entropy, mark)
     }
 }
 
 /// Recovers the cluster in the directory of a node that has just stopped for that purpose.
 pub(crate) fn recover_running<M: Machine>(
     directory: &DataDirectory,
+    choice: Option<Choice>,
     now: Timestamp,
     entropy: &dyn Entropy,
 ) -> Result<Forced, OfflineError> {
     let survivor = Survivor::<M>::open_locked(directory.root(), directory.shared_disk(), directory.lock())?;
-    survivor.replace_cluster(Origin::RecoveredOnline, now, entropy)
+    survivor.replace_cluster(Origin::RecoveredOnline, choice, now, entropy)
 }
 
 /// Does the same as [`resume_recovery`], but only if a running node has begun the recovery. No operator is there to

@@ -9,6 +9,8 @@ use concord_core::machine::Machine;
 use super::{OfflineError, new_cluster};
 use crate::backups::backup::BackupFile;
 use crate::cluster_id::{self, Origin};
+use crate::consensus::message::inventory::Beginning;
+use crate::lifecycle::bootstrap::markers;
 use crate::ports::{Disk, Entropy, PeerIdentity};
 use crate::storage::identity::{self, LOCK};
 use crate::storage_error::StorageError;
@@ -115,12 +117,18 @@ pub fn restore_to<M: Machine>(
     let header = backup.header();
     let applied = log_id(header.term.get(), header.applied.get());
     new_cluster::write_state::<M>(root, disk, &identity, applied, &view)?;
+    let beginning = Beginning {
+        cluster_id: identity.cluster_id.unwrap_or_default(),
+        revision: M::revision_of(&view),
+        choice: None,
+    };
+    markers::write_beginning(&**disk, root, identity.store_id, &beginning)?;
     identity::write_identity(&**disk, root, &identity)?;
     identity::end_restore(&**disk, root)?;
     drop(lock);
     Ok(Restored {
         identity,
-        revision: M::revision_of(&view),
+        revision: beginning.revision,
     })
 }
 

@@ -37,6 +37,7 @@ fn status(role: Role, leader: Option<u64>, silent_ms: [Option<u64>; 3]) -> NodeS
         quorum_lost: false,
         yields_to_other_cluster: false,
         other_clusters: Vec::new(),
+        clusters: Vec::new(),
         epoch: None,
         warnings: Vec::new(),
         machine: ClusterVersion::BASE,

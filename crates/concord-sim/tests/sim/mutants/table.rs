@@ -575,6 +575,16 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "Concord 0.5",
     ),
     mutant(
+        "inherited-writes-count",
+        "an abandoned recovery stops the cluster that is in use",
+        "Concord 0.6",
+    ),
+    mutant(
+        "hold-is-not-recorded",
+        "a cluster that has stopped for another one serves again after a restart",
+        "Concord 0.6",
+    ),
+    mutant(
         "archive-replaces-a-newer-log",
         "the archive replaces the writes that were made without the cluster record",
         "Concord 0.5",

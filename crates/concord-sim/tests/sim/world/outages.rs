@@ -4,6 +4,7 @@
 //! Some of them lose acknowledged writes by design, so the usual checks do not apply. Each instance writes new keys instead,
 //! and each scenario says which of them must remain.
 
+mod choice;
 mod histories;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use concord_core::ids::Revision;
 use concord_kv::Concord;
+use concord_raft::StopReason;
 use concord_raft::status::NodeStatus;
 use parking_lot::Mutex;
 
@@ -40,6 +42,8 @@ struct Site<'a> {
     world: &'a mut World,
     handles: BTreeMap<usize, Arc<Mutex<Option<Concord>>>>,
     written: Arc<Mutex<Vec<Written>>>,
+    /// Whether a cluster has recorded its hold, which then outlasts the other cluster.
+    has_lasting_hold: bool,
 }
 
 impl World {
@@ -54,6 +58,7 @@ impl World {
             world: self,
             handles: BTreeMap::new(),
             written: Arc::default(),
+            has_lasting_hold: false,
         };
         site.start_all(0..3, true);
         site.settle("the first cluster")?;
@@ -68,6 +73,8 @@ impl World {
             Outage::LeftoverMember => site.start_a_leftover_member(),
             Outage::EmptyCluster => site.meet_an_empty_cluster(),
             Outage::TwoRecoveries => site.recover_twice(),
+            Outage::AbandonedRecovery => site.abandon_a_recovery(),
+            Outage::Choice => site.choose_under_faults(),
             Outage::Diskless(_) => unreachable!("it has its own instances"),
         };
         outcome.inspect(|()| site.world.trace.mark(outage.name()))
@@ -128,6 +135,7 @@ impl Site<'_> {
     fn until(&mut self, what: &str, bound: Duration, is_done: impl Fn(&Self) -> bool) -> Result<(), String> {
         for step in 0..bound.as_millis() / 10 {
             if step % 10 == 0 {
+                self.check_rules()?;
                 self.check_rank()?;
             }
             if is_done(self) {
@@ -147,6 +155,18 @@ impl Site<'_> {
             "{what}, but not within {bound:?}\n    {}",
             all.join("\n    ")
         ))
+    }
+
+    /// I32: no node has stopped at a rule of its life cycle.
+    fn check_rules(&self) -> Result<(), String> {
+        let mut stops = self
+            .handles
+            .keys()
+            .filter_map(|number| self.status(*number)?.stopped);
+        match stops.find(|stop| matches!(stop, StopReason::Defect { .. })) {
+            Some(defect) => Err(format!("I32: {defect}")),
+            None => Ok(()),
+        }
     }
 
     /// Waits until all instances are ready in one cluster, whose voters all run.

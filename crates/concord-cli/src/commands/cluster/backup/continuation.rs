@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use concord_core::Store;
 use concord_kv::config::S3Config;
 use concord_raft::Continuation;
 use concord_raft::backup::{BackupRepository, EncryptionKeys};
@@ -13,6 +14,7 @@ use serde_json::json;
 
 use crate::args::LocalArgs;
 use crate::error::CliError;
+use crate::escape::shown;
 use crate::output::Out;
 
 /// How long the address of a member may take to accept a connection.
@@ -28,7 +30,7 @@ pub(super) fn run(
         Some(url) => super::place::bucket(url, config, &keys)?,
         None => BackupRepository::directory(place, Arc::new(BackupDisk::default())).with_keys(keys),
     };
-    let found = Continuation::of(&backups)?;
+    let found = Continuation::of(&backups)?.replayed::<Store>()?;
     let found = if is_older_copy {
         found.of_older_copy()
     } else {
@@ -52,6 +54,7 @@ pub(super) fn run(
             "revision": found.newest.map(|newest| newest.revision.get()),
             "state_at_ms": found.newest.map(|newest| newest.at.get()),
             "needed": found.is_awaited,
+            "damage": found.damage,
             "done": is_done,
         }))?;
     } else {
@@ -95,6 +98,12 @@ fn print(out: &mut Out, found: &Continuation, listening: &[&str], is_done: bool)
                 .map_or_else(|| "nothing".to_owned(), |newest| newest.to_string()),
         ),
     ])?;
+    if let Some(damage) = &found.damage {
+        out.line(shown(&format!("{:<18} {damage}", "damaged")))?;
+    }
+    if !found.is_awaited && found.is_given_up {
+        return out.line("done already: the cluster was given up, and the next instance continues from this state with a higher revision");
+    }
     if !found.is_awaited {
         return out.line("nothing to do: the next instance continues by itself. If this location is an older copy, add --older-copy");
     }

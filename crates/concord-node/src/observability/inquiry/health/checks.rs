@@ -27,7 +27,6 @@ pub(super) struct Cluster {
     pub(super) other_clusters: Vec<(NodeId, Vec<OtherCluster>)>,
     /// The cluster of the node that asks, with its date, members and revision.
     pub(super) description: String,
-    pub(super) revision: concord_core::ids::Revision,
     /// The other clusters that this node has found itself.
     pub(super) found_clusters: Vec<concord_raft::OtherCluster>,
     /// Whether the node that asks serves no client because of another cluster.

@@ -44,7 +44,6 @@ fn healthy() -> Cluster {
         recoveries: (1..=4).map(|id| (member(id).0, Recovery::default())).collect(),
         other_clusters: (1..=4).map(|id| (NodeId::new(id), Vec::new())).collect(),
         description: String::new(),
-        revision: concord_core::ids::Revision::EMPTY,
         found_clusters: Vec::new(),
         is_held: false,
         quorum_lost: false,

@@ -1,6 +1,5 @@
 //! The checks of where the nodes run: whether a second cluster has the same name, and whether one place has most votes.
 
-use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use concord_core::wire_structs;
@@ -9,6 +8,9 @@ use concord_raft::MemberStatus;
 use super::HealthLevel::{Degraded, Unavailable, Warning};
 use super::checks::{Check, Cluster};
 use crate::lifecycle::local::LocalNode;
+
+const CHOOSE: &str = "compare their data, and keep one with `concord cluster choose`. The one that serves need not be the \
+                      right one: see \"Two clusters\" in docs/operations/outage.md";
 
 /// Another cluster that a member has found. Release 0.4 does not know the question for these.
 #[derive(Clone, Debug)]
@@ -46,6 +48,19 @@ impl Cluster {
             false if self.lacks_quorum() => (Degraded, "has no quorum"),
             false => (Degraded, "serves"),
         };
+        let advice = match self.epoch {
+            Some(_) => {
+                "keep the data directories of both, and see \"Two histories\" in docs/operations/without-disks.md"
+            }
+            None => CHOOSE,
+        };
+        if self.is_held && others.is_empty() {
+            let message = format!(
+                "cluster {} has stopped for another one, which does not answer",
+                self.description
+            );
+            check.add(level, message, advice);
+        }
         for (id, other) in others {
             let state = if other.serves {
                 "serves"
@@ -61,17 +76,6 @@ impl Cluster {
                 self.description,
                 self.own,
                 found.map_or_else(|| format!("{id} at {}", other.address), ToString::to_string)
-            );
-            let higher = match found.map(|found| found.revision.cmp(&self.revision)) {
-                Some(Ordering::Less) => format!("the cluster of node {} has the higher revision; ", self.own),
-                Some(Ordering::Greater) => {
-                    format!("the cluster at {} has the higher revision; ", other.address)
-                }
-                Some(Ordering::Equal) | None => String::new(),
-            };
-            let advice = &format!(
-                "{higher}keep the data directories of both until you have chosen one: see \"Two clusters\" in \
-                 docs/operations/outage.md"
             );
             check.add(level, message, advice);
         }

@@ -23,9 +23,7 @@ use crate::phase::lease;
 
 /// The leader renews the record this often in the time of a takeover. The other members ask it twice as often.
 const RENEWALS: u32 = 5;
-/// The time between two renewals of a claim, in longest election timeouts.
-const CLAIM_RENEWAL: u32 = 3;
-/// For how long a member reads the record often after a new node has asked it, counted in the same way.
+/// For how long a member reads the record often after a new node has asked it, in longest election timeouts.
 const ASKED: u32 = 3;
 
 /// Runs until the node stops. Calls `on_change` when the life cycle must decide again.
@@ -82,7 +80,7 @@ struct Keeper<'a, M: Machine> {
     /// The name of its probe. A repetition uses the same, so that files which cannot be removed do not pile up.
     probe: u128,
     read_at: Option<Instant>,
-    /// When this node has last tried to renew its lease or its claim.
+    /// When this node has last tried to renew its lease.
     renewed_at: Option<Instant>,
 }
 
@@ -148,7 +146,7 @@ impl<M: Machine> Keeper<'_, M> {
         } else if leads && !has_failed {
             self.update(true, false).await;
         }
-        self.renew_claim().await;
+        node.renew_claim().await;
     }
 
     /// Returns whether the location honours the conditions of writes.
@@ -236,23 +234,6 @@ impl<M: Machine> Keeper<'_, M> {
             // Another node has written the record. The renewal is still due after the next read.
             Ok(false) => self.renewed_at = None,
             Ok(true) | Err(_) => {}
-        }
-    }
-
-    /// Keeps other instances from taking the claim of this node while it loads the archive.
-    async fn renew_claim(&mut self) {
-        let (node, claim) = (self.node, self.node.epochs.known.lock().claim);
-        let own = node
-            .epochs
-            .record()
-            .filter(|record| claim.is_some() && record.claim == claim);
-        let Some(own) = own.filter(|_| node.epochs.is_loading()) else {
-            return;
-        };
-        let since = *self.renewed_at.get_or_insert_with(Instant::now);
-        if since.elapsed() >= node.timing.election_max * CLAIM_RENEWAL {
-            self.renewed_at = Some(Instant::now());
-            drop(node.write_record(own).await);
         }
     }
 }

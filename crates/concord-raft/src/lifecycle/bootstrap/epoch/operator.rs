@@ -1,14 +1,19 @@
 //! Lets an operator declare that the cluster of an open record is lost, so that the next instance continues from the archive.
 
 use concord_core::error::{Error, ErrorKind};
+use concord_core::machine::Machine;
 
 use super::RecordStore;
-use super::record::{ClusterRecord, State};
-use super::steps::{check_end, find_archive};
-use crate::backups::archive::Mark;
+use super::record::{ClusterRecord, Damage, State};
+use super::restorable::Restorable;
+use super::steps::{check_end, damage_of_newest_base, list_archive};
+use crate::backups::archive::{Archive, Catalog, Mark};
 use crate::backups::backup::BackupRepository;
 use crate::ports::Entropy;
 use crate::storage::identity::random_id;
+
+/// How often a confirmation is written while an instance renews its claim.
+const ATTEMPTS: usize = 5;
 
 /// What the instances of a cluster would continue with, after all of them have ended without closing the cluster record.
 #[derive(Clone, Debug)]
@@ -25,6 +30,11 @@ pub struct Continuation {
     /// Whether instances wait for [`Continuation::confirm`]: the record is open, or the archive does not end where a closed
     /// one says. Otherwise they continue by themselves.
     pub is_awaited: bool,
+    /// Whether an operator or a takeover has given the cluster up already.
+    pub is_given_up: bool,
+    /// The damage that [`Continuation::replayed`] has found. [`Continuation::newest`] is then the state before it.
+    pub damage: Option<String>,
+    archive: Option<(Archive, Catalog)>,
     store: RecordStore,
     record: ClusterRecord,
 }
@@ -41,18 +51,52 @@ impl Continuation {
         let record = store
             .read()?
             .ok_or_else(|| Error::new(ErrorKind::NotFound, missing()))?;
-        let found = find_archive(&store, &record);
+        let found = list_archive(&store, &record).and_then(|found| match &found {
+            // The replay reports damage.
+            Some((archive, catalog)) => damage_of_newest_base(archive, catalog).map(|_| found),
+            None => Ok(None),
+        });
         let found = found.map_err(|error| Error::new(ErrorKind::BackupFailed, error.to_string()))?;
-        let newest = found.and_then(|(_, catalog)| catalog.newest());
+        let newest = found.as_ref().and_then(|(_, catalog)| catalog.newest());
         Ok(Self {
             epoch: record.epoch,
             cluster_id: record.cluster_id,
             members: record.members.clone(),
             newest,
             is_awaited: record.is_open() || check_end(&store, &record, newest).is_err(),
+            is_given_up: record.state == State::Abandoned,
+            damage: None,
+            archive: found,
             store,
             record,
         })
+    }
+
+    /// Replays the archive in memory, as an instance will. If that finds damage, [`Continuation::confirm`] lets the instances
+    /// continue before it. Blocks.
+    ///
+    /// # Errors
+    ///
+    /// `corrupt` if no state can be restored; `backup_failed` or `unsupported` if the archive cannot be read.
+    pub fn replayed<M: Machine>(mut self) -> Result<Self, Error> {
+        let Some((archive, catalog)) = self.archive.take() else {
+            return Ok(self);
+        };
+        let Restorable { replay, damage } = Restorable::<M>::within(&archive, &catalog, Some(0))?;
+        let (intact, _) = replay.reached();
+        let Some(damage) = damage else {
+            return Ok(self);
+        };
+        let accepted = Damage {
+            cluster_id: archive.cluster_id(),
+            end: catalog.newest().map_or(0, |end| end.index.get()),
+            intact: intact.index.get(),
+        };
+        self.is_awaited |= !self.is_given_up || self.record.damage != Some(accepted);
+        self.record.damage = Some(accepted);
+        self.newest = Some(intact);
+        self.damage = Some(damage.to_string());
+        Ok(self)
     }
 
     /// Declares that the location is an older copy. [`Continuation::confirm`] then also gives up the cluster of a closed
@@ -69,18 +113,44 @@ impl Continuation {
     ///
     /// `condition_failed` if a node has written the record meanwhile; `backup_failed`.
     pub fn confirm(&self, entropy: &dyn Entropy) -> Result<(), Error> {
-        let abandoned = ClusterRecord {
-            number: self.record.number + 1,
-            write_id: random_id(entropy),
-            state: State::Abandoned,
-            claim: None,
-            end: None,
-            ..self.record.clone()
-        };
-        if self.is_awaited && !self.store.write(&abandoned)? {
-            let message = "a node has just written the cluster record, so the cluster may still run: nothing was changed";
-            return Err(Error::new(ErrorKind::ConditionFailed, message));
+        if !self.is_awaited {
+            return Ok(());
         }
-        Ok(())
+        let mut before = self.record.clone();
+        for _ in 0..ATTEMPTS {
+            let abandoned = ClusterRecord {
+                number: before.number + 1,
+                write_id: random_id(entropy),
+                state: State::Abandoned,
+                claim: None,
+                end: None,
+                damage: self.record.damage,
+                ..before
+            };
+            if self.store.write(&abandoned)? {
+                return Ok(());
+            }
+            match self.store.read()? {
+                Some(found) if self.has_only_been_claimed(&found) => before = found,
+                Some(_) | None => break,
+            }
+        }
+        let message =
+            "a node has just written the cluster record, so the cluster may still run: nothing was changed";
+        Err(Error::new(ErrorKind::ConditionFailed, message))
+    }
+
+    /// Returns whether a later version only shows the claims of instances that fail at the damage of the archive.
+    fn has_only_been_claimed(&self, later: &ClusterRecord) -> bool {
+        let log = |record: &ClusterRecord| {
+            (
+                record.cluster_id,
+                record.log_epoch,
+                record.log_claim,
+                record.revision,
+                record.end,
+            )
+        };
+        self.damage.is_some() && later.claim.is_some() && log(later) == log(&self.record)
     }
 }

@@ -66,6 +66,20 @@ pub(crate) struct ClusterRecord {
     /// The `cluster.name` of the deployment.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
+    /// Release 0.6.0 treats this field in the same way.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) damage: Option<Damage>,
+}
+
+/// Damage in an archive, whose loss an operator has accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Damage {
+    /// The cluster of the archive.
+    pub(crate) cluster_id: u128,
+    /// Its last entry. The word of the operator does not apply to an archive that has grown since.
+    pub(crate) end: u64,
+    /// The last entry that can be restored.
+    pub(crate) intact: u64,
 }
 
 /// The last entry of a cluster that has stopped in order.
@@ -203,6 +217,7 @@ mod tests {
             }),
             log_claim: None,
             name: None,
+            damage: None,
         }
     }
 
@@ -218,6 +233,11 @@ mod tests {
         let mut record = ClusterRecord {
             log_claim: Some(3),
             name: Some("billing".to_owned()),
+            damage: Some(Damage {
+                cluster_id: 5,
+                end: 6,
+                intact: 7,
+            }),
             ..sample()
         };
         record.end.as_mut().unwrap().term = Some(4);
@@ -228,6 +248,8 @@ mod tests {
             &b"\xa9log_claim\xc4\x10"[..],
             b"\xa4name\xa7billing",
             b"\xa4term\x04",
+            b"\xa3end\x06\xa6intact\x07",
+            b"\xa6damage",
         ] {
             let at = bytes.windows(name.len()).position(|found| found == name).unwrap();
             bytes[at + 1] = b'x';

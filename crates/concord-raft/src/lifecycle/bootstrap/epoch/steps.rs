@@ -7,7 +7,8 @@ use concord_core::machine::Machine;
 
 use super::RecordStore;
 use super::record::{ClusterRecord, State, Takeover, log_epoch};
-use crate::backups::archive::{Archive, Catalog, Mark, Point, Replay};
+use super::restorable::Restorable;
+use crate::backups::archive::{Archive, Catalog, Mark, Point};
 use crate::cluster_id::{self, Origin};
 use crate::consensus::interface::Consensus as _;
 use crate::lifecycle::bootstrap::{Formation, Setback, markers};
@@ -24,8 +25,45 @@ const LOAD_PAUSE: u32 = 5;
 /// The log of this node, if the record describes it: its last entry, and the position of the applied state.
 type OwnLog = Option<(LogPosition, Mark)>;
 
-/// Returns the archive with the newest state of the cluster of a record. `None`: no state was ever archived. Blocks.
+/// Does the same as [`list_archive`], and checks that this node can open the newest base.
 pub(super) fn find_archive(
+    store: &RecordStore,
+    record: &ClusterRecord,
+) -> Result<Option<(Archive, Catalog)>, Error> {
+    let found = list_archive(store, record)?;
+    let Some((archive, catalog)) = &found else {
+        return Ok(None);
+    };
+    let is_accepted = record.damage.is_some_and(|damage| damage.is_in(archive, catalog));
+    match damage_of_newest_base(archive, catalog)? {
+        Some(damage) if !is_accepted => Err(with_way_out(store, damage)),
+        Some(_) | None => Ok(found),
+    }
+}
+
+/// Opens the newest base, and returns its damage. A wrong key shows here as an error. Blocks.
+pub(super) fn damage_of_newest_base(archive: &Archive, catalog: &Catalog) -> Result<Option<Error>, Error> {
+    let opened = archive.open_base(&catalog.start_for(Point::End)?.1);
+    match opened.err().map(Error::from) {
+        Some(error) if error.kind() != ErrorKind::Corrupt => Err(error),
+        damage => Ok(damage),
+    }
+}
+
+/// Names the command that continues before the damage of an archive.
+fn with_way_out(store: &RecordStore, error: Error) -> Error {
+    if error.kind() != ErrorKind::Corrupt {
+        return error;
+    }
+    let message = format!(
+        "{error}. Bring the intact file back. If it is lost, run `concord backup continue {}`",
+        store.name()
+    );
+    Error::new(ErrorKind::Corrupt, message)
+}
+
+/// Returns the archive with the newest state of the cluster of a record. `None`: no state was ever archived. Blocks.
+pub(super) fn list_archive(
     store: &RecordStore,
     record: &ClusterRecord,
 ) -> Result<Option<(Archive, Catalog)>, Error> {
@@ -46,8 +84,6 @@ pub(super) fn find_archive(
             }
         };
         if let Some(catalog) = found {
-            // A wrong key shows here.
-            archive.open_base(&catalog.start_for(Point::End)?.1)?;
             return Ok(Some((archive, catalog)));
         }
     }
@@ -116,8 +152,11 @@ fn load<M: Machine>(
     if own.is_some_and(is_ahead) || (own.is_some() && mutant!("takeover-ignores-a-newer-archive")) {
         return own_log.ok_or_else(String::new);
     }
-    let replay =
-        Replay::<M>::to(&archive, &catalog, Point::End, u64::MAX).map_err(|error| error.to_string())?;
+    let accepted = record.damage.filter(|damage| damage.is_in(&archive, &catalog));
+    let restorable = Restorable::<M>::within(&archive, &catalog, accepted.map(|damage| damage.intact));
+    let replay = restorable
+        .map_err(|error| with_way_out(store, error).to_string())?
+        .replay;
     let (reached, term) = replay.reached();
     check_end(store, record, Some(reached))?;
     if record.state == State::Closed && record.end.is_some() && record.revision != reached.revision.get() {
@@ -130,7 +169,7 @@ fn load<M: Machine>(
         ));
     }
     // Entries of an earlier term may never have been committed.
-    let has_all = own.is_some_and(|(last, _)| last.index >= newest && last.term >= term.get());
+    let has_all = own.is_some_and(|(last, _)| last.index >= reached.index.get() && last.term >= term.get());
     Ok(own_log
         .filter(|_| has_all)
         .unwrap_or_else(|| (Source::Archive(replay.into_machine(), reached.index), reached)))
@@ -235,9 +274,10 @@ impl<M: Machine> Formation<M> {
 
     /// Adds the facts of a takeover to the claim of this node. Returns whether it still has that claim.
     async fn record_takeover(&self, claim: Option<u128>, takeover: Takeover) -> Result<bool, String> {
-        // The keeper may just have renewed the claim.
+        let _writing = self.epochs.claim_writes.lock().await;
+        // A renewal without an answer may have taken effect.
         for _ in 0..3 {
-            let Some(record) = self.epochs.record().filter(|record| record.claim == claim) else {
+            let Some(record) = self.claimed_record(claim) else {
                 break;
             };
             let takeover = Some(takeover);
@@ -251,6 +291,9 @@ impl<M: Machine> Formation<M> {
 
     /// Names the directory of this node in the record, and lets it serve.
     async fn open(&self, before: ClusterRecord) -> Result<(), String> {
+        let _writing = self.epochs.claim_writes.lock().await;
+        // The keeper may have renewed the claim since the survey.
+        let before = self.claimed_record(before.claim).unwrap_or(before);
         let (engine, is_claimed) = (&self.engine, before.claim.is_some());
         let (cluster_id, latest) = (
             self.identity().cluster_id.unwrap_or_default(),

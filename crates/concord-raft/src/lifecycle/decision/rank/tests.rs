@@ -30,16 +30,20 @@ fn histories(has_old_node: bool) -> Vec<History> {
     let mut all = Vec::new();
     for id in ids() {
         for (members, is_sole_voter) in [(1, true), (2, true), (3, false)] {
-            for revision in [1, 5, 9] {
+            // The last of them has inherited its writes. Expiry has raised the revision of the second.
+            for (written, revision, has_own_writes) in
+                [(1, 1, false), (5, 12, true), (9, 9, true), (20, 20, false)]
+            {
                 all.extend((0..4).map(|bits| History {
                     id,
-                    has_writes: revision > 1,
+                    has_writes: written > 1,
+                    has_own_writes,
                     has_quorum: bits & 1 != 0,
                     revision,
+                    written,
                     members,
                     is_sole_voter,
                     seeks_other: bits & 2 != 0,
-                    has_served: id & 1 != 0,
                     has_old_node,
                 }));
             }
@@ -52,17 +56,15 @@ fn each_pair(ours: &[History], theirs: &[History], check: impl Fn(&History, &His
     for own in ours {
         for other in theirs.iter().filter(|other| other.id != own.id) {
             let has_same_family = own.lineage().is_related_to(other.lineage());
-            for has_same_seed in [false, true] {
+            for (has_same_seed, has_same_settings) in [(false, false), (false, true), (true, true)] {
+                let relation = Relation {
+                    has_same_seed,
+                    has_same_settings,
+                    has_same_family,
+                };
                 // A name in the seeds leads to all nodes.
                 if !has_same_seed || (own.seeks_other && other.seeks_other) {
-                    check(
-                        own,
-                        other,
-                        Relation {
-                            has_same_seed,
-                            has_same_family,
-                        },
-                    );
+                    check(own, other, relation);
                 }
             }
         }
@@ -79,10 +81,13 @@ fn at_most_one_history_yields_and_never_to_one_that_cannot_replace_it() {
         if stops && own.has_writes && !other.replaces(own, relation) {
             assert!(other.has_writes && other.has_quorum, "less data wins: {}", case());
         }
-        let are_used = own.has_writes && other.has_writes;
+        if stops && own.has_own_writes && !other.replaces(own, relation) {
+            assert!(other.has_own_writes, "inherited data wins: {}", case());
+        }
+        let are_used = own.has_own_writes && other.has_own_writes;
         if own.has_quorum
             && other.has_quorum
-            && (relation.has_same_seed || (are_used && own.may_stop_for(other, relation)))
+            && (relation.has_same_settings || (are_used && own.may_stop_for(other, relation)))
         {
             assert!(stops || other_stops, "both serve: {}", case());
         }
@@ -90,12 +95,12 @@ fn at_most_one_history_yields_and_never_to_one_that_cannot_replace_it() {
 }
 
 #[test]
-fn of_two_plain_clusters_under_one_name_the_higher_revision_serves() {
+fn of_two_plain_clusters_of_one_deployment_the_higher_revision_of_a_write_serves() {
     let mut all = histories(false);
-    all.retain(|one| one.has_quorum && one.lineage().origin == Origin::Formed);
+    all.retain(|one| one.has_quorum && one.has_own_writes && one.lineage().origin == Origin::Formed);
     each_pair(&all, &all, |own, other, relation| {
-        if relation.has_same_seed && own.revision != other.revision {
-            assert_eq!(yields(own, other, relation), own.revision < other.revision);
+        if relation.has_same_settings && own.written != other.written {
+            assert_eq!(yields(own, other, relation), own.written < other.written);
         }
     });
 }
@@ -103,50 +108,55 @@ fn of_two_plain_clusters_under_one_name_the_higher_revision_serves() {
 #[test]
 fn the_earlier_of_two_recoveries_serves_whatever_their_revisions_are() {
     let mut all = histories(false);
-    all.retain(|one| one.has_quorum && one.has_writes && one.lineage().origin == Origin::RecoveredOnline);
+    all.retain(|one| one.has_quorum && one.has_own_writes && one.lineage().origin == Origin::RecoveredOnline);
     let earlier = ids()[5];
     each_pair(&all, &all, |own, other, relation| {
         assert_eq!(yields(own, other, relation), other.id == earlier);
     });
 }
 
-/// The decision of release 0.5.0 for two clusters with leaders, in the form that it has there.
+/// The decision of release 0.6.0, in the form that it has there.
 fn released(own: &History, other: &History, relation: Relation) -> bool {
-    let (ours, theirs) = (own.lineage(), other.lineage());
-    let is_unchecked = |one: &History| one.lineage().origin == Origin::RecoveredOffline && one.members == 1;
-    let is_unused = |one: &History| one.members == 1 && !one.has_writes;
-    let by_recovery = match relation.has_same_family {
-        false => None,
-        true if cluster_id::replaces(other.id, own.id) => Some(!is_unchecked(other)),
-        true if cluster_id::replaces(own.id, other.id) => (!is_unchecked(own)).then_some(false),
-        true => ([ours.origin, theirs.origin] == [Origin::RecoveredOnline; 2]).then_some(own.id < other.id),
+    let may_stop_for = |own: &History, other: &History| {
+        let origins = [own.lineage().origin, other.lineage().origin];
+        relation.has_same_seed
+            || (relation.has_same_family && origins.contains(&Origin::RecoveredOnline))
+            || (own.is_sole_voter && own.seeks_other && (own.members == 1 || other.members != 1))
     };
-    let has_no_age = !relation.has_same_seed
-        || relation.has_same_family
-        || ours.formed_at.max(theirs.formed_at) == 0
-        || (own.members == 1 && other.members == 1)
-        || is_unused(own)
-        || is_unused(other);
-    let by_age = (!has_no_age).then_some((ours.formed_at, own.id) > (theirs.formed_at, other.id));
-    let rank = |one: &History| (one.has_writes, one.has_served, one.id);
-    let as_sole_voter = other.members != 1
-        || (own.members == 1 && (other.has_writes || !other.seeks_other || rank(own) < rank(other)));
-    by_recovery
-        .or(by_age)
-        .unwrap_or(own.is_sole_voter && as_sole_voter)
+    let rank = |own: &History, other: &History| {
+        (
+            !may_stop_for(own, other),
+            !own.may_be_copy_of(other),
+            own.is_sibling_of(other, relation).then_some(own.id),
+            own.has_writes.then_some(own.revision),
+            Reverse((own.lineage().formed_at, own.id)),
+        )
+    };
+    if other.replaces(own, relation) {
+        true
+    } else if own.replaces(other, relation) || !may_stop_for(own, other) {
+        false
+    } else if own.has_writes != other.has_writes {
+        other.has_writes
+    } else if !(own.has_quorum && other.has_quorum) {
+        other.has_quorum && !own.has_writes
+    } else {
+        rank(own, other) < rank(other, own)
+    }
 }
 
 #[test]
-fn beside_release_0_5_exactly_one_of_two_clusters_under_one_name_serves() {
-    let (mut old, mut new) = (histories(true), histories(false));
-    old.retain(|one| one.has_quorum);
-    new.retain(|one| one.has_quorum);
-    each_pair(&new, &old, |own, other, relation| {
-        if relation.has_same_seed {
-            let other_stops = released(other, own, relation);
-            assert_ne!(yields(own, other, relation), other_stops, "{own:x?} {other:x?}");
-            // A new node in the cluster of an old one decides as that does.
-            assert_eq!(yields(other, own, relation), other_stops, "{own:x?} {other:x?}");
+fn beside_release_0_6_exactly_one_of_two_clusters_of_one_deployment_serves() {
+    each_pair(&histories(false), &histories(true), |own, other, relation| {
+        let (stops, other_stops) = (yields(own, other, relation), released(other, own, relation));
+        let case = || format!("{own:x?} {other:x?} {relation:?}");
+        assert!(!(stops && other_stops), "both yield: {}", case());
+        // That release does not know the proof by settings, so nothing stops its empty cluster.
+        let can_stop = relation.has_same_seed || (relation.has_same_settings && other.has_writes);
+        if own.has_quorum && other.has_quorum && can_stop {
+            assert!(stops || other_stops, "both serve: {}", case());
         }
+        // A new node in the cluster of an old one decides as that does.
+        assert_eq!(yields(other, own, relation), other_stops, "{}", case());
     });
 }

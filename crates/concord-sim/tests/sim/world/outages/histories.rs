@@ -28,7 +28,7 @@ impl Site<'_> {
                 .unready
                 .as_ref()
                 .is_some_and(|why| why.contains("a recovery has replaced"));
-            status.yields_to_other_cluster && !is_replaced && has_writes(status)
+            status.yields_to_other_cluster && !is_replaced && !self.has_lasting_hold && has_writes(status)
         };
         for stopped in statuses.iter().filter(has_yielded) {
             let mut others = statuses
@@ -61,7 +61,7 @@ impl Site<'_> {
     }
 
     /// Replaces all instances by a new cluster under the same name. Their disks stay.
-    fn reinstall(&mut self, writes: bool) -> Result<Option<u128>, String> {
+    pub(super) fn reinstall(&mut self, writes: bool) -> Result<Option<u128>, String> {
         (0..3).for_each(|number| self.kill(number));
         self.start_all(3..6, writes);
         self.settle("a second cluster")?;
@@ -95,6 +95,33 @@ impl Site<'_> {
             self.check_serves(&[0, 1, 2], pause)?;
         }
         self.check_kept(first, "after an empty cluster")
+    }
+
+    /// A survivor fails right after its recovery. It returns when another node was recovered, and is in use.
+    pub(super) fn abandon_a_recovery(&mut self) -> Result<(), String> {
+        (0..3).for_each(|number| self.kill(number));
+        let mut recoveries = 0;
+        for (survivor, writes) in [(2, false), (0, true)] {
+            self.start_all([survivor], writes);
+            self.world.run_for(3 * SECOND)?;
+            recoveries += self.recover(&[survivor])?;
+            if !writes {
+                self.kill(survivor);
+            }
+        }
+        if recoveries != 2 {
+            return Err("liveness: a recovery was refused".to_owned());
+        }
+        self.start_all(3..5, true);
+        self.settle("after the second recovery")?;
+        let used = self.cluster_of(0);
+        self.start_all([2], false);
+        self.check_serves(&[0, 3, 4], 5 * SECOND)?;
+        if self.is_ready(2) {
+            return Err("I28: the abandoned recovery serves".to_owned());
+        }
+        self.kill(2);
+        self.check_kept(used, "beside an abandoned recovery")
     }
 
     /// After a recovery, a lost voter returns behind a partition, and is recovered too.

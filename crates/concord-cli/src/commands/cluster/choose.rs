@@ -1,0 +1,187 @@
+//! `concord cluster choose`: compares two clusters of one deployment, and keeps one. `concord health` shows the same table.
+
+use std::io::{self, IsTerminal as _, Write as _};
+
+use concord_core::options::CHANGE_TIMEOUT;
+use concord_remote::http::{ClientError, Request};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::error::CliError;
+use crate::escape::shown;
+use crate::output::{Out, moment};
+use crate::session::Session;
+
+#[derive(Deserialize, Serialize)]
+struct Choice {
+    done: bool,
+    continued_as: Option<String>,
+    clusters: Vec<Cluster>,
+    warnings: Vec<String>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct Cluster {
+    cluster_id: String,
+    address: String,
+    serves: bool,
+    members: u64,
+    answering: u64,
+    keys: Option<u64>,
+    bytes: Option<u64>,
+    revision: Option<u64>,
+    has_own_writes: bool,
+    last_write_ms: Option<u64>,
+    plan: String,
+}
+
+pub(crate) async fn run(
+    session: &mut Session,
+    keep: Option<String>,
+    plan: Option<String>,
+) -> Result<(), CliError> {
+    let mut choice = send(session, keep.as_deref(), plan.as_deref()).await?;
+    let is_open = !choice.done && choice.clusters.len() > 1;
+    if session.out.is_json() {
+        session.out.body(&choice)?;
+    } else {
+        print_clusters(&mut session.out, &choice.clusters)?;
+        for warning in &choice.warnings {
+            session.out.line(shown(&format!("warning: {warning}")))?;
+        }
+        if is_open && io::stdin().is_terminal() && io::stderr().is_terminal() {
+            session.out.flush()?;
+            let chosen = ask(&choice.clusters)?;
+            choice = send(session, Some(&chosen.cluster_id), Some(&chosen.plan)).await?;
+        }
+        print_outcome(&mut session.out, &choice)?;
+    }
+    session.out.flush()?;
+    match is_open && !choice.done {
+        true => Err(CliError::Usage(
+            "nothing was changed; to choose, add --keep CLUSTER --plan PLAN --yes".to_owned(),
+        )),
+        false => Ok(()),
+    }
+}
+
+async fn send(session: &Session, keep: Option<&str>, plan: Option<&str>) -> Result<Choice, CliError> {
+    let request = Request::post("/api/v1/cluster/choose").json(&json!({ "keep": keep, "plan": plan }));
+    let request = if keep.is_some() {
+        request
+    } else {
+        request.harmless()
+    };
+    // The node waits for silent members, and then for the chosen cluster.
+    let client = session
+        .client
+        .with_timeout(session.client.timeout() + CHANGE_TIMEOUT);
+    match client.send(&request.waiting(CHANGE_TIMEOUT)).await {
+        Err(ClientError::Refused { status: 404, .. }) => {
+            let message =
+                "this server cannot choose between clusters, which needs release 0.7: upgrade its nodes";
+            Err(CliError::request("unsupported", message))
+        }
+        answer => Ok(answer?.data()?),
+    }
+}
+
+/// Asks on the terminal which cluster to keep.
+fn ask(clusters: &[Cluster]) -> Result<&Cluster, CliError> {
+    let failed = |error| CliError::io("cannot ask which cluster to keep", error);
+    let mut terminal = io::stderr();
+    write!(
+        terminal,
+        "The writes of the other clusters are given up, and their nodes keep their files.\n\
+         Which cluster continues? Type its number: "
+    )
+    .and_then(|()| terminal.flush())
+    .map_err(failed)?;
+    let mut line = String::new();
+    io::stdin().read_line(&mut line).map_err(failed)?;
+    let mut numbered = (1_u32..).zip(clusters);
+    let chosen = numbered.find(|(number, cluster)| {
+        [&number.to_string(), &cluster.cluster_id]
+            .iter()
+            .any(|name| *name == line.trim())
+    });
+    let (_, chosen) =
+        chosen.ok_or_else(|| CliError::Usage("no cluster was chosen: nothing was changed".to_owned()))?;
+    Ok(chosen)
+}
+
+/// Prints one column for each cluster.
+pub(super) fn print_clusters(out: &mut Out, clusters: &[Cluster]) -> Result<(), CliError> {
+    const FACTS: [&str; 8] = [
+        "cluster",
+        "state",
+        "keys",
+        "bytes",
+        "last client write",
+        "members",
+        "revision",
+        "node",
+    ];
+    let columns: Vec<[String; 8]> = clusters.iter().map(Cluster::facts).collect();
+    let numbers: Vec<String> = (1..=clusters.len()).map(|number| number.to_string()).collect();
+    let head: Vec<&str> = std::iter::once("number")
+        .chain(numbers.iter().map(String::as_str))
+        .collect();
+    let row = |(at, name): (usize, &str)| {
+        let cells = columns.iter().filter_map(|column| column.get(at).cloned());
+        std::iter::once(name.to_owned()).chain(cells).collect()
+    };
+    out.table(&head, FACTS.into_iter().enumerate().map(row))
+}
+
+impl Cluster {
+    fn facts(&self) -> [String; 8] {
+        let known =
+            |number: Option<u64>| number.map_or_else(|| "unknown".to_owned(), |number| number.to_string());
+        let state = match (self.answering, self.serves) {
+            (0, _) => "does not answer",
+            (_, true) => "serves",
+            (_, false) => "serves no client",
+        };
+        let last_write = match self.last_write_ms {
+            Some(_) => moment(self.last_write_ms),
+            None if self.has_own_writes => "unknown".to_owned(),
+            None => "none since it began".to_owned(),
+        };
+        let members = match self.answering {
+            0 => "unknown".to_owned(),
+            answering => format!("{answering} of {} answer", self.members),
+        };
+        [
+            self.cluster_id.clone(),
+            state.to_owned(),
+            known(self.keys),
+            known(self.bytes),
+            last_write,
+            members,
+            known(self.revision),
+            self.address.clone(),
+        ]
+    }
+}
+
+fn print_outcome(out: &mut Out, choice: &Choice) -> Result<(), CliError> {
+    if let Some(id) = &choice.continued_as {
+        return out.line(shown(&format!(
+            "done: the chosen cluster serves as {id}. The nodes of the others keep their files in `given-up-ID`, and join it"
+        )));
+    }
+    if choice.clusters.len() < 2 {
+        return out.line("this node has found no second cluster, so there is nothing to choose");
+    }
+    for (number, cluster) in (1..)
+        .zip(&choice.clusters)
+        .filter(|(_, cluster)| cluster.answering > 0)
+    {
+        out.line(shown(&format!(
+            "to keep {number}: concord cluster choose --keep {} --plan {} --yes",
+            cluster.cluster_id, cluster.plan
+        )))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,232 @@
+//! When a hold begins, lasts and ends (I28), and the rules that guard it (I32).
+
+use concord_core::ids::Revision;
+
+use super::super::comparison::{Comparison, Work};
+use super::super::tests::{inputs, member, seat, under_one_name};
+use super::super::{Decision, NextStart, Restart, decide};
+use super::*;
+use crate::consensus::message::inventory::{Beginning, Inventory};
+use crate::consensus::message::profile::{Details, Profile};
+use crate::lifecycle::assertions::check_decision;
+use crate::phase::next_start::Choice;
+
+fn with(mut node: Profile, change: impl FnOnce(&mut Details)) -> Profile {
+    change(node.details.as_mut().unwrap());
+    node
+}
+
+fn inventory(details: &mut Details) -> &mut Inventory {
+    details.inventory.as_mut().unwrap()
+}
+
+fn held(node: Profile, other: u128) -> Profile {
+    with(node, |details| {
+        details.is_held = true;
+        details.findings.as_mut().unwrap().yields_to = Some(other);
+    })
+}
+
+fn recorded(node: Profile, other: u128) -> Profile {
+    let revision = Revision::new(1);
+    with(node, |details| {
+        details.is_held = true;
+        inventory(details).hold = Some(RecordedHold { other, revision });
+    })
+}
+
+fn leaderless(node: Profile) -> Profile {
+    Profile {
+        has_leader: false,
+        ..node
+    }
+}
+
+fn begun(node: Profile, revision: u64, choice: Option<Choice>) -> Profile {
+    let beginning = Beginning {
+        cluster_id: node.description.cluster_id.unwrap(),
+        revision: Revision::new(revision),
+        choice,
+    };
+    with(node, |details| inventory(details).beginning = Some(beginning))
+}
+
+fn checked(mut inputs: Inputs) -> Decision {
+    inputs.is_held = inputs.own.is_held();
+    let decision = decide(&inputs);
+    assert_eq!(check_decision(&inputs, &decision), Ok(()), "{decision:?}");
+    decision
+}
+
+/// Returns `None` if the node serves, and otherwise whether it records its hold.
+fn lasts(own: &Profile, other: &Profile) -> Option<bool> {
+    match checked(under_one_name(own, other)) {
+        Decision::Serve => None,
+        Decision::Hold(hold) => Some(hold.recorded.is_some()),
+        decision => panic!("{decision:?}"),
+    }
+}
+
+#[test]
+fn a_hold_is_recorded_when_its_cluster_has_stopped_and_the_other_continues() {
+    let (own, other) = (member(1, 1, 5), member(2, 2, 9));
+    assert_eq!(lasts(&own, &other), Some(false), "it has served until now");
+    let stopped = held(own, 2);
+    assert_eq!(lasts(&stopped, &other), Some(true));
+    assert_eq!(
+        lasts(&stopped, &held(other.clone(), 1)),
+        Some(false),
+        "both have stopped"
+    );
+    assert_eq!(
+        lasts(&held(other.clone(), 1), &stopped),
+        None,
+        "the higher one continues"
+    );
+    let behind = Profile {
+        applied: 8,
+        ..stopped.clone()
+    };
+    assert_eq!(
+        lasts(&behind, &other),
+        Some(false),
+        "its log may have later writes"
+    );
+    let old = with(held(member(3, 1, 5), 2), |details| details.inventory = None);
+    let mut mixed = inputs(&stopped, &[other, old]);
+    mixed.resolves_seeds = true;
+    assert!(matches!(checked(mixed), Decision::Hold(hold) if hold.recorded.is_none()));
+}
+
+#[test]
+fn nothing_that_the_other_cluster_does_ends_a_recorded_hold() {
+    let own = recorded(member(1, 1, 9), 2);
+    let lower = member(2, 2, 5);
+    for other in [
+        lower.clone(),
+        leaderless(lower.clone()),
+        held(lower.clone(), 1),
+        member(2, 3, 5),
+    ] {
+        assert_eq!(lasts(&own, &other), Some(true), "{other:?}");
+    }
+    assert_eq!(lasts(&lower, &own), None, "the other never stops for it");
+    assert_eq!(
+        lasts(&member(3, 1, 9), &own),
+        Some(true),
+        "a member that was away copies it"
+    );
+    let alone = inputs(&own, &[]);
+    assert!(matches!(checked(alone.clone()), Decision::Hold(hold) if hold.reason.contains("cluster choose")));
+    assert!(check_decision(&alone, &Decision::Serve).is_err());
+}
+
+#[test]
+fn inherited_writes_and_expiry_stop_no_cluster_with_writes_of_its_own() {
+    let used = member(1, 1, 5);
+    let restored = with(begun(member(2, 2, 900), 900, None), |details| {
+        details.revision = 950
+    });
+    assert_eq!(
+        (lasts(&used, &restored), lasts(&restored, &used)),
+        (None, Some(false))
+    );
+    let written = begun(member(2, 2, 901), 900, None);
+    assert_eq!(
+        (lasts(&used, &written), lasts(&written, &used)),
+        (Some(false), None)
+    );
+    let expired = with(member(2, 2, 4), |details| details.revision = 44);
+    assert_eq!(
+        (lasts(&used, &expired), lasts(&expired, &used)),
+        (None, Some(false))
+    );
+}
+
+#[test]
+fn equal_seeds_or_an_equal_name_prove_one_deployment() {
+    let node = |id: u64, seeds: &[&str], name: Option<&str>| {
+        with(member(id, id.into(), id + 1), |details| {
+            details.seeds = seeds.iter().map(ToString::to_string).collect();
+            details.cluster_name = name.map(str::to_owned);
+        })
+    };
+    for (seeds, names, stops) in [
+        (&["b:1", "a:1"][..], [None, None], true),
+        (&["a:1"], [None, None], false),
+        (&["c:1"], [Some("billing"), Some("billing")], true),
+        (&["a:1", "b:1"], [Some("billing"), Some("staging")], false),
+    ] {
+        let both = inputs(&node(1, &["a:1", "b:1"], names[0]), &[node(2, seeds, names[1])]);
+        assert_eq!(checked(both) != Decision::Serve, stops, "{seeds:?} {names:?}");
+    }
+}
+
+#[test]
+fn an_empty_cluster_gives_up_its_directories_only_for_one_that_serves() {
+    let empty = Profile {
+        has_writes: false,
+        ..held(member(1, 1, 1), 2)
+    };
+    let other = member(2, 2, 9);
+    assert_eq!(lasts(&empty, &leaderless(other.clone())), Some(false));
+    assert_eq!(lasts(&empty, &recorded(other.clone(), 3)), Some(false));
+    let leaves = checked(under_one_name(&empty, &other));
+    assert!(matches!(leaves, Decision::Restart(_)));
+    assert!(check_decision(&under_one_name(&empty, &leaderless(other.clone())), &leaves).is_err());
+    assert!(check_decision(&under_one_name(&member(1, 1, 5), &other), &leaves).is_err());
+}
+
+fn chosen() -> Profile {
+    let choice = Choice {
+        kept: 1,
+        given_up: vec![2],
+        issued: Revision::new(9),
+    };
+    begun(member(1, 3, 900), 900, Some(choice))
+}
+
+#[test]
+fn a_given_up_cluster_joins_the_chosen_one_and_never_stops_it() {
+    let given_up = member(2, 2, 2_000);
+    assert_eq!(lasts(&chosen(), &given_up), None);
+    let decision = checked(under_one_name(&given_up, &chosen()));
+    assert!(matches!(
+        decision,
+        Decision::Restart(Restart {
+            next: NextStart::GiveUp(_),
+            ..
+        })
+    ));
+    assert!(check_decision(&under_one_name(&given_up, &member(1, 3, 3_000)), &decision).is_err());
+}
+
+#[test]
+fn a_choice_needs_a_known_cluster_its_majority_and_unchanged_facts() {
+    let work = |own: &Profile, other: &Profile, keep| {
+        let inputs = under_one_name(own, other);
+        Comparison::of(&inputs).work(&inputs, keep)
+    };
+    let refusal = |own: &Profile, other: &Profile, keep| work(own, other, keep).unwrap_err();
+    let (own, other) = (member(1, 1, 5), member(2, 2, 9));
+    assert_eq!(work(&own, &other, 2), Ok(Work::Recover(2)));
+    assert!(refusal(&own, &other, 7).contains("is unknown"));
+    assert!(refusal(&own, &own, 1).contains("nothing to choose"));
+    let minority = with(other.clone(), |details| {
+        details.voters = vec![[2, 3, 4].map(seat).to_vec()]
+    });
+    assert!(refusal(&own, &minority, 2).contains("most of its voters"));
+    assert_eq!(work(&own, &leaderless(minority), 2), Ok(Work::Recover(2)));
+    let old = with(other.clone(), |details| details.inventory = None);
+    assert!(refusal(&own, &old, 1).contains("upgrade"));
+    assert!(refusal(&recorded(own.clone(), 2), &own, 2).contains("Start one"));
+    for keep in [1, 3] {
+        assert_eq!(work(&other, &chosen(), keep), Ok(Work::Begun(1)));
+    }
+    assert!(refusal(&other, &chosen(), 2).contains("was given up"));
+
+    let plans = Comparison::of(&under_one_name(&own, &other)).summaries();
+    let later = Comparison::of(&under_one_name(&own, &member(2, 2, 10)));
+    assert!(later.check_plan(1, Some(&plans[0].plan)).is_err());
+    assert_eq!(later.check_plan(2, Some(&plans[1].plan)), Ok(()));
+}
