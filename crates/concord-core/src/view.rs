@@ -273,7 +273,8 @@ impl ReadView {
     pub fn advanced(&self, age: impl FnOnce() -> Millis) -> Option<Self> {
         /// Up to this age, in milliseconds, a clock counts as recent.
         const RECENT_MS: u64 = 200;
-        let most = self.state.first_deadline?.since(self.state.now).get() / 100;
+        let left = self.state.first_deadline?.since(self.state.now).get();
+        let most = (left / 100).max(crate::limits::sole_voter_rest_ms(left));
         let by = (most > RECENT_MS).then(|| age().get().min(most))?;
         (by > RECENT_MS).then(|| Self {
             state: Arc::clone(&self.state),
@@ -302,6 +303,15 @@ impl ReadView {
         }
         let mut state = State::clone(&self.state);
         state.compact_revision = oldest.min(state.revision);
+        Self::new(Arc::new(state))
+    }
+
+    /// Returns this view under an earlier revision, after which keys have only expired.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn numbered(&self, revision: Revision) -> Self {
+        let mut state = State::clone(&self.state);
+        state.revision = revision.min(state.revision).max(state.compact_revision);
         Self::new(Arc::new(state))
     }
 

@@ -114,8 +114,7 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(cluster::transfer))
         .routes(routes!(cluster::leave))
         .routes(routes!(voters::get_voters, voters::set_voters))
-        .routes(routes!(recovery::recover_cluster))
-        .routes(routes!(recovery::choose_cluster))
+        .merge(outages())
         .routes(routes!(cluster::snapshot))
         .routes(routes!(cluster::compact))
         .routes(routes!(settings::settings, settings::configure))
@@ -127,10 +126,23 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
     (router, document)
 }
 
+/// Returns the routes for a cluster without a quorum, and for two clusters.
+fn outages() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(recovery::recover_cluster))
+        .routes(routes!(recovery::choose_cluster))
+}
+
 /// Returns the routes for queues of jobs.
 fn jobs() -> OpenApiRouter<Shared> {
     OpenApiRouter::new()
         .routes(routes!(queues::queues))
+        .routes(routes!(queues::pause_queue))
+        .routes(routes!(queues::resume_queue))
+        .routes(routes!(queues::jobs::list_jobs, queues::jobs::add_job))
+        .routes(routes!(queues::jobs::show_job, queues::jobs::cancel_job))
+        .routes(routes!(queues::schedules::list_schedules))
+        .routes(routes!(queues::schedules::delete_schedule))
         .routes(routes!(queues::dead_jobs))
         .routes(routes!(queues::retry_job))
         .routes(routes!(queues::delete_job))
