@@ -114,7 +114,7 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(cluster::transfer))
         .routes(routes!(cluster::leave))
         .routes(routes!(voters::get_voters, voters::set_voters))
-        .routes(routes!(recovery::recover_cluster))
+        .merge(outages())
         .routes(routes!(cluster::snapshot))
         .routes(routes!(cluster::compact))
         .routes(routes!(settings::settings, settings::configure))
@@ -124,6 +124,13 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .split_for_parts();
     docs::complete(&mut document);
     (router, document)
+}
+
+/// Returns the routes for a cluster without a quorum, and for two clusters.
+fn outages() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(recovery::recover_cluster))
+        .routes(routes!(recovery::choose_cluster))
 }
 
 /// Returns the routes for queues of jobs.

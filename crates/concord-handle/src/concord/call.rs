@@ -41,7 +41,7 @@ use super::{
     Concord, HistoryEntries, LeaseInfo, Leased, LookupPage, Operation, Page, SubscriptionInfo, by_backend,
 };
 use crate::answer::{Answer, Entry, Remaining};
-use crate::cluster::{ClusterRecovery, Member};
+use crate::cluster::{ClusterChoice, ClusterRecovery, Member};
 use crate::error::Error;
 
 /// The number of a write: its compression, then the request as the log has it, without a trace context or a guard.
@@ -247,4 +247,7 @@ calls! { local:
         = later!(local.locate_job(plan, queue, id));
     91 Reads tenants_with_queues[plan](prefix: String) -> Vec<String>
         = later!(local.tenants_with_queues(plan, prefix));
+
+    140 Change choose_cluster(keep: Option<String>, shown: Option<String>) -> ClusterChoice
+        = later!(local.choose_cluster(keep, shown));
 }
