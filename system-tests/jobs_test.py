@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs workers of two releases on one queue, and checks that no job dies, is lost or completes twice:
 
-    system-tests/jobs_test.py OLD_WORKER NEW_WORKER PROGRAM
+system-tests/jobs_test.py OLD_WORKER NEW_WORKER PROGRAM
 """
 
 import json
@@ -48,7 +48,7 @@ try:
         start(name, program, HTTP, name, str(JOBS))
     wait("both have enqueued their jobs", has_schedules)
     for name, program in workers.items():
-        wait(f"the {name} worker completes jobs", lambda: counters("done-by:").get(name, 0) > 30)
+        wait(f"the {name} worker completes jobs", lambda name=name: counters("done-by:").get(name, 0) > 30)
         processes[name].kill()
         processes[name].wait()
         start(name, program, HTTP, name, "0")
@@ -57,7 +57,10 @@ try:
     for name in workers:
         assert queue("show", "mixed", f"{name}-later")["state"] == "waiting"
         assert queue("cancel", "mixed", f"{name}-later")["state"] == "waiting"
-        wait(f"the {name} schedule ticks", lambda: sum(job.startswith(f"{name}-tick@") for job in counters("receipt:")) > 5)
+        wait(
+            f"the {name} schedule ticks",
+            lambda name=name: sum(job.startswith(f"{name}-tick@") for job in counters("receipt:")) > 5,
+        )
     assert set(counters("receipt:").values()) == {1}
     assert queue("dead", "mixed")["jobs"] == []
     print("completed by", counters("done-by:"))
