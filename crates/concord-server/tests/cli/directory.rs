@@ -152,6 +152,14 @@ async fn commands_reach_a_running_program_and_open_the_directory_without_one() {
     assert_eq!(ok(dir, "get w"), "after\n");
     let examined = concord().arg("doctor").arg(dir).output().unwrap();
     assert!(examined.status.success() && !stdout(&examined).contains("not part of"));
+}
+
+#[tokio::test]
+async fn a_command_opens_no_port_and_passes_no_file_to_its_child() {
+    let root = tempfile::tempdir().unwrap();
+    let dir = &root.path().join("data");
+    let db = Concord::open(config(dir)).await.unwrap();
+    db.shutdown().await.unwrap();
     // The command is the owner here. Its child has neither its locks nor its sockets.
     let inherited = ok(dir, "lock l -- ls -l /proc/self/fd");
     assert!(inherited.contains("/fd"), "{inherited}");

@@ -220,7 +220,8 @@ mod tests {
     /// Each row has the access of a program, a guest and a command: own, read or neither.
     #[test]
     fn i30_each_fact_decides_what_each_process_may_do() {
-        let cases: [(fn(&mut Facts), &str); 14] = [
+        type Change = fn(&mut Facts);
+        let cases: [(Change, &str); 14] = [
             (|_| {}, "ooo"),
             (|it| it.memory_bytes = Some(384 * MIB), "ooo"),
             (|it| it.memory_bytes = Some(192 * MIB), "orr"),

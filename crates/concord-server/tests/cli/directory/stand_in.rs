@@ -1,5 +1,7 @@
 //! I30: commands leave a directory as its program would have left it.
 
+#![expect(clippy::indexing_slicing, reason = "tests fail by panicking")]
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -477,6 +479,7 @@ const JOB_DIR: &str = "CRON_JOB_DIR";
 const TTL: Duration = Duration::from_secs(2);
 
 /// The job of `docs/guide/processes.md`, with a short TTL. With `hangs`, it never ends under its lock.
+#[expect(clippy::print_stdout, reason = "the test reads this line")]
 async fn job(config: Config, hangs: bool) -> bool {
     let db = Concord::open(config).await.unwrap();
     let lock = db.lock("report").ttl(TTL).try_acquire().await.unwrap();
