@@ -22,7 +22,7 @@ async fn load(dir: &Path) {
 }
 
 async fn get_once(dir: &Path, intent: Intent) {
-    let opened = Concord::open_for(Config::at(dir), intent).await;
+    let opened = Concord::open_for(Config::at(dir).into(), intent).await;
     let db = opened.expect("the directory has a store").db;
     assert!(
         db.get(key_of(KEYS - 1))

@@ -34,7 +34,7 @@ impl TestNode {
         let (proposer, task) = Proposer::new(
             Arc::clone(&consensus),
             &ports,
-            &StartRules::default(),
+            &crate::config::StartRules::default(),
             stop.subscribe(),
         );
         let serving = proposer.clone();

@@ -171,7 +171,8 @@ fn check_stopped_member(program: &Program) {
         ),
     );
     fails(dir, "ready", "no program runs");
-    let health = stdout(&run(dir, "health"));
+    let output = run(dir, "health");
+    let health = stdout(&output);
     assert!(
         health.contains("has not checked the cluster") && !health.contains("recover"),
         "{health}"
