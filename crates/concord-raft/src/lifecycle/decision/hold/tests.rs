@@ -60,11 +60,12 @@ fn checked(mut inputs: Inputs) -> Decision {
 
 /// Returns `None` if the node serves, and otherwise whether it records its hold.
 fn lasts(own: &Profile, other: &Profile) -> Option<bool> {
-    match checked(under_one_name(own, other)) {
-        Decision::Serve => None,
-        Decision::Hold(hold) => Some(hold.recorded.is_some()),
-        decision => panic!("{decision:?}"),
+    let decision = checked(under_one_name(own, other));
+    if let Decision::Hold(hold) = decision {
+        return Some(hold.recorded.is_some());
     }
+    assert_eq!(decision, Decision::Serve);
+    None
 }
 
 #[test]
