@@ -64,7 +64,7 @@ impl Guard {
             return Ok(());
         }
         if row.type_name == self.type_name {
-            self.samples.check(index, row.value);
+            self.samples.check(index, row);
         }
         let checked = self.check_names(index, row).and_then(|()| self.check_forms(row));
         checked.map_err(|problem| {

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use concord_core::document::Document;
 use concord_core::index::{Extractor, PathStep};
-use concord_core::value::Value;
+use concord_value::row::Presence;
 
-use super::index_guard::warn;
+use super::index_guard::{Written, warn};
 use crate::shape::values_at;
 
 /// The number of written rows that are decoded for an index.
@@ -42,17 +42,18 @@ impl Samples {
     }
 
     /// Warns once for each field that the index cannot compare.
-    pub(super) fn check(&self, index: &str, row: &Value) {
+    pub(super) fn check(&self, index: &str, written: &Written<'_>) {
         if self.is_empty() || self.rows_seen.load(Relaxed) >= ROWS_MAX {
             return;
         }
         self.rows_seen.fetch_add(1, Relaxed);
-        let Some(row) = row.to_document() else {
+        let Some(row) = written.value.to_document() else {
             return;
         };
         for field in &self.fields {
             let problem = match values_at(&row, &field.path).as_slice() {
-                [] if field.is_required => Some(
+                // A field that is never written has its own warning.
+                [] if field.is_required && (written.presence)(&field.path) == Presence::Present => Some(
                     "is omitted from a written row, which the index then ignores: remove its `skip_serializing_if`",
                 ),
                 values => values.iter().find_map(|value| problem_of(value)),

@@ -58,18 +58,21 @@ impl LocalNode {
         plan: Option<String>,
     ) -> Result<ClusterChoice, Error> {
         let deadline = Instant::now() + limits::CHANGE_TIMEOUT;
-        let keep = keep.as_deref().map(parse_cluster_id).transpose()?;
-        if keep.is_none() && plan.is_some() {
-            return Err(Error::invalid_request("a plan needs the cluster to keep"));
-        }
         let change = if keep.is_some() { "choose" } else { "plan_choice" };
+        // A caller without the right is refused first, whatever it has sent.
+        let keep = keep.as_deref().map(parse_cluster_id).transpose();
+        let named = keep.as_ref().ok().copied().flatten();
         let mut facts = vec![("change", change.to_owned().into())];
-        facts.extend(keep.map(|keep| ("cluster", format!("{keep:032x}").into())));
+        facts.extend(named.map(|keep| ("cluster", format!("{keep:032x}").into())));
         let request = AdminRequest {
             action: AdminAction::ChangeMembers,
             facts,
         };
         let choose = async |node: Node<Store>| {
+            let keep = keep?;
+            if keep.is_none() && plan.is_some() {
+                return Err(Error::invalid_request("a plan needs the cluster to keep"));
+            }
             let found = engine::plan_choice(node.clone()).await?;
             self.check_has_token(found.requires_tokens())?;
             let mut shown = found.shown();

@@ -477,6 +477,10 @@ impl<M: Machine, C: Consensus<M>> Task<M, C> {
     }
 
     async fn propose_entries(&mut self) -> Result<(), Stopped> {
+        // The entry that opens the session would advance the replicated clock too.
+        if !self.has_ticks && !self.session.has_callers() {
+            return Ok(());
+        }
         let now = Instant::now();
         while self.entries.wants_entry(self.session.unsent()) {
             let stamp = self.time.stamp(self.moment());
