@@ -26,15 +26,14 @@ impl Fleet {
         status.get("epoch")?.as_u64()
     }
 
-    /// Cuts the newest file with this ending to 40 bytes.
-    fn cut_newest(&self, ending: &str) {
-        let newest = self.server.keys().into_iter().rfind(|key| key.ends_with(ending));
-        self.server
-            .state()
-            .objects
-            .get_mut(&newest.unwrap())
-            .unwrap()
-            .truncate(40);
+    /// Cuts each part that ends with this revision to 40 bytes. After a merge, there can be several.
+    fn cut_parts(&self, revision: u64) {
+        let keys = self.server.keys();
+        let has_revision =
+            |key: &&String| key.ends_with(".changes") && key.contains(&format!("-r{revision}-"));
+        for key in keys.iter().filter(has_revision) {
+            self.server.state().objects.get_mut(key).unwrap().truncate(40);
+        }
     }
 }
 
@@ -126,13 +125,17 @@ async fn an_instance_without_its_record_gives_an_administrator_a_backup() {
 async fn an_operator_continues_before_a_damaged_part() {
     let mut fleet = Fleet::new(&FAST).await;
     fleet.start_ready(&[1]).await;
-    let intact = fleet.put(1, "k").await;
+    let mut intact = fleet.put(1, "k").await;
+    // No later part is merged into one that is far larger. Keys are not compressed.
+    for number in 0..16 {
+        intact = fleet.put(1, &format!("{number:0900}")).await;
+    }
     fleet.stop(&[1]).await;
     fleet.set(&[("CONCORD_BACKUP_ARCHIVE_INTERVAL", "1m")]);
     fleet.start_ready(&[2]).await;
     let issued = fleet.put(2, "lost").await;
     fleet.stop(&[2]).await;
-    fleet.cut_newest(".changes");
+    fleet.cut_parts(issued);
     fleet.start(&[3, 4]);
     let names_command = async || {
         [3, 4]
