@@ -85,7 +85,8 @@ impl ReadView {
             Direction::Descending => {
                 let before = request.after.unwrap_or(Revision::new(u64::MAX));
                 let newest = before.get().checked_sub(1).map(Revision::new);
-                let newest = newest.and_then(|newest| self.versions_from(&request.key, newest));
+                let newest =
+                    newest.and_then(|newest| self.versions_from(&request.key, newest.min(self.revision())));
                 newest
                     .into_iter()
                     .flatten()

@@ -400,6 +400,7 @@ async fn a_reader_hides_an_expired_key_and_names_only_a_stored_revision() {
     assert_eq!(json(dir, "scan")["revision"], stored);
     assert_eq!(ok(dir, &format!("get brief --revision {stored}")), "v\n");
     assert!(!ok(dir, "changes").contains("expired"));
+    assert!(!ok(dir, "history brief").contains("expire"));
     assert_eq!(json(dir, "status")["revision"], stored);
     ok(dir, "put later v");
     assert!(ok(dir, "changes").contains("expired"));
