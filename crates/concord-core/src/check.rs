@@ -178,9 +178,9 @@ fn check_each<T>(
 
 /// See [`Request::admit_long_lists`].
 pub(crate) fn may_have_long_lists(txn: &Txn) -> bool {
-    let mut operations = txn.success.iter().chain(&txn.failure);
-    txn.compares.len().saturating_add(operations.clone().count()) <= FLAT_TXN_PARTS_MAX
-        && !operations.any(|operation| matches!(operation, Operation::Txn(_)))
+    let mut parts = 0;
+    check_shape(txn, 1, &mut parts, true).is_ok()
+        && parts <= FLAT_TXN_PARTS_MAX
         && check_keys(txn, false).is_ok()
 }
 

@@ -90,8 +90,8 @@ impl From<Command> for Request {
 }
 
 impl Request {
-    /// Lifts the limits on the lists of a transaction that has no nested one, ordinary keys, and at most
-    /// [`FLAT_TXN_PARTS_MAX`](crate::limits::FLAT_TXN_PARTS_MAX) parts. Other requests keep their limits.
+    /// Lifts the limits on the lists of a transaction that has ordinary keys, and at most
+    /// [`FLAT_TXN_PARTS_MAX`](crate::limits::FLAT_TXN_PARTS_MAX) parts with the nested ones. Other requests keep their limits.
     pub fn admit_long_lists(&mut self) {
         self.is_wide |= matches!(&self.command, Command::Txn(txn) if crate::check::may_have_long_lists(txn));
     }
