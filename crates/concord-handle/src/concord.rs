@@ -69,6 +69,7 @@ mod operation;
 #[cfg(feature = "embedded")]
 pub mod report;
 mod turns;
+pub(crate) mod write_id;
 
 use std::fmt;
 use std::time::Duration;

@@ -30,6 +30,8 @@ pub use concord_node::{
     threads::{Search, computing, searching},
 };
 
+#[doc(hidden)]
+pub use crate::concord::write_id::with_write_id;
 #[cfg(feature = "embedded")]
 pub use crate::concord::{Answered, answer_call, report};
 pub use crate::concord::{predicate, ttl_millis};

@@ -27,6 +27,7 @@ use super::condition::Only;
 use super::convert::{IntoValue, lifetime, ttl_millis};
 use super::lease::choose_lease;
 use super::operation::Operation;
+use super::write_id::identify;
 use super::{Concord, by_backend};
 use crate::answer::{Deleted, Incremented, Touched, Written};
 use crate::error::{Error, ErrorKind};
@@ -115,8 +116,13 @@ impl Concord {
     }
 
     /// Sends a write that is already complete, and has waited for reservations.
-    pub(crate) fn send(&self, request: Request, timeout: Duration) -> Operation<'_, Result<Reply, Error>> {
+    pub(crate) fn send(
+        &self,
+        mut request: Request,
+        timeout: Duration,
+    ) -> Operation<'_, Result<Reply, Error>> {
         let packing = CompressionMode::Configured;
+        identify(&mut request);
         by_backend! { self.answering(),
             local => Operation::waiting(local.service().perform(local.caller(), request, packing, timeout)),
             remote => Operation::waiting(remote.write(request, packing, timeout)),
@@ -266,6 +272,7 @@ fn request(
         ));
     }
     request.keeps_lifetime = keeps_lifetime;
+    identify(&mut request);
     Ok(request)
 }
 
