@@ -45,6 +45,15 @@ pub mod directory {
     pub use crate::concord::shared::{Intent, Opened, forget_cluster, survey};
 }
 
+/// The transactions and the workers of clients.
+#[cfg(feature = "embedded")]
+#[doc(hidden)]
+pub mod clients {
+    pub use crate::commit::{Check, Commit, CommitOptions, Outcome, Step, StepOutcome};
+    pub use crate::jobs::hosted::{ClaimToken, ClaimedJob, HostedOptions, HostedWorker, Renewal};
+    pub use crate::jobs::step::{JobOutcome, JobStep};
+}
+
 /// The parts of recipes that interfaces use.
 pub mod recipes {
     pub use crate::concord::background::detached;

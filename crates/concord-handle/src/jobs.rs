@@ -22,12 +22,19 @@ mod status;
 mod backlog;
 mod claim;
 mod end;
+mod monitor;
 mod stored;
 
 // The worker of a Rust program.
 mod attempt;
 mod dispatch;
 mod worker;
+
+// The jobs and the workers of an interface's clients.
+#[cfg(feature = "embedded")]
+pub(crate) mod hosted;
+#[cfg(feature = "embedded")]
+pub(crate) mod step;
 
 #[cfg(test)]
 mod tests;

@@ -46,6 +46,8 @@ pub mod table;
 pub mod audit;
 #[cfg(feature = "embedded")]
 pub mod backup;
+#[cfg(feature = "embedded")]
+mod commit;
 pub mod interface;
 #[cfg(feature = "testing")]
 pub mod testing;

@@ -47,8 +47,10 @@ pub use self::pages::{Listed, RowPage};
 pub use self::rows::Rows;
 pub use self::time::Time;
 use self::transaction::Update;
-pub(crate) use self::transaction::{Attempts, Completion, Holder};
+pub(crate) use self::transaction::{Attempts, Completion, Edit, Holder};
 pub use self::transaction::{Committed, Expiry, Tx, TxList, TxLookup};
+#[cfg(feature = "embedded")]
+pub(crate) use self::transaction::{only, too_many_parts};
 pub use self::watch::{RowBatch, RowEvent, RowWatch, RowWatcher};
 use crate::concord::{Concord, Delete, EnsureIndex, Lookup, Put, Query, Scan, Write};
 use crate::error::Error;

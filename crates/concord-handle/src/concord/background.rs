@@ -40,6 +40,9 @@ pub(super) struct Background {
     pub(super) clock: super::clock::LeaderClock,
     #[cfg(feature = "embedded")]
     pub(super) job_index: Mutex<super::local::jobs::JobIndex>,
+    /// The pools of hosted workers, whose type is in a module above this one.
+    #[cfg(feature = "embedded")]
+    job_pools: std::sync::OnceLock<Box<dyn std::any::Any + Send + Sync>>,
     warned_at: Mutex<Option<Instant>>,
     /// When a node that serves calls has last found that it is not cut off.
     #[cfg(feature = "embedded")]
@@ -82,6 +85,22 @@ impl Concord {
     pub(crate) fn next_job_number(&self) -> u64 {
         let ids = &self.background().job_ids;
         ids.fetch_add(1, std::sync::atomic::Ordering::Relaxed)
+    }
+
+    /// Returns the pools of hosted workers.
+    #[cfg(feature = "embedded")]
+    pub(crate) fn job_pools<T: Default + Send + Sync + 'static>(&self) -> &T {
+        let pools = self.background().job_pools.get_or_init(|| Box::<T>::default());
+        pools.downcast_ref().expect("one module keeps its pools here")
+    }
+
+    /// Returns whether two clones of a handle have shown the same credentials.
+    #[cfg(feature = "embedded")]
+    pub(crate) fn has_caller_of(&self, other: &Self) -> bool {
+        by_backend! { self,
+            one => by_backend!(other, other => one.caller() == other.caller(), _ => false),
+            one => by_backend!(other, _ => false, other => one.calls.is_same_caller(&other.calls)),
+        }
     }
 
     /// Returns how often another cluster has begun to answer this handle.

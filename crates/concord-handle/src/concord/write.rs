@@ -129,6 +129,18 @@ impl Concord {
         }
     }
 
+    /// Sends a write that is already complete, as a builder does.
+    #[cfg(feature = "embedded")]
+    pub(crate) fn send_packed(
+        &self,
+        mut request: Request,
+        packing: CompressionMode,
+        timeout: Duration,
+    ) -> Operation<'_, Result<Reply, Error>> {
+        identify(&mut request);
+        Operation::waiting(perform(self, Ok(request), packing, timeout))
+    }
+
     pub(crate) fn draft<K>(&self, kind: K) -> Write<'_, K> {
         Write {
             concord: self,

@@ -13,17 +13,15 @@ use futures::FutureExt as _;
 use tokio::sync::SetOnce;
 use tokio::time::Instant;
 
-use super::claim::ClaimId;
+use super::claim::{ClaimId, read_value};
 use super::end::End;
-use super::stored::{Entry, FORMAT, Keys, stopped_key, system_time, worker_key};
-use super::worker::Shared;
+use super::stored::{Entry, Keys, stopped_key, system_time, worker_key};
+use super::worker::{Shared, outlast};
 use crate::concord::Concord;
 use crate::error::Error;
 use crate::limits::{JOB_CANCEL_GRACE, RECIPE_RETRY_PAUSE};
 use crate::table::{Attempts, Completion, Holder, Tx};
 
-/// A longer time limit is as good as none, and could overflow an instant.
-const LIMIT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// How many causes of an error are read.
 const CAUSES_MAX: usize = 8;
 
@@ -171,8 +169,7 @@ impl<T> Deref for Job<T> {
 
 impl Claim {
     pub(super) fn new(shared: &Shared, entry: Entry) -> Result<Self, Error> {
-        let limit = entry.state.limit_ms.flatten().map(Duration::from_millis);
-        let limit = limit.unwrap_or(shared.options.time_limit).min(LIMIT_MAX);
+        let limit = shared.options.limit_of(&entry);
         Ok(Self {
             db: shared.db.clone(),
             keys: shared.keys.clone(),
@@ -229,9 +226,7 @@ impl Shared {
             // First, because a shutdown also fails the requests of the job, which must not count.
             () = self.abandoned() => End::Released,
             // Before the work, which could use up the budget of the task in each poll.
-            () = self.db.sleep_until(claim.deadline) => {
-                End::Failed(format!("the time limit of {:?} has passed", claim.limit))
-            }
+            () = self.db.sleep_until(claim.deadline) => End::overdue(claim.limit),
             () = grace => End::Released,
             ended = work => ended.unwrap_or_else(|panic| {
                 let text = panic.downcast_ref::<String>().map(String::as_str);
@@ -249,38 +244,18 @@ impl Shared {
             .end(&self.db, &self.keys, &claim.entry, &end)
             .await
         {
-            self.outlast(error).await?;
+            outlast(&self.db, error).await?;
         }
         Ok(())
     }
 
     async fn work_on(&self, claim: &Arc<Claim>) -> Result<End, Error> {
         let (db, entry) = (&self.db, &claim.entry);
-        if entry.state.format != FORMAT {
-            return Ok(End::GivenUp(
-                "the state of the job has an unknown format".to_owned(),
-            ));
-        }
-        let read = || {
-            db.get(claim.job.clone())
-                .eventual()
-                .min_revision(entry.revision)
-                .into_future()
+        let value = match db.patiently(|| read_value(db, &self.keys, entry)).await? {
+            Ok(value) => value,
+            Err(end) => return Ok(end),
         };
-        let Some(value) = db.patiently(read).await?.data else {
-            return Ok(End::GivenUp("the value of the job was deleted".to_owned()));
-        };
-        if value.mod_revision() > entry.revision {
-            // I31: if the job was cancelled, this is the value of a new job with its id, which may not be due.
-            let stored = db
-                .patiently(|| db.get(entry.key.clone()).into_future())
-                .await?
-                .data;
-            if stored.is_none_or(|stored| stored.mod_revision() != entry.revision) {
-                return Ok(End::Released);
-            }
-        }
-        let work = match (self.work)(Arc::clone(claim), &value.to_record(claim.job.clone())) {
+        let work = match (self.work)(Arc::clone(claim), &value) {
             Ok(work) => work,
             // A worker with a newer type may take the next attempt.
             Err(unfit) => return Ok(End::Failed(format!("the job does not fit its type: {unfit}"))),

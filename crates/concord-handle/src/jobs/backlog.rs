@@ -90,6 +90,12 @@ impl Backlog {
         }
     }
 
+    /// Makes the next search read both lanes.
+    #[cfg(feature = "embedded")]
+    pub(super) fn recall_all(&mut self) {
+        self.lanes.iter_mut().for_each(|lane| lane.next_due = NOW);
+    }
+
     /// Takes note of a waiting job that a watch has reported.
     pub(super) fn note(&mut self, record: &Record) {
         let keys = &self.keys;

@@ -9,11 +9,12 @@ use std::pin::pin;
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
 use concord_core::limits::TXN_OPERATIONS_MAX;
-use concord_query::queue::{PAUSED, RUNNING, STOPPED, WORKER};
+use concord_core::record::Record;
+use concord_query::queue::{JOB, PAUSED, RUNNING, STOPPED, WORKER};
 use futures::TryStreamExt as _;
 
 use super::end::{End, Retries};
-use super::stored::{Entry, Keys, State, succeeded, worker_key};
+use super::stored::{Entry, FORMAT, Keys, State, succeeded, worker_key};
 use crate::concord::Concord;
 use crate::error::Error;
 use crate::txn::key;
@@ -63,6 +64,32 @@ pub(super) async fn claim(
         revision: done.revision,
         entries: done.succeeded.then(|| won.collect()),
     })
+}
+
+/// Returns the value of a claimed job, or the end of an attempt that cannot run.
+pub(super) async fn read_value(
+    db: &Concord,
+    keys: &Keys,
+    entry: &Entry,
+) -> Result<Result<Record, End>, Error> {
+    if entry.state.format != FORMAT {
+        return Ok(Err(End::GivenUp(
+            "the state of the job has an unknown format".to_owned(),
+        )));
+    }
+    let job = Key::new(keys.of(JOB, &entry.id))?;
+    let read = db.get(job.clone()).eventual().min_revision(entry.revision);
+    let Some(value) = read.await?.data else {
+        return Ok(Err(End::GivenUp("the value of the job was deleted".to_owned())));
+    };
+    if value.mod_revision() > entry.revision {
+        // I31: if the job was cancelled, this is the value of a new job with its id, which may not be due.
+        let stored = db.get(entry.key.clone()).await?.data;
+        if stored.is_none_or(|stored| stored.mod_revision() != entry.revision) {
+            return Ok(Err(End::Released));
+        }
+    }
+    Ok(Ok(value.to_record(job)))
 }
 
 /// Tells operators why these suspects wait: in the log, and as their error.
@@ -183,7 +210,7 @@ impl Workers {
 }
 
 /// Returns the claim that the rest of a notice names.
-fn claim_of(keys: &Keys, lease: u64, rest: &str) -> Option<ClaimId> {
+pub(super) fn claim_of(keys: &Keys, lease: u64, rest: &str) -> Option<ClaimId> {
     let (revision, id) = rest.split_once('#')?;
     let revision = Revision::new(u64::from_str_radix(revision, 16).ok()?);
     Some((Key::new(keys.numbered(RUNNING, lease, id)).ok()?, revision))

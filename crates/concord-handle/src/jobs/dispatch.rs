@@ -1,42 +1,34 @@
 //! The loop of a worker: it starts the attempts of claimed jobs, and decides when to claim, tick and sweep.
 //!
 //! The worker sleeps until a watch reports a change, or until the first job or tick is due. Not here: the rules of these
-//! steps, which `backlog`, `claim`, `end` and `schedule` have.
+//! steps, which `backlog`, `claim`, `end`, `monitor` and `schedule` have.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use concord_core::ids::{Revision, Timestamp};
-use concord_query::queue::{PAUSED, SCHEDULE, STOPPED, WAITING, WORKER};
-use futures::stream::{self, BoxStream};
-use futures::{FutureExt as _, StreamExt as _};
+use concord_query::queue::STOPPED;
+use futures::FutureExt as _;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 
 use super::attempt::Claim;
-use super::backlog::{Backlog, Demand};
+use super::backlog::Demand;
 use super::claim::{self, ClaimId, Workers};
-use super::schedule::Ticker;
-use super::stored::{Entry, NEVER, NOW, worker_key};
-use super::worker::Shared;
+use super::monitor::Monitor;
+use super::stored::{Entry, worker_key};
+use super::worker::{Shared, outlast};
 use crate::concord::background::{Standby, TrackedLease, is_history_lost};
 use crate::concord::{HeldLease, carried};
 use crate::error::{Error, ErrorKind};
 use crate::limits::RECIPE_RETRY_PAUSE;
 use crate::txn::prefix;
-use crate::watch::{ChangeKind, WatchBatch};
 
-/// How often a worker reads the claims without a cause. No watch reports one that an undo has brought back.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
-/// The longest wait for a due time without a look at the leader's clock, which can jump.
-const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a worker relies on its last look at the voters.
 const QUORUM_AGE_MAX: Duration = Duration::from_millis(200);
 /// The most that a blocked runtime is waited for, whatever the time limit.
 const BLOCKED_MAX: Duration = Duration::from_secs(365 * 86_400);
-/// The most batches of the watches between two claims.
-const BATCHES_MAX: usize = 1_024;
 
 /// Runs a worker until it is stopped, with a new lease after each loss of one.
 pub(super) async fn run(shared: Arc<Shared>) -> Result<(), Error> {
@@ -57,7 +49,8 @@ pub(super) async fn run(shared: Arc<Shared>) -> Result<(), Error> {
                 db.log_retry("a worker", &error);
                 tokio::time::sleep(RECIPE_RETRY_PAUSE).await;
             }
-            Err(error) => (shared.outlast(error).await)
+            Err(error) => outlast(db, error)
+                .await
                 .inspect_err(|error| db.log_end("a worker", &shared.keys.name, error))?,
         }
     }
@@ -74,24 +67,14 @@ struct Session {
     written: Option<Revision>,
     /// Whether a claim with an unknown outcome may still be applied.
     is_unsure: bool,
-    changes: Option<BoxStream<'static, Result<WatchBatch, Error>>>,
-    /// The newest revision that the worker knows of.
-    seen: Revision,
-    workers: usize,
-    is_paused: bool,
+    monitor: Monitor,
     /// Whether it only waits for its running jobs.
     is_draining: bool,
-    /// Whether one of its jobs was cancelled.
-    has_notices: bool,
     attempts: Attempts,
-    backlog: Backlog,
-    ticker: Ticker,
     /// Whether the cluster needs this node for its quorum, and when that was found.
     is_needed: Option<(bool, Instant)>,
     /// Whether it could start a suspect at its last claim.
     took_suspect: bool,
-    /// `None`: at once.
-    next_sweep: Option<Instant>,
 }
 
 /// The running attempts.
@@ -115,22 +98,15 @@ impl Session {
         Ok(Self {
             _tracked: shared.db.track_lease(lease.id())?,
             standby: Standby::start(&shared.db, &lease, shared.options.ttl),
-            backlog: Backlog::new(&shared.keys),
-            ticker: Ticker::new(&shared.keys),
+            monitor: Monitor::new(&shared.keys, Some(lease.id())),
             shared,
             lease,
             written: None,
             is_unsure: false,
-            changes: None,
-            seen: Revision::EMPTY,
-            workers: 1,
-            is_paused: false,
             is_draining: false,
-            has_notices: false,
             attempts: Attempts::default(),
             is_needed: None,
             took_suspect: false,
-            next_sweep: None,
         })
     }
 
@@ -150,7 +126,7 @@ impl Session {
             self.note_ends(Some(ended))?;
         }
         // If one of these fails, the lease expires, and another worker deletes the notices.
-        if self.has_notices {
+        if self.monitor.has_notices {
             let notices = shared.keys.numbered(STOPPED, self.lease.id().get(), "");
             drop(shared.db.txn().then(prefix(notices).delete()).await);
         }
@@ -165,8 +141,8 @@ impl Session {
             Err(error) => Err(error),
         };
         match stepped {
-            Err(error) if is_history_lost(&error) => self.changes = None,
-            Err(error) => self.shared.outlast(error).await?,
+            Err(error) if is_history_lost(&error) => self.monitor.close(),
+            Err(error) => outlast(&self.shared.db, error).await?,
             Ok(()) => {}
         }
         Ok(())
@@ -177,48 +153,33 @@ impl Session {
         let db = &self.shared.db.clone();
         self.extend_standby();
         self.register().await?;
-        if self.next_sweep.is_none_or(|at| at <= db.instant()) {
+        if self.monitor.needs_sweep(db) {
             self.sweep().await?;
         }
         if self.is_draining {
-            return Ok(self.next_sweep);
+            return Ok(self.monitor.next_sweep);
         }
         // A look at the voters is not cheap, so `claim` takes the first one when it meets a suspect.
         let was_needed = self.is_needed.is_some_and(|(is_needed, _)| is_needed);
         let takes_suspect = !(self.attempts.has_suspect || was_needed && self.is_needed());
         if takes_suspect && !self.took_suspect {
-            self.backlog.recall_suspects();
+            self.monitor.backlog.recall_suspects();
         }
         self.took_suspect = takes_suspect;
         // Ticks and claims alternate, so that neither starves the other.
-        let now = self.now().await?;
-        self.ticker.tick_some(db, now).await?;
-        if self.next_job() <= now {
+        let now = self.monitor.now(db).await?;
+        self.monitor.ticker.tick_some(db, now).await?;
+        if self.monitor.next_job(self.has_room()) <= now {
             self.claim(takes_suspect, now).await?;
         }
-        let (next, now) = (self.next_job().min(self.ticker.next_due()), self.now().await?);
-        if next <= now {
-            return Ok(None);
-        }
-        let left = Duration::from_millis(next.since(now).get()).min(LOOK_INTERVAL);
-        let waits_for_quorum = !takes_suspect && !self.attempts.has_suspect && self.backlog.has_suspects();
-        let look_at = (next != NEVER || waits_for_quorum).then(|| db.instant() + left);
-        Ok(look_at.into_iter().chain(self.next_sweep).min())
+        let waits_for_quorum =
+            !takes_suspect && !self.attempts.has_suspect && self.monitor.backlog.has_suspects();
+        let has_room = self.has_room();
+        self.monitor.next_work(db, has_room, waits_for_quorum).await
     }
 
-    /// Returns the leader's time, or [`NOW`] if nothing waits for one.
-    async fn now(&mut self) -> Result<Timestamp, Error> {
-        match self.backlog.needs_clock() || self.ticker.next_due() != NEVER {
-            true => Ok(self.shared.db.clock().await?.at),
-            false => Ok(NOW),
-        }
-    }
-
-    fn next_job(&self) -> Timestamp {
-        match self.is_paused || self.attempts.claims.len() >= self.shared.options.concurrency {
-            true => NEVER,
-            false => self.backlog.next_due(),
-        }
+    fn has_room(&self) -> bool {
+        self.attempts.claims.len() < self.shared.options.concurrency
     }
 
     /// If a job blocks the runtime from now on, the lease lasts until its time limit.
@@ -242,23 +203,13 @@ impl Session {
             };
             self.written = Some(put.await?.revision);
             self.is_unsure = false;
-            self.next_sweep = None;
+            self.monitor.next_sweep = None;
         }
-        if self.changes.is_none() {
-            let upto_pause = |part| db.watch().between(keys.of(part, ""), keys.of(PAUSED, "\0"));
-            let added = upto_pause(SCHEDULE).kinds(&[ChangeKind::Put]);
-            let lost = upto_pause(WORKER).kinds(&[ChangeKind::Delete, ChangeKind::Expire]);
-            self.changes = Some(stream::select(added.whole().await?, lost.await?).boxed());
-            self.next_sweep = None;
-        }
-        Ok(())
+        self.monitor.open(db).await
     }
 
     async fn wait(&mut self, until: Option<Instant>) -> Result<(), Error> {
         let (shared, is_draining) = (Arc::clone(&self.shared), self.is_draining);
-        let Some(mut changes) = self.changes.take() else {
-            return Ok(());
-        };
         let (mut batch, mut ended) = (None, None);
         if let Some(until) = until {
             tokio::select! {
@@ -266,20 +217,15 @@ impl Session {
                 biased;
                 () = shared.stopping(), if !is_draining => {}
                 () = shared.abandoned(), if is_draining => {}
-                first = changes.next() => batch = first,
+                first = self.monitor.changed() => batch = first,
                 Some(first) = self.attempts.tasks.join_next() => ended = Some(first),
                 () = shared.db.sleep_until(until) => {}
             }
         } else {
             tokio::task::coop::consume_budget().await;
         }
-        self.note_ends(ended)?;
-        let ready = std::iter::from_fn(|| changes.next().now_or_never().flatten());
-        for batch in batch.into_iter().chain(ready.take(BATCHES_MAX)) {
-            self.note_changes(&batch?);
-        }
-        self.changes = Some(changes);
-        Ok(())
+        let noted = self.monitor.note_changes(batch);
+        self.note_ends(ended).and(noted)
     }
 
     /// Frees the slots of all attempts that have ended. `first` is one that was awaited.
@@ -303,32 +249,13 @@ impl Session {
             }
             if claim.is_cancelled() {
                 // The sweep deletes its notice.
-                self.next_sweep = None;
+                self.monitor.next_sweep = None;
             }
         }
         if attempts.claims.is_empty() {
             attempts.longest_limit = Duration::ZERO;
         }
         Ok(())
-    }
-
-    fn note_changes(&mut self, batch: &WatchBatch) {
-        let keys = &self.shared.keys;
-        self.seen = self.seen.max(batch.revision);
-        for event in &batch.events {
-            let key = event.key.as_bytes();
-            match &event.record {
-                Some(record) if keys.rest(WAITING, key).is_some() => self.backlog.note(record),
-                Some(record) if keys.rest(SCHEDULE, key).is_some() => self.ticker.note(record),
-                Some(_) if keys.rest(STOPPED, key).is_some() => {
-                    if keys.parse(STOPPED, key).0 == self.lease.id().get() {
-                        self.has_notices = true;
-                        self.next_sweep = None;
-                    }
-                }
-                Some(_) | None => self.next_sweep = None,
-            }
-        }
     }
 
     /// Ends the claims that no worker runs, stops cancelled attempts, and forgets what it knows of waiting work.
@@ -355,12 +282,7 @@ impl Session {
             .await?;
         let stop = |id: &ClaimId| claims.get(id).inspect(|claim| claim.cancel()).is_some();
         workers.stop_cancelled(db, lease, stop).await?;
-        self.workers = workers.count();
-        self.is_paused = workers.is_paused;
-        self.seen = workers.revision;
-        self.backlog = Backlog::new(keys);
-        self.ticker.forget();
-        self.next_sweep = Some(db.instant() + SWEEP_INTERVAL);
+        self.monitor.note_sweep(db, &workers);
         Ok(())
     }
 
@@ -372,11 +294,11 @@ impl Session {
         let demand = Demand {
             jobs: options.concurrency - self.attempts.claims.len(),
             takes_suspect,
-            workers: self.workers,
-            seen: self.seen,
+            workers: self.monitor.workers,
+            seen: self.monitor.seen,
             now,
         };
-        let found = self.backlog.find(db, demand).await?;
+        let found = self.monitor.backlog.find(db, demand).await?;
         if !found.passed.is_empty() && self.is_needed() {
             claim::report_wait_for_voter(db, keys, &found.passed).await;
         }
@@ -389,7 +311,7 @@ impl Session {
         };
         let claimed = claim::claim(db, keys, (self.lease.id(), written), found.claimable).await;
         let claimed = claimed.inspect_err(|error| self.is_unsure = error.may_have_written())?;
-        self.seen = self.seen.max(claimed.revision);
+        self.monitor.seen = self.monitor.seen.max(claimed.revision);
         self.is_unsure = claimed.entries.is_none();
         for entry in claimed.entries.into_iter().flatten() {
             self.start(Arc::new(Claim::new(&shared, entry)?));

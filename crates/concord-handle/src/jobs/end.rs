@@ -34,6 +34,13 @@ pub(super) enum End {
     Crashed,
 }
 
+impl End {
+    /// Returns the end of an attempt that has reached this time limit.
+    pub(super) fn overdue(limit: Duration) -> Self {
+        Self::Failed(format!("the time limit of {limit:?} has passed"))
+    }
+}
+
 /// When a failed job runs again.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Retries {
@@ -43,8 +50,14 @@ pub(super) struct Retries {
 }
 
 impl Retries {
-    /// Ends an attempt, unless it has ended already. So it is safe to repeat after an unknown outcome.
-    pub(super) async fn end(&self, db: &Concord, keys: &Keys, entry: &Entry, end: &End) -> Result<(), Error> {
+    /// Ends an attempt, or returns `false` if it has ended already. So it is safe to repeat after an unknown outcome.
+    pub(super) async fn end(
+        &self,
+        db: &Concord,
+        keys: &Keys,
+        entry: &Entry,
+        end: &End,
+    ) -> Result<bool, Error> {
         let uncounted = || State {
             attempts: entry.state.attempts.saturating_sub(1),
             ..entry.state.clone()
@@ -63,7 +76,7 @@ impl Retries {
             }
             End::Crashed => return self.fail(db, keys, entry, end, WORKER_LOST).await,
         };
-        send(db, change).await.map(drop)
+        send(db, change).await
     }
 
     async fn fail(
@@ -73,7 +86,7 @@ impl Retries {
         entry: &Entry,
         end: &End,
         reason: &str,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         let (before, now) = (&entry.state, db.clock().await?);
         let is_crash = matches!(end, End::Crashed);
         let mut state = State {
@@ -100,7 +113,8 @@ impl Retries {
             state.failed_at = before.failed_at.map(|time| time.and(Some(now.at)));
             has_ended = send(db, entry.moved(&to, &state)).await;
         }
-        if has_ended? {
+        let has_ended = has_ended?;
+        if has_ended {
             tracing::warn!(
                 queue = &*keys.name,
                 id = entry.id,
@@ -110,7 +124,7 @@ impl Retries {
                 "an attempt of a job has failed"
             );
         }
-        Ok(())
+        Ok(has_ended)
     }
 
     fn pause(&self, db: &Concord, state: &State, is_crash: bool) -> Result<Duration, Error> {

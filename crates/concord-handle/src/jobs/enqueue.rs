@@ -17,7 +17,7 @@ use super::stored::{Keys, State, millis};
 use crate::concord::{Concord, IntoValue as _, Operation};
 use crate::error::Error;
 use crate::limits::JOB_ID_BYTES_MAX;
-use crate::table::Tx;
+use crate::table::{Edit, Tx};
 use crate::txn::key;
 
 impl<T: Serialize + DeserializeOwned> Queue<T> {
@@ -27,7 +27,10 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
     /// `outcome_unknown`, only a job with an [`Enqueue::id`] can be enqueued again without a duplicate.
     pub fn enqueue(&self, job: &T) -> Enqueue<'_> {
         let value = concord_value::row::changed(None, job).map_err(Error::from);
-        Enqueue::new(&self.concord, self.keys().and_then(|keys| Ok((keys, value?))))
+        Enqueue::new(
+            &self.concord,
+            self.keys().and_then(|keys| Ok((keys.clone(), value?))),
+        )
     }
 }
 
@@ -47,7 +50,7 @@ impl Tx {
 pub struct Enqueue<'a> {
     concord: &'a Concord,
     tx: Option<&'a Tx>,
-    job: Result<(&'a Keys, Value), Error>,
+    job: Result<(Keys, Value), Error>,
     id: Option<String>,
     due: Due,
     limit_ms: Option<u64>,
@@ -74,8 +77,19 @@ pub struct Enqueued {
     pub is_replaced: bool,
 }
 
+impl Enqueued {
+    /// Returns the answer to an enqueue that has made this many writes. A replacement also deletes the old state.
+    pub(super) const fn after(id: String, writes: usize) -> Self {
+        Self {
+            id,
+            is_new: writes == 2,
+            is_replaced: writes == 3,
+        }
+    }
+}
+
 impl<'a> Enqueue<'a> {
-    pub(super) fn new(concord: &'a Concord, job: Result<(&'a Keys, Value), Error>) -> Self {
+    pub(super) fn new(concord: &'a Concord, job: Result<(Keys, Value), Error>) -> Self {
         Self {
             concord,
             tx: None,
@@ -152,10 +166,24 @@ impl<'a> Enqueue<'a> {
         Err(Error::invalid_request(message))
     }
 
+    pub(super) const fn has_id(&self) -> bool {
+        self.id.is_some()
+    }
+
     async fn run(self) -> Result<Enqueued, Error> {
+        let (job, db) = (self.prepare(None).await?, self.concord);
+        match self.tx {
+            Some(tx) => job.write_in(tx).await,
+            None if job.replaces => db.transaction(async |tx| job.write_in(tx).await).await,
+            None => job.write(db).await,
+        }
+    }
+
+    /// Returns the records of the job. Without an id of its own, it gets `new_id` or a random one.
+    pub(super) async fn prepare(&self, new_id: Option<String>) -> Result<NewJob, Error> {
         let ((keys, value), db) = (self.job.clone()?, self.concord);
         self.check()?;
-        let id = match self.id.clone() {
+        let id = match self.id.clone().or(new_id) {
             Some(id) => id,
             // The number keeps the order of the jobs that a handle adds in one millisecond.
             None => format!(
@@ -170,27 +198,22 @@ impl<'a> Enqueue<'a> {
             Due::At(time) => (WAITING, time),
             Due::Since(time) => (AT_ONCE, time),
         };
-        let job = NewJob {
-            keys,
+        Ok(NewJob {
             waiting: Key::new(keys.numbered(part, due.get(), &id))?,
+            keys,
             id,
-            has_given_id: self.id.is_some(),
+            has_given_id: self.has_id(),
             replaces: self.replaces,
             value,
             state: crate::Doc(State::new(due, self.limit_ms)).into_value()?,
-        };
-        match self.tx {
-            Some(tx) => job.write_in(tx).await,
-            None if job.replaces => db.transaction(async |tx| job.write_in(tx).await).await,
-            None => job.write(db).await,
-        }
+        })
     }
 }
 
 /// The records of a job that is not stored yet.
-struct NewJob<'a> {
-    keys: &'a Keys,
-    id: String,
+pub(super) struct NewJob {
+    keys: Keys,
+    pub(super) id: String,
     has_given_id: bool,
     replaces: bool,
     value: Value,
@@ -198,7 +221,7 @@ struct NewJob<'a> {
     state: Value,
 }
 
-impl NewJob<'_> {
+impl NewJob {
     async fn write(self, db: &Concord) -> Result<Enqueued, Error> {
         let job = self.keys.of(JOB, &self.id);
         let add = db
@@ -213,28 +236,27 @@ impl NewJob<'_> {
     }
 
     async fn write_in(&self, tx: &Tx) -> Result<Enqueued, Error> {
+        let edits = self.edits(tx).await?;
+        let answer = Enqueued::after(self.id.clone(), edits.len());
+        tx.edit(edits).map(|()| answer)
+    }
+
+    /// Returns the writes: none if the queue keeps another job with this id.
+    pub(super) async fn edits(&self, tx: &Tx) -> Result<Vec<Edit>, Error> {
         let job = Key::new(self.keys.of(JOB, &self.id))?;
-        let mut answer = Enqueued {
-            id: self.id.clone(),
-            is_new: true,
-            is_replaced: false,
-        };
+        let mut edits = Vec::new();
         if self.replaces {
-            if let Some((state, key)) = find_in(tx, self.keys, &self.id).await? {
-                answer.is_new = false;
-                answer.is_replaced = state == JobState::Waiting;
-                if answer.is_replaced {
-                    tx.remove(key)?;
-                }
+            match find_in(tx, &self.keys, &self.id).await? {
+                Some((JobState::Waiting, state)) => edits.push((state, None)),
+                Some(_) => return Ok(edits),
+                None => {}
             }
-        } else if self.has_given_id {
-            answer.is_new = tx.value(Ok(job.clone())).await?.is_none();
+        } else if self.has_given_id && tx.value(Ok(job.clone())).await?.is_some() {
+            return Ok(edits);
         }
-        if answer.is_new || answer.is_replaced {
-            tx.set(job, self.value.clone())?;
-            tx.set(self.waiting.clone(), self.state.clone())?;
-        }
-        Ok(answer)
+        edits.push((job, Some(self.value.clone())));
+        edits.push((self.waiting.clone(), Some(self.state.clone())));
+        Ok(edits)
     }
 }
 

@@ -14,7 +14,7 @@ use super::stored::{Entry, Keys, stopped_key, system_time, worker_key};
 use crate::concord::Operation;
 use crate::error::{Error, ErrorKind};
 use crate::limits::{DEAD_JOBS_PAGE_MAX, JOB_ID_BYTES_MAX};
-use crate::table::Tx;
+use crate::table::{Edit, Tx};
 
 /// A page of jobs ends when its values have this size.
 const PAGE_BYTES: usize = 1 << 20;
@@ -49,7 +49,7 @@ impl JobState {
         }
     }
 
-    fn of(keys: &Keys, key: &Key) -> Self {
+    pub(super) fn of(keys: &Keys, key: &Key) -> Self {
         let has = |state: &Self| keys.rest(state.part(), key.as_bytes()).is_some();
         [Self::Waiting, Self::Running]
             .into_iter()
@@ -204,6 +204,25 @@ fn is_possible(id: &str) -> bool {
 }
 
 async fn cancel(tx: &Tx, keys: &Keys, id: &str) -> Result<JobState, Error> {
+    let (state, edits) = cancellation(tx, keys, id)
+        .await?
+        .ok_or_else(|| no_such_job(keys, id))?;
+    tx.edit(edits).map(|()| state)
+}
+
+pub(super) fn no_such_job(keys: &Keys, id: &str) -> Error {
+    Error::new(
+        ErrorKind::NotFound,
+        format!("the queue {} has no job {id:?}", keys.name),
+    )
+}
+
+/// Returns the state of a job, and the writes that cancel it.
+pub(super) async fn cancellation(
+    tx: &Tx,
+    keys: &Keys,
+    id: &str,
+) -> Result<Option<(JobState, Vec<Edit>)>, Error> {
     let mut found = find_in(tx, keys, id).await?;
     if found.is_none() && is_possible(id) {
         // A job whose value was deleted by hand is dead.
@@ -211,25 +230,22 @@ async fn cancel(tx: &Tx, keys: &Keys, id: &str) -> Result<JobState, Error> {
         found = tx.value(Ok(dead)).await?.map(|(key, _)| (JobState::Dead, key));
     }
     let Some((state, key)) = found else {
-        let message = format!("the queue {} has no job {id:?}", keys.name);
-        return Err(Error::new(ErrorKind::NotFound, message));
+        return Ok(None);
     };
-    tx.remove(Key::new(keys.of(JOB, id))?)?;
+    let mut edits = vec![(Key::new(keys.of(JOB, id))?, None)];
     if let (JobState::Running, Some(claim)) = (state, tx.stored(&key)) {
         if mutant!("cancel-leaves-the-claim") {
-            return Ok(state);
+            return Ok(Some((state, edits)));
         }
         let lease = keys.parse(RUNNING, key.as_bytes()).0;
         if tx.value(Ok(Key::new(worker_key(keys, lease))?)).await?.is_some() {
-            tx.set(
-                Key::new(stopped_key(keys, lease, claim.mod_revision, id))?,
-                Value::text(""),
-            )?;
+            let notice = Key::new(stopped_key(keys, lease, claim.mod_revision, id))?;
+            edits.push((notice, Some(Value::text(""))));
         }
     }
     // I31: a completion compares this key too, so only one of them commits.
-    tx.remove(key)?;
-    Ok(state)
+    edits.push((key, None));
+    Ok(Some((state, edits)))
 }
 
 /// Returns the state of a job as a transaction sees it, and its key. The commit requires that the job has not moved.

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::attempt::{Claim, Job, JobError};
 use super::end::Retries;
-use super::stored::Keys;
+use super::stored::{Entry, Keys};
 use super::{Queue, dispatch};
 use crate::concord::{Concord, carried};
 use crate::error::{Error, ErrorKind};
@@ -20,20 +20,13 @@ use crate::limits::{
     JOB_ATTEMPTS_MAX, JOB_CONCURRENCY_MAX, RECIPE_LOOK_PAUSE, RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT,
 };
 
+/// A longer time limit is as good as none, and could overflow an instant.
+const LIMIT_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+
 impl<T> Queue<T> {
     /// Returns a worker, which [`Worker::run`] starts. A queue can have any number of them, on any instances.
     pub fn worker(&self) -> Worker<T> {
-        let options = Options {
-            concurrency: 8,
-            retries: Retries {
-                attempts: 10,
-                backoff: (Duration::from_secs(5), Duration::from_secs(3_600)),
-                risks_quorum: false,
-            },
-            time_limit: Duration::from_secs(600),
-            ttl: RECIPE_TTL_DEFAULT,
-        };
-        Worker(self.clone(), options)
+        Worker(self.clone(), Options::DEFAULT)
     }
 }
 
@@ -148,7 +141,24 @@ impl<T: DeserializeOwned + Send + 'static> Worker<T> {
 }
 
 impl Options {
-    fn check(&self) -> Result<(), Error> {
+    pub(super) const DEFAULT: Self = Self {
+        concurrency: 8,
+        retries: Retries {
+            attempts: 10,
+            backoff: (Duration::from_secs(5), Duration::from_secs(3_600)),
+            risks_quorum: false,
+        },
+        time_limit: Duration::from_secs(600),
+        ttl: RECIPE_TTL_DEFAULT,
+    };
+
+    /// Returns the time limit of an attempt.
+    pub(super) fn limit_of(&self, entry: &Entry) -> Duration {
+        let own = entry.state.limit_ms.flatten().map(Duration::from_millis);
+        own.unwrap_or(self.time_limit).min(LIMIT_MAX)
+    }
+
+    pub(super) fn check(&self) -> Result<(), Error> {
         Err(Error::invalid_request(
             if !(1..=JOB_CONCURRENCY_MAX).contains(&self.concurrency) {
                 format!("the concurrency of a worker must be 1 to {JOB_CONCURRENCY_MAX}")
@@ -198,14 +208,14 @@ impl Shared {
             _ = draining.wait_for(is_enough) => {}
         }
     }
+}
 
-    /// Pauses after an error that a worker outlasts, and returns any other one.
-    pub(super) async fn outlast(&self, error: Error) -> Result<(), Error> {
-        if error.kind() != ErrorKind::QuotaExceeded {
-            return self.db.retry_after("a worker", error, RECIPE_RETRY_PAUSE).await;
-        }
-        self.db.log_retry("a worker", &error);
-        tokio::time::sleep(RECIPE_LOOK_PAUSE).await;
-        Ok(())
+/// Pauses after an error that a worker outlasts, and returns any other one.
+pub(super) async fn outlast(db: &Concord, error: Error) -> Result<(), Error> {
+    if error.kind() != ErrorKind::QuotaExceeded {
+        return db.retry_after("a worker", error, RECIPE_RETRY_PAUSE).await;
     }
+    db.log_retry("a worker", &error);
+    tokio::time::sleep(RECIPE_LOOK_PAUSE).await;
+    Ok(())
 }

@@ -13,6 +13,8 @@ mod attempts;
 mod counters;
 mod list;
 mod lookup;
+#[cfg(feature = "embedded")]
+mod parts;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -37,11 +39,16 @@ pub(crate) use self::attempts::{Attempts, Completion, Holder};
 pub use self::list::TxList;
 pub use self::lookup::TxLookup;
 use self::state::{Change, State, exists_already, within};
+#[cfg(feature = "embedded")]
+pub(crate) use self::state::{only, too_many_parts};
 pub(super) use self::update::Update;
 use super::any::{id_text, parse_id};
 use super::{Id, TakesId, encode};
 use crate::concord::{Concord, Operation, ttl_millis};
 use crate::error::{Error, ErrorKind};
+
+/// A key with its encoded value, or with `None` for a delete.
+pub(crate) type Edit = (Key, Option<Value>);
 
 /// # More transactions
 impl Concord {
@@ -254,14 +261,18 @@ impl Tx {
         self.overwrite(Key::new(table.key_of(id))?, Change::Delete)
     }
 
-    /// Replaces a record that is already encoded.
-    pub(crate) fn set(&self, key: Key, value: Value) -> Result<(), Error> {
-        self.overwrite(key, Change::Put(value))
+    /// Replaces and deletes records.
+    pub(crate) fn edit(&self, edits: impl IntoIterator<Item = Edit>) -> Result<(), Error> {
+        for (key, value) in edits {
+            self.overwrite(key, value.map_or(Change::Delete, Change::Put))?;
+        }
+        Ok(())
     }
 
-    /// Deletes a record.
-    pub(crate) fn remove(&self, key: Key) -> Result<(), Error> {
-        self.overwrite(key, Change::Delete)
+    /// Returns whether this attempt cannot commit, because its revision is compacted or outdated.
+    pub(crate) fn must_repeat(&self) -> bool {
+        let state = self.state.lock();
+        state.is_compacted || state.is_outdated
     }
 
     /// Returns the first of the selected keys in a range that this attempt has put.

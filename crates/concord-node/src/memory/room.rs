@@ -30,8 +30,8 @@ pub use self::part::{Seat, Usage, set_budget};
 pub(crate) use self::part::{follow, process_plan};
 pub use self::unauthenticated::Stranger;
 pub use self::upload::Upload;
-pub use self::watching::watch_pages_usage;
 pub(crate) use self::watching::{Turn, has_room_for_page, keep_page};
+pub use self::watching::{count_waiting, watch_pages_usage};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{ANSWER_BYTES_ALWAYS, ANSWER_SMALL_BYTES, EXPORTS_MAX, STREAMS_FREE};
 

@@ -41,7 +41,7 @@ use crate::error::{Error, ErrorKind};
 use crate::limits::PRINCIPALS_KEPT_MAX;
 
 /// The caller of a handle.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Caller {
     /// The process that embeds the node. It has access to the data anyway, so it may do everything.
     Embedder,

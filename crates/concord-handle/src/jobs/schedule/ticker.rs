@@ -226,7 +226,11 @@ async fn add_job(tx: &Tx, keys: &Keys, name: &str, row: &mut Row) -> Result<bool
             return Ok(false);
         }
     }
-    let job = Enqueue::new(tx.concord(), Ok((keys, crate::Doc(&row.job).into_value()?))).within(tx);
+    let job = Enqueue::new(
+        tx.concord(),
+        Ok((keys.clone(), crate::Doc(&row.job).into_value()?)),
+    )
+    .within(tx);
     job.id(format!("{name}@{}", row.next)).of_tick(row.next).await?;
     row.job_due = Some(row.next);
     Ok(true)

@@ -85,8 +85,7 @@ impl<'a> Attempts<'a> {
             let (tx, attempt) = (self.begin(), body.clone());
             let cluster = self.concord.cluster_changes();
             let value = match Reservation::scope(self.reservation.as_ref(), attempt(&tx)).await {
-                _ if tx.state.lock().is_compacted => None,
-                _ if tx.state.lock().is_outdated => None,
+                _ if tx.must_repeat() => None,
                 // The revisions of another cluster mean other data.
                 _ if self.concord.cluster_changes() != cluster => None,
                 result => Some(result?),

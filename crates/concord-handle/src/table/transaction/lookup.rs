@@ -62,7 +62,7 @@ impl Tx {
         }
     }
 
-    async fn look_up(&self, mut search: Search) -> Result<Vec<(Key, Value)>, Error> {
+    pub(super) async fn look_up(&self, mut search: Search) -> Result<Vec<(Key, Value)>, Error> {
         if search.limit == 0 {
             return Ok(Vec::new());
         }
@@ -92,6 +92,10 @@ impl Tx {
                 return search.merge(&mut state, &rules, stored);
             }
             state.check_reads(stored.len())?;
+            if stored.iter().map(|record| record.bytes().len()).sum::<usize>() > search.bytes_max {
+                let message = format!("the lookup finds over {} bytes: narrow it", search.bytes_max);
+                return Err(Error::new(ErrorKind::BatchTooLarge, message));
+            }
             // The pages can be full of the rows of other tables.
             (cursor, search.request.limit) = (page.cursor, (search.request.limit * 4).min(SCAN_PAGE_DEFAULT));
         }
@@ -106,10 +110,12 @@ fn explained(error: Error) -> Error {
     error.with_message(message)
 }
 
-struct Search {
-    request: IndexRequest,
-    keys: KeyRange,
-    limit: usize,
+pub(super) struct Search {
+    pub(super) request: IndexRequest,
+    pub(super) keys: KeyRange,
+    pub(super) limit: usize,
+    /// It reads no further page after this many bytes of values.
+    pub(super) bytes_max: usize,
 }
 
 impl Search {
@@ -235,6 +241,7 @@ impl<'a, K: Id + 'a, T: DeserializeOwned + 'a> IntoFuture for TxLookup<'a, K, T>
             request,
             keys: KeyRange::prefix(self.prefix.clone()),
             limit: self.limit,
+            bytes_max: usize::MAX,
         });
         typed_rows(self.prefix, look_up(self.tx, search))
     }

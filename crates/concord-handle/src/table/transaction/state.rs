@@ -28,7 +28,7 @@ pub(super) struct State {
     /// The ranges whose records are all in `reads`.
     pub(super) ranges: RangeSet,
     /// What the commit has to check of lookups and counts.
-    lookups: Vec<LookupCheck>,
+    pub(super) lookups: Vec<LookupCheck>,
     counts: Vec<(KeyRange, u64)>,
     pub(super) writes: BTreeMap<Key, Write>,
     /// Whether a read has failed because the revision was compacted. The attempt is then repeated.
@@ -225,7 +225,7 @@ impl State {
         }
     }
 
-    fn compares(&self, fence: Option<Compare>) -> Result<Vec<Compare>, Error> {
+    pub(super) fn compares(&self, fence: Option<Compare>) -> Result<Vec<Compare>, Error> {
         let absent = |keys| Compare {
             keys,
             test: Test::Exists(false),
@@ -358,7 +358,7 @@ pub(super) fn successor(key: &Key) -> Vec<u8> {
 }
 
 /// Returns the range that has only this key.
-pub(super) fn only(key: &Key) -> KeyRange {
+pub(crate) fn only(key: &Key) -> KeyRange {
     KeyRange::between(key.clone().into_bytes(), successor(key))
 }
 
@@ -367,7 +367,7 @@ pub(super) fn exists_already(key: &Key) -> Error {
     Error::new(ErrorKind::ConditionFailed, message).with("key", key.to_string())
 }
 
-fn too_many_parts() -> Error {
+pub(crate) fn too_many_parts() -> Error {
     too_large("compares and writes", TRANSACTION_PARTS_MAX)
 }
 

@@ -30,6 +30,12 @@ pub(crate) fn keep_page(bytes: usize) -> Option<Seat> {
     WATCH_PAGES.try_take(bytes)
 }
 
+/// Counts the memory of a client that waits for jobs. It comes from the part for pages, which watchers can do without.
+#[doc(hidden)]
+pub fn count_waiting(bytes: usize) -> Seat {
+    WATCH_PAGES.count(bytes)
+}
+
 /// A place in the line for the memory of answers. A task stands in the line, so that a watcher that is not polled stops
 /// nobody.
 #[derive(Debug)]

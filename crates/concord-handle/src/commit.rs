@@ -1,0 +1,240 @@
+//! The transaction of an interface's client, with all that the commit of a closure can do (ADR 124).
+//!
+//! It becomes one request of compares and steps. Each step keeps its position, so that errors name the right one. If a step
+//! has read a job, or the transaction completes one, the failure branch also tells why it has run:
+//!
+//! ```text
+//!   compares: the client's, the claim, the jobs that were read
+//!   failure:  [ the claim holds? ]  [ the claim and the jobs hold? then the client's failure branch ]
+//!                no: it is lost        no: a conflict, so the jobs are read again
+//! ```
+
+mod checks;
+mod steps;
+
+use std::time::Duration;
+
+use concord_core::command::Command;
+use concord_core::ids::Revision;
+use concord_core::options::CompressionMode;
+use concord_core::reply::RequestPart;
+use concord_core::request::Request;
+use concord_core::txn::extension::Extension;
+use concord_core::txn::{Compare, Keys, Operation, Operator, Test, Txn};
+use concord_core::{Idempotency, IdempotencyKey, WriteId};
+
+pub use self::checks::Check;
+pub use self::steps::{Step, StepOutcome};
+use self::steps::{Writes, group, outcome};
+use crate::concord::write_id::next_write_id;
+use crate::concord::{Concord, WriteKind as _, unexpected_reply};
+use crate::error::Error;
+use crate::jobs::hosted::{ClaimToken, HostedWorker};
+use crate::limits::TRANSACTION_PARTS_MAX;
+use crate::table::{Attempts, Tx, too_many_parts};
+use crate::txn::{StepResult, Transacted, Transaction};
+
+/// A transaction: if all checks hold, `success` runs, and otherwise `failure`.
+#[derive(Debug)]
+pub struct Commit<'a> {
+    checks: Vec<Check<'a>>,
+    success: Vec<Step<'a>>,
+    failure: Vec<Step<'a>>,
+}
+
+/// How a transaction is sent.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct CommitOptions {
+    /// `None`: the timeout of the handle.
+    pub timeout: Option<Duration>,
+    /// See `Write::compress`.
+    pub compress: Option<bool>,
+    /// See `Write::idempotency_key`.
+    pub idempotency_key: Option<Vec<u8>>,
+    /// The claim that must be held. `success` then also completes its job.
+    pub completes: Option<(HostedWorker, ClaimToken)>,
+}
+
+/// The result of a transaction.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Outcome {
+    /// Whether all checks held.
+    pub succeeded: bool,
+    /// The revision of the writes, or the current one.
+    pub revision: Revision,
+    /// The results of the steps that ran.
+    pub results: Vec<StepOutcome>,
+}
+
+impl<'a> Commit<'a> {
+    /// Creates a transaction.
+    pub const fn new(checks: Vec<Check<'a>>, success: Vec<Step<'a>>, failure: Vec<Step<'a>>) -> Self {
+        Self {
+            checks,
+            success,
+            failure,
+        }
+    }
+
+    /// Runs the transaction. Errors are those of `Concord::txn`, and `condition_failed` for a lost claim.
+    pub async fn run(self, db: &Concord, options: CommitOptions) -> Result<Outcome, Error> {
+        let timeout = options.timeout.unwrap_or(db.request_timeout());
+        let packing = CompressionMode::from(options.compress);
+        let base = self.request(db, timeout, &options).await?;
+        let send = |request| async move {
+            let reply = db.send_packed(admitted(request)?, packing, timeout).await?;
+            Transaction::answer(reply).ok_or_else(unexpected_reply)
+        };
+        if options.completes.is_none() && !self.has_jobs() {
+            return outcome(&self, send(base).await?, Vec::new());
+        }
+        let first_id = next_write_id();
+        let mut attempts = Attempts::new(db, timeout, None);
+        loop {
+            let tx = attempts.begin();
+            let mut request = base.clone();
+            let ids = self.add_jobs(&mut request, &tx, first_id, &options).await;
+            if !tx.must_repeat() {
+                let ids = ids?;
+                if let Some(done) = self.unguarded(send(request).await?, &options)? {
+                    return outcome(&self, done, ids);
+                }
+            }
+            attempts.wait_after_conflict(tx).await?;
+        }
+    }
+
+    fn has_jobs(&self) -> bool {
+        self.success.iter().any(|step| matches!(step, Step::Job(_)))
+    }
+
+    /// Returns whether the request has compares that the client has not written. A retry must decide alike.
+    fn is_guarded(&self, options: &CommitOptions) -> bool {
+        let reads = |step: &Step<'_>| matches!(step, Step::Job(job) if job.reads());
+        options.completes.is_some() || self.success.iter().any(reads)
+    }
+
+    /// Returns the request, with an empty step for each job.
+    async fn request(
+        &self,
+        db: &Concord,
+        timeout: Duration,
+        options: &CommitOptions,
+    ) -> Result<Request, Error> {
+        let writes = Writes::of(self);
+        let mut extension = Extension::new(Revision::EMPTY, Vec::new(), Vec::new(), writes.adds());
+        let txn = Txn {
+            success: writes.operations(RequestPart::Success, &self.success, true)?,
+            failure: writes.operations(RequestPart::Failure, &self.failure, false)?,
+            compares: checks::compares(db, timeout, &self.checks, &mut extension).await?,
+        };
+        let mut request = Request::from(Command::Txn(txn));
+        request.keeps_lifetime = writes.keeps_lifetime;
+        if extension.conditions() > 0 || !extension.adds.is_empty() {
+            request.extension = Some(Box::new(extension));
+        }
+        if let Some(key) = &options.idempotency_key {
+            if self.has_jobs() {
+                return Err(Error::invalid_request(
+                    "an idempotency key does not make a change of a queue safe to repeat: send a write id instead",
+                ));
+            }
+            let key = IdempotencyKey::new(key.clone())
+                .map_err(|error| Error::invalid_request(error.to_string()))?;
+            request.idempotency = Some(Idempotency::Key(key));
+        }
+        Ok(request)
+    }
+
+    /// Adds the writes and the compares of the jobs. Returns their ids, in the order of their steps.
+    async fn add_jobs(
+        &self,
+        request: &mut Request,
+        tx: &Tx,
+        first_id: Option<WriteId>,
+        options: &CommitOptions,
+    ) -> Result<Vec<String>, Error> {
+        let Command::Txn(txn) = &mut request.command else {
+            return Err(unexpected_reply());
+        };
+        let mut fence = None;
+        let mut completed = Vec::new();
+        if let Some((worker, claim)) = &options.completes {
+            let (state, value) = worker.keys_of(claim)?;
+            // I29: the commit compares and deletes the claim, so only one can succeed.
+            fence = Some(Compare {
+                keys: Keys::One(state.clone()),
+                test: Test::CreateRevision(Operator::Equal, claim.revision()),
+            });
+            completed = vec![state, value];
+            tx.edit(completed.iter().map(|key| (key.clone(), None)))?;
+        }
+        let mut ids = Vec::new();
+        for (position, (step, operation)) in self.success.iter().zip(&mut txn.success).enumerate() {
+            if let Step::Job(job) = step {
+                let planned = job.plan(tx, first_id, position).await;
+                let (id, writes) = planned.map_err(|error| error.in_part(RequestPart::Success, position))?;
+                *operation = group(Vec::new(), writes);
+                ids.push(id);
+            }
+        }
+        for key in completed {
+            // A step may have enqueued the same id again.
+            if tx.value(Ok(key.clone())).await?.is_none() {
+                txn.success.push(Operation::Delete {
+                    keys: Keys::One(key),
+                    return_previous: false,
+                });
+            }
+        }
+        if self.is_guarded(options) {
+            let guards = tx.compares(fence.clone())?;
+            txn.compares.extend(guards.iter().cloned());
+            let failure = std::mem::take(&mut txn.failure);
+            txn.failure = vec![group(Vec::from_iter(fence), Vec::new()), group(guards, failure)];
+        }
+        Ok(ids)
+    }
+
+    /// Returns the result of the client's own steps, or `None` after a conflict.
+    fn unguarded(&self, mut done: Transacted, options: &CommitOptions) -> Result<Option<Transacted>, Error> {
+        if done.succeeded || !self.is_guarded(options) {
+            if let Some((worker, claim)) = &options.completes {
+                worker.forget(claim);
+            }
+            return Ok(Some(done));
+        }
+        let Ok([StepResult::Transacted(fence), StepResult::Transacted(guards)]) =
+            <[StepResult; 2]>::try_from(done.results)
+        else {
+            return Err(unexpected_reply());
+        };
+        if let (false, Some((_, claim))) = (fence.succeeded, &options.completes) {
+            return Err(claim.lost());
+        }
+        done.results = guards.results;
+        Ok(guards.succeeded.then_some(done))
+    }
+}
+
+/// Gives a request the limit of a closure's commit.
+fn admitted(mut request: Request) -> Result<Request, Error> {
+    let conditions = request.extension.as_deref().map_or(0, Extension::conditions);
+    if matches!(&request.command, Command::Txn(txn) if parts(txn) + conditions > TRANSACTION_PARTS_MAX) {
+        return Err(too_many_parts());
+    }
+    request.admit_long_lists();
+    Ok(request)
+}
+
+fn parts(txn: &Txn) -> usize {
+    let mut count = txn.compares.len() + txn.success.len() + txn.failure.len();
+    for operation in txn.success.iter().chain(&txn.failure) {
+        if let Operation::Txn(nested) = operation {
+            count += parts(nested);
+        }
+    }
+    count
+}

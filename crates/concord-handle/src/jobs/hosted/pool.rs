@@ -1,0 +1,242 @@
+//! The hosted workers of one queue and one caller in this process: their waiting claims, and the timers of their jobs.
+//!
+//! Callers share no pool, so that its dispatcher needs no rights beyond theirs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use concord_core::WriteId;
+use concord_core::ids::{LeaseId, Revision};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+
+use super::dispatcher::Dispatcher;
+use super::memory::Unit;
+use super::{ClaimToken, HostedWorker};
+use crate::concord::Concord;
+use crate::error::Error;
+use crate::jobs::stored::{Entry, Keys};
+use crate::jobs::worker::Options;
+
+/// How many claims of a worker can have ended on other nodes before the pool reads them again.
+const UNCHECKED_CLAIMS_MAX: usize = 128;
+
+/// The pools of a handle and its clones, by their queues. Lock this before the state of a pool.
+#[derive(Default)]
+struct Pools(Mutex<BTreeMap<Arc<str>, Vec<Arc<Pool>>>>);
+
+pub(super) struct Pool {
+    pub(super) db: Concord,
+    pub(super) keys: Keys,
+    pub(super) state: Mutex<State>,
+    /// Wakes the dispatcher.
+    pub(super) changed: Notify,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) members: BTreeMap<LeaseId, Member>,
+    /// In the order of their arrival.
+    pub(super) waiters: BTreeMap<u64, Waiter>,
+    pub(super) last_ticket: u64,
+    /// The waiters whose time has passed. They get no job unless one is due now.
+    pub(super) expired: Vec<u64>,
+    /// No time limit ends before this.
+    pub(super) next_deadline: Option<Instant>,
+    /// Why the dispatcher has ended, if an error was the cause.
+    pub(super) failure: Option<Error>,
+}
+
+pub(super) struct Member {
+    pub(super) options: Options,
+    /// The revision of its key, which each claim compares.
+    pub(super) written: Revision,
+    /// Its claims, as far as this process knows them.
+    pub(super) claims: BTreeMap<ClaimToken, Timer>,
+    /// With this many claims, they are read again.
+    check_at: usize,
+    _memory: Unit,
+}
+
+pub(super) struct Timer {
+    /// When this process has learned of the claim.
+    pub(super) since: Instant,
+    pub(super) deadline: Instant,
+    is_suspect: bool,
+    /// The request that has made the claim.
+    pub(super) request: Option<WriteId>,
+}
+
+pub(super) struct Waiter {
+    pub(super) lease: LeaseId,
+    pub(super) jobs: usize,
+    /// Whether its wait is too short to rely on the watches.
+    pub(super) is_brief: bool,
+    /// `None`: no job is due.
+    pub(super) answer: oneshot::Sender<Result<Option<Offer>, Error>>,
+}
+
+/// Due jobs, which the request claims itself.
+pub(super) struct Offer {
+    pub(super) jobs: Vec<Entry>,
+    /// Takes the revision of the claim.
+    pub(super) claimed: oneshot::Sender<Revision>,
+}
+
+impl Member {
+    pub(super) const fn new(options: Options, written: Revision, memory: Unit) -> Self {
+        Self {
+            options,
+            written,
+            claims: BTreeMap::new(),
+            check_at: 0,
+            _memory: memory,
+        }
+    }
+
+    pub(super) fn has_suspect(&self) -> bool {
+        self.claims.values().any(|timer| timer.is_suspect)
+    }
+
+    pub(super) fn needs_check(&self) -> bool {
+        self.claims.len() >= self.check_at || self.has_suspect()
+    }
+}
+
+impl State {
+    pub(super) fn fail_waiters(&mut self, error: &Error) {
+        self.expired.clear();
+        for waiter in std::mem::take(&mut self.waiters).into_values() {
+            drop(waiter.answer.send(Err(error.clone())));
+        }
+    }
+}
+
+impl Pool {
+    /// Returns the pool that has this worker for its caller.
+    pub(super) fn of(worker: &HostedWorker) -> Option<Arc<Self>> {
+        let all = worker.db.job_pools::<Pools>().0.lock();
+        let pool = all
+            .get(&worker.keys.name)?
+            .iter()
+            .find(|pool| pool.db.has_caller_of(&worker.db))?;
+        let is_member = pool.state.lock().members.contains_key(&worker.lease);
+        is_member.then(|| Arc::clone(pool))
+    }
+
+    /// Adds a worker to its pool. The first one starts the dispatcher.
+    pub(super) fn join(worker: &HostedWorker, member: Member) -> Arc<Self> {
+        let mut all = worker.db.job_pools::<Pools>().0.lock();
+        let pools = all.entry(Arc::clone(&worker.keys.name)).or_default();
+        if let Some(pool) = pools.iter().find(|pool| pool.db.has_caller_of(&worker.db)) {
+            pool.state.lock().members.entry(worker.lease).or_insert(member);
+            return Arc::clone(pool);
+        }
+        let pool = Arc::new(Self {
+            db: worker.db.clone(),
+            keys: worker.keys.clone(),
+            state: Mutex::default(),
+            changed: Notify::new(),
+        });
+        pool.state.lock().members.insert(worker.lease, member);
+        pools.push(Arc::clone(&pool));
+        drop(all);
+        tokio::spawn(Dispatcher::new(Arc::clone(&pool)).run());
+        pool
+    }
+
+    /// Removes a pool that has no worker, or whose dispatcher has failed. Returns whether it is removed.
+    pub(super) fn close(self: &Arc<Self>, failure: Option<Error>) -> bool {
+        let mut all = self.db.job_pools::<Pools>().0.lock();
+        let mut state = self.state.lock();
+        match failure {
+            None if !state.members.is_empty() => return false,
+            None => {}
+            Some(error) => {
+                state.fail_waiters(&error);
+                if !std::mem::take(&mut state.members).is_empty() {
+                    state.failure = Some(error);
+                }
+            }
+        }
+        if let Some((name, mut pools)) = all.remove_entry(&self.keys.name) {
+            pools.retain(|pool| !Arc::ptr_eq(pool, self));
+            if !pools.is_empty() {
+                all.insert(name, pools);
+            }
+        }
+        true
+    }
+
+    /// Reads the claims of a worker from the store, and keeps a timer for exactly those.
+    pub(super) async fn read_claims(&self, worker: &HostedWorker) -> Result<Vec<Entry>, Error> {
+        let (entries, revision) = worker.stored_claims().await?;
+        let mut stored: Vec<ClaimToken> = entries.iter().map(ClaimToken::of).collect();
+        stored.sort();
+        if let Some(member) = self.state.lock().members.get_mut(&worker.lease) {
+            let had_suspect = member.has_suspect();
+            member
+                .claims
+                .retain(|claim, _| claim.revision > revision || stored.binary_search(claim).is_ok());
+            member.check_at = stored.len() + UNCHECKED_CLAIMS_MAX;
+            if had_suspect && !member.has_suspect() {
+                self.changed.notify_one();
+            }
+        }
+        entries.iter().for_each(|entry| self.track(entry, None));
+        Ok(entries)
+    }
+
+    /// Starts the timer of a claim, if its worker is in this pool and it has none.
+    pub(super) fn track(&self, entry: &Entry, request: Option<WriteId>) {
+        let since = self.db.instant();
+        let mut state = self.state.lock();
+        let Some(member) = state.members.get_mut(&LeaseId::new(entry.number)) else {
+            return;
+        };
+        let deadline = since + member.options.limit_of(entry);
+        let timer = member.claims.entry(ClaimToken::of(entry)).or_insert(Timer {
+            since,
+            deadline,
+            is_suspect: entry.state.is_suspect(),
+            request,
+        });
+        if request.is_some() {
+            // An answer with this claim leaves now.
+            timer.request = request;
+            timer.since = since;
+        }
+        if state.next_deadline.is_none_or(|next| deadline < next) {
+            state.next_deadline = Some(deadline);
+            self.changed.notify_one();
+        }
+    }
+
+    pub(super) fn forget(&self, lease: LeaseId, claim: &ClaimToken) {
+        let mut state = self.state.lock();
+        let timer = state
+            .members
+            .get_mut(&lease)
+            .and_then(|member| member.claims.remove(claim));
+        if timer.is_some_and(|timer| timer.is_suspect) {
+            self.changed.notify_one();
+        }
+    }
+
+    pub(super) fn age_of(&self, lease: LeaseId, claim: &ClaimToken) -> Duration {
+        let since = self.member(lease, |member| Some(member.claims.get(claim)?.since));
+        since
+            .ok()
+            .flatten()
+            .map_or(Duration::ZERO, |since| self.db.instant() - since)
+    }
+
+    /// Reads something of a worker, or fails if it has ended.
+    pub(super) fn member<T>(&self, lease: LeaseId, read: impl FnOnce(&Member) -> T) -> Result<T, Error> {
+        let state = self.state.lock();
+        let found = state.members.get(&lease).map(read);
+        found.ok_or_else(|| state.failure.clone().unwrap_or_else(super::worker_ended))
+    }
+}
