@@ -32,6 +32,7 @@ mod gossip;
 mod guidance;
 mod indexes;
 mod interfaces;
+mod jobs;
 mod json;
 mod keys;
 mod leases;

@@ -20,6 +20,7 @@ mod directory;
 mod etcd_tools;
 mod histories;
 mod in_flight;
+mod jobs;
 mod kube;
 mod largest;
 mod life_cycle;

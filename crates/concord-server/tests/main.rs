@@ -7,3 +7,4 @@ mod process;
 mod released_names;
 #[cfg(feature = "s3")]
 mod s3;
+mod workers;

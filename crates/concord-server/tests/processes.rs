@@ -6,3 +6,4 @@ mod cluster;
 mod health;
 mod links;
 mod process;
+mod workers;

@@ -44,10 +44,19 @@ async fn start(directory: &Path, count: usize) -> Outcome<Vec<Concord>> {
     Ok(nodes)
 }
 
-async fn fill(db: &Concord, count: usize, delay: Duration) -> Outcome<()> {
+pub(crate) async fn fill(db: &Concord, count: usize, delay: Duration) -> Outcome<()> {
     let queue = db.queue::<u32>("q");
     for _ in 0..count / 500 {
         try_join_all((0..500).map(|_| queue.enqueue(&0).after(delay).into_future())).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the store shows all jobs as complete.
+pub(crate) async fn completed(db: &Concord, runs: &Runs) -> Outcome<()> {
+    runs.all().await;
+    while db.queue::<u32>("q").status().await?.running > 0 {
+        sleep(Duration::from_millis(1)).await;
     }
     Ok(())
 }
@@ -65,10 +74,7 @@ pub(crate) async fn rate(nodes: usize, workers: usize, concurrency: usize) -> Ou
             Ok(())
         }));
     }
-    runs.all().await;
-    while nodes[0].queue::<u32>("q").status().await?.running > 0 {
-        sleep(Duration::from_millis(1)).await;
-    }
+    completed(&nodes[0], &runs).await?;
     let rate = JOBS as f64 / began.elapsed().as_secs_f64();
     try_join_all(nodes.iter().map(Concord::shutdown)).await?;
     runs.check().map(|()| rate)

@@ -1,9 +1,11 @@
 //! Compares the queues of Concord with apalis on SQLite, and measures the cost of jobs that are not due, and of their ids.
+//! Then it measures workers over HTTP. With `--http`, it does only that.
 //!
 //! A round fills a new store with empty jobs, starts the workers, and ends when the store shows all jobs as complete.
 
 mod apalis;
 mod concord;
+mod http;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -45,6 +47,9 @@ fn median(mut figures: Vec<f64>) -> f64 {
 
 #[tokio::main]
 async fn main() -> Outcome<()> {
+    if std::env::args().any(|argument| argument == "--http") {
+        return http::compare().await;
+    }
     println!("Jobs per second, medians of up to {ROUNDS} rounds of {JOBS} jobs:");
     // With 64 workers, a round of apalis takes a minute.
     for (workers, concurrency, rounds) in [(1, 64, ROUNDS), (64, 1, 1)] {
@@ -68,5 +73,6 @@ async fn main() -> Outcome<()> {
     }
     println!("three nodes, 3 x 21 at a time: Concord {:.0}", median(three));
     concord::idle().await?;
-    concord::by_id().await
+    concord::by_id().await?;
+    http::compare().await
 }

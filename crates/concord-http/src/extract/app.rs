@@ -17,6 +17,7 @@ use crate::extract::idempotency::IdempotencyHeader;
 use crate::prometheus::HttpStats;
 use crate::respond::answer::{ok, unversioned};
 use crate::respond::error::{ApiError, ApiResult};
+use concord_kv::interface::clients::CommitOptions;
 use concord_kv::interface::report::Report;
 use concord_kv::interface::{ReadPlan, unauthorized};
 use concord_kv::write::Write;
@@ -183,6 +184,18 @@ impl WriteParams {
     /// Returns the timeout of the request.
     pub(crate) fn timeout(&self, app: &App) -> ApiResult<Duration> {
         timeout(app, self.timeout.as_deref())
+    }
+
+    /// Returns the timeout and the idempotency key of the request, for a transaction.
+    pub(crate) fn commit_options(
+        &self,
+        app: &App,
+        idempotency: &IdempotencyHeader,
+    ) -> ApiResult<CommitOptions> {
+        let mut options = CommitOptions::default();
+        options.timeout = Some(self.timeout(app)?);
+        options.idempotency_key = idempotency.0.as_ref().map(|key| key.as_bytes().to_vec());
+        Ok(options)
     }
 
     /// Adds the timeout and the idempotency key of the request to a write.

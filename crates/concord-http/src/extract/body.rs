@@ -327,8 +327,23 @@ pub(crate) fn ttl(raw: &RawValue) -> ApiResult<Duration> {
 
 /// Reads a duration from a field: a whole number of seconds or a text such as `"1h30m"`.
 pub(crate) fn length(name: &str, raw: &RawValue) -> ApiResult<Duration> {
+    Ok(check_length(name, duration_of(raw), raw.get())?)
+}
+
+/// Reads a duration that can be 0.
+pub(crate) fn pause(name: &str, raw: &RawValue) -> ApiResult<Duration> {
+    duration_of(raw).ok_or_else(|| {
+        let message = format!(
+            "{name} must be a whole number of seconds or a duration such as \"1h30m\" or \"500ms\", not {:.40}",
+            raw.get()
+        );
+        ApiError::invalid_request(message).with("field", name.to_owned())
+    })
+}
+
+fn duration_of(raw: &RawValue) -> Option<Duration> {
     let written = raw.get();
-    let length = match serde_json::from_str::<&str>(written) {
+    match serde_json::from_str::<&str>(written) {
         Ok(text) => duration::parse(text),
         Err(_) => {
             // Python writes whole seconds as 30.0.
@@ -336,8 +351,7 @@ pub(crate) fn length(name: &str, raw: &RawValue) -> ApiResult<Duration> {
             let is_number = whole.bytes().all(|byte| byte.is_ascii_digit());
             is_number.then(|| duration::parse(whole)).flatten()
         }
-    };
-    Ok(check_length(name, length, written)?)
+    }
 }
 
 /// Reads a TTL from a query: `30`, `30s`, `1h30m`.

@@ -1,5 +1,7 @@
 //! Requests for secondary indexes.
 
+use std::num::NonZeroUsize;
+
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use concord_api::{Order, RecordBody};
@@ -9,6 +11,7 @@ use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
 use concord_query::IndexCursor;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as JsonValue;
+use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::decode::percent_decode;
@@ -22,10 +25,10 @@ use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::record::in_page;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::scan::limit;
-use concord_kv::Error;
 use concord_kv::document::document_from_json;
 use concord_kv::index::{IndexValue, Lookup};
 use concord_kv::limits::SCAN_PAGE_DEFAULT;
+use concord_kv::{Concord, Error};
 
 /// The name of the index in the path, percent-decoded.
 #[derive(Debug)]
@@ -320,6 +323,58 @@ pub(crate) struct LookupParams {
     with_ttl: bool,
     /// Read the state at this revision. Cannot be combined with `cursor`, which contains a revision.
     revision: Option<u64>,
+}
+
+/// A lookup that a transaction checks. Its fields are the parameters of `GET /indexes/{name}/lookup`.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct LookupBody {
+    /// The index.
+    index: String,
+    /// The values of the leading fields.
+    #[schema(value_type = Option<Value>)]
+    within: Option<Box<RawValue>>,
+    /// Only records with this value.
+    #[schema(value_type = Option<Value>)]
+    value: Option<Box<RawValue>>,
+    /// Only values from this one on (included).
+    #[schema(value_type = Option<Value>)]
+    from: Option<Box<RawValue>>,
+    /// Only values after this one (excluded).
+    #[schema(value_type = Option<Value>)]
+    after: Option<Box<RawValue>>,
+    /// Only values up to this one (included).
+    #[schema(value_type = Option<Value>)]
+    upto: Option<Box<RawValue>>,
+    /// Only values before this one (excluded).
+    #[schema(value_type = Option<Value>)]
+    before: Option<Box<RawValue>>,
+    /// Changes beyond this many records do not count. Without it, all do.
+    #[schema(value_type = Option<u64>)]
+    pub(crate) limit: Option<NonZeroUsize>,
+    /// `asc` (default) or `desc`.
+    order: Option<Order>,
+}
+
+impl LookupBody {
+    pub(crate) fn read(self, db: &Concord) -> ApiResult<Lookup<'_>> {
+        let text = |raw: Option<Box<RawValue>>| raw.map(|raw| raw.get().to_owned());
+        let params = LookupParams {
+            within: text(self.within),
+            value: text(self.value),
+            from: text(self.from),
+            after: text(self.after),
+            upto: text(self.upto),
+            before: text(self.before),
+            ..LookupParams::default()
+        };
+        let lookup = within(db.lookup(self.index), &params)?;
+        Ok(if self.order == Some(Order::Desc) {
+            lookup.descending()
+        } else {
+            lookup
+        })
+    }
 }
 
 /// A page of a lookup.

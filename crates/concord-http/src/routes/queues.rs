@@ -1,7 +1,9 @@
 //! Requests for queues of jobs: their numbers, their pause, and their dead jobs.
 
+pub(crate) mod enqueue;
 pub(crate) mod jobs;
 pub(crate) mod schedules;
+pub(crate) mod workers;
 
 use std::time::SystemTime;
 
@@ -211,7 +213,7 @@ pub(crate) async fn dead_jobs(
     unversioned(DeadJobsBody::from(&page))
 }
 
-/// A job that is no longer dead.
+/// The job that a request has changed.
 #[derive(Debug, Serialize, ToSchema)]
 struct JobIdBody {
     /// The id of the job.

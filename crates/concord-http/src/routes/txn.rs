@@ -1,16 +1,17 @@
 //! Transactions: compares, and the steps that depend on them.
 
-use concord_api::{
-    CompareBody, DeleteStep, OperationBody, RecordBody, ResultBody, TouchedBody, TxnAnswer, TxnBody,
-};
+pub(crate) mod bodies;
+
+use concord_api::{DeleteStep, RecordBody, TouchedBody};
 use concord_core::Timestamp;
 use concord_core::command::{Lifetime, PutItem, TouchItem};
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::{Key, KeyRange};
 use concord_core::reply::RequestPart;
-use concord_core::txn::{Compare, Keys, Operation, Operator, Test, Txn};
+use concord_core::txn::{Compare, Keys, Operation, Operator, Test};
 use serde_json::value::RawValue;
 
+use self::bodies::{CompareBody, OperationBody, PutStep, ResultBody, TxnAnswer, TxnBody};
 use crate::extract::app::{App, CompressParams, WriteParams};
 use crate::extract::body::{self, Json, each};
 use crate::extract::condition::{NoConditions, predicate};
@@ -20,9 +21,13 @@ use crate::respond::answer::{Ok as OkBody, ok};
 use crate::respond::error::{ApiError, ApiResult};
 use crate::respond::value::value_of;
 use crate::routes::docs::WriteRefusals;
-use concord_kv::ErrorKind;
+use crate::routes::queues::jobs::CancelledBody;
+use concord_kv::interface::clients::{
+    Check, Commit, CommitOptions, JobOutcome, JobStep, Outcome, Step, StepOutcome,
+};
 use concord_kv::interface::ttl_millis;
-use concord_kv::txn::{StepResult, Transacted};
+use concord_kv::txn::StepResult;
+use concord_kv::{Concord, ErrorKind};
 
 fn one(key: &str) -> ApiResult<Key> {
     Key::copy_of(key.as_bytes()).map_err(|error| ApiError::new(ErrorKind::InvalidKey, error.to_string()))
@@ -54,7 +59,7 @@ fn lifetime(ttl: &RawValue) -> ApiResult<Lifetime> {
     }
 }
 
-fn read_compare(body: CompareBody) -> ApiResult<Compare> {
+fn read_tests(body: &CompareBody) -> ApiResult<Vec<Test>> {
     let operator = body.op.map_or(Operator::Equal, Operator::from);
     let number = |test: fn(Operator, u64) -> Test, given: Option<u64>| given.map(|it| test(operator, it));
     let value = match &body.value {
@@ -72,7 +77,7 @@ fn read_compare(body: CompareBody) -> ApiResult<Compare> {
         body.params.as_deref().map(RawValue::get),
     )?
     .map(Test::Predicate);
-    let mut tests = [
+    let tests = [
         body.exists.map(Test::Exists),
         value,
         predicate,
@@ -86,17 +91,39 @@ fn read_compare(body: CompareBody) -> ApiResult<Compare> {
         ),
         number(Test::Version, body.version),
         number(|op, it| Test::Lease(op, LeaseId::new(it)), body.lease),
-    ]
-    .into_iter()
-    .flatten();
-    let (Some(test), None) = (tests.next(), tests.next()) else {
+    ];
+    Ok(tests.into_iter().flatten().collect())
+}
+
+fn read_check(db: &Concord, body: CompareBody) -> ApiResult<Check<'_>> {
+    let mut tests = read_tests(&body)?;
+    if tests.len() + body.count.iter().chain(&body.unchanged_since).count() != 1 {
         return Err(ApiError::invalid_request(
             "a compare must have exactly one of exists, value, mod_revision, create_revision, version, \
-             lease and where",
+             lease, where, count and unchanged_since",
         ));
-    };
+    }
+    if tests.is_empty() && body.op.is_some() {
+        return Err(ApiError::invalid_request(
+            "op has no effect on count and unchanged_since",
+        ));
+    }
     let keys = keys(body.key, body.prefix, body.start, body.end)?;
-    Ok(Compare { keys, test })
+    match (tests.pop(), body.count, body.unchanged_since, body.lookup) {
+        (Some(test), .., None) => Ok(Check::Compare(Compare { keys, test })),
+        (_, Some(count), _, None) => Ok(Check::Count(keys, count)),
+        (.., Some(0), _) => Err(ApiError::invalid_request("unchanged_since must be 1 or more")),
+        (.., Some(since), None) => Ok(Check::Unchanged(keys, Revision::new(since))),
+        (.., Some(since), Some(lookup)) => Ok(Check::Lookup {
+            keys,
+            limit: lookup.limit.map_or(usize::MAX, usize::from),
+            lookup: Box::new(lookup.read(db)?),
+            since: Revision::new(since),
+        }),
+        _ => Err(ApiError::invalid_request(
+            "lookup has no effect without unchanged_since",
+        )),
+    }
 }
 
 /// Returns the keys to delete. Deleting every key requires `all`: otherwise a range whose text was left empty by
@@ -115,52 +142,87 @@ fn keys_to_delete(step: DeleteStep) -> ApiResult<Keys> {
     }
 }
 
-fn read_operation(body: OperationBody) -> ApiResult<Operation> {
+fn read_put<'a>(put: &PutStep) -> ApiResult<Step<'a>> {
+    let item = PutItem {
+        key: one(&put.key)?,
+        value: value_of(&put.value, put.format)?.into(),
+        lifetime: match (put.ttl.as_deref(), put.lease) {
+            (None, None) => Lifetime::Forever,
+            _ if put.keep_ttl => {
+                return Err(ApiError::invalid_request(
+                    "keep_ttl cannot be combined with a ttl or a lease",
+                ));
+            }
+            (Some(ttl), None) => lifetime(ttl)?,
+            (None, Some(id)) => Lifetime::Lease(LeaseId::new(id)),
+            (Some(_), Some(_)) => {
+                return Err(ApiError::invalid_request("a key has a ttl or a lease, not both"));
+            }
+        },
+    };
+    let operation = Operation::Put {
+        item,
+        return_previous: put.return_previous,
+    };
+    Ok(if put.keep_ttl {
+        Step::Keeping(operation)
+    } else {
+        Step::Plain(operation)
+    })
+}
+
+fn read_step(db: &Concord, body: OperationBody) -> ApiResult<Step<'_>> {
     Ok(match body {
-        OperationBody::Get(get) => Operation::Get {
+        OperationBody::Get(get) => Step::Plain(Operation::Get {
             keys: keys(get.key, get.prefix, get.start, get.end)?,
             limit: get.limit,
-        },
-        OperationBody::Put(put) => Operation::Put {
-            item: PutItem {
-                key: one(&put.key)?,
-                value: value_of(&put.value, put.format)?.into(),
-                lifetime: match (put.ttl.as_deref(), put.lease) {
-                    (None, None) => Lifetime::Forever,
-                    (Some(ttl), None) => lifetime(ttl)?,
-                    (None, Some(id)) => Lifetime::Lease(LeaseId::new(id)),
-                    (Some(_), Some(_)) => {
-                        return Err(ApiError::invalid_request("a key has a ttl or a lease, not both"));
-                    }
-                },
-            },
-            return_previous: put.return_previous,
-        },
-        OperationBody::Delete(delete) => Operation::Delete {
+        }),
+        OperationBody::Put(put) => read_put(&put)?,
+        OperationBody::Delete(delete) => Step::Plain(Operation::Delete {
             return_previous: delete.return_previous,
             keys: keys_to_delete(delete)?,
-        },
-        OperationBody::Touch(touch) => Operation::Touch(TouchItem {
+        }),
+        OperationBody::Touch(touch) => Step::Plain(Operation::Touch(TouchItem {
             key: one(&touch.key)?,
             lifetime: lifetime(&touch.ttl)?,
-        }),
-        OperationBody::Txn(nested) => Operation::Txn(read_txn(nested)?),
+        })),
+        OperationBody::Txn(nested) => Step::Nested(read_txn(db, nested)?),
+        OperationBody::Add(add) => {
+            let ttl = add.initial_ttl.map(|raw| body::length("initial_ttl", &raw));
+            Step::Add {
+                key: one(&add.key)?,
+                delta: add.delta,
+                initial_ttl: ttl.transpose()?.map(ttl_millis).transpose()?,
+            }
+        }
+        OperationBody::Enqueue(job) => Step::Job(Box::new(job.step(db, None)?)),
+        OperationBody::Cancel(job) => Step::Job(Box::new(JobStep::cancel(&job.queue, job.id)?)),
     })
 }
 
-fn read_txn(body: TxnBody) -> ApiResult<Txn> {
-    Ok(Txn {
-        compares: each(RequestPart::Compare, body.compare, read_compare)?,
-        success: each(RequestPart::Success, body.success, read_operation)?,
-        failure: each(RequestPart::Failure, body.failure, read_operation)?,
-    })
+fn read_txn(db: &Concord, body: TxnBody) -> ApiResult<Commit<'_>> {
+    Ok(Commit::new(
+        each(RequestPart::Compare, body.compare, |check| read_check(db, check))?,
+        each(RequestPart::Success, body.success, |step| read_step(db, step))?,
+        each(RequestPart::Failure, body.failure, |step| read_step(db, step))?,
+    ))
 }
 
-fn answer(done: &Transacted) -> TxnAnswer<'_> {
+fn answer(done: &Outcome) -> TxnAnswer<'_> {
+    let results = done.results.iter().map(|step| match step {
+        StepOutcome::Plain(plain) => result(plain),
+        StepOutcome::Added => ResultBody::Add {},
+        StepOutcome::Job(JobOutcome::Enqueued(job)) => ResultBody::Enqueue(job.clone().into()),
+        StepOutcome::Job(JobOutcome::Cancelled(id, state)) => {
+            ResultBody::Cancel(Some(CancelledBody::new(id, *state)))
+        }
+        StepOutcome::Job(JobOutcome::NotFound(_)) => ResultBody::Cancel(None),
+        StepOutcome::Nested(nested) => ResultBody::Txn(answer(nested)),
+    });
     TxnAnswer {
         succeeded: done.succeeded,
         revision: done.revision.get(),
-        results: done.results.iter().map(result).collect(),
+        results: results.collect(),
     }
 }
 
@@ -180,8 +242,7 @@ fn result(result: &StepResult) -> ResultBody<'_> {
         StepResult::Touched { expires_at } => ResultBody::Touch(Some(TouchedBody {
             expires_at: expires_at.map(Timestamp::get),
         })),
-        StepResult::Transacted(nested) => ResultBody::Txn(answer(nested)),
-        StepResult::NotFound | _ => ResultBody::Touch(None),
+        StepResult::NotFound | StepResult::Transacted(_) | _ => ResultBody::Touch(None),
     }
 }
 
@@ -203,7 +264,13 @@ pub(crate) async fn txn(
     idempotency: IdempotencyHeader,
     Json(body): Json<TxnBody>,
 ) -> ApiResult {
-    let txn = app.concord.transact(read_txn(body)?).compress(packing.compress);
-    let done = common.shape(&app, idempotency, txn)?.await?;
+    let mut options = common.commit_options(&app, &idempotency)?;
+    options.compress = packing.compress;
+    commit(&app, body, options).await
+}
+
+/// Runs a transaction, and answers with its results.
+pub(crate) async fn commit(app: &App, body: TxnBody, options: CommitOptions) -> ApiResult {
+    let done = read_txn(&app.concord, body)?.run(&app.concord, options).await?;
     ok(answer(&done), done.revision)
 }

@@ -83,6 +83,7 @@ pub(crate) fn check_streams<B>(request: &Request<B>, connection: &Progress) -> A
 fn may_stay_open(method: &Method, path: &str) -> bool {
     match segments(path).as_slice() {
         ["watch"] | ["elections" | "services", _, "observe"] | ["subscriptions", _, "events"] => true,
+        ["queues", _, "workers", _] => path.ends_with("/claim"),
         ["locks" | "elections", _] => method == Method::POST,
         _ => false,
     }
@@ -185,6 +186,8 @@ mod tests {
             (Method::GET, "/api/v1/services/a/observe", true),
             (Method::POST, "/api/v1/locks/a", true),
             (Method::POST, "/api/v1/locks/a/keep_alive", false),
+            (Method::POST, "/api/v1/queues/a/workers/1/claim", true),
+            (Method::POST, "/api/v1/queues/a/workers/1/renew", false),
             (Method::DELETE, "/api/v1/locks/a", false),
             (Method::GET, "/api/v1/kv/watch", false),
         ] {

@@ -1,17 +1,16 @@
-//! Requests for the jobs of a queue: list, show, add and cancel.
+//! Requests for the jobs of a queue: list, show and cancel.
 
-use concord_api::ValueBody;
+use concord_api::{Format, ValueBody};
+use concord_kv::interface::clients::{JobOutcome, JobStep};
 use concord_kv::jobs::{Enqueued, JobInfo, JobPage, JobState};
 use concord_kv::{Concord, Error, ErrorKind};
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
+use super::enqueue::change_jobs;
 use super::millis;
-use crate::extract::app::App;
-use crate::extract::body::{Json, length};
-use crate::extract::condition::NoConditions;
-use crate::extract::idempotency::{Bare, IdempotencyHeader};
+use crate::extract::app::{App, WriteParams};
+use crate::extract::idempotency::Bare;
 use crate::extract::params::{NoQuery, Query};
 use crate::respond::answer::{Ok as Success, unversioned};
 use crate::respond::error::{ApiError, ApiResult};
@@ -28,6 +27,8 @@ pub struct JobBody<'a> {
     /// The value of the job. Null also if it was deleted by hand.
     #[schema(value_type = Value)]
     value: Option<ValueBody<'a>>,
+    /// The format of the value.
+    format: Option<Format>,
     /// The number of attempts, with one that is running.
     attempts: u32,
     /// When a waiting job is due next, in milliseconds since 1970. For another job, when it was first due.
@@ -44,6 +45,7 @@ impl<'a> From<&'a JobInfo> for JobBody<'a> {
             id: &job.id,
             state: job.state.name(),
             value: job.value.as_ref().map(ValueBody::new),
+            format: job.value.as_ref().map(|value| value.format().into()),
             attempts: job.attempts,
             due: millis(job.due),
             error: job.error.as_deref(),
@@ -142,26 +144,6 @@ pub(crate) async fn show_job(
     unversioned(JobBody::from(&existing_job(&app.concord, &name, &id).await?))
 }
 
-/// A job to add.
-#[derive(Debug, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct NewJobBody {
-    /// The value of the job: any JSON.
-    #[schema(value_type = Value)]
-    value: Box<RawValue>,
-    /// The id, of 1 to 255 bytes. Nothing is added while a job has it, so it makes a retry safe. Without it, the id is
-    /// random.
-    #[serde(default)]
-    id: Option<String>,
-    /// The delay: seconds, or a duration such as `"1h30m"`. Without it, the job is due at once.
-    #[serde(default)]
-    #[schema(value_type = Option<Value>)]
-    after: Option<Box<RawValue>>,
-    /// Replace a waiting job with this id.
-    #[serde(default)]
-    replace: bool,
-}
-
 /// The result of adding a job.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct EnqueuedBody {
@@ -200,38 +182,6 @@ pub fn job_value(json: &str) -> Result<serde_json::Value, Error> {
     Ok(concord_kv::Value::document(&document)?.parse()?)
 }
 
-/// Adds a job to a queue.
-#[utoipa::path(
-    post, path = "/api/v1/queues/{name}/jobs", tag = "queues",
-    params(("name" = String, Path, description = "The queue, percent-encoded")),
-    request_body = NewJobBody,
-    responses((status = 200, description = "The queue has a job with this id", body = Success<EnqueuedBody>), WriteRefusals))]
-pub(crate) async fn add_job(
-    app: App,
-    PathName(name): PathName,
-    _: NoQuery,
-    _: NoConditions,
-    idempotency: IdempotencyHeader,
-    Json(body): Json<NewJobBody>,
-) -> ApiResult {
-    if idempotency.0.is_some() && body.id.is_none() {
-        let message = "an idempotency key does not make this request safe to repeat";
-        return Err(ApiError::invalid_request(message).advice("give the job an id"));
-    }
-    let queue = app.concord.queue(name);
-    let mut job = queue.enqueue(&job_value(body.value.get())?);
-    if let Some(id) = body.id {
-        job = job.id(id);
-    }
-    if let Some(after) = body.after {
-        job = job.after(length("after", &after)?);
-    }
-    if body.replace {
-        job = job.replace();
-    }
-    unversioned(EnqueuedBody::from(job.await?))
-}
-
 /// A job that is cancelled.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct CancelledBody<'a> {
@@ -265,6 +215,16 @@ pub(crate) async fn cancel_job(
     _: NoQuery,
     _: Bare,
 ) -> ApiResult {
-    let state = app.concord.queue::<()>(name).cancel(&id).await?;
-    unversioned(CancelledBody::new(&id, state))
+    let step = JobStep::cancel(&name, id)?;
+    match change_jobs(&app, &WriteParams::default(), vec![step])
+        .await?
+        .pop()
+    {
+        Some(JobOutcome::Cancelled(id, state)) => unversioned(CancelledBody::new(&id, state)),
+        Some(JobOutcome::NotFound(error)) => Err(error.into()),
+        Some(JobOutcome::Enqueued(_)) | None => Err(ApiError::new(
+            ErrorKind::OutcomeUnknown,
+            "the reply is not that of a cancellation",
+        )),
+    }
 }

@@ -1,16 +1,20 @@
-//! Requests for the schedules of a queue: list and delete.
+//! Requests for the schedules of a queue: ensure, list and delete.
 
-use concord_kv::jobs::ScheduleInfo;
+use concord_api::DurationBody;
+use concord_kv::jobs::{Schedule, ScheduleInfo};
 use concord_kv::{Concord, Error, ErrorKind};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
+use super::jobs::job_value;
 use super::millis;
 use crate::extract::app::App;
+use crate::extract::body::{Json, length};
 use crate::extract::idempotency::Bare;
 use crate::extract::params::NoQuery;
 use crate::respond::answer::{Ok as Success, unversioned};
-use crate::respond::error::ApiResult;
+use crate::respond::error::{ApiError, ApiResult};
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::hold::{PathInstance, PathName};
 
@@ -56,6 +60,72 @@ impl<'a> From<&'a [ScheduleInfo]> for SchedulesBody<'a> {
 pub(crate) async fn list_schedules(app: App, PathName(name): PathName, _: NoQuery) -> ApiResult {
     let all = app.concord.queue::<()>(name).schedules().await?;
     unversioned(SchedulesBody::from(all.as_slice()))
+}
+
+/// A schedule to store. It has `every` or `cron`.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewScheduleBody {
+    /// The value of its jobs: any JSON.
+    #[schema(value_type = Value)]
+    value: Box<RawValue>,
+    /// The interval, of at least 100 ms.
+    #[schema(value_type = Option<DurationBody>)]
+    every: Option<Box<RawValue>>,
+    /// An expression of crontab, such as `30 2 * * *`.
+    cron: Option<String>,
+    /// The time zone of `cron`, such as `Europe/Berlin`. Default: `UTC`.
+    zone: Option<String>,
+    /// Skip a tick while the last job is waiting or running.
+    #[serde(default)]
+    skip_overlaps: bool,
+}
+
+/// A schedule that is stored.
+#[derive(Debug, Serialize, ToSchema)]
+struct EnsuredScheduleBody {
+    /// The name of the schedule.
+    name: String,
+    /// The time of its next tick, in milliseconds since 1970.
+    next: u64,
+}
+
+/// Stores a schedule, or replaces one that differs. It ticks while the queue has a worker.
+#[utoipa::path(
+    put, path = "/api/v1/queues/{name}/schedules/{id}", tag = "queues",
+    params(
+        ("name" = String, Path, description = "The queue, percent-encoded"),
+        ("id" = String, Path, description = "The name of the schedule, percent-encoded")),
+    request_body = NewScheduleBody,
+    responses((status = 200, description = "The schedule is stored", body = Success<EnsuredScheduleBody>), WriteRefusals))]
+pub(crate) async fn ensure_schedule(
+    app: App,
+    PathName(queue): PathName,
+    PathInstance(name): PathInstance,
+    _: NoQuery,
+    _: Bare,
+    Json(body): Json<NewScheduleBody>,
+) -> ApiResult {
+    let mut schedule = match (body.every, body.cron, body.zone) {
+        (Some(every), None, None) => Schedule::every(length("every", &every)?)?,
+        (None, Some(cron), zone) => Schedule::cron(&cron, zone.as_deref().unwrap_or("UTC"))?,
+        _ => {
+            return Err(ApiError::invalid_request(
+                "a schedule has either `every`, or `cron` with an optional `zone`",
+            ));
+        }
+    };
+    if body.skip_overlaps {
+        schedule = schedule.skip_overlaps();
+    }
+    let job = job_value(body.value.get())?;
+    let next = millis(
+        app.concord
+            .queue(queue)
+            .ensure_schedule(&name, schedule, &job)
+            .await?,
+    );
+    unversioned(EnsuredScheduleBody { name, next })
 }
 
 /// Deletes a schedule.

@@ -30,6 +30,13 @@ fn body_of(route: &str) -> &'static str {
         "post /api/v1/elections/{name}" => r#"{"value":"v"}"#,
         "put /api/v1/services/{service}/instances/{instance}" => r#"{"value":"v"}"#,
         "post /api/v1/queues/{name}/jobs" => r#"{"value":1}"#,
+        "post /api/v1/queues/{name}/bulk" => r#"{"jobs":[{"value":1}]}"#,
+        "put /api/v1/queues/{name}/schedules/{id}" => r#"{"value":1,"every":60}"#,
+        "post /api/v1/queues/{name}/workers/{id}/renew" => r#"{"claims":[]}"#,
+        "post /api/v1/queues/{name}/workers/{id}/complete" => r#"{"claim":"1:j"}"#,
+        "post /api/v1/queues/{name}/workers/{id}/fail" => r#"{"claim":"1:j","error":"e"}"#,
+        "post /api/v1/queues/{name}/workers/{id}/give_up" => r#"{"claim":"1:j","error":"f"}"#,
+        "post /api/v1/queues/{name}/workers/{id}/wait" => r#"{"claim":"1:j","after":1}"#,
         "post /api/v1/subscriptions" => r#"{"name":"s"}"#,
         "post /api/v1/subscriptions/{name}/ack" => r#"{"revision":1}"#,
         "post /api/v1/cluster/members" => r#"{"address":"127.0.0.1:1"}"#,
@@ -52,7 +59,7 @@ fn body_of(route: &str) -> &'static str {
 }
 
 fn target_of(route: &str, path: &str) -> String {
-    let id = if path.contains("/leases/") || path.contains("/members/") {
+    let id = if path.contains("/leases/") || path.contains("/members/") || path.contains("/workers/") {
         "7"
     } else {
         "x"

@@ -1,0 +1,86 @@
+//! What a token may do with queues over HTTP.
+
+use concord_server::access::{Permission, Permissions};
+use serde_json::{Value, json};
+
+use super::{Worker, enqueue};
+use crate::api_suite::cluster::Cluster;
+use crate::workers::Api;
+
+async fn with_role(cluster: &Cluster, role: &str) -> Api {
+    let token = cluster
+        .node(0)
+        .create_token()
+        .name(role)
+        .role(role)
+        .await
+        .unwrap();
+    let mut api = Api::new([cluster.url(0)]);
+    api.token = Some(token.secret.expose().to_owned());
+    api
+}
+
+#[tokio::test]
+async fn a_producer_and_a_tenant_reach_no_other_job() {
+    let cluster = Cluster::start_with_auth(1).await;
+    let db = cluster.node(0);
+    let write = Permissions::of(&[Permission::Write]);
+    db.create_role("producer", write).await.unwrap();
+    db.set_acl("producer", "@queue:q#*", write).await.unwrap();
+    db.tenants().create("acme").await.unwrap();
+    let producer = with_role(&cluster, "producer").await;
+    let tenant = with_role(&cluster, "tenant_acme").await;
+    let worker = Worker::start(&with_role(&cluster, "admin").await, 60).await;
+    let job = enqueue(&producer, json!({"value": "secret"})).await;
+    let claim = worker.claim_one().await;
+    enqueue(&producer, json!({"value": "secret"})).await;
+    for api in [&producer, &tenant] {
+        for (request, body) in [
+            (
+                format!("GET queues/q/jobs/{}", job["id"].as_str().unwrap()),
+                Value::Null,
+            ),
+            ("POST queues/q/workers".to_owned(), json!({})),
+            (worker.request("claim"), json!({})),
+            (worker.request("renew"), json!({"claims": []})),
+            (worker.request("complete"), json!({"claim": claim})),
+            (worker.request("fail"), json!({"claim": claim, "error": "e"})),
+            (format!("DELETE {}", worker.path), Value::Null),
+        ] {
+            assert_eq!(
+                api.send(&request, &body, None).await.unwrap_err(),
+                "forbidden",
+                "{request}"
+            );
+        }
+    }
+    assert_eq!(
+        tenant
+            .write("POST queues/q/jobs", json!({"value": 1}))
+            .await
+            .unwrap_err(),
+        "forbidden"
+    );
+    tenant
+        .write("POST queues/acme%23q/jobs", json!({"value": 1}))
+        .await
+        .unwrap();
+    let own = tenant
+        .write("POST queues/acme%23q/workers", json!({"ttl": 60}))
+        .await
+        .unwrap();
+    let claim = format!(
+        "POST queues/acme%23q/workers/{}/claim",
+        own["worker"].as_str().unwrap()
+    );
+    assert_eq!(
+        tenant.write(&claim, json!({})).await.unwrap()["jobs"][0]["value"],
+        1
+    );
+
+    let wait = json!({"wait": 60});
+    let (waited, revoked) = tokio::join!(tenant.send(&claim, &wait, None), db.revoke_token("tenant_acme"));
+    revoked.unwrap();
+    assert_eq!(waited.unwrap_err(), "unauthorized");
+    cluster.stop().await;
+}
