@@ -55,6 +55,7 @@ pub(crate) use self::cert::{
 pub(crate) use self::cluster::{Bound, ClusterCommand, SettingsArgs, SettingsCommand};
 pub(crate) use self::context::ContextCommand;
 pub(crate) use self::diff::DiffArgs;
+pub use self::directory::ServeArgs;
 pub(crate) use self::directory::{ConsoleArgs, DIR};
 pub(crate) use self::fitted::fitted;
 pub(crate) use self::given::{check_values, has_variable, without_empty_variables};
@@ -142,6 +143,9 @@ pub(crate) enum Command {
     Top(TopArgs),
     /// Serve the web console for a data directory, on 127.0.0.1 and at a secret address, until stopped.
     Console(ConsoleArgs),
+    /// Serve HTTP on the Unix socket DIR/http.sock, in the background, until no client is left. Exits with 0 as soon as a
+    /// process serves it.
+    Serve(ServeArgs),
     /// Measure the speed of the cluster from here: many callers read and write, and each answer is checked.
     /// Deletes its keys afterwards.
     Bench(BenchArgs),

@@ -31,3 +31,5 @@ pub use self::escape::shown;
 pub use self::node::NodeCommands;
 pub use self::output::Out;
 pub use self::run::main;
+#[doc(hidden)]
+pub use self::{args::ServeArgs, node::provide_serve};

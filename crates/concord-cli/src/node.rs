@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use concord_kv::config::S3Config;
 
-use crate::args::{ConfigCommand, StartArgs};
+use crate::args::{ConfigCommand, ServeArgs, StartArgs};
 use crate::error::CliError;
 
 /// The functions of the surrounding program.
@@ -28,6 +28,23 @@ pub(crate) fn provide(commands: NodeCommands) {
 }
 
 pub(crate) fn commands() -> Result<&'static NodeCommands, CliError> {
-    let missing = || CliError::Usage("this program contains no server to run".to_owned());
     COMMANDS.get().ok_or_else(missing)
+}
+
+type Serve = fn(&ServeArgs) -> Result<(), CliError>;
+
+/// [`NodeCommands`] is released, and cannot grow.
+static SERVE: OnceLock<Serve> = OnceLock::new();
+
+/// Provides `concord serve`. Call it before [`main`](crate::main).
+pub fn provide_serve(serve: Serve) {
+    SERVE.get_or_init(|| serve);
+}
+
+pub(crate) fn serve(args: &ServeArgs) -> Result<(), CliError> {
+    SERVE.get().ok_or_else(missing)?(args)
+}
+
+fn missing() -> CliError {
+    CliError::Usage("this program contains no server to run".to_owned())
 }

@@ -268,6 +268,7 @@ fn run(command: Command, client: Option<ClientArgs>) -> Result<(), CliError> {
             recover::run(&args)
         }
         Command::Doctor(args) => doctor::run(&args),
+        Command::Serve(args) => node::serve(&args),
         Command::Console(args) => block_on(directory::console(&args)),
         Command::Status(_)
         | Command::Ready(_)
@@ -397,6 +398,7 @@ async fn dispatch(s: &mut Session, mut command: Command, client: &ClientArgs) ->
         | Command::Recover(_)
         | Command::Doctor(_)
         | Command::Console(_)
+        | Command::Serve(_)
         | Command::Context(_)
         | Command::Completions { .. }
         | Command::Man { .. } => Ok(()),
@@ -431,6 +433,7 @@ impl Command {
             | Self::Recover(_)
             | Self::Doctor(_)
             | Self::Console(_)
+            | Self::Serve(_)
             | Self::Context(_)
             | Self::Completions { .. }
             | Self::Man { .. } => None,

@@ -31,6 +31,8 @@ pub use concord_node::{
 };
 
 #[doc(hidden)]
+pub use crate::concord::retried::has_write_id;
+#[doc(hidden)]
 pub use crate::concord::write_id::with_write_id;
 #[cfg(feature = "embedded")]
 pub use crate::concord::{Answered, answer_call, report};
@@ -40,9 +42,10 @@ pub use crate::concord::{predicate, ttl_millis};
 #[cfg(feature = "embedded")]
 #[doc(hidden)]
 pub mod directory {
-    pub use concord_node::directory::{ProgramState, Survey, check_other_views};
+    pub use concord_node::directory::{GuestLock, ProgramState, Survey, check_other_views};
 
-    pub use crate::concord::shared::{Intent, Opened, forget_cluster, survey};
+    pub use crate::concord::shared::{Intent, Opened, forget_cluster, stands_in, survey};
+    pub use crate::os::for_interfaces::*;
 }
 
 /// The transactions and the workers of clients.

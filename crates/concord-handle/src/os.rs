@@ -8,6 +8,14 @@ pub(crate) use self::other::*;
 #[cfg(unix)]
 pub(crate) use self::unix::*;
 
+/// What an interface needs for a socket with the rights of its directory.
+pub(crate) mod for_interfaces {
+    #[cfg(not(unix))]
+    pub use super::other::follow_permissions;
+    #[cfg(unix)]
+    pub use super::unix::{bind_socket, follow_permissions, peer};
+}
+
 /// Whether processes can share a data directory on this system.
 pub(crate) const HAS_SOCKETS: bool = cfg!(unix);
 
@@ -36,7 +44,8 @@ mod other {
         Err(Unsupported.into())
     }
 
-    pub(crate) fn follow_permissions(_: &Path, _: &str) -> Result<()> {
+    /// Fails on this system.
+    pub fn follow_permissions(_: &Path, _: &str) -> Result<()> {
         Err(Unsupported.into())
     }
 

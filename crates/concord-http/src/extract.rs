@@ -5,3 +5,4 @@ pub(crate) mod body;
 pub(crate) mod condition;
 pub(crate) mod idempotency;
 pub(crate) mod params;
+pub(crate) mod write_id;

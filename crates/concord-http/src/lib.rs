@@ -27,4 +27,6 @@ pub use self::routes::openapi_json;
 #[doc(hidden)]
 pub use self::server::gateway::{Gateway, GuestRoutes};
 pub use self::server::interface::Http;
+#[doc(hidden)]
+pub use self::server::socket::DirectorySocket;
 pub use concord_kv::config::HttpConfig;

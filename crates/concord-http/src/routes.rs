@@ -17,9 +17,11 @@ pub(crate) mod hold;
 pub(crate) mod index;
 pub(crate) mod kv;
 pub(crate) mod lease;
+mod limiter;
 pub(crate) mod lock;
 pub(crate) mod login;
 pub(crate) mod metrics;
+mod position;
 pub(crate) mod queries;
 pub(crate) mod queues;
 mod recovery;
@@ -81,9 +83,8 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .routes(routes!(lease::grant, lease::list))
         .routes(routes!(lease::info, lease::revoke))
         .routes(routes!(lease::keep_alive))
-        .routes(routes!(lock::list))
-        .routes(routes!(lock::acquire, lock::show, lock::release))
-        .routes(routes!(lock::keep_alive))
+        .routes(routes!(position::write_position))
+        .merge(locks_and_limiters())
         .routes(routes!(election::list))
         .routes(routes!(
             election::campaign,
@@ -124,6 +125,14 @@ pub(crate) fn documented() -> (Router<Shared>, OpenApi) {
         .split_for_parts();
     docs::complete(&mut document);
     (router, document)
+}
+
+fn locks_and_limiters() -> OpenApiRouter<Shared> {
+    OpenApiRouter::new()
+        .routes(routes!(lock::list))
+        .routes(routes!(lock::acquire, lock::show, lock::release))
+        .routes(routes!(lock::keep_alive))
+        .routes(routes!(limiter::acquire))
 }
 
 /// Returns the routes for a cluster without a quorum, and for two clusters.
@@ -291,6 +300,7 @@ pub(crate) async fn no_such_path(uri: Uri) -> ApiError {
         ErrorKind::NotFound,
         format!("there is no such path: {path:.200}{hint}"),
     )
+    .with("route", path.clone())
     .with("path", path)
 }
 

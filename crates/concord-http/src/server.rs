@@ -11,4 +11,5 @@ pub(crate) mod listener;
 pub(crate) mod pipeline;
 pub(crate) mod rate;
 pub(crate) mod serve;
+pub(crate) mod socket;
 pub(crate) mod traced;

@@ -31,6 +31,9 @@ pub trait Application: Clone + Send + Sync + 'static {
     /// and are closed when new connections wait.
     const AUTHENTICATES: bool = false;
 
+    /// Whether any connection may stay open before its first request. Only for a socket that strangers cannot reach.
+    const KEEPS_SILENT_CLIENTS: bool = false;
+
     /// Returns the counters for the bytes of all connections. `None`: they are not counted here.
     fn traffic(&self) -> Option<&Arc<Traffic>> {
         None

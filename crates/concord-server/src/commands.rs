@@ -1,8 +1,9 @@
-//! The commands that need the settings of a node: `concord start`, `concord etcd` and `concord config`.
+//! The commands that need the settings of a node: `concord start`, `concord serve`, `concord etcd` and `concord config`.
 
 mod config;
 #[cfg(feature = "etcd")]
 mod etcd;
+mod serve;
 mod start;
 
 use std::ffi::OsString;
@@ -19,6 +20,7 @@ use crate::{Loader, Overrides};
 pub(crate) fn main() -> ExitCode {
     // The flags of etcd have the forms of Go, which the parser of the other commands does not read.
     let Some(arguments) = of_etcd(std::env::args_os()) else {
+        concord_cli::provide_serve(serve::run);
         return concord_cli::main(COMMANDS);
     };
     let Err(error) = etcd::run(arguments) else {

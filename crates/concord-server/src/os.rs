@@ -4,6 +4,7 @@
 
 #[cfg(target_os = "linux")]
 mod allocator;
+pub(crate) mod daemon;
 #[cfg(target_os = "linux")]
 mod huge_pages;
 #[cfg(unix)]

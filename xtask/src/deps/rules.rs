@@ -263,7 +263,7 @@ pub(super) const NOT_EMBEDDED: [&str; 12] = [
 pub(super) const NOT_IN_CLIENT: [&str; 5] = ["axum", "concord-node", "openraft", "tonic", "utoipa"];
 
 /// External crates that only the listed workspace crates may use.
-const RESTRICTED: [(&str, &[&str]); 29] = [
+const RESTRICTED: [(&str, &[&str]); 30] = [
     ("openraft", &["concord-raft"]),
     ("openraft-macros", &["concord-raft"]),
     ("openraft-rt", &["concord-raft"]),
@@ -315,6 +315,7 @@ const RESTRICTED: [(&str, &[&str]); 29] = [
     ),
     ("utoipa", &["concord-api", "concord-handle", "concord-http"]),
     ("clap", &["concord-cli", "concord-benches"]),
+    ("close_fds", &["concord-server"]),
     ("comfy-table", &["concord-cli"]),
     ("rpassword", &["concord-cli"]),
     ("hdrhistogram", &["concord-cli", "concord-benches"]),

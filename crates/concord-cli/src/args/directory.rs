@@ -1,4 +1,4 @@
-//! The option `--dir`, and the arguments of `concord console`.
+//! The option `--dir`, and the arguments of `concord console` and `concord serve`.
 
 use std::path::PathBuf;
 
@@ -25,6 +25,24 @@ pub(crate) struct ConsoleArgs {
     /// A file with a token, whose permissions the console gets. Without it and `CONCORD_TOKEN`, it has all.
     #[arg(long, value_name = "PATH")]
     pub(crate) token_file: Option<PathBuf>,
+}
+
+/// The arguments of `concord serve`.
+#[derive(Debug, Args)]
+#[non_exhaustive]
+pub struct ServeArgs {
+    /// The data directory. It is created if it does not exist.
+    #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
+    pub directory: PathBuf,
+    /// How long the server continues after its last connection has ended.
+    #[arg(long, default_value = "10s", value_parser = positive_duration)]
+    pub idle: std::time::Duration,
+    /// Serve in this process, and log to standard error.
+    #[arg(long)]
+    pub foreground: bool,
+    /// This process is the detached server.
+    #[arg(long, hide = true, conflicts_with = "foreground")]
+    pub detached: bool,
 }
 
 /// Adds `--dir` to each client command. It is no field of `ClientArgs`, because `audit` has its own.

@@ -28,9 +28,10 @@ use concord_node::{LocalNode, OpenError};
 use concord_raft::StopReason;
 use concord_remote::Calls;
 use futures::future::{BoxFuture, FutureExt as _};
+use parking_lot::Mutex;
 use tokio::sync::{SetOnce, watch};
 
-pub use self::command::{Intent, Opened, forget_cluster, survey};
+pub use self::command::{Intent, Opened, forget_cluster, stands_in, survey};
 use self::directory::Directory;
 use self::search::{Found, Search};
 use super::{Backend, Concord};
@@ -57,6 +58,8 @@ struct Guest {
 struct Progress {
     /// The node of a program that has taken the directory over.
     node: SetOnce<LocalNode>,
+    /// The node of a command, while it owns the directory.
+    interim_node: Mutex<Option<LocalNode>>,
     ended: SetOnce<(StopReason, Result<(), Error>)>,
 }
 
@@ -129,6 +132,21 @@ impl Concord {
         }
     }
 
+    /// Returns the handle of the node that a stand-in runs at this moment. Its calls are faster than those of this handle,
+    /// but fail with `shutting_down` when a program takes the directory.
+    #[doc(hidden)]
+    pub fn interim_node(&self) -> Option<Self> {
+        let handle = self.guest()?;
+        let node = handle
+            .guest
+            .progress
+            .interim_node
+            .lock()
+            .as_ref()?
+            .on_behalf_of(handle.caller.clone());
+        (node.service().revision() >= self.revision()).then(|| node.into())
+    }
+
     pub(super) fn guest(&self) -> Option<&GuestHandle> {
         match &self.0 {
             Backend::Local(_) => None,
@@ -139,7 +157,7 @@ impl Concord {
 
 /// Opens a shared directory as its owner or as a guest.
 pub(super) fn open(config: Config) -> BoxFuture<'static, Result<Concord, OpenError>> {
-    let role = match config.stands_in && survey(&config).has_store() {
+    let role = match stands_in(&config) {
         true => Role::Command(Intent::Write),
         false => Role::Program,
     };
@@ -195,6 +213,7 @@ struct End(Arc<Progress>, Calls);
 impl Drop for End {
     fn drop(&mut self) {
         self.1.close();
+        self.0.interim_node.lock().take();
         drop(self.0.ended.set((StopReason::RuntimeEnded, Ok(()))));
     }
 }

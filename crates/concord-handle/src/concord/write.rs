@@ -19,6 +19,7 @@ use concord_core::record::{Record, StoredRecord};
 use concord_core::reply::{Reply, RequestPart};
 use concord_core::request::Request;
 use concord_core::settings::Settings;
+use concord_core::txn::extension::Extension;
 use concord_core::value::Value;
 use futures::FutureExt as _;
 use serde::Serialize;
@@ -27,13 +28,14 @@ use super::condition::Only;
 use super::convert::{IntoValue, lifetime, ttl_millis};
 use super::lease::choose_lease;
 use super::operation::Operation;
+use super::txn::{Transaction, key};
 use super::write_id::identify;
 use super::{Concord, by_backend};
 use crate::answer::{Deleted, Incremented, Touched, Written};
 use crate::error::{Error, ErrorKind};
 use crate::limits::REQUEST_TIMEOUT_MAX;
 use concord_core::options::CompressionMode;
-use concord_value::Doc;
+use concord_value::{Doc, ToDoc as _};
 
 /// # More writes
 impl Concord {
@@ -80,6 +82,7 @@ impl Concord {
             key: key_of(key),
             delta,
             ttl: Ok(None),
+            initial_ttl: None,
         })
     }
 
@@ -184,6 +187,12 @@ pub trait WriteKind: Send {
     fn answerer(&self) -> fn(Reply) -> Option<Self::Answer> {
         Self::answer
     }
+
+    /// Returns the key to which the puts of a transaction add. It keeps its deadline, unless a put sets one.
+    #[doc(hidden)]
+    fn adds_to(&self) -> Option<Key> {
+        None
+    }
 }
 
 impl<K> Write<'_, K> {
@@ -230,10 +239,14 @@ impl<'a, K: WriteKind + 'a> IntoFuture for Write<'a, K> {
             packing,
             keeps_lifetime,
         } = self;
-        let answer = kind.answerer();
-        let request = kind
+        let (answer, adds_to) = (kind.answerer(), kind.adds_to());
+        let mut request = kind
             .command()
             .and_then(|command| request(concord, command, idempotency_name, keeps_lifetime));
+        if let (Some(key), Ok(request)) = (adds_to, &mut request) {
+            let extension = Extension::new(Revision::EMPTY, Vec::new(), Vec::new(), vec![key]);
+            (request.extension, request.keeps_lifetime) = (Some(Box::new(extension)), true);
+        }
         let reply = perform(concord, request, packing, timeout);
         Operation::waiting(reply.map(move |reply| answer(reply?).ok_or_else(unexpected_reply)))
     }
@@ -498,6 +511,7 @@ pub struct Increment {
     key: Result<Key, Error>,
     delta: i64,
     ttl: Result<Option<Millis>, Error>,
+    initial_ttl: Option<Duration>,
 }
 
 impl Write<'_, Increment> {
@@ -512,23 +526,50 @@ impl Write<'_, Increment> {
         self.kind.ttl = ttl_millis(ttl).map(Some);
         self
     }
+
+    /// Sets a time to live that applies only if this write creates the key, as for a counter of a fixed window. Fails with
+    /// `invalid_request` together with `ttl`, and with `unsupported` until the cluster has machine version 6.
+    pub fn initial_ttl(mut self, ttl: Duration) -> Self {
+        self.kind.initial_ttl = Some(ttl);
+        self
+    }
 }
 
 impl WriteKind for Increment {
     type Answer = Incremented;
 
     fn command(self) -> Result<Command, Error> {
-        Ok(Command::Increment {
-            key: self.key?,
-            delta: self.delta,
-            ttl: self.ttl?,
-        })
+        let (name, delta, ttl) = (self.key?, self.delta, self.ttl?);
+        let Some(initial_ttl) = self.initial_ttl else {
+            return Ok(Command::Increment {
+                key: name,
+                delta,
+                ttl,
+            });
+        };
+        if ttl.is_some() {
+            return Err(Error::invalid_request("initial_ttl cannot be combined with ttl"));
+        }
+        ttl_millis(initial_ttl)?;
+        Transaction::new()
+            .when(key(&name).is_absent())
+            .then(key(&name).put(delta).ttl(initial_ttl))
+            .then(key(&name).get())
+            .otherwise(key(&name).put(delta))
+            .otherwise(key(&name).get())
+            .command()
+    }
+
+    fn adds_to(&self) -> Option<Key> {
+        self.initial_ttl.and_then(|_| self.key.clone().ok())
     }
 
     fn answer(reply: Reply) -> Option<Incremented> {
-        let Reply::Incremented { revision, value } = reply else {
-            return None;
-        };
+        if let Reply::Incremented { revision, value } = reply {
+            return Some(Incremented { revision, value });
+        }
+        let done = Transaction::answer(reply)?;
+        let (revision, value) = (done.revision, done.records(1).first()?.value.parse().ok()?);
         Some(Incremented { revision, value })
     }
 }

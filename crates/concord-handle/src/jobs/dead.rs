@@ -9,8 +9,12 @@ use concord_query::queue::{AT_ONCE, DEAD, JOB};
 use super::Queue;
 use super::find::{JobInfo, JobState};
 use super::stored::{Entry, State, succeeded};
+use crate::concord::retried::has_write_id;
 use crate::error::{Error, ErrorKind};
 use crate::txn::{Transaction, key};
+
+/// The number of writes with which [`Queue::retry_dead`] tries to fit a job into a full store.
+const RETRY_WRITES_MAX: u32 = 3;
 
 /// A job that no worker tries again.
 #[derive(Clone, Debug)]
@@ -65,7 +69,9 @@ impl<T> Queue<T> {
     ///
     /// `not_found` if the queue has no dead job with this id; otherwise those of [`Concord::put`](crate::Concord::put).
     pub async fn retry_dead(&self, id: &str) -> Result<(), Error> {
-        let entry = self.dead_entry(id).await?;
+        let Some(entry) = self.dead_entry(id).await? else {
+            return self.answer_without_job(id).await;
+        };
         let to = self
             .keys()?
             .numbered(AT_ONCE, self.concord.clock().await?.at.get(), id);
@@ -95,17 +101,42 @@ impl<T> Queue<T> {
     ///
     /// Those of [`Queue::retry_dead`].
     pub async fn delete_dead(&self, id: &str) -> Result<(), Error> {
-        let removal = self.dead_entry(id).await?.removal();
+        let Some(entry) = self.dead_entry(id).await? else {
+            return self.answer_without_job(id).await;
+        };
+        let removal = entry.removal();
         self.change_dead(id, removal.then(key(self.keys()?.of(JOB, id)).delete()))
             .await
     }
 
-    async fn dead_entry(&self, id: &str) -> Result<Entry, Error> {
+    async fn dead_entry(&self, id: &str) -> Result<Option<Entry>, Error> {
         let keys = self.keys()?;
         let dead = crate::Key::new(keys.of(DEAD, id))?;
         let found = self.concord.get(&dead).await?.data;
-        let found = found.ok_or_else(|| no_dead_job(&keys.name, id))?;
-        Ok(Entry::of(keys, DEAD, &found.to_record(dead)))
+        Ok(found.map(|found| Entry::of(keys, DEAD, &found.to_record(dead))))
+    }
+
+    /// Fails with `not_found`, unless an earlier attempt of the same request has removed the job.
+    async fn answer_without_job(&self, id: &str) -> Result<(), Error> {
+        let keys = self.keys()?;
+        if !has_write_id() {
+            return Err(no_dead_job(&keys.name, id));
+        }
+        let mut writes = 1;
+        loop {
+            // An empty transaction gets the reply of that attempt.
+            match self.concord.txn().await {
+                // Only a write of the first attempt can have lacked room. That attempt has then tried a smaller one.
+                Err(error) if error.kind() == ErrorKind::QuotaExceeded && writes < RETRY_WRITES_MAX => {
+                    writes += 1
+                }
+                done => {
+                    return succeeded(&done?, 0)
+                        .then_some(())
+                        .ok_or_else(|| no_dead_job(&keys.name, id));
+                }
+            }
+        }
     }
 
     async fn change_dead(&self, id: &str, change: Transaction) -> Result<(), Error> {

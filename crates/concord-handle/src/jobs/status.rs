@@ -10,6 +10,7 @@ use serde::{Serialize, Serializer};
 
 use super::Queue;
 use super::stored::{Keys, millis, split_name};
+use crate::concord::retried::has_write_id;
 use crate::concord::{Concord, Scan};
 use crate::error::{Error, ErrorKind};
 use crate::limits::QUEUES_LISTED_MAX;
@@ -115,10 +116,15 @@ impl<T> Queue<T> {
     ///
     /// `not_found` if the queue has no job, worker or schedule; otherwise those of [`Concord::put`].
     pub async fn pause(&self) -> Result<bool, Error> {
-        self.check_exists().await?;
         let paused = self.keys()?.of(PAUSED, "");
-        let pause = self.concord.txn().when(key(&paused).is_absent());
-        Ok(pause.then(key(&paused).put("")).await?.succeeded)
+        let mut pause = self.concord.txn();
+        if self.exists_for_change().await? {
+            pause = pause.when(key(&paused).is_absent()).then(key(&paused).put(""));
+        }
+        match pause.await? {
+            done if done.succeeded && done.results.is_empty() => Err(no_queue(self.keys()?)),
+            done => Ok(done.succeeded),
+        }
     }
 
     /// Ends a pause. Returns `false` if the queue was not paused.
@@ -127,8 +133,20 @@ impl<T> Queue<T> {
     ///
     /// Those of [`Queue::pause`].
     pub async fn resume(&self) -> Result<bool, Error> {
-        self.check_exists().await?;
-        Ok(self.concord.delete(self.keys()?.of(PAUSED, "")).await?.existed)
+        let (exists, keys) = (self.exists_for_change().await?, self.keys()?);
+        match self.concord.delete(keys.of(PAUSED, "")).await?.existed {
+            false if !exists => Err(no_queue(keys)),
+            was_paused => Ok(was_paused),
+        }
+    }
+
+    /// Does the same as [`Queue::check_exists`], but returns `false` to a request with a write id. That must still write,
+    /// to get the reply of its first attempt.
+    async fn exists_for_change(&self) -> Result<bool, Error> {
+        match self.check_exists().await {
+            Err(error) if error.kind() == ErrorKind::NotFound && has_write_id() => Ok(false),
+            checked => checked.map(|()| true),
+        }
     }
 
     /// Fails with `not_found` if the queue has no key. Its name is then probably misspelled.
@@ -141,12 +159,16 @@ impl<T> Queue<T> {
         {
             return Ok(());
         }
-        let message = format!(
-            "the queue {} has no jobs, workers or schedules: check its name",
-            keys.name
-        );
-        Err(Error::new(ErrorKind::NotFound, message))
+        Err(no_queue(keys))
     }
+}
+
+fn no_queue(keys: &Keys) -> Error {
+    let message = format!(
+        "the queue {} has no jobs, workers or schedules: check its name",
+        keys.name
+    );
+    Error::new(ErrorKind::NotFound, message)
 }
 
 async fn status(db: &Concord, keys: &Keys) -> Result<QueueStatus, Error> {

@@ -20,17 +20,21 @@ const BACKLOG: u32 = 1_024;
 pub(crate) struct Listener(UnixListener);
 
 impl Listener {
-    /// Binds a new file. No client can connect before the file has its permissions.
     pub(crate) fn bind(directory: &Path, name: &str) -> io::Result<Self> {
-        let (socket, (path, _open)) = (UnixSocket::new_stream()?, address(directory, name)?);
-        socket.bind(path)?;
-        follow_permissions(directory, name)?;
-        socket.listen(BACKLOG).map(Self)
+        bind_socket(directory, name).map(Self)
     }
 
     pub(crate) async fn accept(&self) -> io::Result<Stream> {
         Ok(self.0.accept().await?.0)
     }
+}
+
+/// Binds a new file. No client can connect before the file has its permissions.
+pub fn bind_socket(directory: &Path, name: &str) -> io::Result<UnixListener> {
+    let (socket, (path, _open)) = (UnixSocket::new_stream()?, address(directory, name)?);
+    socket.bind(path)?;
+    follow_permissions(directory, name)?;
+    socket.listen(BACKLOG)
 }
 
 pub(crate) async fn connect(directory: &Path, name: &str) -> io::Result<Stream> {
@@ -54,7 +58,7 @@ fn address(directory: &Path, name: &str) -> io::Result<(PathBuf, Option<File>)> 
 }
 
 /// Lets those users connect to a socket who may write its directory.
-pub(crate) fn follow_permissions(directory: &Path, name: &str) -> io::Result<()> {
+pub fn follow_permissions(directory: &Path, name: &str) -> io::Result<()> {
     let path = directory.join(name);
     let (wanted, socket) = (fs::metadata(directory)?, fs::symlink_metadata(&path)?);
     let mut writers = wanted.mode() & 0o222;
@@ -80,7 +84,7 @@ pub(crate) fn check_writable(path: &Path) -> io::Result<()> {
 }
 
 /// Returns the user at the other end, and its process if this one can see it: a container has its own process ids.
-pub(crate) fn peer(stream: &Stream) -> Option<(u32, Option<u32>)> {
+pub fn peer(stream: &Stream) -> Option<(u32, Option<u32>)> {
     let peer = stream.peer_cred().ok()?;
     let process = peer.pid().and_then(|id| u32::try_from(id).ok());
     Some((peer.uid(), process.filter(|id| *id != 0)))

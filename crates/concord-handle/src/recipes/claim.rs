@@ -19,6 +19,7 @@ use super::name::Place;
 use super::own_key::OwnKey;
 use super::queue::{Standing, wait_for_turn};
 use crate::concord::background::{TrackedLease, detached};
+use crate::concord::retried::has_write_id;
 use crate::concord::{Concord, HeldLease, carried};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{RECIPE_RETRY_PAUSE, RECIPE_TTL_DEFAULT};
@@ -299,6 +300,14 @@ impl Application {
         refusal.await.unwrap_or_else(|error| error)
     }
 
+    /// Enters the queue with one write, and reads nothing before it: for a request with a write id and a lease. Unless the
+    /// client `waits`, the queue must be empty.
+    #[doc(hidden)]
+    pub async fn enter_once(&self, waits: bool) -> Result<Option<Claim>, Error> {
+        let is_empty = prefix(self.place.clone()?.prefix()).is_absent();
+        self.enter_if(Vec::from_iter((!waits).then_some(is_empty))).await
+    }
+
     /// Takes the place if the queue is empty.
     pub async fn try_alone(&self) -> Result<Option<Claim>, Error> {
         self.check_hold().await?;
@@ -345,7 +354,8 @@ impl Claim {
                     self.own.seen = done.revision;
                     return Ok(mine.is_some());
                 }
-                Err(error) if self.is_alive() => {
+                // A further attempt would get another write id. The client repeats the request instead.
+                Err(error) if self.is_alive() && !has_write_id() => {
                     self.concord()
                         .retry_after("a recipe", error, RECIPE_RETRY_PAUSE)
                         .await?
@@ -369,6 +379,12 @@ impl Claim {
             turn = concord.through_outages(|| wait_for_turn(concord, self.key(), self.token(), look)) => turn?,
         };
         turn.ok_or_else(|| self.lost_error())
+    }
+
+    /// Waits until this client is the first in the queue. It does not enter again after the loss of its key.
+    #[doc(hidden)]
+    pub async fn wait_until_first(&self) -> Result<(), Error> {
+        self.wait(&|earlier| behind(earlier.last())).await.map(drop)
     }
 
     /// Returns the clients that came earlier and are still in the queue.

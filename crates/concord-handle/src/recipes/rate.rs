@@ -16,6 +16,9 @@
 //! The steps run from the greatest value to the smallest, so that the result of one step never matches a later one.
 //! Each step is for one state, unless an attempt has shown that the state moves further during one round. A step for
 //! several states takes the permits from the emptiest of them, so it never grants too many.
+//!
+//! A request with a write id follows the replies of its first attempt. It therefore also writes where it would decide
+//! alone: a transaction without steps records a denial, and one with an empty step the end of a grant.
 
 #[cfg(test)]
 mod tests;
@@ -27,9 +30,10 @@ use tokio::time::Instant;
 
 use super::name::{Kind, Place};
 use crate::concord::Concord;
+use crate::concord::retried::has_write_id;
 use crate::error::{Error, ErrorKind};
 use crate::limits::{RATE_CLOCK_LAG_MAX, RATE_STEPS_MAX, RECIPE_RETRY_PAUSE};
-use crate::txn::{StepResult, Transaction, key};
+use crate::txn::{StepResult, Transacted, Transaction, key};
 
 /// The number of attempts that a call makes however long they take.
 const ATTEMPTS_MIN: u32 = 4;
@@ -160,6 +164,7 @@ impl Decision {
 struct Bucket {
     full_at: u64,
     now: Timestamp,
+    revision: Revision,
 }
 
 /// How far a bucket may move between a look and the attempt that follows it, in ticks.
@@ -175,6 +180,24 @@ enum Attempt {
     Taken { from: u64, at: Revision },
     /// The state of the bucket did not match any step.
     Missed { at: Revision },
+    /// The request has a write id, and has recorded a denial.
+    Denied,
+    /// The request has a write id, and has recorded that it takes no further permits.
+    Complete,
+}
+
+impl Attempt {
+    /// Reads a reply. `from` returns the tick from which a step takes permits.
+    fn of(done: &Transacted, from: impl FnOnce(usize) -> u64) -> Self {
+        let is_done = |result: &StepResult| matches!(result, StepResult::Transacted(step) if step.succeeded);
+        let at = done.revision;
+        match (done.results.len(), done.results.iter().position(is_done)) {
+            (0, _) => Self::Denied,
+            (1, _) => Self::Complete,
+            (_, Some(step)) => Self::Taken { from: from(step), at },
+            (_, None) => Self::Missed { at },
+        }
+    }
 }
 
 impl RateLimiter {
@@ -194,9 +217,9 @@ impl RateLimiter {
             return Err(Error::invalid_request(message));
         }
         let name = format!("{}{}us", self.place.clone()?.prefix(), self.rate.period_us);
-        let mut is_charged = false;
-        let decision = self.take(&name, permits, &mut is_charged).await;
-        decision.map_err(|error| match is_charged {
+        let mut charged_at = None;
+        let decision = self.take(&name, permits, &mut charged_at).await;
+        decision.map_err(|error| match charged_at.is_some() {
             true => {
                 let message = format!("the permits were taken, but the grant is not confirmed: {error}");
                 Error::new(ErrorKind::OutcomeUnknown, message)
@@ -205,14 +228,22 @@ impl RateLimiter {
         })
     }
 
-    /// Makes attempts until there is a decision. Sets `is_charged` when one of them has taken permits.
-    async fn take(&self, name: &str, mut missing: u64, is_charged: &mut bool) -> Result<Decision, Error> {
+    /// Makes attempts until there is a decision. Sets `charged_at` when one of them has taken permits.
+    async fn take(
+        &self,
+        name: &str,
+        mut missing: u64,
+        charged_at: &mut Option<Revision>,
+    ) -> Result<Decision, Error> {
         let deadline = Instant::now() + self.concord.request_timeout();
         let (mut bucket, mut drift) = (self.look(name, None).await?, Drift::default());
         let mut attempts = 0_u32;
         loop {
             if let Some(retry_after) = self.denies(bucket, missing) {
-                return Ok(Decision::Denied { retry_after });
+                return match has_write_id() {
+                    true => self.conclude(false, charged_at, retry_after).await,
+                    false => Ok(Decision::Denied { retry_after }),
+                };
             }
             if attempts >= ATTEMPTS_MIN && Instant::now() >= deadline {
                 let message = "other clients were faster at every attempt";
@@ -222,6 +253,8 @@ impl RateLimiter {
             let began = Instant::now();
             let (from, at) = match self.attempt(name, bucket, missing, drift).await? {
                 Attempt::Taken { from, at } => (from, at),
+                Attempt::Denied => return Ok(decision(None, Duration::ZERO)),
+                Attempt::Complete => return Ok(decision(*charged_at, Duration::ZERO)),
                 // Other clients were faster. The next attempt allows for twice what has happened during this one.
                 Attempt::Missed { at } => {
                     let fresh = self.look(name, Some(at)).await?;
@@ -234,7 +267,11 @@ impl RateLimiter {
                     continue;
                 }
             };
-            *is_charged = true;
+            *charged_at = Some(at);
+            if has_write_id() && at <= bucket.revision {
+                // This is the reply to an earlier attempt of the request.
+                return self.conclude(true, charged_at, Duration::ZERO).await;
+            }
             let fresh = self.look(name, Some(at)).await?;
             // The clock may stand still until the next write. A decision based on such a clock has taken permits that
             // the bucket would have regained since then. That concerns only the first attempt: each later one has read
@@ -248,11 +285,33 @@ impl RateLimiter {
             let taken_from = Bucket {
                 full_at: from,
                 now: fresh.now.max(bucket.now),
+                ..fresh
             };
             if let Some(until_due) = self.denies(taken_from, missing) {
                 tokio::time::sleep(until_due).await;
             }
             return Ok(Decision::Granted { token: at });
+        }
+    }
+
+    /// Records the decision of a request with a write id, unless the replies of an earlier attempt lead to another one.
+    async fn conclude(
+        &self,
+        mut is_granted: bool,
+        charged_at: &mut Option<Revision>,
+        retry_after: Duration,
+    ) -> Result<Decision, Error> {
+        loop {
+            let record = match is_granted {
+                true => self.concord.txn().then(Transaction::new()),
+                false => self.concord.txn(),
+            };
+            match Attempt::of(&record.await?, |_| 0) {
+                Attempt::Taken { at, .. } => (is_granted, *charged_at) = (true, Some(at)),
+                Attempt::Missed { .. } => {}
+                Attempt::Denied => return Ok(decision(None, retry_after)),
+                Attempt::Complete => return Ok(decision(*charged_at, retry_after)),
+            }
         }
     }
 
@@ -293,6 +352,8 @@ impl RateLimiter {
             Some(revision) => get.eventual().min_revision(revision).await?,
             // The clock of a server that is cut off stands still. It would deny permits that the others can grant.
             None if self.concord.is_remote() => get.await?,
+            // A retry must see what its first attempt has written.
+            None if has_write_id() => get.await?,
             None => get.eventual().await?,
         };
         let full_at = match found.as_ref() {
@@ -306,6 +367,7 @@ impl RateLimiter {
         Ok(Bucket {
             full_at,
             now: found.now,
+            revision: found.revision,
         })
     }
 
@@ -358,17 +420,16 @@ impl RateLimiter {
             txn = txn.then(step.then(put(*from)));
         }
         txn = txn.then(Transaction::new().when(key(name).is_absent()).then(put(least)));
-        froms.push(least);
-        let done = txn.await?;
-        let is_done = |result: &StepResult| matches!(result, StepResult::Transacted(step) if step.succeeded);
-        let at = done.revision;
-        let step = done
-            .results
-            .iter()
-            .position(is_done)
-            .and_then(|place| froms.get(place));
-        Ok(step.map_or(Attempt::Missed { at }, |from| Attempt::Taken { from: *from, at }))
+        Ok(Attempt::of(&txn.await?, |step| {
+            froms.get(step).copied().unwrap_or(least)
+        }))
     }
+}
+
+fn decision(token: Option<Revision>, retry_after: Duration) -> Decision {
+    token.map_or(Decision::Denied { retry_after }, |token| Decision::Granted {
+        token,
+    })
 }
 
 /// Returns the stored form of a tick. These texts sort in the same order as their numbers.

@@ -21,6 +21,7 @@ use super::guard::Fence;
 use super::line::{self, Holder, Line};
 use super::name::{Home, Kind, Place, check_name, root_of};
 use crate::concord::background::is_history_lost;
+use crate::concord::retried::has_write_id;
 use crate::concord::{Concord, IntoValue};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{RECIPE_LOOK_PAUSE, RECIPE_TTL_DEFAULT};
@@ -190,6 +191,11 @@ impl Registry {
         let entry = Entry::new(&self.concord, service.to_owned(), instance.to_owned(), self.ttl)?;
         let Some(lease) = lease else {
             self.concord.check_hold(&entry.key, REGISTER).await?;
+            if has_write_id() {
+                // All attempts share this lease, so none may revoke it.
+                let lease = self.concord.lease_grant(self.ttl).await?.id;
+                return Ok((lease, entry.replace_by(lease, &value).await?));
+            }
             let lease = OwnLease::take(&self.concord, self.ttl).await?;
             let token = entry.replace_by(lease.id(), &value).await?;
             return Ok((lease.hand_over(), token));

@@ -8,12 +8,12 @@ use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::get;
 use concord_api::ErrorBody;
-use utoipa::openapi::path::Operation;
+use utoipa::openapi::path::{Operation, ParameterBuilder, ParameterIn};
 use utoipa::openapi::request_body::RequestBody;
 use utoipa::openapi::security::{ApiKey, ApiKeyValue, Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{
@@ -22,6 +22,7 @@ use utoipa::openapi::{
 use utoipa::{IntoResponses, Modify, OpenApi};
 use utoipa_swagger_ui::{Config, SwaggerUi};
 
+use crate::extract::write_id::Retry;
 use crate::routes::{documented, no_such_path};
 
 /// The path of the OpenAPI document.
@@ -53,6 +54,7 @@ const BINARY: &str = "application/octet-stream";
         (name = "locks", description = "Locks with fencing tokens"),
         (name = "elections", description = "Elections with fencing tokens"),
         (name = "services", description = "The service registry"),
+        (name = "limiters", description = "Rate limiters that all clients share"),
         (name = "queues", description = "Queues, with their jobs and schedules"),
         (name = "access", description = "Tokens, roles, ACLs and permissions"),
         (name = "tenants", description = "Tenants with their quotas and their usage"),
@@ -111,7 +113,12 @@ pub(crate) enum ReadRefusals {
 
 /// Adds what generated clients need, and what handlers cannot declare.
 pub(crate) fn complete(document: &mut Document) {
-    for item in document.paths.paths.values_mut() {
+    for (path, item) in &mut document.paths.paths {
+        let writes = [&mut item.put, &mut item.post, &mut item.delete, &mut item.patch];
+        writes
+            .into_iter()
+            .flatten()
+            .for_each(|write| declare_write_id(path, write));
         let operations = [
             &mut item.get,
             &mut item.put,
@@ -131,6 +138,30 @@ pub(crate) fn complete(document: &mut Document) {
             }
         }
     }
+}
+
+/// Adds the header for write ids to an operation whose outcome can be unknown.
+fn declare_write_id(path: &str, operation: &mut Operation) {
+    let retry = match Retry::of(&Method::POST, path) {
+        _ if !operation.responses.responses.contains_key("504") || path.ends_with("/keep_alive") => return,
+        Retry::FirstAnswer => "the first answer or `outcome_unknown`",
+        Retry::OutcomeUnknown => "`outcome_unknown`",
+        Retry::Refused => return,
+    };
+    let description = format!(
+        "The number from `/api/v1/write-position`, a hyphen and 32 random hexadecimal digits. The request applies at most \
+         once, and a retry gets {retry}."
+    );
+    let header = ParameterBuilder::new()
+        .name("X-Concord-Write-Id")
+        .parameter_in(ParameterIn::Header)
+        .required(Required::False)
+        .description(Some(description))
+        .schema(Some(ObjectBuilder::new().schema_type(Type::String)));
+    operation
+        .parameters
+        .get_or_insert_default()
+        .push(RefOr::T(header.build()));
 }
 
 /// Names an operation by its tag and its function, such as `kv_get`, because generated clients need unique names.

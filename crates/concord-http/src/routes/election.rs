@@ -15,6 +15,7 @@ use crate::respond::error::ApiResult;
 use crate::respond::value::value_of;
 use crate::routes::docs::{ReadRefusals, WriteRefusals};
 use crate::routes::hold::{self, HolderBody, LeaseOfBody, LeaseOfParams, NamesParams, PathName, Wish};
+use concord_kv::interface::has_write_id;
 use concord_kv::interface::recipes::{Application, Kind, Place};
 use concord_kv::txn::key;
 use concord_kv::{Error, ErrorKind};
@@ -117,14 +118,21 @@ pub(crate) async fn proclaim(
         let message = format!("lease {lease} does not belong to the leader of `{name}`");
         Error::new(ErrorKind::ConditionFailed, message).with("lease", lease.get())
     };
-    let leader = leader
-        .filter(|leader| leader.lease == lease)
-        .ok_or_else(not_leading)?;
-    // The first candidate stays first until its key is deleted.
-    let leads = key(&leader.key).create_revision().is(leader.token);
-    let put = key(&leader.key).put(value).lease(lease);
-    let done = idempotency.name(app.concord.txn().when(leads).then(put)).await?;
-    if !done.succeeded {
+    let txn = match leader.filter(|leader| leader.lease == lease) {
+        Some(leader) => {
+            // The first candidate stays first until its key is deleted.
+            let leads = key(&leader.key).create_revision().is(leader.token);
+            app.concord
+                .txn()
+                .when(leads)
+                .then(key(&leader.key).put(value).lease(lease))
+        }
+        // It may have led during an earlier attempt, whose reply an empty transaction gets.
+        None if has_write_id() => app.concord.txn(),
+        None => return Err(not_leading().into()),
+    };
+    let done = idempotency.name(txn).await?;
+    if done.results.is_empty() {
         return Err(not_leading().into());
     }
     let answer = ProclaimedBody {

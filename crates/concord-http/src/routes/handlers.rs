@@ -15,11 +15,14 @@ use axum::http::request::Parts;
 use axum::http::{Method, Request};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::future::RouteFuture;
+use concord_kv::ErrorKind;
+use concord_kv::interface::with_write_id;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either};
 use tower::Service as _;
 
 use crate::extract::app::App;
+use crate::extract::write_id::{self, Retry, WRITE_ID};
 use crate::respond::error::ApiResult;
 use crate::routes::KEYS;
 use crate::routes::kv;
@@ -91,8 +94,38 @@ impl Handlers {
     }
 
     /// Handles a request on behalf of its caller.
+    pub(crate) fn call(&self, app: App, request: Request<Body>) -> Answering {
+        match request.headers().contains_key(&WRITE_ID) {
+            true => self.identified(app, request).into(),
+            false => self.dispatch(app, request),
+        }
+    }
+
+    /// Handles a request that has a write id.
+    fn identified(&self, app: App, request: Request<Body>) -> ApiResult<Handled> {
+        let id = Some(write_id::read(request.headers())?);
+        match Retry::of(request.method(), request.uri().path()) {
+            Retry::FirstAnswer => {
+                let answer = self.dispatch(app, request).map(|Ok(response)| Ok(response));
+                Ok(Box::pin(with_write_id(id, answer)))
+            }
+            Retry::OutcomeUnknown => {
+                let handlers = self.clone();
+                Ok(Box::pin(async move {
+                    with_write_id(id, app.concord.use_up_write_id()).await?;
+                    let Ok(response) = handlers.dispatch(app, request).await;
+                    Ok(response)
+                }))
+            }
+            Retry::Refused => Err(write_id::refusal(
+                ErrorKind::Unsupported,
+                "is not supported for this path: send the request without it",
+            )),
+        }
+    }
+
     // Not `async`, and with a future for each kind of request, so that a read does not need the memory of a write.
-    pub(crate) fn call(&self, app: App, mut request: Request<Body>) -> Answering {
+    fn dispatch(&self, app: App, mut request: Request<Body>) -> Answering {
         let direct = Direct::of(request.method(), request.uri().path()).filter(|_| self.has_keys);
         let handled = match direct {
             Some(Direct::Get) => get(app, request),
@@ -103,7 +136,13 @@ impl Handlers {
                 return Answering(Either::Right(self.router.clone().call(request)));
             }
         };
-        Answering(Either::Left(
+        handled.into()
+    }
+}
+
+impl From<ApiResult<Handled>> for Answering {
+    fn from(handled: ApiResult<Handled>) -> Self {
+        Self(Either::Left(
             handled.unwrap_or_else(|refused| Box::pin(ready(Err(refused)))),
         ))
     }

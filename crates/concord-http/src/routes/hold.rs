@@ -3,6 +3,7 @@
 //! A lease identifies a holder. A release must name it, so that no client releases the lock of another by accident.
 
 pub(crate) mod everywhere;
+mod identified;
 mod named;
 
 use std::time::Duration;
@@ -31,6 +32,7 @@ use crate::respond::error::{self, ApiError, ApiResult};
 use crate::respond::sse;
 use crate::routes::scan::limit;
 use concord_core::limits::SCAN_PAGE_RECORDS_MAX;
+use concord_kv::interface::has_write_id;
 use concord_kv::interface::recipes::{Application, Home, Kind, Place, within};
 pub(crate) use concord_kv::interface::report::NamesAnswer;
 use concord_kv::interface::report::{NameBody, Report};
@@ -178,6 +180,13 @@ pub(crate) async fn take(app: &App, kind: Kind, name: String, wish: Wish) -> Api
         None => Duration::ZERO,
         Some(text) => wait_of(&text)?,
     };
+    if has_write_id() {
+        let Some(holder) = identified::take(&app.concord, application.clone(), wait).await? else {
+            return Err(application.held_by_another().await.into());
+        };
+        let answer = granted(app, &application, &name, holder, application.lease.is_none()).await;
+        return answer.map_err(|error| after_write(error.into_error()).into());
+    }
     // With a lease, a retry gets the same answer anyway.
     if let Some(key) = wish.idempotency.0.filter(|_| application.lease.is_none()) {
         let Some((lease, token)) = named::take(&app.concord, application.clone(), &key, wait).await? else {
@@ -198,6 +207,19 @@ pub(crate) async fn take(app: &App, kind: Kind, name: String, wish: Wish) -> Api
     let answer = granted(app, &application, &name, (claim.lease(), claim.token()), renews).await?;
     claim.hand_over();
     Ok(answer)
+}
+
+/// Converts an error that follows the write of a request. With a write id, nothing undoes that write, and it may be long
+/// ago.
+pub(crate) fn after_write(error: Error) -> Error {
+    if !has_write_id() {
+        return error;
+    }
+    let message = format!(
+        "this request was applied, but its key may have ended since: {}",
+        error.message()
+    );
+    Error::new(ErrorKind::OutcomeUnknown, message)
 }
 
 /// Returns the answer for a new holder. `renews`: this node has renewed the lease while the request waited.

@@ -118,7 +118,8 @@ pub(crate) async fn register(
         (None, _) => {}
     }
     let (lease, token) = registry.register_by(&service, &instance, value, lease).await?;
-    registered(&app, service, instance, lease, token).await
+    let answer = registered(&app, service, instance, lease, token).await;
+    answer.map_err(|error| hold::after_write(error.into_error()).into())
 }
 
 async fn registered(

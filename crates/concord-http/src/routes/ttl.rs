@@ -1,10 +1,11 @@
 //! Requests for a single key: touch, increment, TTL and history.
 
-use concord_api::{IncrementAnswer, IncrementBody, Order, RecordBody, TouchAnswer, TouchBody, TtlBody};
+use concord_api::{DurationBody, IncrementAnswer, Order, RecordBody, TouchAnswer, TouchBody, TtlBody};
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::limits::HISTORY_PAGE_MAX;
 use concord_core::view::{ChangeKind, Version};
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::extract::app::{App, PathKey, ReadParams, WriteParams, revision};
@@ -56,6 +57,22 @@ pub(crate) async fn touch(
     ok(answer, touched.revision)
 }
 
+/// An increment.
+// `concord_api::IncrementBody` is released with fewer fields, and cannot grow.
+#[derive(Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct IncrementBody {
+    /// The whole number to add. Can be negative. Default: 1.
+    #[schema(value_type = Option<i64>)]
+    delta: Option<Box<RawValue>>,
+    /// The new time to live. If it is missing or null, the key keeps its deadline.
+    #[schema(value_type = Option<DurationBody>)]
+    ttl: Option<Box<RawValue>>,
+    /// Instead of `ttl`: a time to live that applies only if this request creates the key.
+    #[schema(value_type = Option<DurationBody>)]
+    initial_ttl: Option<Box<RawValue>>,
+}
+
 /// Adds to a 64-bit integer. A key that does not exist counts as 0.
 #[utoipa::path(
     post, path = "/api/v1/kv/{key}/increment", tag = "kv",
@@ -87,6 +104,9 @@ pub(crate) async fn increment(
     let mut increment = common.shape(&app, idempotency, app.concord.increment(&key, delta))?;
     if let Some(written) = body.ttl {
         increment = increment.ttl(body::ttl(&written)?);
+    }
+    if let Some(written) = body.initial_ttl {
+        increment = increment.initial_ttl(body::length("initial_ttl", &written)?);
     }
     let done = increment.await?;
     let answer = IncrementAnswer {

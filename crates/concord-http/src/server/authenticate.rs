@@ -194,6 +194,17 @@ fn caller_of(headers: &HeaderMap, certified: Option<&str>) -> Caller {
     Caller::presenting(bearers.chain(keys), certified).unwrap_or(Caller::Nobody)
 }
 
+/// Returns the token of a request that needs none. Credentials that are malformed or disagree give an empty one, which
+/// every operation rejects.
+pub(crate) fn optional_token(headers: &HeaderMap) -> Option<&str> {
+    let token = match headers.get(API_KEY) {
+        Some(key) => key.to_str().ok(),
+        None => bearer(headers.get(AUTHORIZATION)?),
+    };
+    let is_valid = !matches!(caller_of(headers, None), Caller::Nobody);
+    Some(token.filter(|_| is_valid).unwrap_or_default())
+}
+
 /// Returns `TOKEN` from `Bearer TOKEN`.
 fn bearer(value: &HeaderValue) -> Option<&str> {
     let (scheme, token) = value.to_str().ok()?.split_once(' ')?;

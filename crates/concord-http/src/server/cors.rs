@@ -9,6 +9,7 @@ use axum::http::header::{
 use axum::http::{HeaderName, HeaderValue, Method};
 use tower_http::cors::{AllowOrigin, CorsLayer};
 
+use crate::extract::write_id::WRITE_ID;
 use crate::respond::answer::REVISION;
 
 /// How long a browser may cache the result of a preflight request.
@@ -45,6 +46,7 @@ pub(crate) fn layer(origins: &[String]) -> Result<Option<CorsLayer>, InvalidHead
             named("traceparent"),
             named("tracestate"),
             named("x-api-key"),
+            WRITE_ID.clone(),
             named("x-request-id"),
         ])
         .expose_headers([

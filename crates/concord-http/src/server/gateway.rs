@@ -49,6 +49,18 @@ const OF_NODE: [(&str, &str); 6] = [
     ),
 ];
 
+/// Returns what to use instead of a path that only the process with the node can serve.
+pub(super) fn advice_without_node(path: &str) -> Option<&'static str> {
+    let is_restore = path.starts_with("/api/v1/backups/") && path.ends_with("/restore");
+    let path = if is_restore {
+        "/api/v1/backups/restore"
+    } else {
+        path
+    };
+    let found = OF_NODE.iter().find(|(route, _)| path.starts_with(route));
+    found.map(|(_, advice)| *advice)
+}
+
 /// A listener for a guest. Dropping it stops it.
 #[derive(Debug)]
 pub struct Gateway(Listener);
@@ -113,15 +125,8 @@ impl GuestRoutes {
     }
 
     async fn answer(&self, mut request: Request<Body>) -> Response {
-        let path = request.uri().path();
-        let is_restore = path.starts_with("/api/v1/backups/") && path.ends_with("/restore");
-        let path = if is_restore {
-            "/api/v1/backups/restore"
-        } else {
-            path
-        };
-        let before = self.app.concord.revision();
-        if let Some((_, advice)) = OF_NODE.iter().find(|(route, _)| path.starts_with(route)) {
+        let (path, before) = (request.uri().path(), self.app.concord.revision());
+        if let Some(advice) = advice_without_node(path) {
             let refusal = Error::new(
                 ErrorKind::Unsupported,
                 format!("{path:.60} is not available with --dir: {advice}"),

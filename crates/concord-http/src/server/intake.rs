@@ -49,6 +49,14 @@ impl Intake {
         Ok(!takes_body && !is_harmless(method, path))
     }
 
+    /// Returns a request whose body has passed the checks.
+    pub(crate) async fn checked(&self, request: Request<Body>) -> ApiResult<Request<Body>> {
+        match self.must_be_empty(&request)? {
+            true => Box::pin(emptied(request)).await,
+            false => Ok(request),
+        }
+    }
+
     fn takes_body(&self, method: &Method, path: &str) -> bool {
         if matches!(*method, Method::GET | Method::HEAD | Method::DELETE) {
             return false;

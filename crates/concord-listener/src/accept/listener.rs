@@ -12,7 +12,8 @@
 
 use std::future::{pending, poll_fn};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -148,6 +149,22 @@ impl Listener {
             limits,
             tls,
         ))
+    }
+
+    /// Starts to accept connections on a new Unix socket, from the users who may write its directory. The caller removes
+    /// the file.
+    ///
+    /// # Errors
+    ///
+    /// If the file exists or cannot be created.
+    pub fn start_in<A: Application>(
+        directory: &Path,
+        name: &str,
+        application: A,
+        limits: &Limits,
+    ) -> io::Result<Self> {
+        let (socket, address) = (crate::os::bind_in(directory, name)?, (Ipv4Addr::UNSPECIFIED, 0));
+        Ok(Self::start_at(socket, address.into(), application, limits, None))
     }
 
     pub(crate) fn start_at<A: Application>(
@@ -313,7 +330,7 @@ impl<A: Application> Acceptor<A> {
             source,
             limits: self.limits,
             between: Between {
-                progress: Progress::default(),
+                progress: Progress::of_peer(stream.peer()),
                 head_timeout: self.limits.header_timeout,
                 idle_timeout: self.limits.idle_timeout,
                 permits: Arc::clone(&self.permits),
@@ -421,7 +438,7 @@ impl<A: Application> Connection<A> {
         let served = async {
             match tokio::time::timeout(self.limits.header_timeout, &mut connection).await {
                 Ok(ended) => ended,
-                Err(_) if progress.is_set() => connection.await,
+                Err(_) if progress.is_set() || A::KEEPS_SILENT_CLIENTS => connection.await,
                 Err(_) if A::AWAITS_REQUESTS && progress.is_http2() => connection.await,
                 Err(_) => {
                     tracing::debug!("{} connection closed: no request arrived in time", A::NAME);

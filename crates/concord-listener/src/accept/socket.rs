@@ -21,6 +21,11 @@ pub(crate) trait Socket: fmt::Debug + Send + Sync {
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
     /// Sets the options of the connection, and returns the IP address of the client.
     fn prepare(&self) -> Option<IpAddr>;
+
+    /// Returns the user and the process of the client, if the system knows them.
+    fn peer(&self) -> Option<(u32, Option<u32>)> {
+        None
+    }
 }
 
 pub(crate) fn boxed(stream: impl Stream + 'static) -> Box<dyn Stream> {

@@ -29,9 +29,22 @@ struct Flags {
     unweighed: AtomicUsize,
     /// The number of open requests of HTTP/2.
     open: AtomicUsize,
+    peer: Option<(u32, Option<u32>)>,
 }
 
 impl Progress {
+    pub(crate) fn of_peer(peer: Option<(u32, Option<u32>)>) -> Self {
+        Self(Arc::new(Flags {
+            peer,
+            ..Flags::default()
+        }))
+    }
+
+    /// Returns the user and the process at the other end of a Unix socket.
+    pub fn peer(&self) -> Option<(u32, Option<u32>)> {
+        self.0.peer
+    }
+
     /// Records that a request has passed the HTTP library.
     pub fn set(&self) {
         self.0.has_request.store(true, Ordering::Relaxed);

@@ -47,14 +47,22 @@ impl FileSocket {
 
 impl Socket for FileSocket {
     fn poll_next(&self, context: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
-        self.socket
-            .poll_accept(context)
-            .map_ok(|(stream, _)| boxed(stream))
+        self.socket.poll_next(context)
     }
 
     fn close(self: Box<Self>, count: usize) -> Vec<Box<dyn Stream>> {
         drop(self.file);
-        let Ok(socket) = self.socket.into_std() else {
+        Box::new(self.socket).close(count)
+    }
+}
+
+impl Socket for UnixListener {
+    fn poll_next(&self, context: &mut Context<'_>) -> Poll<io::Result<Box<dyn Stream>>> {
+        self.poll_accept(context).map_ok(|(stream, _)| boxed(stream))
+    }
+
+    fn close(self: Box<Self>, count: usize) -> Vec<Box<dyn Stream>> {
+        let Ok(socket) = self.into_std() else {
             return Vec::new();
         };
         let accepted = socket.incoming().take(count).map_while(Result::ok);
@@ -69,5 +77,9 @@ impl Socket for FileSocket {
 impl Stream for UnixStream {
     fn prepare(&self) -> Option<IpAddr> {
         None
+    }
+
+    fn peer(&self) -> Option<(u32, Option<u32>)> {
+        concord_kv::interface::directory::peer(self)
     }
 }

@@ -142,6 +142,9 @@ pub struct Config {
     /// Whether this process only stands in for the program of the directory: see [`Config::stand_in()`].
     #[doc(hidden)]
     pub stands_in: bool,
+    /// Whether this process is `concord serve`. It stands in, unless it is itself the last program of the directory.
+    #[doc(hidden)]
+    pub is_on_demand: bool,
     /// Whether the node leaves the machine version as it is: for commands, whose release may be newer than the program's.
     #[doc(hidden)]
     pub keeps_machine_version: bool,
@@ -324,6 +327,7 @@ impl Config {
             own_thread: false,
             shared: false,
             stands_in: false,
+            is_on_demand: false,
             keeps_machine_version: false,
             watches_max: limits::WATCHES_MAX,
             memory_bytes: None,

@@ -20,6 +20,7 @@ use concord_raft::tasks::spawn_alone;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
@@ -34,7 +35,7 @@ use crate::{Concord, Config, Error, Loaded, LogFormat};
 const INTERRUPTED: i32 = 130;
 
 /// How long the process waits for unfinished background work after its node has stopped.
-const END_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const END_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Runs a node until the process receives a signal to stop, or the node fails.
 pub(super) fn run(args: &StartArgs) -> Result<(), CliError> {
@@ -58,7 +59,7 @@ pub(super) fn run_with(
 ) -> Result<(), CliError> {
     let stated_memory = loaded.config.memory_bytes;
     os::fit_allocator_to(stated_memory);
-    let set_filter = start_logging(&loaded.config.logging)?;
+    let set_filter = start_logging(&loaded.config.logging, None)?;
     for warning in loaded.warnings() {
         tracing::warn!("{warning}");
     }
@@ -89,7 +90,7 @@ pub(super) fn run_with(
 }
 
 /// Returns a runtime with a thread for each processor, unless the memory is too small for so many.
-fn runtime_builder(stated_memory: Option<u64>) -> tokio::runtime::Builder {
+pub(super) fn runtime_builder(stated_memory: Option<u64>) -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let memory = node_memory_bytes(stated_memory, usable_memory_bytes());
     let threads = memory.map_or(usize::MAX, |bytes| MemoryPlan::of(bytes).threads);
@@ -174,7 +175,7 @@ async fn open(config: Config) -> Result<Concord, CliError> {
 }
 
 /// Waits until the node stops by itself, and returns the reason.
-async fn failed(concord: &Concord) -> CliError {
+pub(super) async fn failed(concord: &Concord) -> CliError {
     failure(concord.stopped().await.unwrap_or(StopReason::Shutdown))
 }
 
@@ -211,18 +212,22 @@ async fn renew_on_signal(
     }
 }
 
-/// Starts logging to standard error, so that standard output contains only the addresses.
-fn start_logging(config: &LoggingConfig) -> Result<SetFilter, CliError> {
+/// Starts logging to a file, or else to standard error, so that standard output contains only the addresses.
+pub(super) fn start_logging(
+    config: &LoggingConfig,
+    file: Option<BoxMakeWriter>,
+) -> Result<SetFilter, CliError> {
+    let in_colour =
+        file.is_none() && std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let (filter, handle) = tracing_subscriber::reload::Layer::new(filter_of(&config.filter)?);
     let lines = tracing_subscriber::fmt::layer()
         // A failed write would be reported on standard error, where it fails again and ends the process. A node must
         // survive a full disk and the end of the program that reads its log.
         .log_internal_errors(false)
-        .with_writer(std::io::stderr);
+        .with_writer(file.unwrap_or_else(|| BoxMakeWriter::new(std::io::stderr)));
     let filtered = tracing_subscriber::registry().with(filter);
     match config.format {
         LogFormat::Human => {
-            let in_colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
             filtered
                 .with(lines.with_ansi(in_colour).fmt_fields(OneLine))
                 .init();

@@ -149,6 +149,18 @@ pub fn survey(config: &Config) -> Survey {
     Directory::at(&config.data_dir).survey(config, Opener::Command)
 }
 
+/// Returns whether a process with these settings stands in for the program of its directory.
+pub fn stands_in(config: &Config) -> bool {
+    if !config.stands_in && !config.is_on_demand {
+        return false;
+    }
+    let found = survey(config);
+    // A first start may have been killed before it has recorded its settings.
+    let was_last_to_start = || Directory::at(&config.data_dir).record().is_on_demand;
+    let is_program = config.is_on_demand && found.is_on_demand().unwrap_or_else(was_last_to_start);
+    found.has_store() && !is_program
+}
+
 /// Records that an operator has made a stopped directory a cluster of one node, so that commands may own it.
 ///
 /// # Errors

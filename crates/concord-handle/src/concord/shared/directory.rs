@@ -38,6 +38,9 @@ pub(super) struct Record {
     pub(super) machine_version: u8,
     /// Whether the node needs the settings of its cluster.
     pub(super) is_member: bool,
+    /// Whether the last program that has begun to start is `concord serve`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_on_demand: bool,
 }
 
 /// Returns whether a node with these settings can belong to a cluster with other nodes.

@@ -100,11 +100,14 @@ impl Search {
         if is_program {
             tracing::info!(directory = %self.directory.path().display(), "this process is now the owner");
             drop(progress.node.set(node.clone()));
+        } else {
+            *progress.interim_node.lock() = Some(node.clone());
         }
         // The audit log names the user of a command, as it does while the program runs.
         let origin = os::user().filter(|_| !is_program);
         let origin = origin.map(|user| Origin::of_guest(user, Some(std::process::id())));
         let reason = unless_stopped(must_stop, concord_audit::scope(origin, self.use_node(node, None))).await;
+        progress.interim_node.lock().take();
         if is_program && reason.is_none() && !*must_stop.borrow() {
             // All handles were dropped. The node continues for its guests.
             return Some((StopReason::Shutdown, Ok(())));

@@ -35,7 +35,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Opens the node of a directory whose lock this process has taken.
 pub(super) async fn open(config: &Config, role: Role, lock: Lock) -> Result<LocalNode, OpenError> {
-    lock.change_record(|record| record.is_starting = true);
+    lock.change_record(|record| {
+        record.is_starting = true;
+        if role == Role::Program {
+            record.is_on_demand = config.is_on_demand;
+        }
+    });
     let (directory, lock) = (lock.directory.clone(), Arc::new(Mutex::new(Some(lock))));
     let config = config.clone().interface(Guests(Arc::clone(&lock), role));
     let opened = concord_node::open(config).await;

@@ -101,7 +101,7 @@ async fn ended(lease: &HeldLease) -> Error {
 }
 
 /// Leaves the queue. Returns the fencing token instead if the request has become the holder in the meantime.
-async fn leave(
+pub(super) async fn leave(
     concord: &Concord,
     application: &Application,
     lease: LeaseId,

@@ -60,7 +60,7 @@ async fn start(mut config: Config) -> Result<LocalNode, OpenError> {
         data_dir: record::absolute(&config.data_dir),
         role: config.standing.role,
         listens: listens(&config),
-        fence: Arc::default(),
+        fence: Arc::new(Fence::new(config.is_on_demand)),
         node: OnceLock::new(),
         kept: Mutex::default(),
         runtime,

@@ -29,9 +29,26 @@ pub(super) struct Fence {
     /// Whether the last look has found the sign of this node.
     had_sign: AtomicBool,
     is_lost: AtomicBool,
+    /// Whether users delete the directory without stopping the node, because they have not started it.
+    may_outlive_directory: bool,
 }
 
 impl Fence {
+    pub(super) fn new(may_outlive_directory: bool) -> Self {
+        Self {
+            may_outlive_directory,
+            ..Self::default()
+        }
+    }
+
+    /// Checks that a path does not lead into a new directory of the same name. Open files stay in the old one.
+    fn check_directory(&self) -> io::Result<()> {
+        match self.may_outlive_directory && self.presence.get().is_some_and(Presence::is_replaced) {
+            false => Ok(()),
+            true => Err(io::Error::other("the data directory was deleted or replaced")),
+        }
+    }
+
     /// Looks at the sign of this node, and answers other views. Blocks.
     pub(super) fn look(&self) -> Finding {
         let Some(presence) = self.presence.get() else {
@@ -96,6 +113,7 @@ pub(super) struct FencedDisk {
 
 impl Disk for FencedDisk {
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.fence.check_directory()?;
         self.disk.create_dir_all(path)
     }
 
@@ -108,6 +126,7 @@ impl Disk for FencedDisk {
             return self.disk.open(path, mode);
         }
         self.fence.check()?;
+        self.fence.check_directory()?;
         Ok(Box::new(FencedFile {
             file: self.disk.open(path, mode)?,
             fence: Arc::clone(&self.fence),
@@ -120,16 +139,19 @@ impl Disk for FencedDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.fence.check()?;
+        self.fence.check_directory()?;
         self.disk.rename(from, to)
     }
 
     fn rename_new(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.fence.check()?;
+        self.fence.check_directory()?;
         self.disk.rename_new(from, to)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         self.fence.check()?;
+        self.fence.check_directory()?;
         self.disk.remove(path)
     }
 
@@ -138,6 +160,7 @@ impl Disk for FencedDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
+        self.fence.check_directory()?;
         self.disk.lock(path)
     }
 

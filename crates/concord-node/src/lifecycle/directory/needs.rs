@@ -32,6 +32,9 @@ pub(super) struct Needs {
     pub(super) user: Option<u32>,
     pub(super) files_user: Option<u32>,
     pub(super) is_shared: bool,
+    /// Whether the program is `concord serve`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_on_demand: bool,
     pub(super) has_peers: bool,
     pub(super) from_archive: bool,
     pub(super) requires_tokens: bool,
@@ -73,6 +76,7 @@ impl Needs {
             user: os::user(),
             files_user: os::user_of(&root_of(&data_dir).join(super::presence::NAME)),
             is_shared: config.shared,
+            is_on_demand: config.is_on_demand,
             has_peers: config.peers.is_some(),
             from_archive: config.from_archive,
             requires_tokens: config.auth == AuthMode::On,
@@ -102,6 +106,7 @@ impl Needs {
     /// Returns these needs of a guest that has taken over, with what only a start of the program changes.
     pub(super) fn continuing(mut self, program: &Self) -> Self {
         self.memory_bytes = program.memory_bytes;
+        self.is_on_demand &= program.is_on_demand;
         self.requires_tokens |= program.requires_tokens;
         self.backup.continue_from(&program.backup);
         self

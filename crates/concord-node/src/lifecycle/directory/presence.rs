@@ -228,6 +228,12 @@ impl Presence {
         os::inode_of(&self.root) == self.inode && self.root.join("identity").exists()
     }
 
+    /// Returns whether the path leads to no directory, to another one, or to the files of another node.
+    pub(super) fn is_replaced(&self) -> bool {
+        let is_other = |found: Owner| found.start != 0 && found != self.owner;
+        os::inode_of(&self.root) != self.inode || read(&self.root).is_some_and(is_other)
+    }
+
     /// Removes the file, unless it belongs to another process by now.
     pub(super) fn remove(&self) {
         if read(&self.root).as_ref() == Some(&self.owner) {

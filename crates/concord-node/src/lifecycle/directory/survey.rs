@@ -84,6 +84,7 @@ impl Survey {
             let mut config = Config::at(&self.config.data_dir).shared();
             config.request_timeout = own.request_timeout;
             config.own_thread = own.own_thread;
+            config.is_on_demand = own.is_on_demand;
             config.memory_bytes = own.memory_bytes;
             config.temporary.clone_from(&own.temporary);
             config.allow_new_cluster = false;
@@ -237,6 +238,11 @@ impl Survey {
     /// Returns whether the settings of the program are recorded.
     pub fn knows_program(&self) -> bool {
         self.found.needs().is_some()
+    }
+
+    /// Returns whether the program is `concord serve`. `None` if no program is recorded.
+    pub fn is_on_demand(&self) -> Option<bool> {
+        self.found.needs().map(|needs| needs.is_on_demand)
     }
 
     /// Returns whether a process that owns the directory keeps the program from starting.

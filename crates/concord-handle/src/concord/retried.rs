@@ -1,0 +1,46 @@
+//! What a request with a write id needs if its answer does not follow from the reply to one write (I21, ADR 121).
+//!
+//! Not here: how writes get their ids (`write_id`).
+
+use concord_core::ids::LogIndex;
+
+use super::write_id::next_write_id;
+use super::{Concord, call};
+use crate::error::{Error, ErrorKind};
+use crate::txn::{StepResult, Transaction};
+
+/// Returns whether the current request has a write id, and so may be the retry of one that was applied.
+#[doc(hidden)]
+pub fn has_write_id() -> bool {
+    next_write_id().is_some()
+}
+
+impl Concord {
+    /// Returns the position for new write ids. `None` before machine version 4.
+    #[doc(hidden)]
+    pub async fn write_position(&self) -> Result<Option<LogIndex>, Error> {
+        call::write_position(self, self.read_plan()).await
+    }
+
+    /// Uses up the write id of a request whose answer the store cannot remember. Every retry gets `outcome_unknown`.
+    #[doc(hidden)]
+    pub async fn use_up_write_id(&self) -> Result<(), Error> {
+        // The shape of this transaction is random, so only the first attempt gets a reply of its own shape. It names no
+        // key, so it needs no permission and creates no revision.
+        let number = u64::from_be_bytes(self.random()?);
+        let bits = || (0..u64::BITS).map(move |bit| (number >> bit) & 1 == 1);
+        let step = |is_set| match is_set {
+            true => Transaction::new().then(Transaction::new()),
+            false => Transaction::new(),
+        };
+        let done = bits().fold(self.txn(), |txn, bit| txn.then(step(bit))).await?;
+        let is_set =
+            |result: &StepResult| matches!(result, StepResult::Transacted(step) if !step.results.is_empty());
+        if done.results.iter().map(is_set).eq(bits()) {
+            return Ok(());
+        }
+        let message = "an earlier attempt has used this write id, and its answer is not kept: check whether it has taken \
+                       effect, and use a new id to repeat it";
+        Err(Error::new(ErrorKind::OutcomeUnknown, message))
+    }
+}

@@ -1,0 +1,203 @@
+//! Serves the routes on a Unix socket in a data directory, for its owner or for a guest (ADR 122).
+//!
+//! Only users who may write the directory can connect, so a request without a token has all permissions. No browser
+//! reaches the socket. Not here: the life of the process and of the socket's file (`concord-server`).
+
+use std::convert::Infallible;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Method, Request, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use concord_audit::Origin;
+use concord_kv::config::HttpConfig;
+use concord_kv::limits::{ETCD_TOKEN_TTL, HTTP_UNREAD_TIMEOUT};
+use concord_kv::{Concord, Config, ErrorKind};
+use concord_listener::{Application, Client, Limits, Listener, Progress, lend};
+use hyper::body::Incoming;
+use hyper::service::{Service, service_fn};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::extract::app::{App, Common};
+use crate::prometheus::HttpStats;
+use crate::respond::error::{ApiError, ApiResult};
+use crate::routes::handlers::Handlers;
+use crate::routes::login::Visitor;
+use crate::routes::{self, KEYS};
+use crate::server::authenticate::optional_token;
+use crate::server::gateway::advice_without_node;
+use crate::server::http1_errors::ErrorBodies;
+use crate::server::intake::{Intake, check_streams};
+use crate::server::pipeline::stamped;
+use crate::templates::Routes;
+
+/// The listener of `concord serve`.
+#[derive(Debug)]
+pub struct DirectorySocket {
+    listener: Listener,
+    shared: Arc<Shared>,
+}
+
+impl DirectorySocket {
+    /// Creates the socket `name` in a directory, and serves `concord` there with the limits of `config`.
+    ///
+    /// # Errors
+    ///
+    /// If the file exists or cannot be created.
+    pub fn start(concord: Concord, directory: &Path, name: &str, config: &HttpConfig) -> io::Result<Self> {
+        let body_bytes_max = config.body_bytes_max;
+        let (router, tables) = routes::build(Arc::new(Common { body_bytes_max }), config)?;
+        let names = tables.methods.iter().map(|(route, _)| route.clone());
+        let routes = Arc::new(Routes::new(names.collect()));
+        Limits::set_budget(config);
+        let mut limits = Limits::new(config).within_open_files(&Config::at(directory), "http");
+        // An idle connection shows that its client is alive.
+        limits.idle_timeout = Duration::MAX;
+        let stats = HttpStats::new(Arc::clone(&routes), &tables.methods, limits.connections_max);
+        let shared = Arc::new(Shared {
+            concord,
+            body_bytes_max,
+            handlers: Handlers::all(router),
+            intake: Intake::new(routes, tables.without_body),
+            stats: Arc::new(stats),
+            has_accepted: AtomicBool::new(false),
+        });
+        let listener = Listener::start_in(directory, name, Connections(Arc::clone(&shared)), &limits)?;
+        Ok(Self { listener, shared })
+    }
+
+    /// Returns whether a connection is open, or has been accepted since the last call.
+    pub fn take_activity(&self) -> bool {
+        let is_open = self.listener.connections().0 > 0;
+        self.shared.has_accepted.swap(false, Ordering::Relaxed) || is_open
+    }
+
+    /// Stops accepting connections, and waits for running requests for a limited time.
+    pub async fn shutdown(self) {
+        self.listener.shutdown().await;
+    }
+}
+
+#[derive(Debug)]
+struct Shared {
+    concord: Concord,
+    body_bytes_max: usize,
+    handlers: Handlers,
+    intake: Intake,
+    stats: Arc<HttpStats>,
+    has_accepted: AtomicBool,
+}
+
+impl Shared {
+    async fn answer(&self, request: Request<Body>, progress: &Progress) -> ApiResult {
+        check_streams(&request, progress)?;
+        let mut request = self.intake.checked(request).await?;
+        if request.uri().path() == concord_api::login::PATH {
+            request.extensions_mut().insert(Visitor {
+                address: None,
+                has_credentials: true,
+                login_ttl: ETCD_TOKEN_TTL,
+            });
+        }
+        let concord = match optional_token(request.headers()) {
+            Some(token) => self.concord.as_principal(token),
+            None => self.concord.clone(),
+        };
+        match concord.node().is_ok() {
+            true => Ok(self.call(concord, request).await),
+            // Boxed, so that the future of an owner's request stays small.
+            false => Box::pin(self.answer_as_guest(concord, request)).await,
+        }
+    }
+
+    /// A stand-in is a guest even of its own node, so that its writes, waits and watches outlast a handover.
+    async fn answer_as_guest(&self, concord: Concord, request: Request<Body>) -> ApiResult {
+        let (parts, body) = request.into_parts();
+        let (path, advice) = (parts.uri.path(), advice_without_node(parts.uri.path()));
+        if parts.method == Method::GET
+            && (path.starts_with(KEYS) || advice.is_some())
+            && let Some(node) = concord.interim_node()
+        {
+            let response = self
+                .call(node, Request::from_parts(parts.clone(), Body::empty()))
+                .await;
+            if response.status() != StatusCode::SERVICE_UNAVAILABLE {
+                return Ok(response);
+            }
+        }
+        if let Some(advice) = advice {
+            let message =
+                format!("{path:.60} is not available in the directory of another program: {advice}");
+            return Err(ApiError::new(ErrorKind::Unsupported, message));
+        }
+        Ok(self.call(concord, Request::from_parts(parts, body)).await)
+    }
+
+    async fn call(&self, concord: Concord, request: Request<Body>) -> Response {
+        let app = App {
+            concord,
+            body_bytes_max: self.body_bytes_max,
+            stats: Some(Arc::clone(&self.stats)),
+        };
+        let Ok(response) = self.handlers.call(app, request).await;
+        response
+    }
+}
+
+#[derive(Clone)]
+struct Connections(Arc<Shared>);
+
+impl Application for Connections {
+    const NAME: &'static str = "http";
+    const AWAITS_REQUESTS: bool = true;
+    const RESERVES_STREAMS: bool = false;
+    const KEEPS_SILENT_CLIENTS: bool = true;
+
+    fn stream<S>(
+        &self,
+        stream: S,
+        progress: &Progress,
+    ) -> impl AsyncRead + AsyncWrite + Unpin + Send + 'static
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let stats = Some(Arc::clone(&self.0.stats));
+        ErrorBodies::new(stream, progress.clone(), self.0.concord.clone(), stats)
+    }
+
+    fn service(
+        self,
+        client: Client,
+    ) -> impl Service<Request<Incoming>, Response = Response, Error = Infallible, Future: Send>
+    + Clone
+    + Send
+    + 'static {
+        self.0.has_accepted.store(true, Ordering::Relaxed);
+        service_fn(move |request: Request<Incoming>| {
+            let (shared, progress) = (Arc::clone(&self.0), client.progress.clone());
+            progress.set();
+            let underway = shared.stats.arrived(request.method(), request.uri().path());
+            let origin = progress
+                .peer()
+                .map(|(user, process)| Origin::of_guest(user, process));
+            let (request, rest) = lend(request);
+            concord_audit::scope(origin, async move {
+                let before = shared.concord.revision();
+                let mut response = stamped(shared.answer(request, &progress).await.into_response(), before);
+                if let Some(rest) = rest {
+                    rest.settle(&mut response, &progress, HTTP_UNREAD_TIMEOUT).await;
+                }
+                underway.answered(response.status());
+                Ok(response)
+            })
+        })
+    }
+
+    fn refuse_plaintext(&self) -> Vec<u8> {
+        Vec::new()
+    }
+}

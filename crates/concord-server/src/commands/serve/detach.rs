@@ -1,0 +1,62 @@
+//! Starts the server as a process that keeps nothing of its starter, and tells the starter the result.
+//!
+//! Until it is ready, the server prints its errors on the starter's standard error.
+
+use std::env;
+use std::io::{self, Read as _, Write as _};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use concord_cli::CliError;
+
+use crate::os::daemon;
+
+/// What the server writes to its standard output before it closes that.
+const READY: &[u8] = b"ready\n";
+/// The variables that the server inherits. They only say where the files of the system are.
+const INHERITED: [&str; 4] = ["LD_LIBRARY_PATH", "SSL_CERT_DIR", "SSL_CERT_FILE", "TZDIR"];
+
+/// Returns when a process serves the directory. The end of this process then leaves the server without a parent.
+pub(super) fn start(path: &Path, idle: Duration) -> Result<(), CliError> {
+    let failed = |error| CliError::io("cannot start the server", error);
+    daemon::withhold_descriptors();
+    let mut server = Command::new(env::current_exe().map_err(failed)?)
+        .arg("serve")
+        .arg(path)
+        .args(["--detached", "--idle", &format!("{}ms", idle.as_millis())])
+        .env_clear()
+        .envs(
+            INHERITED
+                .iter()
+                .filter_map(|name| Some((name, env::var_os(name)?))),
+        )
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .spawn()
+        .map_err(failed)?;
+    let (output, mut said) = (server.stdout.take().expect("the output is a pipe"), Vec::new());
+    output
+        .take(READY.len() as u64 + 1)
+        .read_to_end(&mut said)
+        .map_err(failed)?;
+    if said == READY {
+        return Ok(());
+    }
+    let status = server.wait().map_err(failed)?;
+    match status.code().and_then(|code| u8::try_from(code).ok()) {
+        Some(0) => Ok(()),
+        Some(code) => Err(CliError::Exited(code)),
+        None => Err(failed(io::Error::other(format!(
+            "it has ended with {status}: check the memory of the machine, and start it again"
+        )))),
+    }
+}
+
+/// Lets the starter end. From here on, only the log shows errors.
+pub(super) fn report_ready() -> Result<(), CliError> {
+    std::panic::set_hook(Box::new(|panic| tracing::error!("{panic}")));
+    // Other clients may wait for this server, also if its starter was killed.
+    drop(io::stdout().write_all(READY).and_then(|()| io::stdout().flush()));
+    daemon::close_output().map_err(|error| CliError::io("cannot detach the server", error))
+}

@@ -1,0 +1,182 @@
+//! The right to serve a directory, and the files of its server.
+//!
+//! The server makes it the working directory, and names its files by relative paths. These fit into the address of a
+//! socket, and never lead into a new directory of the same name. It locks the directory itself, so a start that is
+//! refused leaves no file behind.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use concord_cli::{CliError, Exit};
+use concord_http::{DirectorySocket, HttpConfig};
+use concord_input::path::FileId;
+use concord_kv::Concord;
+use concord_kv::interface::directory::follow_permissions;
+use tokio::time::{Instant, sleep};
+
+use crate::os::daemon;
+
+pub(super) const SOCKET: &str = "http.sock";
+const PROCESS_ID: &str = "http.pid";
+const HERE: &str = ".";
+
+/// How often the server looks at its directory and its clients.
+pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// The pause between two looks at a server that starts or stops.
+const WAIT_PAUSE: Duration = Duration::from_millis(10);
+/// How long another server may take to start. It may replay a long log.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a socket may refuse this user. A new one gets its permissions after a moment.
+const DENIED_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A directory that only this process serves.
+#[derive(Debug)]
+pub(super) struct Directory {
+    path: PathBuf,
+    id: FileId,
+    /// The file of the socket, while clients need it.
+    socket: Mutex<Option<FileId>>,
+    _lock: File,
+}
+
+pub(super) fn unusable(path: &Path, error: io::Error) -> CliError {
+    CliError::io(
+        format!(
+            "cannot serve {}, which must be a directory that this user may write",
+            path.display()
+        ),
+        error,
+    )
+}
+
+impl Directory {
+    /// Enters and locks a directory. Returns `None` as soon as another process serves it.
+    pub(super) fn lock(path: &Path) -> Result<Option<Self>, CliError> {
+        let failed = |error| unusable(path, error);
+        std::env::set_current_dir(path).map_err(failed)?;
+        let lock = File::open(HERE).map_err(failed)?;
+        let id = FileId::of(&lock.metadata().map_err(failed)?);
+        // The runtime of the server depends on settings, which only the server reads.
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| CliError::io("cannot start", error))?;
+        let has_lock = runtime.block_on(lock_or_connect(&lock, path))?;
+        Ok(has_lock.then(|| Self {
+            path: path.to_owned(),
+            id,
+            socket: Mutex::default(),
+            _lock: lock,
+        }))
+    }
+
+    /// Returns whether clients may have outlived the last server. One that ends without clients removes its socket.
+    pub(super) fn may_have_clients(&self) -> bool {
+        Path::new(SOCKET).exists()
+    }
+
+    /// Replaces the files of the last server, and accepts connections.
+    pub(super) fn listen(&self, concord: &Concord, http: &HttpConfig) -> Result<DirectorySocket, CliError> {
+        self.exit_if_deleted();
+        self.remove_process_id();
+        let id = format!("{}\n", std::process::id());
+        // A full disk must not keep clients from deleting keys.
+        if let Err(error) = File::create_new(PROCESS_ID).and_then(|mut file| file.write_all(id.as_bytes())) {
+            tracing::warn!(%error, "cannot write {PROCESS_ID}");
+        }
+        self.remove_socket();
+        let failed = |error| {
+            CliError::io(
+                format!("cannot listen on {}", self.path.join(SOCKET).display()),
+                error,
+            )
+        };
+        let socket =
+            DirectorySocket::start(concord.clone(), Path::new(HERE), SOCKET, http).map_err(failed)?;
+        *self.socket() = Some(FileId::of(&fs::metadata(SOCKET).map_err(failed)?));
+        Ok(socket)
+    }
+
+    pub(super) fn remove_socket(&self) {
+        *self.socket() = None;
+        // If the file stays, the next bind reports that.
+        drop(fs::remove_file(SOCKET));
+    }
+
+    pub(super) fn remove_process_id(&self) {
+        // The next server replaces a file that stays.
+        drop(fs::remove_file(PROCESS_ID));
+    }
+
+    /// Watches the directory, and lets the permissions of the socket follow it.
+    pub(super) async fn exit_when_deleted(self: Arc<Self>) {
+        loop {
+            sleep(LOOK_INTERVAL).await;
+            self.exit_if_deleted();
+            if self.socket().is_some()
+                && let Err(error) = follow_permissions(Path::new(HERE), SOCKET)
+            {
+                tracing::debug!(%error, "cannot change the permissions of {SOCKET}");
+            }
+        }
+    }
+
+    /// Ends the process if clients can no longer find it. An orderly stop would write files, perhaps into a directory that
+    /// is being deleted. All acknowledged writes are on disk.
+    pub(super) fn exit_if_deleted(&self) {
+        if is_gone(&self.path, self.id) || self.socket().is_some_and(|id| is_gone(Path::new(SOCKET), id)) {
+            let message = format!(
+                "{} or its {SOCKET} was deleted or moved, so its server ends",
+                self.path.display()
+            );
+            tracing::warn!("{message}");
+            // For a starter that still waits.
+            drop(writeln!(io::stderr(), "error: {message}"));
+            self.remove_process_id();
+            std::process::exit(Exit::Storage as i32);
+        }
+    }
+
+    fn socket(&self) -> MutexGuard<'_, Option<FileId>> {
+        self.socket.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn is_gone(path: &Path, id: FileId) -> bool {
+    match fs::symlink_metadata(path) {
+        Ok(found) => FileId::of(&found) != id,
+        Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
+    }
+}
+
+/// Returns `true` when this process has the lock, and `false` when the process with the lock accepts connections.
+async fn lock_or_connect(lock: &File, path: &Path) -> Result<bool, CliError> {
+    let (began, mut denied_at) = (Instant::now(), None);
+    loop {
+        match lock.try_lock() {
+            Ok(()) => return Ok(true),
+            Err(TryLockError::WouldBlock) => {}
+            Err(TryLockError::Error(error)) => return Err(unusable(path, error)),
+        }
+        let Err(error) = daemon::check_socket(SOCKET).await else {
+            return Ok(false);
+        };
+        if error.kind() == ErrorKind::PermissionDenied
+            && denied_at.get_or_insert_with(Instant::now).elapsed() > DENIED_TIMEOUT
+        {
+            return Err(unusable(path, error));
+        }
+        if began.elapsed() > WAIT_TIMEOUT {
+            let message = format!(
+                "another process has locked {}, but {SOCKET} accepts no connection ({error}): resume or stop that process",
+                path.display()
+            );
+            return Err(CliError::Request {
+                code: "in_use",
+                message,
+            });
+        }
+        sleep(WAIT_PAUSE).await;
+    }
+}
