@@ -334,7 +334,7 @@ fn plain(record: Option<StoredRecord>) -> Option<Option<Record>> {
 pub(crate) fn unexpected_reply() -> Error {
     Error::new(
         ErrorKind::OutcomeUnknown,
-        "the state machine returned an unexpected kind of reply",
+        "the state machine returned an unexpected kind of reply. If the request has a write id, another one has used it",
     )
 }
 

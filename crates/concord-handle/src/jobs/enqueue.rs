@@ -154,7 +154,7 @@ impl<'a> Enqueue<'a> {
         self
     }
 
-    fn check(&self) -> Result<(), Error> {
+    pub(super) fn check(&self) -> Result<(), Error> {
         let message = match &self.id {
             Some(id) if !(1..=JOB_ID_BYTES_MAX).contains(&id.len()) => {
                 format!("the id of a job must have 1 to {JOB_ID_BYTES_MAX} bytes")

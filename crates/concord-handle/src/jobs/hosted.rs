@@ -34,6 +34,7 @@ use super::end::End;
 use super::stored::{Entry, FORMAT, Keys, State, keys_of, millis, worker_key};
 use super::worker::Options;
 use crate::concord::Concord;
+use crate::concord::background::detached;
 use crate::concord::write_id::with_write_id;
 use crate::error::{Error, ErrorKind};
 use crate::limits::JOB_ID_BYTES_MAX;
@@ -269,16 +270,33 @@ impl HostedWorker {
             self.read_notices(&BTreeSet::new()).await?;
             db.lease_revoke(self.lease).await
         });
+        let has_no_worker = |error: &Error| {
+            matches!(
+                error.kind(),
+                ErrorKind::LeaseNotFound | ErrorKind::ConditionFailed
+            )
+        };
         match stopped.await {
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    ErrorKind::LeaseNotFound | ErrorKind::ConditionFailed
-                ) =>
-            {
-                Ok(())
-            }
+            Err(error) if has_no_worker(&error) => self.check_ended().await,
             stopped => stopped.map(drop),
+        }
+    }
+
+    /// Fails if a worker that the caller could not stop still lives.
+    async fn check_ended(&self) -> Result<(), Error> {
+        if self.db.exists(self.key()).await?.data {
+            return Err(Error::new(
+                ErrorKind::Forbidden,
+                "another token has started this worker",
+            ));
+        }
+        match self.db.lease_info(self.lease).await {
+            Ok(_) => Err(Error::new(
+                ErrorKind::NotFound,
+                format!("this is no worker of the queue {}", self.keys.name),
+            )),
+            Err(error) if error.kind() == ErrorKind::LeaseNotFound => Ok(()),
+            Err(error) => Err(error),
         }
     }
 
@@ -365,7 +383,9 @@ impl HostedWorker {
 
     async fn stored_claims(&self) -> Result<(Vec<Entry>, Revision), Error> {
         let own = self.keys.numbered(RUNNING, self.lease.get(), "");
-        let page = self.db.scan().prefix(own).all().await?;
+        // In the task of a request, a scan would hold the memory of a large answer for as long as a claim waits.
+        let db = self.db.clone();
+        let page = detached(async move { db.scan().prefix(own).all().await }).await??;
         let entries = page
             .records
             .iter()

@@ -26,6 +26,7 @@ pub(super) use self::ticker::Ticker;
 use super::Queue;
 use super::stored::{Keys, millis, system_time};
 use crate::concord::Scan;
+use crate::concord::retried::has_write_id;
 use crate::error::{Error, ErrorKind};
 use crate::limits::{SCHEDULE_TEXT_BYTES_MAX, SCHEDULES_MAX};
 
@@ -150,7 +151,8 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
             let now = db.read_clock().await?;
             let mut row = Row::ensured(stored.clone(), &schedule, job.clone(), now)?;
             let wrong = row.correct(now)?;
-            if stored.as_ref() != Some(&row) {
+            // I21: a request with a write id must use it, or a late retry could undo a later change.
+            if stored.as_ref() != Some(&row) || has_write_id() {
                 tx.put(&table, name, &row)?;
             }
             Ok((row.next, wrong))

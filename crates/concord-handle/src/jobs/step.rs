@@ -39,14 +39,15 @@ pub enum JobOutcome {
 
 impl<'a> JobStep<'a> {
     /// Returns a step that adds a job whose value is already encoded. `options` sets its options.
-    pub fn enqueue<E>(
+    pub fn enqueue<E: From<Error>>(
         db: &'a Concord,
         queue: &str,
         value: Value,
         options: impl FnOnce(Enqueue<'a>) -> Result<Enqueue<'a>, E>,
     ) -> Result<Self, E> {
-        let job = Enqueue::new(db, keys_of(queue).map(|keys| (keys, value)));
-        Ok(Self(Kind::Enqueue(options(job)?)))
+        let job = options(Enqueue::new(db, Ok((keys_of(queue)?, value))))?;
+        job.check()?;
+        Ok(Self(Kind::Enqueue(job)))
     }
 
     /// Returns a step that cancels a job.

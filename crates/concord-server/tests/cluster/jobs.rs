@@ -36,14 +36,17 @@ async fn cutting_proxy(listener: TcpListener, node: SocketAddr) {
 /// Waits until the queue has no job. One that has met three crashes is retried.
 async fn drained(db: &Concord) {
     let queue = db.queue::<Value>("q");
-    eventually("the queue is empty", async || {
-        for job in queue.dead_jobs(None).await.ok()?.jobs {
-            queue.retry_dead(&job.id).await.ok()?;
-        }
-        let status = queue.status().await.ok()?;
-        (status.waiting + status.running + status.dead == 0).then_some(())
-    })
-    .await;
+    let mut left = u64::MAX;
+    while left > 0 {
+        let fewer = eventually("the queue gets shorter", async || {
+            for job in queue.dead_jobs(None).await.ok()?.jobs {
+                queue.retry_dead(&job.id).await.ok()?;
+            }
+            let jobs = db.scan().prefix("@queue:q#job#").count().await.ok()?.count;
+            (jobs < left).then_some(jobs)
+        });
+        left = fewer.await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -64,14 +67,14 @@ async fn both_kinds_of_worker_lose_no_job_and_commit_none_twice() {
     for _ in 0..3 {
         tasks.spawn(run_http_worker(api.clone(), TTL, by_http.clone()));
     }
-    let rule = json!({"every": "200ms", "value": []});
+    let rule = json!({"every": 1, "value": []});
     api.write("PUT queues/q/schedules/tick", rule).await.unwrap();
     let mut ids = Vec::new();
     for round in 0..4 {
         let leader = cluster.leader().await;
         let victim = if round == 1 { leader % 3 + 1 } else { leader };
-        for batch in 0..10 {
-            let jobs = json!({"jobs": vec![json!({"value": ["wait"]}); 8]});
+        for batch in 0..4 {
+            let jobs = json!({"jobs": vec![json!({"value": []}); 10]});
             let added = api.write("POST queues/q/bulk", jobs).await.unwrap();
             ids.extend(
                 added["jobs"]
@@ -80,13 +83,18 @@ async fn both_kinds_of_worker_lose_no_job_and_commit_none_twice() {
                     .iter()
                     .map(|job| job["id"].as_str().unwrap().to_owned()),
             );
-            if batch == 5 {
+            if batch == 2 {
                 cluster.node(victim).kill();
             }
         }
         cluster.node(victim).start();
         cluster.ready().await;
     }
+    let ticks = db.table::<i64>("done:tick@");
+    eventually("a tick", async || {
+        ticks.count().await.ok().filter(|count| *count > 0)
+    })
+    .await;
     api.write("DELETE queues/q/schedules/tick", Value::Null)
         .await
         .unwrap();

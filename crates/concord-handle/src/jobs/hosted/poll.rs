@@ -55,11 +55,7 @@ impl HostedWorker {
         with_write_id(None, async {
             let pool = Box::pin(self.pool()).await?;
             let _memory = memory::reserve(&self.keys)?;
-            let ticket = {
-                let mut state = pool.state.lock();
-                state.last_ticket += 1;
-                state.last_ticket
-            };
+            let ticket = pool.state.lock().next_ticket(self.lease, request);
             let poll = Poll {
                 worker: self,
                 pool: &pool,
@@ -131,7 +127,10 @@ impl Poll<'_> {
             answer,
         };
         pool.state.lock().waiters.insert(self.ticket, waiter);
-        // After the insert, because the end of a worker answers only the waiters that it finds.
+        // After the insert, because a retry and the end of a worker answer only the waiters that they find.
+        if pool.member(lease, |member| member.has_retried(self.request, self.ticket))? {
+            return Ok(None);
+        }
         if pool.member(lease, |member| member.claims.len())? >= JOB_CONCURRENCY_MAX {
             let message = format!("this worker holds {JOB_CONCURRENCY_MAX} claims: end some, and renew");
             return Err(Error::new(ErrorKind::Overloaded, message));
@@ -182,12 +181,13 @@ impl Poll<'_> {
     }
 
     /// Ends the claims that cannot run, and releases those that do not fit into the answer.
-    async fn read_values(&self, entries: Vec<Entry>) -> Result<Vec<ClaimedJob>, Error> {
+    async fn read_values(&self, mut entries: Vec<Entry>) -> Result<Vec<ClaimedJob>, Error> {
         let HostedWorker { db, keys, lease } = self.worker;
         entries
             .iter()
             .for_each(|entry| self.pool.track(entry, self.request));
         let options = self.pool.member(*lease, |member| member.options)?;
+        entries.sort_by_cached_key(|entry| (entry.state.due, entry.id.clone()));
         let mut entries = entries.into_iter();
         let mut jobs = Vec::new();
         let mut bytes = 0;

@@ -40,7 +40,7 @@ pub(super) struct State {
     pub(super) members: BTreeMap<LeaseId, Member>,
     /// In the order of their arrival.
     pub(super) waiters: BTreeMap<u64, Waiter>,
-    pub(super) last_ticket: u64,
+    last_ticket: u64,
     /// The waiters whose time has passed. They get no job unless one is due now.
     pub(super) expired: Vec<u64>,
     /// No time limit ends before this.
@@ -55,6 +55,8 @@ pub(super) struct Member {
     pub(super) written: Revision,
     /// Its claims, as far as this process knows them.
     pub(super) claims: BTreeMap<ClaimToken, Timer>,
+    /// The write id and the ticket of its last claim that had such an id.
+    last_poll: Option<(WriteId, u64)>,
     /// With this many claims, they are read again.
     check_at: usize,
     _memory: Unit,
@@ -91,6 +93,7 @@ impl Member {
             options,
             written,
             claims: BTreeMap::new(),
+            last_poll: None,
             check_at: 0,
             _memory: memory,
         }
@@ -100,12 +103,31 @@ impl Member {
         self.claims.values().any(|timer| timer.is_suspect)
     }
 
+    /// Returns whether a later attempt of this claim has arrived.
+    pub(super) fn has_retried(&self, request: Option<WriteId>, ticket: u64) -> bool {
+        self.last_poll
+            .is_some_and(|(last, its_ticket)| Some(last) == request && its_ticket > ticket)
+    }
+
     pub(super) fn needs_check(&self) -> bool {
         self.claims.len() >= self.check_at || self.has_suspect()
     }
 }
 
 impl State {
+    /// Returns the ticket of a new claim. An earlier attempt of the same request waits no longer.
+    pub(super) fn next_ticket(&mut self, lease: LeaseId, request: Option<WriteId>) -> u64 {
+        self.last_ticket += 1;
+        if let (Some(request), Some(member)) = (request, self.members.get_mut(&lease))
+            && let Some((earlier, ticket)) = member.last_poll.replace((request, self.last_ticket))
+            && earlier == request
+            && let Some(waiter) = self.waiters.remove(&ticket)
+        {
+            drop(waiter.answer.send(Ok(None)));
+        }
+        self.last_ticket
+    }
+
     pub(super) fn fail_waiters(&mut self, error: &Error) {
         self.expired.clear();
         for waiter in std::mem::take(&mut self.waiters).into_values() {

@@ -172,7 +172,7 @@ pub(crate) async fn add_jobs(
     idempotency: IdempotencyHeader,
     Json(body): Json<NewJobsBody>,
 ) -> ApiResult {
-    let jobs = each(RequestPart::Success, body.jobs, |job| {
+    let jobs = each(RequestPart::Item, body.jobs, |job| {
         job.check_repeatable(&idempotency)?;
         job.step(&app.concord, Some(&name))
     })?;

@@ -98,6 +98,44 @@ async fn each_retry_gets_its_first_answer() {
 }
 
 #[tokio::test]
+async fn only_one_attempt_of_a_claim_waits() {
+    let (cluster, _, api) = start(1).await;
+    let worker = Worker::start(&api, 60).await;
+    let (id, request, body) = (
+        api.write_id().await,
+        worker.request("claim"),
+        json!({"wait": 600, "max": 2}),
+    );
+    let mut attempts: FuturesUnordered<_> = (0..2).map(|_| api.send(&request, &body, Some(&id))).collect();
+    let first = tokio::time::timeout(PATIENCE, attempts.next()).await.unwrap();
+    assert_eq!(first, Some(Ok(json!({"jobs": []}))));
+    let jobs = json!({"jobs": [{"id": "z", "at": 1, "value": 1}, {"id": "a", "at": 2, "value": 1}]});
+    api.write("POST queues/q/bulk", jobs).await.unwrap();
+    let second = attempts.next().await.unwrap().unwrap();
+    assert_eq!(second["jobs"][1]["id"], "a");
+    assert_eq!(api.send(&request, &body, Some(&id)).await, Ok(second));
+    let misspelled = format!("DELETE {}", worker.path.replace("/q/", "/x/"));
+    assert_eq!(
+        api.write(&misspelled, Value::Null).await.unwrap_err(),
+        "not_found"
+    );
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_late_retry_brings_no_deleted_schedule_back() {
+    let (cluster, db, api) = start(1).await;
+    let (request, rule) = ("PUT queues/q/schedules/s", json!({"every": "1d", "value": 1}));
+    api.write(request, rule.clone()).await.unwrap();
+    let id = api.write_id().await;
+    for existed in [true, false] {
+        api.send(request, &rule, Some(&id)).await.unwrap();
+        assert_eq!(db.queue::<u8>("q").delete_schedule("s").await.unwrap(), existed);
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn a_false_compare_keeps_the_claim_and_a_completion_can_enqueue_its_id() {
     let (cluster, _, api) = start(1).await;
     let worker = Worker::start(&api, 60).await;
@@ -161,7 +199,7 @@ async fn another_node_takes_the_completion_and_the_time_limit() {
 #[tokio::test]
 async fn idle_workers_share_their_watches_and_one_job_wakes_one() {
     let (cluster, db, api) = start(1).await;
-    let workers = futures::future::join_all((0..100).map(|_| Worker::start(&api, 600))).await;
+    let workers = futures::future::join_all((0..120).map(|_| Worker::start(&api, 600))).await;
     let waits = workers.into_iter().map(|worker| {
         tokio::spawn(async move {
             worker
@@ -183,6 +221,8 @@ async fn idle_workers_share_their_watches_and_one_job_wakes_one() {
         assert!(u128::from(entries() - before) <= 3 + began.elapsed().as_millis() / 100);
     }
     assert_eq!(cluster.node(0).watchers().unwrap().len(), 2);
+    // A scan needs the memory for answers, of which a waiting claim must hold none.
+    api.send("GET kv", &Value::Null, None).await.unwrap();
     assert!(waits.iter().all(|wait| !wait.is_finished()));
     tokio::time::timeout(PATIENCE, cluster.stop()).await.unwrap();
     assert!(waits.all(async |ended| ended.unwrap().is_err()).await);

@@ -69,24 +69,25 @@ async fn only_the_steps_that_ask_for_it_keep_the_deadline() {
     for key in ["added", "kept", "replaced"] {
         db.put(key, 1).ttl(Duration::from_secs(600)).await.unwrap();
     }
-    let read = json!({"get": {"prefix": ""}});
+    let records = async || db.scan().await.unwrap().records;
+    let before = records().await;
     let steps = json!([
-        read,
         {"add": {"key": "added", "delta": 4, "initial_ttl": "1d"}},
         {"put": {"key": "kept", "value": 2, "keep_ttl": true}},
         {"put": {"key": "replaced", "value": 2, "return_previous": true}},
         {"add": {"key": "unused", "delta": -3, "initial_ttl": "1d"}},
-        read,
+        {"get": {"prefix": ""}},
     ]);
     let results = &twice(&api, "POST txn", json!({"success": steps})).await.unwrap()["results"];
-    let [before, after] = [0, 5].map(|step| results[step]["get"]["records"].as_array().unwrap());
+    let read = results[4]["get"]["records"].as_array().unwrap();
     assert_eq!(
-        Value::from_iter(after.iter().map(|record| record["value"].clone())),
+        Value::from_iter(read.iter().map(|record| record["value"].clone())),
         json!([5, 2, 2, -3])
     );
-    assert!((0..2).all(|key| before[key]["expires_at"] == after[key]["expires_at"]));
-    assert!(after[2]["expires_at"].is_null() && after[3]["expires_at"].is_u64());
-    assert_eq!(results[3]["put"]["previous"]["value"], 1);
+    let after = records().await;
+    assert!((0..2).all(|key| before[key].expires_at == after[key].expires_at));
+    assert!(after[2].expires_at.is_none() && after[3].expires_at.is_some());
+    assert_eq!(results[2]["put"]["previous"]["value"], 1);
     cluster.stop().await;
 }
 
