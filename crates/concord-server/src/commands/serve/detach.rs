@@ -5,7 +5,7 @@
 use std::env;
 use std::io::{self, Read as _, Write as _};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use concord_cli::CliError;
@@ -14,6 +14,8 @@ use crate::os::daemon;
 
 /// What the server writes to its standard output before it closes that.
 const READY: &[u8] = b"ready\n";
+/// How often a server is started if a signal ends it before it is ready. Clients outlast a later kill too.
+const STARTS_MAX: u32 = 3;
 /// The variables that the server inherits. They only say where the files of the system are.
 const INHERITED: [&str; 4] = ["LD_LIBRARY_PATH", "SSL_CERT_DIR", "SSL_CERT_FILE", "TZDIR"];
 
@@ -21,7 +23,24 @@ const INHERITED: [&str; 4] = ["LD_LIBRARY_PATH", "SSL_CERT_DIR", "SSL_CERT_FILE"
 pub(super) fn start(path: &Path, idle: Duration) -> Result<(), CliError> {
     let failed = |error| CliError::io("cannot start the server", error);
     daemon::withhold_descriptors();
-    let mut server = Command::new(env::current_exe().map_err(failed)?)
+    let mut starts = 1;
+    while let Some(status) = spawn(path, idle).map_err(failed)? {
+        match status.code().and_then(|code| u8::try_from(code).ok()) {
+            Some(0) => break,
+            Some(code) => return Err(CliError::Exited(code)),
+            None if starts < STARTS_MAX => starts += 1,
+            None => {
+                let reason = format!("it has ended with {status}: check the memory of the machine");
+                return Err(failed(io::Error::other(reason)));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Starts a server. Returns its status if it has ended before it was ready.
+fn spawn(path: &Path, idle: Duration) -> io::Result<Option<ExitStatus>> {
+    let mut server = Command::new(env::current_exe()?)
         .arg("serve")
         .arg(path)
         .args(["--detached", "--idle", &format!("{}ms", idle.as_millis())])
@@ -33,24 +52,10 @@ pub(super) fn start(path: &Path, idle: Duration) -> Result<(), CliError> {
         )
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
-        .spawn()
-        .map_err(failed)?;
+        .spawn()?;
     let (output, mut said) = (server.stdout.take().expect("the output is a pipe"), Vec::new());
-    output
-        .take(READY.len() as u64 + 1)
-        .read_to_end(&mut said)
-        .map_err(failed)?;
-    if said == READY {
-        return Ok(());
-    }
-    let status = server.wait().map_err(failed)?;
-    match status.code().and_then(|code| u8::try_from(code).ok()) {
-        Some(0) => Ok(()),
-        Some(code) => Err(CliError::Exited(code)),
-        None => Err(failed(io::Error::other(format!(
-            "it has ended with {status}: check the memory of the machine, and start it again"
-        )))),
-    }
+    output.take(READY.len() as u64 + 1).read_to_end(&mut said)?;
+    (said != READY).then(|| server.wait()).transpose()
 }
 
 /// Lets the starter end. From here on, only the log shows errors.
