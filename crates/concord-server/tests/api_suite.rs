@@ -63,6 +63,7 @@ mod txns;
 mod undo;
 mod watches;
 mod wire;
+mod write_ids;
 
 /// A client for plain HTTP. The library needs a TLS configuration even so.
 fn http_client() -> reqwest::Client {

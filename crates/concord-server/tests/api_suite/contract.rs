@@ -77,6 +77,8 @@ const PROMISED: &[&str] = &[
     "get /api/v1/leases/{id}",
     "delete /api/v1/leases/{id}",
     "post /api/v1/leases/{id}/keep_alive",
+    "get /api/v1/write-position",
+    "post /api/v1/limiters/{name}/acquire",
     "get /api/v1/locks",
     "get /api/v1/locks/{name}",
     "post /api/v1/locks/{name}",

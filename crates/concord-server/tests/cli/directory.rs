@@ -1,5 +1,6 @@
 //! `--dir` and `concord console`, against a program that serves no HTTP.
 
+mod serve;
 mod stand_in;
 
 use std::io::{BufRead as _, BufReader};

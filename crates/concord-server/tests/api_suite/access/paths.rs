@@ -22,6 +22,7 @@ fn body_of(route: &str) -> &'static str {
         "post /api/v1/revert" => r#"{"revision":1}"#,
         "post /api/v1/query" => r#"{"prefix":"k"}"#,
         "post /api/v1/indexes" => r#"{"name":"i","extractor":"$.n"}"#,
+        "post /api/v1/limiters/{name}/acquire" => r#"{"rate":1,"per":1}"#,
         "post /api/v1/leases" => r#"{"ttl":9}"#,
         "post /api/v1/locks/{name}/keep_alive"
         | "post /api/v1/elections/{name}/keep_alive"

@@ -89,6 +89,12 @@ impl Cases {
 
     /// Removes times, and the values of the ignored fields.
     pub(super) fn masked(&self, text: &str) -> String {
+        // The position for write ids also counts the entries that only advance the clock. That of a watch is compared.
+        if let Some((head, rest)) = text.split_once(r#""data":{"position":"#)
+            && rest.trim_start_matches(|char: char| char.is_ascii_digit()) == "}}"
+        {
+            return head.to_owned();
+        }
         let is_sign = |char: char| !char.is_ascii_alphanumeric() && !"_-".contains(char);
         let (mut masked, mut previous, mut in_time) = (String::new(), "", false);
         for piece in text.split_inclusive(is_sign) {

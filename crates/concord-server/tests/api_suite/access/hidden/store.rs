@@ -20,7 +20,13 @@ use crate::api_suite::patience::PATIENCE;
 const VISIBLE: [&str; 6] = ["a:1", "a:2", "a:3", "u:1:p", "u:2:p", "u:3:p"];
 /// Hidden keys lie before, between and after the visible ones.
 const PLACES: [&str; 7] = ["0", "a", "b:", "u:1:", "u:2:q", "u:4:", "z"];
-const PATTERNS: [&str; 4] = ["u:*:p", "lock:own*", "election:own*", "service:own*"];
+const PATTERNS: [&str; 5] = [
+    "u:*:p",
+    "rate-limiter:own*",
+    "lock:own*",
+    "election:own*",
+    "service:own*",
+];
 /// The lease of the first token. Those of the other tokens follow.
 pub(super) const LEASE: u64 = 70;
 
