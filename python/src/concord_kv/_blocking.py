@@ -1,0 +1,312 @@
+"""The blocking interface. It only gives the operations their names and types, as `aio` does for asyncio."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Iterable
+from typing import Any, TypeVar, cast, overload
+
+from . import _settings
+from ._client import Client
+from ._drivers import T
+from ._drivers.threads import Threads, finish
+from ._operations import keys, limiters, locks, queues, transactions, watches, workers
+from ._operations.runner import StopEvent
+from ._results import Decision, Event, JobInfo, Record, Records
+from ._settings import TIMEOUT_DEFAULT
+from ._shared import BaseConcord, BaseGuard, BaseJob, BaseQueue, BaseTransaction, name_of
+from ._times import Duration, Time
+from ._transport.server import Certificates, Path
+
+Handler = TypeVar("Handler", bound=Callable[["Job"], object])
+
+
+def open(directory: Path, *, timeout: Duration = TIMEOUT_DEFAULT) -> Concord:
+    """Returns a handle for the store in a directory. A call starts the program `concord` if none serves it."""
+    return Concord(Client(_settings.of_directory(directory, timeout), Threads()))
+
+
+def connect(
+    endpoints: str | Iterable[str],
+    token: str | None = None,
+    timeout: Duration = TIMEOUT_DEFAULT,
+    *,
+    ca_cert: Path | None = None,
+    client_cert: Path | None = None,
+    client_key: Path | None = None,
+) -> Concord:
+    """Returns a handle for the servers of one cluster. The certificates are PEM files, for `https`."""
+    certificates = Certificates(ca_cert, client_cert, client_key)
+    return Concord(Client(_settings.of_servers(endpoints, token, timeout, certificates), Threads()))
+
+
+def from_env() -> Concord:
+    """Returns a handle for `CONCORD_ENDPOINTS` or `CONCORD_DATA_DIR`."""
+    return Concord(Client(_settings.of_environment(), Threads()))
+
+
+class Concord(BaseConcord):
+    """A handle, which connects at its first use. Threads, greenlets and forked children can share it."""
+
+    def __enter__(self) -> Concord:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        finish(self._client.close())
+
+    def close(self) -> None:
+        """Releases the locks and jobs of this process, and closes its connections. Later calls fail."""
+        finish(self._client.close())
+
+    def get(self, key: str, default: object = None) -> Any:
+        """Returns the value, or `default` if the key is absent."""
+        return finish(keys.get(self._client, key, default))
+
+    def record(self, key: str) -> Record | None:
+        """Returns the value with its revision and its deadline."""
+        return finish(keys.record(self._client, key))
+
+    def put(
+        self,
+        key: str,
+        value: object,
+        *,
+        ttl: Duration | None = None,
+        mod_revision: int | None = None,
+        absent: bool = False,
+        present: bool = False,
+    ) -> int:
+        """Stores JSON, text or bytes, and returns the revision. Without `ttl`, the key does not expire.
+
+        It takes one condition, and raises `ConditionFailed` unless that holds.
+        """
+        return finish(keys.put(self._client, key, value, ttl, mod_revision, absent, present))
+
+    def delete(self, key: str, *, mod_revision: int | None = None) -> bool:
+        """Deletes a key, and returns whether it existed."""
+        return finish(keys.delete(self._client, key, mod_revision))
+
+    def increment(self, key: str, delta: int = 1, *, ttl: Duration | None = None) -> int:
+        """Adds to an integer, and returns the sum. `ttl` applies only if this creates the key."""
+        return finish(keys.increment(self._client, key, delta, ttl))
+
+    def scan(self, prefix: str = "", limit: int | None = None) -> Records:
+        """Returns the records with a prefix, all at one revision."""
+        return finish(keys.scan(self._client, prefix, limit))
+
+    def watch(self, prefix: str = "", after: int | None = None) -> Watch:
+        """Follows the changes after a revision, or those from the start of the `with` block on."""
+        return Watch(watches.Watcher(self._client, prefix, after))
+
+    def transaction(self, function: Callable[[Transaction], T]) -> T:
+        """Runs a function as a serializable transaction, again after each conflict, and returns its result."""
+        result = finish(transactions.run(self._client, _with_transaction(function)))
+        return cast(T, result)
+
+    def lock(self, name: str, *, ttl: Duration = 10, wait: Duration | None = None) -> Lock:
+        """Holds a lock in a `with` block. Raises `Busy` after `wait`. A crash frees the lock after `ttl`."""
+        return Lock(locks.lock(self._client, name, ttl, wait))
+
+    def election(self, name: str) -> Election:
+        """Returns the election of this name."""
+        return Election(self._client, name)
+
+    def rate_limiter(self, name: str, rate: int, per: Duration = 1, burst: int | None = None) -> RateLimiter:
+        """Returns a token bucket that gains `rate` permits in the time `per`, and holds up to `burst`."""
+        return RateLimiter(limiters.Limiter(self._client, name, rate, per, burst))
+
+    def queue(self, name: str) -> Queue:
+        """Returns the queue of this name. It needs no setup."""
+        return Queue(self._client, self._runner, name)
+
+    def run(self, until: StopEvent | None = None) -> None:
+        """Runs the workers until the event is set, or without one until SIGTERM or SIGINT. Running jobs finish."""
+        finish(self._runner.run(until))
+
+
+class Watch:
+    """Each change once and in order, also across outages. Raises `Compacted` if the history has lost one."""
+
+    def __init__(self, watcher: watches.Watcher) -> None:
+        self._watcher = watcher
+
+    def __enter__(self) -> Watch:
+        finish(self._watcher.start())
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._watcher.close()
+
+    def __iter__(self) -> Watch:
+        return self
+
+    def __next__(self) -> Event:
+        event = finish(self._watcher.next())
+        if event is None:
+            raise StopIteration
+        return event
+
+    def close(self) -> None:
+        """Ends the iteration, also while another thread or task waits in it."""
+        self._watcher.close()
+
+
+class Transaction(BaseTransaction):
+    """Reads see one revision and the transaction's own writes. The writes apply when its function returns."""
+
+    def get(self, key: str, default: object = None) -> Any:
+        """Returns the value, or `default` if the key is absent."""
+        return finish(self._attempt.get(key, default))
+
+    def scan(self, prefix: str = "", limit: int | None = None) -> Records:
+        """Returns the records with a prefix. Any change among them is a conflict, also a new or deleted one."""
+        return finish(self._attempt.scan(prefix, limit))
+
+    def enqueue(
+        self,
+        queue: Queue,
+        value: object,
+        *,
+        after: Duration | None = None,
+        at: Time | None = None,
+        id: str | None = None,
+        replace: bool = False,
+    ) -> str:
+        """Adds a job with the commit, and returns its id. The options are those of `Queue.enqueue`."""
+        return self._attempt.enqueue(name_of(queue), queues.job_fields(value, after, at, id, replace))
+
+
+def _with_transaction(function: Callable[[Transaction], object]) -> transactions.Function:
+    return lambda attempt: function(Transaction(attempt))
+
+
+class Lock:
+    """Gives a `Guard` to a `with` block. Leaving a lost one raises `Lost`, unless another exception is under way."""
+
+    def __init__(self, acquisition: locks.Acquisition) -> None:
+        self._acquisition = acquisition
+
+    def __enter__(self) -> Guard:
+        holder = finish(self._acquisition.enter())
+        return Guard(holder)
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        finish(self._acquisition.exit(error))
+
+
+class Guard(BaseGuard):
+    """A held lock or leadership. Its writes are fenced: after the loss they raise `Lost`, and write nothing."""
+
+    def put(self, key: str, value: object, *, ttl: Duration | None = None) -> int:
+        """Stores a value as `Concord.put` does, and returns the revision."""
+        return finish(self._holder.put(key, value, ttl))
+
+    def transaction(self, function: Callable[[Transaction], T]) -> T:
+        """Runs a function as `Concord.transaction` does."""
+        result = finish(self._holder.transaction(_with_transaction(function)))
+        return cast(T, result)
+
+
+class Election:
+    """A lock whose holder publishes a value."""
+
+    def __init__(self, client: Client, name: str) -> None:
+        self.name = name
+        self._client = client
+
+    def campaign(self, value: object, *, ttl: Duration = 10, wait: Duration | None = None) -> Lock:
+        """Leads in a `with` block. The options are those of `Concord.lock`."""
+        return Lock(locks.campaign(self._client, self.name, value, ttl, wait))
+
+    def leader(self) -> Any:
+        """Returns the value of the leader, or `None`."""
+        return finish(locks.leader(self._client, self.name))
+
+
+class RateLimiter:
+    """A token bucket that all clients with the same name and rate share."""
+
+    def __init__(self, limiter: limiters.Limiter) -> None:
+        self._limiter = limiter
+
+    def try_acquire(self, permits: int = 1) -> Decision:
+        """Takes the permits if the bucket has them."""
+        return finish(self._limiter.try_acquire(permits))
+
+    def acquire(self, permits: int = 1) -> None:
+        """Waits for the permits, and takes them."""
+        finish(self._limiter.acquire(permits))
+
+
+class Queue(BaseQueue):
+    """Jobs that run at least once, on workers in any process and language."""
+
+    def enqueue(
+        self,
+        value: object,
+        *,
+        after: Duration | None = None,
+        at: Time | None = None,
+        id: str | None = None,
+        replace: bool = False,
+    ) -> str:
+        """Adds a job, and returns its id. While a job has that `id`, none is added. `replace` changes a waiting one."""
+        return finish(queues.enqueue(self._client, self.name, queues.job_fields(value, after, at, id, replace)))
+
+    def get(self, id: str) -> JobInfo | None:
+        """Returns a job, or `None` if it is complete or cancelled."""
+        return finish(queues.get(self._client, self.name, id))
+
+    def cancel(self, id: str) -> None:
+        """Deletes a job in any state, or raises `NotFound`. A running job can no longer complete."""
+        finish(queues.cancel(self._client, self.name, id))
+
+    def ensure_schedule(
+        self,
+        name: str,
+        value: object,
+        *,
+        every: Duration | None = None,
+        cron: str | None = None,
+        zone: str | None = None,
+    ) -> None:
+        """Creates or updates a schedule, which enqueues a JSON value at each tick. `cron` is in UTC, or in `zone`."""
+        finish(queues.ensure_schedule(self._client, self.name, name, value, every, cron, zone))
+
+    def delete_schedule(self, name: str) -> None:
+        """Deletes a schedule, or raises `NotFound`. Its jobs stay."""
+        finish(queues.delete_schedule(self._client, self.name, name))
+
+    def worker(
+        self,
+        *,
+        concurrency: int = 8,
+        attempts: int = 10,
+        backoff: tuple[Duration, Duration] = (5, 3600),
+        time_limit: Duration = 600,
+        ttl: Duration = 10,
+    ) -> Callable[[Handler], Handler]:
+        """Registers a function that `Concord.run` calls for each job. An exception fails the attempt."""
+        options = workers.Options(self.name, concurrency, attempts, backoff, time_limit, ttl)
+
+        def register(handler: Handler) -> Handler:
+            if inspect.iscoroutinefunction(handler):
+                raise TypeError("an `async def` function needs a handle of concord_kv.aio")
+            self._runner.add(options, lambda claim: handler(Job(claim)))
+            return handler
+
+        return register
+
+
+class Job(BaseJob):
+    """One attempt of a job, with its `id`, its `value`, the number `attempt` from 1, and the time `due`."""
+
+    @overload
+    def complete(self) -> None: ...
+
+    @overload
+    def complete(self, function: Callable[[Transaction], T]) -> T: ...
+
+    def complete(self, function: Callable[[Transaction], object] | None = None) -> Any:
+        """Completes the job together with the writes of a transaction, which so apply once. Can raise `Lost`."""
+        return finish(self._claim.complete(None if function is None else _with_transaction(function)))

@@ -1,0 +1,113 @@
+"""The driver for asyncio. It uses a loop only while it waits, so a connection can serve one loop after another."""
+
+import asyncio
+import contextlib
+import inspect
+import select
+from collections.abc import Callable
+from typing import Any
+
+from . import Operation, T, TimedOut
+
+# A loop has only weak references to its tasks.
+_background: set[asyncio.Task[Any]] = set()
+
+
+def _start(operation: Operation[T], name: str) -> asyncio.Task[T]:
+    task = asyncio.create_task(operation, name=name)
+    _background.add(task)
+    task.add_done_callback(_background.discard)
+    return task
+
+
+def _resolve(future: asyncio.Future[bool], result: bool) -> None:
+    if not future.done():
+        future.set_result(result)
+
+
+async def _within(future: asyncio.Future[bool], timeout: float) -> bool:
+    """Unlike `wait_for` before Python 3.12, this never swallows a cancellation."""
+    timer = future.get_loop().call_later(timeout, _resolve, future, False)
+    try:
+        return await future
+    finally:
+        timer.cancel()
+
+
+class _Flag:
+    def __init__(self) -> None:
+        self._is_set = False
+        self._waiter: asyncio.Future[bool] | None = None
+
+    def set(self) -> None:
+        self._is_set = True
+        if waiter := self._waiter:
+            # The waiter's loop may be closed.
+            with contextlib.suppress(RuntimeError):
+                waiter.get_loop().call_soon_threadsafe(_resolve, waiter, True)
+
+    def clear(self) -> None:
+        self._is_set = False
+
+    async def wait(self, timeout: float) -> None:
+        self._waiter = asyncio.get_running_loop().create_future()
+        try:
+            if not self._is_set:
+                await _within(self._waiter, timeout)
+        finally:
+            self._waiter = None
+
+
+class Tasks:
+    def flag(self) -> _Flag:
+        return _Flag()
+
+    def channel(self) -> asyncio.Queue[Any]:
+        return asyncio.Queue()
+
+    def spawn(self, operation: Operation[None], name: str) -> Callable[[], object]:
+        return _start(operation, name).cancel
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def is_ready(self, descriptor: int, event: int, timeout: float) -> bool:
+        loop = asyncio.get_running_loop()
+        ready = loop.create_future()
+        if event == select.POLLIN:
+            loop.add_reader(descriptor, _resolve, ready, True)
+            remove = loop.remove_reader
+        else:
+            loop.add_writer(descriptor, _resolve, ready, True)
+            remove = loop.remove_writer
+        try:
+            return await _within(ready, timeout)
+        finally:
+            remove(descriptor)
+
+    async def offload(self, function: Callable[[], T], timeout: float) -> T:
+        future = asyncio.get_running_loop().run_in_executor(None, function)
+        try:
+            await asyncio.wait([future], timeout=timeout)
+            if not future.done():
+                raise TimedOut("timed out")
+            return future.result()
+        finally:
+            future.cancel()
+
+    async def shield(self, operation: Operation[T]) -> T:
+        return await asyncio.shield(_start(operation, "concord-release"))
+
+    async def call(self, function: Callable[[], Any]) -> Any:
+        result = function()
+        return await result if inspect.isawaitable(result) else result
+
+    async def call_job(self, function: Callable[[], Any], time_limit: float) -> BaseException | None:
+        task = _start(self.call(function), "concord-job")
+        timer = asyncio.get_running_loop().call_later(time_limit, task.cancel)
+        try:
+            await asyncio.wait([task])
+        finally:
+            timer.cancel()
+            task.cancel()
+        return asyncio.CancelledError() if task.cancelled() else task.exception()

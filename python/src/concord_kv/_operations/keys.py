@@ -1,0 +1,120 @@
+"""Single keys and scans."""
+
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from .._client import Client
+from .._errors import Error, NotFound
+from .._results import Record, Records
+from .._times import Duration, encode_duration
+from .._transport.messages import Request
+from .._values import Fields, decode_key, decode_value, encode_value, integer, text
+
+_PAGE_RECORDS = 1000
+
+
+def _path(key: str) -> str:
+    if not text(key, "a key"):
+        raise Error("invalid_key", "a key must not be empty")
+    # /kv/bulk is another route.
+    return "/kv/%62ulk" if key == "bulk" else f"/kv/{quote(key, safe=':')}"
+
+
+def _conditions(mod_revision: int | None, absent: bool = False, present: bool = False) -> str:
+    conditions = []
+    if mod_revision is not None:
+        conditions.append(f"mod_revision={integer(mod_revision, 'mod_revision')}")
+    if absent:
+        conditions.append("absent")
+    if present:
+        conditions.append("present")
+    return f"?{'&'.join(conditions)}" if conditions else ""
+
+
+def put_fields(value: object, ttl: Duration | None) -> Fields:
+    fields = encode_value(value)
+    if ttl is not None:
+        fields["ttl"] = encode_duration(ttl)
+    return fields
+
+
+def decode_record(fields: Fields) -> Record:
+    expires_at = fields.get("expires_at")
+    return Record(decode_key(fields), decode_value(fields), fields["mod_revision"], expires_at and expires_at / 1000)
+
+
+async def find(client: Client, key: str, query: str = "") -> Fields | None:
+    try:
+        return await client.read(_path(key) + query)
+    except NotFound as error:
+        # An older server answers an unknown route with the same code.
+        if "key" not in error.details:
+            raise
+        return None
+
+
+async def find_at(client: Client, key: str, revision: int | None) -> tuple[Fields | None, int]:
+    """Reads at a revision, or at the newest one, and also returns that revision."""
+    if revision is not None:
+        return await find(client, key, f"?revision={revision}"), revision
+    call = client.call(Request("GET", _path(key)))
+    try:
+        found = await call.run()
+    except NotFound as error:
+        if "key" not in error.details:
+            raise
+        found = None
+    revision = call.response.revision()
+    if revision is None:
+        raise Error("bad_response", "the answer lacks X-Concord-Revision: let the proxy pass on this header")
+    return found, revision
+
+
+async def get(client: Client, key: str, default: object) -> Any:
+    found = await find(client, key)
+    return default if found is None else decode_value(found)
+
+
+async def record(client: Client, key: str) -> Record | None:
+    found = await find(client, key, "?with_ttl")
+    return None if found is None else decode_record(found)
+
+
+async def put(
+    client: Client, key: str, value: object, ttl: Duration | None, mod_revision: int | None, absent: bool, present: bool
+) -> int:
+    path = _path(key) + _conditions(mod_revision, absent, present)
+    answer = await client.write("PUT", path, put_fields(value, ttl))
+    return int(answer["revision"])
+
+
+async def delete(client: Client, key: str, mod_revision: int | None) -> bool:
+    answer = await client.write("DELETE", _path(key) + _conditions(mod_revision))
+    return bool(answer["existed"])
+
+
+async def increment(client: Client, key: str, delta: int, ttl: Duration | None) -> int:
+    body: Fields = {"delta": integer(delta, "delta")}
+    if ttl is not None:
+        body["initial_ttl"] = encode_duration(ttl)
+    answer = await client.write("POST", f"{_path(key)}/increment", body)
+    return int(answer["value"])
+
+
+def check_limit(limit: int | None) -> None:
+    if limit is not None and integer(limit, "limit") < 0:
+        raise ValueError("limit must not be negative")
+
+
+async def scan(client: Client, prefix: str, limit: int | None, revision: int | None = None) -> Records:
+    check_limit(limit)
+    page_records = _PAGE_RECORDS if limit is None else min(max(limit, 1), _PAGE_RECORDS)
+    path = f"/kv?with_ttl&limit={page_records}&prefix={quote(text(prefix, 'a prefix'))}"
+    position = "" if revision is None else f"&revision={revision}"
+    records: list[Record] = []
+    while True:
+        page = await client.read(path + position)
+        records.extend(map(decode_record, page["items"]))
+        if page["next_cursor"] is None or (limit is not None and len(records) >= limit):
+            return Records(records[:limit], page["revision"])
+        position = "&" + urlencode({"cursor": page["next_cursor"]})

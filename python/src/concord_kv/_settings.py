@@ -1,0 +1,91 @@
+"""Where a handle finds its store: by arguments, by environment variables, or by the URI of an adapter.
+
+No error quotes an endpoint or a URI, because they can contain a password.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from urllib.parse import unquote
+
+from ._errors import OpenError
+from ._times import Duration, seconds
+from ._transport.connection import Endpoint
+from ._transport.directory import Directory
+from ._transport.server import Certificates, Path, Server
+
+TIMEOUT_DEFAULT = 10
+_UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
+
+
+@dataclass(frozen=True)
+class Settings:
+    endpoints: Sequence[Endpoint]
+    timeout: float
+
+    def __post_init__(self) -> None:
+        if not self.endpoints:
+            raise ValueError("name at least one endpoint")
+        if self.timeout <= 0:
+            raise ValueError("the timeout must be positive")
+
+    def __str__(self) -> str:
+        return ", ".join(endpoint.name for endpoint in self.endpoints)
+
+
+def of_directory(directory: Path, timeout: Duration) -> Settings:
+    return Settings([Directory(os.fsdecode(directory))], seconds(timeout))
+
+
+def of_servers(urls: str | Iterable[str], token: str | None, timeout: Duration, certificates: Certificates) -> Settings:
+    if isinstance(urls, str):
+        urls = [url for url in urls.split(",") if url.strip()]
+    return Settings([Server(url, token, certificates) for url in urls], seconds(timeout))
+
+
+def of_environment() -> Settings:
+    endpoints = _variable("ENDPOINTS")
+    directory = _variable("DATA_DIR")
+    if endpoints and not directory:
+        return of_servers(endpoints, _variable("TOKEN"), _timeout(), _certificates())
+    if directory and not endpoints:
+        return of_directory(directory, _timeout())
+    raise OpenError("open_failed", "set exactly one of the variables CONCORD_ENDPOINTS and CONCORD_DATA_DIR")
+
+
+def of_uri(uri: str) -> Settings:
+    """A URI has no options. The timeout and the certificates come from the variables."""
+    if uri == "concord://":
+        return of_environment()
+    if directory := re.fullmatch(r"concord://(/[^?#]*)", uri):
+        return of_directory(unquote(directory[1]), _timeout())
+    servers = re.fullmatch(r"concord(?:\+(https))?://(?::([^@]+)@)?([^@/?#.][^@/?#]*)/?", uri)
+    if servers is None:
+        raise ValueError(
+            "the URI must have one of the forms concord:///absolute/directory, concord://a:4000,b:4000, "
+            "concord+https://:TOKEN@a:4000 and concord://"
+        )
+    scheme, token, hosts = servers.groups()
+    urls = [f"{scheme or 'http'}://{host}" for host in hosts.split(",")]
+    return of_servers(urls, unquote(token) if token else None, _timeout(), _certificates())
+
+
+def _variable(name: str) -> str | None:
+    return os.environ.get(f"CONCORD_{name}") or None
+
+
+def _certificates() -> Certificates:
+    return Certificates(_variable("CA_CERT"), _variable("CLIENT_CERT"), _variable("CLIENT_KEY"))
+
+
+def _timeout() -> float:
+    written = _variable("TIMEOUT")
+    if written is None:
+        return TIMEOUT_DEFAULT
+    if written.isdecimal():
+        return int(written)
+    part = r"(\d+)(ms|s|m|h)"
+    if not re.fullmatch(f"({part})+", written):
+        raise OpenError("open_failed", "CONCORD_TIMEOUT must be a duration such as 10s or 500ms")
+    return sum(int(number) * _UNIT_SECONDS[unit] for number, unit in re.findall(part, written))

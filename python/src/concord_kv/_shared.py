@@ -1,0 +1,89 @@
+"""The parts of the public classes that do not wait, and so are the same with and without asyncio."""
+
+from typing import Any
+
+from ._client import Client
+from ._operations.claims import Claim
+from ._operations.locks import Holder
+from ._operations.runner import Runner
+from ._operations.transactions import Attempt
+from ._times import Duration
+from ._values import text
+
+
+class BaseConcord:
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._runner = Runner(client)
+
+    def __repr__(self) -> str:
+        return f"<Concord {self._client.settings}>"
+
+    def __reduce__(self) -> str:
+        raise TypeError("a handle cannot be pickled or copied: open one in the other process")
+
+
+class BaseQueue:
+    def __init__(self, client: Client, runner: Runner, name: str) -> None:
+        self.name = text(name, "the name of a queue")
+        self._client = client
+        self._runner = runner
+
+    def __repr__(self) -> str:
+        return f"<Queue {self.name!r}>"
+
+
+def name_of(queue: BaseQueue) -> str:
+    if not isinstance(queue, BaseQueue):
+        raise TypeError(f"the queue must come from db.queue(name), and not be a {type(queue).__name__}")
+    return queue.name
+
+
+class BaseTransaction:
+    def __init__(self, attempt: Attempt) -> None:
+        self._attempt = attempt
+
+    def put(self, key: str, value: object, *, ttl: Duration | None = None) -> None:
+        """Writes a value. Without `ttl`, the key keeps its deadline."""
+        self._attempt.writes().put(key, value, ttl)
+
+    def add(self, key: str, delta: int) -> None:
+        """Adds to an integer, or to 0 for an absent key. That causes no conflict, unless you also read the key."""
+        self._attempt.writes().add(key, delta)
+
+    def delete(self, key: str) -> None:
+        """Deletes a key, if it exists."""
+        self._attempt.writes().delete(key)
+
+
+class BaseGuard:
+    def __init__(self, holder: Holder) -> None:
+        self._holder = holder
+
+    def __repr__(self) -> str:
+        return f"<Guard of {self._holder.name}>"
+
+    @property
+    def token(self) -> int:
+        """The fencing token, which exceeds those of all earlier holders."""
+        return self._holder.token
+
+    def is_held(self) -> bool:
+        """Whether this process is still the holder, as far as it knows. Only fenced writes are safe."""
+        return self._holder.is_held()
+
+
+class BaseJob:
+    def __init__(self, claim: Claim) -> None:
+        self.id: str = claim.id
+        self.value: Any = claim.value
+        self.attempt: int = claim.attempt
+        self.due: float = claim.due
+        self._claim = claim
+
+    def __repr__(self) -> str:
+        return f"<Job {self.id!r}, attempt {self.attempt}>"
+
+    def is_held(self) -> bool:
+        """False if the job is complete, cancelled or past its time limit, or may have gone to another worker."""
+        return self._claim.is_held()

@@ -1,0 +1,1 @@
+"""How a request reaches the store: connections, the program on demand, failover and retries."""

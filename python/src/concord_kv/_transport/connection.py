@@ -1,0 +1,171 @@
+"""One HTTP/1.1 connection on a socket that never blocks. Each failure is an `OSError`, and ends its use."""
+
+import contextlib
+import errno
+import os
+import select
+import socket
+import ssl
+import time
+from dataclasses import dataclass
+from typing import Any, Protocol
+
+import httptools
+
+from .._drivers import Driver, TimedOut
+from .messages import Response
+
+RESPONSE_BYTES_MAX = 512 << 20
+# Above the size of a TLS record, so that a read leaves no decrypted bytes which `poll` would not report.
+_READ_BYTES = 64 << 10
+
+
+@dataclass(slots=True)
+class Timeouts:
+    """An attempt ends at the deadline, or when the server has been silent for that many seconds."""
+
+    deadline: float
+    silence: float
+
+    def next_wait(self) -> float:
+        left = self.deadline - time.monotonic()
+        if left <= 0:
+            raise TimedOut("timed out")
+        return min(left, self.silence)
+
+
+class Endpoint(Protocol):
+    """A server or a directory."""
+
+    # For messages. It has no secret.
+    name: str
+    base_path: str
+    headers: str
+    # Whether a connection can break without notice.
+    is_remote: bool
+
+    async def connect(self, driver: Driver, timeouts: Timeouts) -> "Connection": ...
+
+
+class _Parts:
+    """Collects a response for the parser. Methods of built-in types are its fastest callbacks."""
+
+    def __init__(self) -> None:
+        self.headers: dict[bytes, bytes] = {}
+        self.chunks: list[bytes] = []
+        self.is_complete = False
+        self.on_header = self.headers.__setitem__
+        self.on_body = self.chunks.append
+
+    def on_message_complete(self) -> None:
+        self.is_complete = True
+
+    def take(self, status: int) -> Response:
+        response = Response(status, self.headers.copy(), b"".join(self.chunks))
+        self.headers.clear()
+        self.chunks.clear()
+        self.is_complete = False
+        return response
+
+
+class Connection:
+    def __init__(self, driver: Driver, sock: socket.socket) -> None:
+        self._socket = sock
+        self._driver = driver
+        self._pid = os.getpid()
+        self._parts = _Parts()
+        callbacks: Any = self._parts
+        self._parser = httptools.HttpResponseParser(callbacks)
+        self.is_reusable = True
+        sock.setblocking(False)
+
+    def __del__(self) -> None:
+        self._socket.close()
+
+    async def connect(self, address: Any, timeouts: Timeouts) -> None:
+        code = self._socket.connect_ex(address)
+        if code == errno.EINPROGRESS:
+            await self._wait(select.POLLOUT, timeouts)
+            code = self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+        if code:
+            raise OSError(code, os.strerror(code))
+
+    async def start_tls(self, context: ssl.SSLContext, host: str, timeouts: Timeouts) -> None:
+        self._socket = context.wrap_socket(self._socket, server_hostname=host, do_handshake_on_connect=False)
+        while True:
+            try:
+                return self._socket.do_handshake()
+            except ssl.SSLWantReadError:
+                await self._wait(select.POLLIN, timeouts)
+            except ssl.SSLWantWriteError:
+                await self._wait(select.POLLOUT, timeouts)
+
+    async def exchange(self, request: bytes, timeouts: Timeouts) -> Response:
+        self.is_reusable = False
+        # A server can reject a large request, and close the connection, before it has read all of it.
+        with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+            await self._send(request, timeouts)
+        await self._receive(timeouts)
+        response = self._parts.take(self._parser.get_status_code())
+        self.is_reusable = b"close" not in (response.headers.get(b"connection"), response.headers.get(b"Connection"))
+        return response
+
+    async def _send(self, request: bytes, timeouts: Timeouts) -> None:
+        rest = memoryview(request)
+        while rest:
+            try:
+                sent = self._socket.send(rest)
+            except (BlockingIOError, ssl.SSLWantWriteError):
+                sent = 0
+            rest = rest[sent:]
+            if rest:
+                await self._wait(select.POLLOUT, timeouts)
+
+    async def _receive(self, timeouts: Timeouts) -> None:
+        size = 0
+        while not self._parts.is_complete:
+            await self._wait(select.POLLIN, timeouts)
+            try:
+                received = self._socket.recv(_READ_BYTES)
+            except (BlockingIOError, ssl.SSLWantReadError):
+                continue
+            if not received:
+                raise ConnectionError("the server has closed the connection")
+            size += len(received)
+            if size > RESPONSE_BYTES_MAX:
+                raise ConnectionError(f"the answer exceeds {RESPONSE_BYTES_MAX} bytes")
+            try:
+                self._parser.feed_data(received)
+            except httptools.HttpParserCallbackError as error:
+                # The parser wraps what a signal handler raises in a callback, such as KeyboardInterrupt.
+                raise error.__context__ or error from None
+            except (httptools.HttpParserError, httptools.HttpParserUpgrade):
+                raise ConnectionError("the answer is not HTTP/1: check the port, and http or https") from None
+
+    async def _wait(self, event: int, timeouts: Timeouts) -> None:
+        if not await self._driver.is_ready(self._socket.fileno(), event, timeouts.next_wait()):
+            raise TimedOut("timed out")
+        # A greenlet survives a fork, and must not take the parent's answer.
+        if os.getpid() != self._pid:
+            raise ConnectionError("the connection belongs to the parent process")
+
+    def is_broken(self) -> bool:
+        """Whether the server has closed this idle connection. A write on it would have an unknown outcome."""
+        try:
+            self._socket.recv(1)
+        except OSError as error:
+            return not isinstance(error, (BlockingIOError, ssl.SSLWantReadError))
+        return True
+
+    def interrupt(self) -> None:
+        """Ends the connection from any thread, also if a forked child still has its descriptor."""
+        if os.getpid() != self._pid:
+            return
+        # On a copy, because `SSLSocket.shutdown` turns the encryption off while another thread may send.
+        with contextlib.suppress(OSError):
+            with socket.fromfd(self._socket.fileno(), self._socket.family, socket.SOCK_STREAM) as copy:
+                copy.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        self.interrupt()
+        self._socket.close()

@@ -1,0 +1,77 @@
+"""Requests and responses of the HTTP API."""
+
+import json
+from dataclasses import dataclass
+from urllib.parse import quote
+
+from .._errors import Error, OutcomeUnknown, from_server
+from .._values import Fields, text
+
+_encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
+
+
+def segment(name: str, what: str) -> str:
+    """Returns a name as a part of a path. An empty one would select another route."""
+    if not text(name, what):
+        raise Error("invalid_request", f"{what} must not be empty")
+    return quote(name, safe=":")
+
+
+@dataclass(slots=True, repr=False)
+class Request:
+    method: str
+    # Below /api/v1, with the query.
+    path: str
+    body: Fields | None = None
+    # Whether a repetition could do harm. Such a request gets a write id.
+    is_write: bool = False
+    # Whether it may exceed the limit of concurrent requests, as a renewal must.
+    is_urgent: bool = False
+    # How long the server may hold a long poll. The caller repeats it, because it knows how long it still waits.
+    wait: float = 0
+    # Replaces the timeout of the handle.
+    timeout: float | None = None
+
+    def encode(self, base_path: str, headers: str) -> bytes:
+        head = f"{self.method} {base_path}/api/v1{self.path} HTTP/1.1\r\n{headers}"
+        if self.body is None:
+            return f"{head}\r\n".encode()
+        # The text is ASCII, so its length is that of its bytes.
+        body = _encode(self.body)
+        return f"{head}content-type: application/json\r\ncontent-length: {len(body)}\r\n\r\n{body}".encode()
+
+
+@dataclass(slots=True, repr=False)
+class Response:
+    status: int
+    headers: dict[bytes, bytes]
+    body: bytes
+
+    def data(self) -> Fields:
+        """Returns the data of a success, or raises the error."""
+        try:
+            answer = json.loads(self.body.decode())
+            if self.status == 200:
+                data: Fields = answer["data"]
+                return data
+            found = answer["error"]
+            error = from_server(found["code"], found["message"], dict(found["details"]))
+        except (ValueError, KeyError, TypeError):
+            raise self._foreign() from None
+        raise error
+
+    def revision(self) -> int | None:
+        for name, value in self.headers.items():
+            if name.lower() == b"x-concord-revision" and value.isdigit():
+                return int(value)
+        return None
+
+    def _foreign(self) -> Error:
+        """Returns the error for the answer of a proxy, or of another program."""
+        message = f"the answer with HTTP status {self.status} is not one of Concord"
+        details = {"status": self.status}
+        if self.status in (413, 414, 431):
+            return Error("invalid_request", "the request is too large for the server or its proxy", details)
+        if 300 <= self.status < 500:
+            return Error("bad_response", f"{message}: check the endpoint", details)
+        return OutcomeUnknown("bad_response", message, details)

@@ -1,0 +1,61 @@
+"""Values and keys in the JSON of the HTTP API: `str` is text, `bytes` is binary, and the rest is a document."""
+
+import base64
+import math
+from typing import Any
+
+Fields = dict[str, Any]
+
+
+def encode_value(value: object) -> Fields:
+    """Returns the fields for a value. They do not follow later changes of it."""
+    if isinstance(value, bytes):
+        return {"value": base64.b64encode(value).decode(), "format": "binary"}
+    return {"value": document(value)}
+
+
+def decode_value(fields: Fields) -> Any:
+    if fields.get("format") == "binary":
+        return base64.b64decode(fields["value"])
+    return fields.get("value")
+
+
+def decode_key(fields: Fields) -> str:
+    """Other clients can write keys that are not UTF-8. They get surrogates, as file names do."""
+    if "key" in fields:
+        return str(fields["key"])
+    return base64.b64decode(fields["key_base64"]).decode(errors="surrogateescape")
+
+
+def document(value: object) -> Any:
+    """Returns a copy of a JSON value. `json` alone would turn the field name 1 into "1", and write NaN."""
+    try:
+        return _copy(value)
+    except RecursionError:
+        raise TypeError("the value contains itself, or is nested too deeply") from None
+
+
+def _copy(value: object) -> Any:
+    if value is None or isinstance(value, (str, int)):
+        return value
+    if isinstance(value, dict):
+        return {text(name, "a field name"): _copy(field) for name, field in value.items()}
+    if isinstance(value, (list, tuple)):
+        return [_copy(item) for item in value]
+    if not isinstance(value, float):
+        raise TypeError(f"{type(value).__name__} is not JSON: use dict, list, str, int, float, bool or None")
+    if not math.isfinite(value):
+        raise TypeError(f"{value} is not JSON")
+    return value
+
+
+def text(value: object, what: str) -> str:
+    if not isinstance(value, str):
+        raise TypeError(f"{what} must be a str, not {type(value).__name__}")
+    return value
+
+
+def integer(value: object, what: str) -> int:
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise TypeError(f"{what} must be an int, not {type(value).__name__}")
+    return int(value)

@@ -1,0 +1,55 @@
+"""The blocking storage. `limits` documents its methods."""
+
+from limits.storage import MovingWindowSupport, SlidingWindowCounterSupport, Storage
+from limits.storage.base import TimestampedSlidingWindow
+
+from .._drivers.threads import Threads, finish
+from .._errors import Error
+from ._windows import KEY_PREFIX_DEFAULT, Windows
+
+
+class ConcordStorage(Storage, MovingWindowSupport, SlidingWindowCounterSupport, TimestampedSlidingWindow):
+    """Keeps its keys under `key_prefix`. `reset` deletes only those."""
+
+    STORAGE_SCHEME = ["concord", "concord+https"]
+
+    def __init__(self, uri: str, wrap_exceptions: bool = False, key_prefix: str = KEY_PREFIX_DEFAULT) -> None:
+        super().__init__(uri, wrap_exceptions=wrap_exceptions)
+        self._windows = Windows(uri, key_prefix, Threads())
+
+    @property
+    def base_exceptions(self) -> type[Exception]:
+        return Error
+
+    def check(self) -> bool:
+        return finish(self._windows.check())
+
+    def reset(self) -> int:
+        return finish(self._windows.reset())
+
+    def clear(self, key: str) -> None:
+        finish(self._windows.clear(key))
+
+    def incr(self, key: str, expiry: int, amount: int = 1) -> int:
+        return finish(self._windows.add_to_fixed(key, expiry, amount))
+
+    def get(self, key: str) -> int:
+        return finish(self._windows.fixed_count(key))
+
+    def get_expiry(self, key: str) -> float:
+        return finish(self._windows.fixed_end(key))
+
+    def acquire_entry(self, key: str, limit: int, expiry: int, amount: int = 1) -> bool:
+        return finish(self._windows.acquire_moving(key, limit, expiry, amount))
+
+    def get_moving_window(self, key: str, limit: int, expiry: int) -> tuple[float, int]:
+        return finish(self._windows.moving(key, expiry))
+
+    def acquire_sliding_window_entry(self, key: str, limit: int, expiry: int, amount: int = 1) -> bool:
+        return finish(self._windows.acquire_sliding(key, limit, expiry, amount))
+
+    def get_sliding_window(self, key: str, expiry: int) -> tuple[int, float, int, float]:
+        return finish(self._windows.sliding(key, expiry))
+
+    def clear_sliding_window(self, key: str, expiry: int) -> None:
+        finish(self._windows.clear(key))
