@@ -79,11 +79,22 @@ class Bucket:
             (data / "users.json").write_text(json.dumps({"identities": [user]}))
             listeners = [f"{part}.port{kind}" for part in ("s3", "master", "volume", "filer") for kind in ("", ".grpc")]
             drill.spawn(
-                server, "weed", "server", "-s3", f"-dir={data}", f"-s3.config={data}/users.json",
-                "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3.ip.bind=127.0.0.1", "-s3.port.iceberg=0",
-                "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-volume.max=32",
-                f"-filer.localSocket={data}/filer.sock", f"-s3.localSocket={data}/s3.sock",
-                *(f"-{name}={port}" for name, port in zip(listeners, free)),
+                server,
+                "weed",
+                "server",
+                "-s3",
+                f"-dir={data}",
+                f"-s3.config={data}/users.json",
+                "-ip=127.0.0.1",
+                "-ip.bind=127.0.0.1",
+                "-s3.ip.bind=127.0.0.1",
+                "-s3.port.iceberg=0",
+                "-master.telemetry=false",
+                "-master.volumeSizeLimitMB=64",
+                "-volume.max=32",
+                f"-filer.localSocket={data}/filer.sock",
+                f"-s3.localSocket={data}/s3.sock",
+                *(f"-{name}={port}" for name, port in zip(listeners, free, strict=False)),
             )
         wait("the bucket", lambda: self.request("PUT", "") is not None)
         wait("the first object", lambda: self.write("ready", b"yes") is not None)
@@ -92,14 +103,25 @@ class Bucket:
         drill.env |= {f"CONCORD_BACKUP_S3_{name}": value for name, value in settings.items()}
 
     def request(self, method, path, query="", body=b""):
-        path, now, digest = f"/{BUCKET}{path}", time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()), hashlib.sha256(body).hexdigest()
+        path, now, digest = (
+            f"/{BUCKET}{path}",
+            time.strftime("%Y%m%dT%H%M%SZ", time.gmtime()),
+            hashlib.sha256(body).hexdigest(),
+        )
         headers = {"host": self.address, "x-amz-content-sha256": digest, "x-amz-date": now}
         signed, scope = ";".join(headers), f"{now[:8]}/us-east-1/s3/aws4_request"
-        text = "\n".join([method, path, query, *(f"{name}:{value}" for name, value in headers.items()), "", signed, digest])
+        text = "\n".join(
+            [method, path, query, *(f"{name}:{value}" for name, value in headers.items()), "", signed, digest]
+        )
         key = f"AWS4{KEY}".encode()
-        for step in [*scope.split("/"), f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(text.encode()).hexdigest()}"]:
+        for step in [
+            *scope.split("/"),
+            f"AWS4-HMAC-SHA256\n{now}\n{scope}\n{hashlib.sha256(text.encode()).hexdigest()}",
+        ]:
             key = hmac.digest(key, step.encode(), "sha256")
-        headers["authorization"] = f"AWS4-HMAC-SHA256 Credential={KEY_ID}/{scope}, SignedHeaders={signed}, Signature={key.hex()}"
+        headers["authorization"] = (
+            f"AWS4-HMAC-SHA256 Credential={KEY_ID}/{scope}, SignedHeaders={signed}, Signature={key.hex()}"
+        )
         with contextlib.closing(http.client.HTTPConnection(self.address, timeout=30)) as connection:
             connection.request(method, f"{path}?{query}".rstrip("?"), body, headers)
             answer = connection.getresponse()
@@ -131,7 +153,17 @@ class Drill:
 
     def start(self, name, *flags, env=None):
         self.http[name] = f"127.0.0.1:{ports(1)[0]}"
-        self.spawn(name, self.program, "start", "--data-dir", self.work / name, "--http", self.http[name], *flags, env=env or self.env)
+        self.spawn(
+            name,
+            self.program,
+            "start",
+            "--data-dir",
+            self.work / name,
+            "--http",
+            self.http[name],
+            *flags,
+            env=env or self.env,
+        )
 
     def kill(self, *names):
         for name in names:
@@ -163,7 +195,7 @@ class Drill:
         for _ in range(3):
             # Large enough that a file needs several requests for ranges.
             key, value = f"key/{len(self.written)}", secrets.token_hex(40_000)
-            wait("a write", lambda: self.ask(node, "put", key, value) is not None)
+            wait("a write", lambda key=key, value=value: self.ask(node, "put", key, value) is not None)
             self.written[key] = value
 
     def health(self, node):
@@ -191,7 +223,7 @@ class Drill:
         assert done.returncode == 0 and f"with {len(self.written)} keys" in done.stdout, done
         self.start("restored", env=self.plain)
         for key, value in self.written.items():
-            assert wait(key, lambda: self.ask("restored", "get", key)).strip() == value, key
+            assert wait(key, lambda key=key: self.ask("restored", "get", key)).strip() == value, key
         self.kill("restored")
         print(f"  {step}: restored {len(self.written)} keys", *health.splitlines(), sep="\n    ", flush=True)
 
@@ -212,13 +244,15 @@ class Drill:
     def cluster(self, place):
         (self.work / "secret").touch(0o600)
         (self.work / "secret").write_text(secrets.token_hex())
-        peers = {name: f"127.0.0.1:{port}" for name, port in zip("abc", ports(3))}
+        peers = {name: f"127.0.0.1:{port}" for name, port in zip("abc", ports(3), strict=False)}
         flags = ["--seeds", ",".join(peers.values()), "--cluster-secret-file", self.work / "secret"]
         for name, peer in peers.items():
             self.start(name, "--peer", peer, *flags)
         self.write("a")
         self.check("writes", self.proven("a"), place.url)
-        leader = wait("a leader", lambda: [name for name in peers if (seen := self.status(name))["leader"] == seen["node_id"]])[0]
+        leader = wait(
+            "a leader", lambda: [name for name in peers if (seen := self.status(name))["leader"] == seen["node_id"]]
+        )[0]
         self.kill(leader)
         node = next(iter(self.http))
         self.write(node)

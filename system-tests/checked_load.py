@@ -14,7 +14,9 @@ TIMEOUT_S = 5
 def call(address, method, path, body=None):
     """Returns the data of an answer, or None after any error."""
     data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(f"http://{address}/api/v1{path}", data, {"content-type": "application/json"}, method=method)
+    request = urllib.request.Request(
+        f"http://{address}/api/v1{path}", data, {"content-type": "application/json"}, method=method
+    )
     try:
         with urllib.request.urlopen(request, timeout=TIMEOUT_S) as answer:
             return json.load(answer)["data"]
@@ -64,7 +66,7 @@ class Load:
         """Returns the acknowledged writes that a node lacks."""
         missing, cursor = set(self.written), ""
         while cursor is not None:
-            page = wait("a scan", lambda: call(address, "GET", f"/kv?prefix=load:{cursor}"))
+            page = wait("a scan", lambda cursor=cursor: call(address, "GET", f"/kv?prefix=load:{cursor}"))
             missing -= {item["value"] for item in page["items"]}
             cursor = page.get("next_cursor") and f"&cursor={page['next_cursor']}"
         return missing
@@ -84,13 +86,15 @@ class Load:
             if page := self.call("GET", "/kv?prefix=counter"):
                 value = sum(item["value"] for item in page["items"]) + 1
                 fence = [{"key": lock["key"], "create_revision": lock["token"]}]
-                done = self.call("POST", "/txn", {"compare": fence, "success": [{"put": {"key": "counter", "value": value}}]})
+                done = self.call(
+                    "POST", "/txn", {"compare": fence, "success": [{"put": {"key": "counter", "value": value}}]}
+                )
                 if done and done["succeeded"]:
                     self.counted.append((lock["token"], value))
             self.call("DELETE", f"/locks/load?lease={lock['lease']}")
 
     def report(self, step):
-        """Waits for a further write and a further holder, and prints the longest time without a write since the last step."""
+        """Waits for a further write and holder, and prints the longest time without a write since the last step."""
         written, counted = len(self.written), len(self.counted)
         wait(f"writes after: {step}", lambda: len(self.written) > written and len(self.counted) > counted)
         print(f"{step}: longest pause {self.pause:.2f} s", flush=True)
@@ -104,4 +108,4 @@ class Load:
             assert not missing, f"{address} has lost writes: {sorted(missing)}"
         for earlier, later in itertools.pairwise(sorted(self.counted)):
             assert earlier[0] < later[0] and earlier[1] < later[1], f"two holders of the lock: {earlier}, {later}"
-        print(f"all {len(self.written)} acknowledged writes are on each node; {len(self.counted)} holders of the lock in turn")
+        print(f"all {len(self.written)} acknowledged writes are on each node; {len(self.counted)} holders of the lock")

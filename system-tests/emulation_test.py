@@ -30,11 +30,24 @@ HTTP, PEERS = ([f"127.0.0.1:{port}" for port in part] for part in (ports[:3], po
 def start(program, number, *flags):
     # Relative paths mean the same on both systems.
     with open(work / f"{number}.log", "a") as log:
-        nodes[number] = subprocess.Popen([*program, "start", "--http", HTTP[number], *flags], cwd=work, stdout=log, stderr=log)
+        nodes[number] = subprocess.Popen(
+            [*program, "start", "--http", HTTP[number], *flags], cwd=work, stdout=log, stderr=log
+        )
 
 
 def start_member(program, number):
-    start(program, number, "--data-dir", str(number), "--peer", PEERS[number], "--seeds", ",".join(PEERS), "--cluster-secret-file", "secret")
+    start(
+        program,
+        number,
+        "--data-dir",
+        str(number),
+        "--peer",
+        PEERS[number],
+        "--seeds",
+        ",".join(PEERS),
+        "--cluster-secret-file",
+        "secret",
+    )
 
 
 def kill_all():
@@ -50,14 +63,21 @@ def wait_until_ready():
 
 def client(program, *words, check=True):
     variables = os.environ | {"CONCORD_ENDPOINTS": HTTP[0]}
-    return subprocess.run([*program, *words], cwd=work, env=variables, check=check, stdout=subprocess.PIPE, encoding="utf-8", timeout=120).stdout
+    return subprocess.run(
+        [*program, *words], cwd=work, env=variables, check=check, stdout=subprocess.PIPE, encoding="utf-8", timeout=120
+    ).stdout
 
 
 (work / "secret").touch(0o600)
 (work / "secret").write_text(secrets.token_hex())
 try:
     load = Load(HTTP)
-    for programs in [(FOREIGN, NATIVE, NATIVE), (NATIVE, FOREIGN, FOREIGN), (FOREIGN, FOREIGN, FOREIGN), (FOREIGN, NATIVE, NATIVE)]:
+    for programs in [
+        (FOREIGN, NATIVE, NATIVE),
+        (NATIVE, FOREIGN, FOREIGN),
+        (FOREIGN, FOREIGN, FOREIGN),
+        (FOREIGN, NATIVE, NATIVE),
+    ]:
         kill_all()
         for number, program in enumerate(programs):
             start_member(program, number)
@@ -65,7 +85,7 @@ try:
         # The next turn starts from a snapshot and the log after it.
         client(FOREIGN, "cluster", "snapshot")
         written = len(load.written)
-        wait("100 further writes", lambda: len(load.written) > written + 100)
+        wait("100 further writes", lambda written=written: len(load.written) > written + 100)
         load.report(f"{programs.count(FOREIGN)} of 3 nodes are emulated")
     wait("equal states", lambda: "3 of 3 members were compared" in client(NATIVE, "health", check=False))
     load.check()

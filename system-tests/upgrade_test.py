@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Upgrades three nodes on loopback, one after the other and under checked writes:
 
-    system-tests/upgrade_test.py OLD_PROGRAM NEW_PROGRAM
+system-tests/upgrade_test.py OLD_PROGRAM NEW_PROGRAM
 """
 
 import contextlib
@@ -23,9 +23,20 @@ HTTP, PEERS = ([f"127.0.0.1:{port}" for port in part] for part in (ports[:3], po
 
 
 def start(program, number):
-    flags = ["--data-dir", work / str(number), "--http", HTTP[number], "--peer", PEERS[number], "--seeds", ",".join(PEERS)]
+    flags = [
+        "--data-dir",
+        work / str(number),
+        "--http",
+        HTTP[number],
+        "--peer",
+        PEERS[number],
+        "--seeds",
+        ",".join(PEERS),
+    ]
     with open(work / f"{number}.log", "a") as log:
-        nodes[number] = subprocess.Popen([program, "start", *flags, "--cluster-secret-file", work / "secret"], stdout=log, stderr=log)
+        nodes[number] = subprocess.Popen(
+            [program, "start", *flags, "--cluster-secret-file", work / "secret"], stdout=log, stderr=log
+        )
 
 
 def wait_until_ready():
@@ -51,7 +62,7 @@ try:
     # Until the last node has the new release, a node can return to the old one.
     for program, number in [(NEW, 0), (NEW, 1), (OLD, 0), (NEW, 0), (NEW, 2)]:
         written = len(load.written)
-        wait("100 further writes", lambda: len(load.written) > written + 100)
+        wait("100 further writes", lambda written=written: len(load.written) > written + 100)
         nodes[number].terminate()
         assert nodes[number].wait(30) == 0, f"see {work}"
         start(program, number)

@@ -52,7 +52,9 @@ class Kubelet:
     def start(self, pod):
         name, container = pod["metadata"]["name"], pod["spec"]["containers"][0]
         volumes = {volume["name"]: volume for volume in pod["spec"]["volumes"]}
-        places = {mount["mountPath"] + "/": f"{self.mount(volumes[mount['name']])}/" for mount in container["volumeMounts"]}
+        places = {
+            mount["mountPath"] + "/": f"{self.mount(volumes[mount['name']])}/" for mount in container["volumeMounts"]
+        }
         places |= {"$(POD_NAME)": name, "0.0.0.0": address(pod)}
 
         def here(text):

@@ -82,7 +82,8 @@ def prepare():
     names = ",".join(f"DNS:{name}" for name in json.loads(re.search("dnsNames: (.*)", rendered)[1]))
     new = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256"
     run(f"{new} -subj /CN=ca -keyout ca.key -out ca.crt")
-    run(f"""{new} -subj /O=concord -CA ca.crt -CAkey ca.key -keyout tls.key -out tls.crt -addext basicConstraints=CA:FALSE
+    run(f"""{new} -subj /O=concord -CA ca.crt -CAkey ca.key -keyout tls.key -out tls.crt
+        -addext basicConstraints=CA:FALSE
         -addext subjectAltName={names},IP:127.0.0.1 -addext extendedKeyUsage=serverAuth,clientAuth""")
     run(f"kubectl config set-cluster test --server {SERVER} --certificate-authority ca.crt")
     run("kubectl config set-credentials test --token admin")
@@ -115,7 +116,9 @@ def upgrade(values, flags="", succeeds=True):
 def client(line, number=1):
     os.environ["CONCORD_TOKEN"] = base64.b64decode(api("GET", "secrets/concord")["data"]["root-token"]).decode()
     tls = "--ca-cert ca.crt --client-cert tls.crt --client-key tls.key"
-    return json.loads(run(f"concord {line} --endpoints https://concord-{number}.{DOMAIN}:4000 {tls} -o json", False) or "{}")
+    return json.loads(
+        run(f"concord {line} --endpoints https://concord-{number}.{DOMAIN}:4000 {tls} -o json", False) or "{}"
+    )
 
 
 def is_settled(count, voters):

@@ -56,7 +56,9 @@ class Client:
 
     def call(self, path, body=None, user="root"):
         answer = self.send(path, body or {}, self.tokens.get(user))
-        if any(words in answer.get("message", "") for words in ["auth token", "is old", "name is empty", "user name not"]):
+        if any(
+            words in answer.get("message", "") for words in ["auth token", "is old", "name is empty", "user name not"]
+        ):
             self.log_in(user)
             answer = self.send(path, body or {}, self.tokens[user])
         return answer
@@ -71,10 +73,16 @@ class Client:
 def serving(command, directory, ports, crash=False):
     clients, peers = (f"http://127.0.0.1:{port}" for port in ports)
     flags = [
-        f"--data-dir={directory}", "--name=only", f"--initial-cluster=only={peers}",
-        f"--listen-client-urls={clients}", f"--advertise-client-urls={clients}",
-        f"--listen-peer-urls={peers}", f"--initial-advertise-peer-urls={peers}",
-        "--heartbeat-interval=20", "--election-timeout=100", "--log-level=error",
+        f"--data-dir={directory}",
+        "--name=only",
+        f"--initial-cluster=only={peers}",
+        f"--listen-client-urls={clients}",
+        f"--advertise-client-urls={clients}",
+        f"--listen-peer-urls={peers}",
+        f"--initial-advertise-peer-urls={peers}",
+        "--heartbeat-interval=20",
+        "--election-timeout=100",
+        "--log-level=error",
     ]
     with tempfile.TemporaryFile("w+") as log:
         process = subprocess.Popen(command + flags, stdout=log, stderr=log)
@@ -122,10 +130,16 @@ class Requests:
 
     def compare(self):
         earlier = self.revision - self.pick(range(8))
-        target, operand = self.pick([
-            (0, {"version": self.pick(range(3))}), (1, {"create_revision": earlier}), (2, {"mod_revision": earlier}),
-            (3, {"value": b64(self.pick("xyz"))}), (4, {"lease": self.pick([0] + LEASES)}), (9, {"version": 1}),
-        ])
+        target, operand = self.pick(
+            [
+                (0, {"version": self.pick(range(3))}),
+                (1, {"create_revision": earlier}),
+                (2, {"mod_revision": earlier}),
+                (3, {"value": b64(self.pick("xyz"))}),
+                (4, {"lease": self.pick([0] + LEASES)}),
+                (9, {"version": 1}),
+            ]
+        )
         return self.keys() | operand | {"target": target, "result": self.pick([0, 1, 2, 3, 9])}
 
     def txn(self, plain, nested=False):
@@ -154,7 +168,8 @@ class Requests:
             8 * [("auth/role/grant", {"name": role, "perm": permission})]
             + 4 * [("auth/user/grant", {"user": user, "role": role})]
             + 3 * [("auth/role/add", {"name": role}), ("auth/enable", {})]
-            + 3 * [("auth/user/add", {"name": user, "password": password, "options": {"no_password": self.chance(0.2)}})]
+            + 3
+            * [("auth/user/add", {"name": user, "password": password, "options": {"no_password": self.chance(0.2)}})]
             + [
                 ("auth/user/changepw", {"name": user, "password": password}),
                 ("auth/user/changepw", {"name": user, "hashedPassword": "not Base64"}),
@@ -187,7 +202,7 @@ def write(client, seed, count, database):
     requests, is_full, rejected = Requests(seed), False, 0
     for role in ROLES:
         client.must("auth/role/add", {"name": role})
-    for user, role in zip(["root"] + USERS, ["root"] + ROLES):
+    for user, role in zip(["root"] + USERS, ["root"] + ROLES, strict=False):
         client.must("auth/user/add", {"name": user, "password": PASSWORDS[0]})
         client.must("auth/user/grant", {"user": user, "role": role})
     client.must("auth/enable")
@@ -227,7 +242,10 @@ def observe(client):
         state[f"revision {revision}"] = answer.get("kvs", [])
     state["leases"] = sorted(lease["ID"] for lease in client.must("lease/leases").get("leases", []))
     for user in client.must("auth/user/list")["users"]:
-        state[f"user {user}"] = sorted(client.must("auth/user/get", {"name": user}).get("roles", [])), client.log_in(user)
+        state[f"user {user}"] = (
+            sorted(client.must("auth/user/get", {"name": user}).get("roles", [])),
+            client.log_in(user),
+        )
     for role in set(client.must("auth/role/list").get("roles", [])) - {"root"}:
         state[f"role {role}"] = rights(client.must("auth/role/get", {"role": role}).get("perm", []))
     return state
@@ -255,7 +273,9 @@ def compare(options, seed, root):
     with serving(etcd, recovered, ports) as client:
         by_etcd = observe(client)
     if options.keep:
-        kept = shutil.copytree(crashed / "member", options.keep / f"random-{seed}", ignore=shutil.ignore_patterns("*.tmp"))
+        kept = shutil.copytree(
+            crashed / "member", options.keep / f"random-{seed}", ignore=shutil.ignore_patterns("*.tmp")
+        )
         shutil.copy(recovered / database, kept / "recovered.db")
     outcome = "equal" if by_etcd == expected else "equal to the answers before the crash, unlike etcd's recovery"
     before = files(crashed)

@@ -53,7 +53,7 @@ class Cluster:
     def __init__(self, tools, program, directory):
         self.tools, self.program, self.directory = tools, program, directory
         urls = free_urls(8)
-        self.client, self.peer = dict(zip("abcd", urls)), dict(zip("abcd", urls[4:]))
+        self.client, self.peer = dict(zip("abcd", urls, strict=False)), dict(zip("abcd", urls[4:], strict=False))
         self.running, self.outcomes, self.root = {}, {}, ""
         self.environment = {name: text for name, text in os.environ.items() if not name.startswith(("ETCD", "CONCORD"))}
         directory.mkdir()
@@ -120,7 +120,7 @@ class Cluster:
                 return "exits"
             return self.ctl("endpoint health", at=name, timeout_s=4)[0] and "serves"
 
-        return " ".join(eventually(lambda: of(name)) or "waits" for name in names)
+        return " ".join(eventually(lambda name=name: of(name)) or "waits" for name in names)
 
     def members(self):
         return {member.get("name", ""): member for member in json.loads(self.must("member list -w json"))["members"]}
@@ -212,7 +212,10 @@ def lose_the_quorum_and_restore(cluster):
     cluster.kill("a", wipe=True)
     for name in "abc":
         flags = [f"--name={name}", f"--data-dir={cluster.directory / name}", *cluster.initial(name, "abc", "second")]
-        cluster.note(f"restore {name}", cluster.tool("etcdutl", "snapshot", "restore", cluster.directory / "backup.db", *flags)[0])
+        cluster.note(
+            f"restore {name}",
+            cluster.tool("etcdutl", "snapshot", "restore", cluster.directory / "backup.db", *flags)[0],
+        )
     for names in ["ab", "c"]:
         for name in names:
             cluster.start(name, *cluster.initial(name, "abc", "second"))
@@ -243,7 +246,7 @@ def fill_the_quota_and_compact(cluster):
 
 def restart_without_initial_flags(cluster):
     cluster.kill("abc")
-    for name, first in zip("abc", free_urls(3)):
+    for name, first in zip("abc", free_urls(3), strict=False):
         cluster.start(name, f"--listen-peer-urls={first},{cluster.peer[name]}")
     cluster.note("restart without the initial flags", cluster.state("abc"))
     cluster.note("members after the restart", cluster.voters("abc"))
