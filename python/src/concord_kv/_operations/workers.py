@@ -86,6 +86,8 @@ class Worker:
             try:
                 await self._claim_until_stopped()
             except Exception as error:
+                # Nobody may look at the result of a `run` in the background.
+                log.error("the worker of %r stops: %s", self._options.queue, error)
                 self.error = error
             await self._wait_for_running_jobs()
             if self._lease:
@@ -101,16 +103,20 @@ class Worker:
             try:
                 await self._claim(free)
                 outage.end()
-            except Unavailable as error:
-                await outage.pause(error)
             except Error as error:
                 if error.code == "closed":
                     return
-                if error.code != "lease_not_found":
+                if error.code == "lease_not_found":
+                    log.warning("the lease of the worker of %r has ended, so it takes a new one", self._options.queue)
+                    await self.release()
+                elif not self._is_outage(error):
                     raise
-                log.warning("the lease of the worker of %r has ended, so it takes a new one", self._options.queue)
-                await self.release()
                 await outage.pause(error)
+
+    def _is_outage(self, error: Error) -> bool:
+        """Once the worker has reached the store, a failed restart or a confused proxy is no reason to end."""
+        has_connected = self._lease is not None
+        return isinstance(error, Unavailable) or (has_connected and error.code in ("open_failed", "bad_response"))
 
     async def _wait_for_free_slots(self) -> int:
         """Returns 0 once the worker is stopped."""

@@ -11,6 +11,8 @@ from .._errors import OpenError
 from .connection import Timeouts
 
 _OUTPUT_BYTES_MAX = 16 << 10
+# A start that is killed this often will not succeed, for example for lack of memory.
+_STARTS_MAX = 3
 _POLL_SECONDS = 0.01
 _REMEDY = "install the wheel of crates/concord-server from the same release as this package"
 
@@ -26,18 +28,27 @@ def find() -> str:
 async def serve(directory: str, driver: Driver, timeouts: Timeouts) -> None:
     """Returns when some process serves the directory."""
     program = find()
+    for _ in range(_STARTS_MAX):
+        status, output = await _run(program, directory, driver, timeouts)
+        was_killed = status < 0 or "ended with signal" in output
+        if not was_killed:
+            break
+    if "unrecognized subcommand" in output:
+        raise OpenError("open_failed", f"{program} is too old, it has no command `serve`: {_REMEDY}")
+    if status != 0:
+        cause = output or f"it has ended with status {status}; run `concord serve --foreground` to see why"
+        raise OpenError("open_failed", f"{program} cannot serve {directory}: {cause}")
+
+
+async def _run(program: str, directory: str, driver: Driver, timeouts: Timeouts) -> tuple[int, str]:
     with _start(program, directory) as starter:
         try:
             output = await _output(starter, driver, timeouts)
         except TimedOut:
-            raise TimedOut("the program is still starting; see concord.log in the directory") from None
+            raise TimedOut("the program is still starting: call again, or use a longer timeout") from None
         finally:
             starter.kill()
-    if "unrecognized subcommand" in output:
-        raise OpenError("open_failed", f"{program} is too old, it has no command `serve`: {_REMEDY}")
-    if starter.returncode != 0:
-        cause = output or f"it has ended with status {starter.returncode}; see concord.log in the directory"
-        raise OpenError("open_failed", f"{program} cannot serve {directory}: {cause}")
+    return starter.returncode, output
 
 
 def _start(program: str, directory: str) -> subprocess.Popen[bytes]:

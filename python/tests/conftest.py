@@ -1,0 +1,68 @@
+"""The tests use the program `concord` beside the interpreter or on the PATH. `cargo xtask test python` provides it."""
+
+import contextlib
+import os
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+from processes import PATIENCE, Node, Script, kill_program, reserved_address, wait_for
+from relay import Relay
+
+import concord_kv
+
+
+def pytest_configure():
+    os.environ["PATH"] = os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]])
+    if shutil.which("concord") is None:
+        raise pytest.UsageError("the program `concord` is not on the PATH: run `cargo xtask test python`")
+    for name in [name for name in os.environ if name.startswith("CONCORD_")]:
+        del os.environ[name]
+    os.environ["PYTHONPATH"] = str(Path(concord_kv.__file__).parent.parent)
+
+
+@pytest.fixture
+def directory(tmp_path):
+    yield tmp_path / "data"
+    kill_program(tmp_path / "data")
+
+
+@pytest.fixture
+def db(directory):
+    with concord_kv.open(directory, timeout=PATIENCE) as handle:
+        yield handle
+
+
+@pytest.fixture
+def node(tmp_path):
+    with Node(tmp_path / "node") as started:
+        wait_for(started.is_ready)
+        yield started
+
+
+@pytest.fixture
+def remote(node):
+    with concord_kv.connect(node.url, timeout=PATIENCE) as handle:
+        yield handle
+
+
+@pytest.fixture
+def relay(node):
+    with Relay(node) as started:
+        yield started
+        started.shutdown()
+
+
+@pytest.fixture
+def dead_address():
+    with reserved_address() as address:
+        yield address
+
+
+@pytest.fixture
+def script(directory):
+    """Starts a program that has `db`, a handle for the test's directory."""
+    opening = f"import concord_kv, os, sys\ndb = concord_kv.open({str(directory)!r}, timeout={PATIENCE})"
+    with contextlib.ExitStack() as scripts:
+        yield lambda code, before="": scripts.enter_context(Script([before, opening, code]))

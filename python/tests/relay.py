@@ -1,0 +1,55 @@
+"""A proxy before a node, which can lose or replace the answers to writes after the node has given them."""
+
+import contextlib
+import http.client
+import http.server
+import json
+
+from processes import background
+
+LOSE = object()
+
+
+def rejection(status, code, **details):
+    return status, json.dumps(
+        {"status": "error", "error": {"code": code, "message": code, "details": details}}
+    ).encode()
+
+
+class Relay(http.server.ThreadingHTTPServer):
+    def __init__(self, node):
+        super().__init__(("127.0.0.1", 0), _Handler)
+        self.node = node
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        # For the next answers to requests that are no GET: `LOSE`, `None` to pass one on, or a status with a body.
+        self.faults = iter([])
+        self.path_part = ""
+        self.writes = []
+        background(self.serve_forever, 0.02)
+
+
+class _Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def forward(self):
+        body = self.rfile.read(int(self.headers.get("content-length", 0)))
+        with contextlib.closing(http.client.HTTPConnection(self.server.node.address)) as node:
+            node.request(self.command, self.path.removeprefix("/below"), body, self.headers)
+            answer = node.getresponse()
+            passed = answer.status, answer.read()
+        fault = None
+        if self.command != "GET" and self.server.path_part in self.path:
+            self.server.writes.append(self.headers)
+            fault = next(self.server.faults, None)
+        if fault is LOSE:
+            self.close_connection = True
+            return
+        status, content = fault or passed
+        self.send_response_only(status)
+        # As other proxies do, it changes the case of names and the framing.
+        self.send_header("X-Concord-Revision", answer.getheader("x-concord-revision", ""))
+        self.send_header("Transfer-Encoding", "chunked")
+        self.end_headers()
+        self.wfile.write(b"%x\r\n%s\r\n0\r\n\r\n" % (len(content), content))
+
+    do_GET = do_PUT = do_POST = do_DELETE = forward

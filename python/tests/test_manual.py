@@ -1,0 +1,68 @@
+"""The examples of the manual run as they are written."""
+
+import contextlib
+import http.client
+import re
+import signal
+from pathlib import Path
+
+import pytest
+from processes import PATIENCE, Script, reserved_address, wait_for
+
+ROOT = Path(__file__).parents[2]
+
+
+def examples(page):
+    return re.findall(r"```python\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+
+
+@pytest.fixture(autouse=True)
+def started(db, directory, monkeypatch):
+    """The examples have the default timeout, which a start on a busy machine can exceed."""
+    db.get("start the program")
+    monkeypatch.chdir(directory.parent)
+
+
+def test_the_example_of_the_package_counts_its_runs():
+    for expected in ["run 1", "run 2"]:
+        with Script(examples("python/README.md")[:1]) as example:
+            assert example.result() == expected
+
+
+def test_the_example_of_the_readme_runs_its_job():
+    with Script(examples("README.md")) as example:
+        assert example.line() == "mail 1 to ada"
+        example.send_signal(signal.SIGINT)
+        assert example.result() == ""
+
+
+def test_the_short_examples_of_the_guide_run_in_their_order(db):
+    with Script(examples("docs/guide/python.md")[1:]) as example:
+        assert example.result().splitlines() == ["put user:bob {}", "host-1", "sending paid", "True"]
+    assert db.get("sent") == 1
+
+
+def order(address):
+    with contextlib.closing(http.client.HTTPConnection(address, timeout=PATIENCE)) as connection:
+        try:
+            connection.request("POST", "/orders/ada?cents=250")
+        except ConnectionRefusedError:
+            return None
+        return connection.getresponse().status
+
+
+def test_the_application_limits_books_and_reports(db):
+    with reserved_address() as address:
+        serve = f"import uvicorn\nuvicorn.run(app, port={address.partition(':')[2]}, access_log=False)"
+        with Script([examples("docs/guide/python.md")[0], serve]) as server:
+            statuses = [wait_for(lambda: order(address)) for _ in range(23)]
+            # The bucket can gain one permit meanwhile.
+            assert statuses[:20] == [202] * 20 and statuses.count(429) >= 2
+            total = 250 * statuses.count(202)
+            wait_for(lambda: db.get("total:ada") == total)
+            db.queue("reports").delete_schedule("nightly")
+            db.queue("reports").enqueue(None)
+            wait_for(lambda: db.get("report") == total)
+            server.terminate()
+            server.wait(PATIENCE)
+    assert db.scan("@queue:") == []

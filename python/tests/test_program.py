@@ -1,0 +1,158 @@
+"""The program on demand, and the ways to name a store."""
+
+import contextlib
+import fcntl
+import os
+import shutil
+import signal
+import sys
+from pathlib import Path
+
+import pytest
+from processes import PATIENCE, background, is_running, kill_program, program_of, wait_for
+
+import concord_kv
+from concord_kv._transport import directory as directory_module
+
+
+def test_processes_that_start_together_share_one_store(script):
+    starters = [script('input()\nprint(db.increment("runs"))') for _ in range(4)]
+    for starter in starters:
+        starter.proceed()
+    assert sorted(starter.result() for starter in starters) == ["1", "2", "3", "4"]
+
+
+def test_the_program_is_detached_and_ignores_the_variables(db, directory, monkeypatch):
+    monkeypatch.setenv("CONCORD_LIMITS_VALUE_BYTES_MAX", "nonsense")
+    reading, writing = os.pipe()
+    os.set_inheritable(writing, True)
+    db.put("key", 1)
+    os.close(writing)
+    with open(reading, "rb") as pipe:
+        assert pipe.read() == b""
+    pid = program_of(directory)
+    assert os.getsid(pid) != os.getsid(0)
+    with pytest.raises(ChildProcessError):
+        os.waitpid(pid, os.WNOHANG)
+
+
+def test_calls_apply_once_through_kills(db, directory):
+    def count():
+        sums = []
+        while not db.get("stop"):
+            sums.append(db.increment("n"))
+        return sums
+
+    counters = [background(count) for _ in range(4)]
+    for _ in range(4):
+        goal = db.get("n", 0) + 10
+        wait_for(lambda goal=goal: db.get("n", 0) > goal)
+        kill_program(directory)
+    db.put("stop", True)
+    sums = [number for counter in counters for number in counter.result(PATIENCE)]
+    assert sorted(sums) == list(range(1, db.get("n") + 1))
+
+
+def test_the_program_ends_after_its_last_handle(db, directory, tmp_path):
+    db.put("key", 1)
+    in_use = program_of(directory)
+    with concord_kv.open(tmp_path / "other", timeout=PATIENCE) as other:
+        other.put("key", 1)
+        unused = program_of(tmp_path / "other")
+    wait_for(lambda: not is_running(unused))
+    assert is_running(in_use)
+
+
+@pytest.mark.parametrize("has_proc", [True, False])
+def test_a_directory_can_be_long_and_relative(tmp_path, monkeypatch, has_proc):
+    if not has_proc:
+        monkeypatch.setattr(directory_module, "_DESCRIPTORS", str(tmp_path / "absent"))
+    relative = Path("-" + "ü" * 100, "with space")
+    monkeypatch.chdir(tmp_path)
+    with concord_kv.open(relative, timeout=PATIENCE) as db:
+        monkeypatch.chdir(tmp_path.parent)
+        assert db.increment("runs") == 1
+    assert is_running(program_of(tmp_path / relative))
+    kill_program(tmp_path / relative)
+
+
+def test_a_removed_directory_starts_empty_and_the_old_program_leaves_it_alone(db, directory):
+    db.put("old", 1)
+    old = program_of(directory)
+    shutil.rmtree(directory)
+    with concord_kv.open(directory, timeout=PATIENCE) as new:
+        new.put("new", 1)
+        db.close()
+        wait_for(lambda: not is_running(old))
+        assert (directory / "http.sock").exists()
+        kill_program(directory)
+        assert [record.key for record in new.scan()] == ["new"]
+
+
+def test_a_failed_start_quotes_its_cause_and_can_be_repeated(db, directory):
+    directory.mkdir()
+    (directory / "concord.toml").write_text("no_such_setting = 1")
+    with pytest.raises(concord_kv.OpenError, match="no_such_setting") as caught:
+        db.put("key", 1)
+    assert not caught.value.may_have_written
+    (directory / "concord.toml").unlink()
+    assert db.get("key") is None
+
+
+def test_a_file_is_no_directory(db, directory):
+    directory.write_text("mine")
+    with pytest.raises(concord_kv.OpenError, match=str(directory)):
+        db.get("key")
+    assert directory.read_text() == "mine"
+
+
+def test_a_missing_program_names_the_remedy(db, tmp_path, monkeypatch):
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(concord_kv.OpenError, match="nor on PATH: install"):
+        db.get("key")
+
+
+def test_the_program_beside_the_interpreter_comes_first_and_can_be_too_old(db, tmp_path, monkeypatch):
+    old = tmp_path / "concord"
+    old.write_text("#!/bin/sh\nexec concord unknown-to-this-release\n")
+    old.chmod(0o755)
+    monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))
+    with pytest.raises(concord_kv.OpenError, match="too old.*install"):
+        db.get("key")
+
+
+def test_a_start_that_is_killed_is_repeated(db, directory):
+    def servers():
+        for process in Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                if f"serve\0{directory}\0--detached".encode() in (process / "cmdline").read_bytes():
+                    yield int(process.name)
+
+    directory.mkdir()
+    # A server waits for this lock.
+    lock = os.open(directory, os.O_RDONLY)
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    call = background(db.increment, "runs")
+    os.kill(wait_for(lambda: next(servers(), None)), signal.SIGKILL)
+    os.close(lock)
+    assert call.result(PATIENCE) == 1
+
+
+def test_from_env_needs_exactly_one_store(db, directory, remote, node, monkeypatch):
+    db.put("where", "directory")
+    remote.put("where", "server")
+    monkeypatch.setenv("CONCORD_TIMEOUT", "1m30s")
+    with pytest.raises(concord_kv.OpenError, match="exactly one"):
+        concord_kv.from_env()
+    monkeypatch.setenv("CONCORD_DATA_DIR", str(directory))
+    assert concord_kv.from_env().get("where") == "directory"
+    monkeypatch.setenv("CONCORD_ENDPOINTS", f"{node.address}, {node.url}")
+    with pytest.raises(concord_kv.OpenError, match="exactly one"):
+        concord_kv.from_env()
+    monkeypatch.delenv("CONCORD_DATA_DIR")
+    assert concord_kv.from_env().get("where") == "server"
+
+
+def test_the_import_leaves_out_asyncio_and_the_adapters(script):
+    assert script("print({'asyncio', 'django', 'limits'} & sys.modules.keys())").result() == "set()"
