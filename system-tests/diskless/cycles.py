@@ -44,8 +44,7 @@ def cycles(fleet: Fleet, load: FleetLoad) -> str:
         if closed:
             logs = "".join(one.log() for one in first)
             continued = [int(found) for found in re.findall(r"continues the store after revision (\d+)", logs)]
-            # The lease of a lock can expire before a slow bucket has opened the record.
-            assert len(continued) == 1 and continued[0] >= closed, f"closed at {closed}, continued after {continued}"
+            assert continued == [closed], f"closed at {closed}, continued after {continued}"
         checked = check_revisions(fleet.servers()[0], checked)
 
         kind = SHOP if options.shop and number % 2 else SERVER
@@ -78,7 +77,7 @@ def cycles(fleet: Fleet, load: FleetLoad) -> str:
     newest = check_revisions(last, 1)
     fleet.stop_all()
     files = fleet.bucket.names(f"{fleet.prefix}/cluster-record")
-    # The file of a probe can stay until the record has passed its number.
+    # The file of a probe can stay until the record has passed its number, so no fixed count holds.
     numbers = {name: int(name.rsplit("/", 1)[1][:20]) for name in files if not name.endswith("/hint")}
     version = max(value for name, value in numbers.items() if name.endswith(".record"))
     left = [name for name, value in numbers.items() if not -RECORD_FILES_MAX < value - version <= PROBE_AHEAD]

@@ -373,7 +373,12 @@ fn report_opening(record: &ClusterRecord, before: &ClusterRecord) {
         None => tracing::info!(
             epoch,
             "this node continues the store after revision {}",
-            record.revision
+            // Keys may have expired since the load.
+            if before.state == State::Closed && before.claim.is_some() {
+                before.revision
+            } else {
+                record.revision
+            }
         ),
     }
 }
