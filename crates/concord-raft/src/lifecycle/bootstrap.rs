@@ -13,6 +13,7 @@
 mod client_writes;
 pub(crate) mod epoch;
 mod findings;
+mod last_write;
 pub(crate) mod markers;
 pub(crate) mod promise;
 mod restart;
@@ -32,6 +33,7 @@ use tokio::time::Instant;
 use crate::blocking::Blocking;
 use crate::config::{NodeConfig, StartMode, StartRules, Timing};
 use crate::consensus::engine::Engine;
+use crate::consensus::interface::Consensus as _;
 use crate::consensus::message::admin::{
     Acquaintance, Describe, Description, Join, Joined, MembershipAnswer, PromiseRequest, Seat,
 };
@@ -121,7 +123,7 @@ impl<M: Machine> Formation<M> {
     pub(crate) fn new(
         engine: Arc<Engine<M>>,
         directory: DataDirectory,
-        (promises, marks): (PromiseBook, markers::Marks),
+        (promises, mut marks): (PromiseBook, markers::Marks),
         ports: &crate::ports::Ports,
         config: &NodeConfig,
     ) -> Self {
@@ -148,6 +150,11 @@ impl<M: Machine> Formation<M> {
         if let Some(reason) = replaced.or(held) {
             let held = Phase::Held { reason, other: None };
             engine.lifecycle.enter(|phase| !phase.is_outside(), held);
+        }
+        if config.peer_address.is_some() {
+            // After a long stop, the first entry compacts the whole history.
+            let view = &engine.views().load().view;
+            marks.writes.see(M::contents_of(view), M::revision_of(view));
         }
         Self {
             epochs: Epochs::new(uptime, marks.claim()),

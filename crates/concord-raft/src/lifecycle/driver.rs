@@ -200,6 +200,7 @@ impl<M: Machine> Driver<M> {
                 self.timing.election_max
             };
             drop(timeout(pause, self.until(|rounds| rounds.requested > rounds.answered)).await);
+            self.formation.track_writes().await;
             let rounds = self.rounds.borrow().clone();
             if self.engine.sole_voter.decides() || self.engine.contact.is_fresh(READY_LAG_MAX) {
                 times.fresh = Instant::now();

@@ -8,6 +8,7 @@ use concord_core::ids::Revision;
 use concord_core::machine::Machine;
 
 use super::Formation;
+use super::last_write::WriteTracker;
 use crate::consensus::message::inventory::{Beginning, RecordedHold};
 use crate::consensus::message::profile::RecoveredFrom;
 use crate::error::StartError;
@@ -40,6 +41,9 @@ pub(crate) const HELD: &str = "held";
 /// The cluster of this directory was restored or recovered. The text has its id and its first revision. After a choice, the
 /// highest revision before it follows, then the id of the kept cluster, and those of the others.
 pub(crate) const BEGINNING: &str = "beginning";
+/// The history no longer shows the last client write. The text has its revision, the revision up to which keys have only
+/// expired, and its time if that is known.
+pub(crate) const LAST_WRITE: &str = "last-write";
 /// This directory was recovered. The text has the id of the former cluster, and the term and index of its last entry.
 pub(crate) const RECOVERED_FROM: &str = "recovered-from";
 /// The directory serves only when the cluster record names it. The text is `closed`, `earlier`, or `claim` and an id.
@@ -55,6 +59,7 @@ pub(crate) struct Marks {
     pub(crate) replaced_by: Option<String>,
     pub(super) hold: Option<RecordedHold>,
     pub(super) beginning: Option<Beginning>,
+    pub(super) writes: WriteTracker,
     pub(super) recovered_from: Option<RecoveredFrom>,
     /// The subdirectory `damaged`, if it has a log.
     pub(super) damaged: Option<PathBuf>,
@@ -120,6 +125,7 @@ pub(crate) fn check(directory: &DataDirectory) -> Result<Marks, StartError> {
         replaced_by: read(directory, REPLACED)?,
         hold: read(directory, HELD)?.map(|text| parse_hold(&text)),
         beginning: read(directory, BEGINNING)?.and_then(|text| parse_beginning(&text)),
+        writes: WriteTracker::of_mark(read(directory, LAST_WRITE)?.as_deref()),
         // An unreadable folder must not keep the node from starting.
         damaged: identity::has_files(directory.disk(), &root.join(DAMAGED).join(LOG))
             .unwrap_or(true)

@@ -142,7 +142,7 @@ impl<M: Machine> Formation<M> {
         // I28: a later revision would be ahead of the answers, so each of two busy clusters could find its own to be higher.
         let before = self.shows_all_writes().then(|| {
             let view = &engine.views().load().view;
-            (M::revision_of(view).get(), M::contents_of(view))
+            (M::revision_of(view).get(), self.contents_of(view))
         });
         let answers = self.ask_all(&plan, members, asked_max).await;
         if engine.is_sole_voter() && answers.iter().any(|answer| answer.profile.is_ok()) {
@@ -478,7 +478,7 @@ impl<M: Machine> Formation<M> {
     fn inventory(&self, view: &M::View) -> Inventory {
         let others = self.other_clusters().into_iter();
         let others = others.filter(|other| other.address.len() <= ADDRESS_BYTES_MAX);
-        let (contents, marks) = (M::contents_of(view), self.marks.lock());
+        let (contents, marks) = (self.contents_of(view), self.marks.lock());
         Inventory {
             contents,
             beginning: marks.beginning.clone(),

@@ -133,10 +133,18 @@ impl Cluster<'_> {
 }
 
 /// Returns the contents of the latest state among nodes of one cluster. `None`: they all have a release before 0.7.0.
-pub(super) fn contents_of<'a>(nodes: impl Iterator<Item = &'a Profile>) -> Option<Contents> {
-    let stated = nodes.filter_map(|node| Some((node.applied, node.inventory()?.contents)));
-    let latest = stated.max_by_key(|(applied, contents)| (contents.written, *applied));
-    latest.map(|(_, contents)| contents)
+pub(super) fn contents_of<'a>(nodes: impl Iterator<Item = &'a Profile> + Clone) -> Option<Contents> {
+    let stated = nodes.filter_map(|node| Some((node, node.inventory()?.contents)));
+    let (_, mut latest) = stated
+        .clone()
+        .max_by_key(|(node, contents)| (contents.written, node.applied))?;
+    // A node that has joined after a compaction takes an expiry for a write. One that has applied it knows better.
+    let informed = stated.filter(|(node, _)| node.states(|details| details.revision >= latest.written.get()));
+    if let Some((_, known)) = informed.min_by_key(|(_, known)| (known.written, known.written_at.is_none())) {
+        latest.written = known.written;
+        latest.written_at = known.written_at;
+    }
+    Some(latest)
 }
 
 /// I28: returns whether clients may have written to the cluster of these nodes since its restore or recovery.

@@ -192,7 +192,7 @@ pub fn examine_with_keys(data_dir: &Path, disk: Arc<dyn Disk>, keys: EncryptionK
 }
 
 fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Examination) {
-    const OURS: [&str; 24] = [
+    const OURS: [&str; 25] = [
         LOCK,
         IDENTITY,
         RESTORING,
@@ -203,6 +203,7 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         markers::SEEN_CLUSTER,
         markers::RECOVERED_FROM,
         markers::BEGINNING,
+        markers::LAST_WRITE,
         markers::AWAITS_RECORD,
         markers::RECORD_LOCATION,
         "removed",

@@ -262,13 +262,26 @@ async fn neither_expiry_nor_a_restart_nor_an_outage_of_the_other_cluster_ends_a_
 #[tokio::test]
 async fn an_abandoned_recovery_stops_for_the_cluster_in_use() {
     let _alone = alone().await;
-    let mut site = Site(Cluster::of(4));
-    site.form().await;
+    let mut site = Site(Cluster::of(5));
+    let history = [("CONCORD_CLUSTER_KEEP_HISTORY", "5s")];
+    site.start_with(&FIRST, &FIRST, &history);
+    await_voters(site.node(1), 3).await;
     put(site.node(1), "first").await;
     has(site.node(2), "first").await;
+    // Compacted changes are removed only by a later entry.
+    for ttl in ["15s", "17s", "26s"] {
+        revision_of_put(site.node(1), &[ttl, "v", "--ttl", ttl]).await;
+    }
     site.0.node(2).kill();
     site.0.node(3).kill();
     prints(site.node(1), &["cluster", "recover", "--yes"], "done:").await;
+    // The inherited keys expire, and the history forgets that. Node 5 never sees it.
+    let is_compacted = async || site.node(1).data_dir().join("last-write").exists().then_some(());
+    eventually("the expiry is compacted", is_compacted).await;
+    site.start(&[5]);
+    has(site.node(5), "first").await;
+    prints(site.node(5), &["cluster", "choose"], "none since it began").await;
+    site.0.node(5).kill();
     site.0.node(1).kill();
     // The time in an id has a unit of two seconds, and the earlier recovery must have the higher one.
     let ended = std::time::Instant::now();
