@@ -71,6 +71,18 @@ async fn under_the_name_etcd_only_members_enter_and_none_becomes_a_second_cluste
     start_etcd(&mut cluster, 3, all, &["--force-new-cluster"]);
     assert_eq!(cluster.node(3).exited().await.code(), Some(10));
     logs(cluster.node(3), "still has a majority").await;
+    // I30: this test answers as a node on another mount does.
+    let files = cluster.node(3).data_dir().join("member/concord");
+    std::fs::write(
+        files.join("running.json"),
+        r#"{"start":1,"view":{"boot_id":"elsewhere"}}"#,
+    )
+    .unwrap();
+    start_etcd(&mut cluster, 3, all, &["--force-new-cluster"]);
+    let answer = async || std::fs::remove_file(files.join("running.ask")).ok();
+    crate::process::eventually("the question", answer).await;
+    assert_eq!(cluster.node(3).exited().await.code(), Some(10));
+    logs(cluster.node(3), "through another mount").await;
     cluster.node(3).wipe();
     start_etcd(&mut cluster, 3, all, &["--initial-cluster-token", "other"]);
     logs(cluster.node(3), "has no first member with").await;

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use concord_core::Store;
+use concord_kv::interface::directory::check_other_views;
 use concord_kv::interface::running_majority;
 use concord_raft::StorageError;
 use concord_raft::offline::{OfflineError, Survivor, SurvivorFacts, resume_recovery};
@@ -15,6 +16,12 @@ use crate::Config;
 /// Makes the node the only member of a new cluster. A flag that stays in a unit changes nothing at the next start.
 pub(super) fn new_cluster(config: &Config) -> Result<(), Box<dyn Error>> {
     let data_dir = &config.data_dir;
+    // I30: the lock does not show a node that runs through another mount.
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime
+        .enable_time()
+        .build()?
+        .block_on(check_other_views(data_dir, true))?;
     let forced = match Survivor::<Store>::open(data_dir, Arc::new(OsDisk)) {
         Err(OfflineError::Storage(StorageError::HalfRecovered { .. })) => {
             resume_recovery(data_dir, &OsDisk, OsClock.now())?
