@@ -375,5 +375,7 @@ async fn the_command_prints_the_cause_first_and_once() {
         let json: Value = serde_json::from_slice(&scene.run(&["health", "-o", "json"]).stdout).unwrap();
         let mut findings = json["findings"].as_array().unwrap().iter();
         assert!(findings.any(|found| found["check"] == "disk" && found["secondary"] == true));
+        let mut findings = json["findings"].as_array().unwrap().iter();
+        assert!(findings.any(|found| found["node_id"] == 3 && found["silent_member"] == true));
     }
 }

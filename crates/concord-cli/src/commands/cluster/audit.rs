@@ -138,10 +138,18 @@ async fn ask(session: &mut Session, args: &AuditQueryArgs) -> Result<Value, CliE
             .send(&request.clone().query("nodes", Some("all")))
             .await
         {
-            Err(error) if error.code() == "invalid_request" && error.to_string().contains("`nodes`") => {
+            Err(error) if error.code() == "invalid_request" => {
+                // Only a node that does not know the parameter accepts the same request without it.
+                let answer = session
+                    .client
+                    .first_only()
+                    .send(&request)
+                    .await
+                    .map_err(|_| error)?;
                 let warning =
                     "warning: a node of an older release searches only its own log: ask each endpoint";
                 session.out.hint(warning)?;
+                return Ok(answer.data()?);
             }
             answer => {
                 let answer: Value = answer?.data()?;

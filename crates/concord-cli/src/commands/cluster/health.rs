@@ -39,6 +39,9 @@ struct Finding {
     /// Release 0.5 does not send it.
     #[serde(default)]
     secondary: bool,
+    /// Release 0.6 does not send it.
+    #[serde(default)]
+    silent_member: bool,
 }
 
 /// `concord health`
@@ -86,6 +89,7 @@ fn add_program(health: &mut Health, directory: &Directory) {
         message,
         advice: Some("start the program".to_owned()),
         secondary: false,
+        silent_member: false,
     });
     let has = |level: &&&str| health.findings.iter().any(|found| found.level == **level);
     health.state = LEVELS.iter().find(has).copied().unwrap_or_default().to_owned();
@@ -115,8 +119,7 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
         .ok_or_else(|| CliError::Usage("there is no endpoint".to_owned()))?;
     let mut health = health?;
     let (endpoints, findings) = (answers.len() + 1, health.findings.len());
-    let is_silent = |found: &&Finding| found.check == "members" && found.message.contains("does not answer");
-    let silent = health.findings.iter().filter(is_silent).count();
+    let silent = health.findings.iter().filter(|found| found.silent_member).count();
     let is_unreachable =
         |answer: &Result<_, CliError>| answer.as_ref().is_err_and(|it| it.code() == "unreachable");
     let unreachable = answers
@@ -155,6 +158,7 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
             message,
             advice: Some(advice.to_owned()),
             secondary,
+            silent_member: false,
         });
     }
     if endpoints > 1 && health.findings.len() == findings {
@@ -165,6 +169,7 @@ fn combined(mut answers: Vec<(&String, Result<Health, CliError>)>) -> Result<Hea
             message: format!("all {endpoints} endpoints answer, and none belongs to another cluster"),
             advice: None,
             secondary: false,
+            silent_member: false,
         });
     }
     Ok(health)
@@ -217,6 +222,7 @@ fn causes_first(findings: &[Finding]) -> Vec<Finding> {
             ),
             advice: advice.find(|advice| !advice.starts_with("see the check")),
             secondary: true,
+            silent_member: false,
         });
     }
     shown.sort_by_key(|found| LEVELS.iter().position(|level| *level == found.level));

@@ -97,6 +97,8 @@ struct HealthFinding {
     advice: Option<String>,
     /// Whether it only follows from a member that gives no result, or from a lost quorum.
     secondary: bool,
+    /// Whether it reports that its member does not answer.
+    silent_member: bool,
 }
 
 pub(super) fn answer(health: Health) -> ClusterHealth {
@@ -107,6 +109,7 @@ pub(super) fn answer(health: Health) -> ClusterHealth {
         message: found.message,
         advice: found.advice,
         secondary: found.is_secondary,
+        silent_member: found.is_silent_member,
     });
     let members = health.members.iter().map(|member| MemberFigures {
         node_id: member.node_id.get(),

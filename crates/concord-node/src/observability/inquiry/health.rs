@@ -94,6 +94,8 @@ pub struct HealthFinding {
     pub advice: Option<String>,
     /// Whether it only follows from a member that gives no result, or from a lost quorum.
     pub is_secondary: bool,
+    /// Whether it reports that its member does not answer.
+    pub is_silent_member: bool,
 }
 
 /// The health of a cluster, as one of its nodes sees it.

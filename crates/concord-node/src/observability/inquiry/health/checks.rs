@@ -76,6 +76,7 @@ impl Check {
             message,
             advice: (!advice.is_empty()).then(|| advice.to_owned()),
             is_secondary: false,
+            is_silent_member: false,
         });
     }
 
@@ -106,6 +107,19 @@ impl Check {
         self.add(level, format!("node {id}{role} {message}"), advice);
         if let Some(added) = self.found.last_mut() {
             added.node_id = Some(id);
+        }
+    }
+
+    /// Reports a member that does not answer.
+    pub(super) fn add_silent(&mut self, member: &MemberStatus, reason: &str, advice: &str) {
+        self.add_of(
+            member,
+            HealthLevel::Degraded,
+            &format!("does not answer: {reason}"),
+            advice,
+        );
+        if let Some(added) = self.found.last_mut() {
+            added.is_silent_member = true;
         }
     }
 

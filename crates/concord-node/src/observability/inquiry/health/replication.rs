@@ -221,7 +221,7 @@ impl Cluster {
                             "start it again, or remove it with `concord cluster remove`; with cluster.voters, just wait"
                         }
                     };
-                    check.add_of(member, Degraded, &format!("does not answer: {reason}"), advice);
+                    check.add_silent(member, reason, advice);
                 }
                 Err(error @ InquiryError::Older) => {
                     check.add_of(
