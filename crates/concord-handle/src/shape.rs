@@ -60,6 +60,8 @@ pub(crate) struct Found {
     pub(crate) type_name: &'static str,
     /// Whether the path enters a variant of an enum.
     pub(crate) is_in_variant: bool,
+    /// Whether the last step is a field of a struct, and neither an `Option` nor a list.
+    pub(crate) is_required: bool,
     /// Tells the last field from the others of a derived struct.
     field: Option<u64>,
     /// The number of variants of an enum at the end of the path.
@@ -164,6 +166,7 @@ impl<'a> Probe<'a> {
     fn enter(self, name: &'a str, names: &'static [&'static str]) -> Entry<'a> {
         let mut found = self.found.borrow_mut();
         (found.names, found.field) = (names, None);
+        found.is_required = !names.is_empty();
         let at = self.at + 1;
         Entry(Some(name), Self { at, ..self })
     }
@@ -176,6 +179,7 @@ impl<'a> Probe<'a> {
             (None, None) => (self.at, Some(form)),
             (None, Some(_)) | (Some(PathStep::Field(_)), _) => return self.leaf(Form::Object),
         };
+        self.found.borrow_mut().is_required = false;
         visitor.visit_seq(Entry(Some(""), Self { at, list, ..self }))
     }
 
@@ -229,6 +233,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.found.borrow_mut().is_required = false;
         visitor.visit_some(self.unwrapped()?)
     }
 
@@ -287,6 +292,7 @@ impl<'de> Deserializer<'de> for Probe<'_> {
             Some(PathStep::Field(name)) => {
                 let entry = self.enter(name, variants);
                 self.found.borrow_mut().is_in_variant = true;
+                self.found.borrow_mut().is_required = false;
                 match variants.contains(&name.as_str()) {
                     true => visitor.visit_enum(Variant(name, Some(entry.1), self)),
                     false => self.end(Form::Missing(self.at)),
@@ -318,6 +324,8 @@ impl<'de> MapAccess<'de> for Entry<'_> {
             let hasher = BuildHasherDefault::<DefaultHasher>::default();
             self.1.found.borrow_mut().field = Some(hasher.hash_one(std::mem::discriminant(&key)));
         }
+        // With `flatten`, a struct reads like a map, and only this enum tells them apart.
+        self.1.found.borrow_mut().is_required |= type_name::<K::Value>().contains("::__Field");
         Ok(Some(key))
     }
 

@@ -1,4 +1,4 @@
-//! Judges the fields of a typed index by what the first written rows contain.
+//! Judges the fields of a typed index by what written rows contain.
 //!
 //! The name of a type does not show that it writes a time or a decimal as text, or that it omits a default value.
 
@@ -11,8 +11,10 @@ use concord_value::row::Presence;
 use super::index_guard::{Written, warn};
 use crate::shape::values_at;
 
-/// The number of written rows that are decoded for an index.
-const ROWS_MAX: usize = 1_000;
+/// The number of written rows that are all decoded for an index.
+const FIRST_ROWS: usize = 1_000;
+/// After those, one in this many is decoded. An optional field may get its first value late.
+const SAMPLE_INTERVAL: usize = 101;
 
 /// The fields of one index that its type has left without a warning.
 #[derive(Default)]
@@ -21,18 +23,28 @@ pub(super) struct Samples {
     rows_seen: AtomicUsize,
 }
 
+/// What is checked of a field.
+#[derive(Clone, Copy)]
+pub(super) enum Check {
+    /// That its text is in the order of its values.
+    Text,
+    /// That it is written, because each value of the type has it.
+    Omission,
+}
+
 struct Field {
     path: Vec<PathStep>,
-    /// Whether each value of the type has this field, written or not.
-    is_required: bool,
+    check: Check,
+    was_written: AtomicBool,
     has_warned: AtomicBool,
 }
 
 impl Samples {
-    pub(super) fn add(&mut self, path: Vec<PathStep>, is_required: bool) {
+    pub(super) fn add(&mut self, path: Vec<PathStep>, check: Check) {
         self.fields.push(Field {
             path,
-            is_required,
+            check,
+            was_written: AtomicBool::new(false),
             has_warned: AtomicBool::new(false),
         });
     }
@@ -43,20 +55,22 @@ impl Samples {
 
     /// Warns once for each field that the index cannot compare.
     pub(super) fn check(&self, index: &str, written: &Written<'_>) {
-        if self.is_empty() || self.rows_seen.load(Relaxed) >= ROWS_MAX {
+        if self.is_empty() {
             return;
         }
-        self.rows_seen.fetch_add(1, Relaxed);
+        let seen = self.rows_seen.fetch_add(1, Relaxed);
+        if seen >= FIRST_ROWS && !seen.is_multiple_of(SAMPLE_INTERVAL) {
+            return;
+        }
         let Some(row) = written.value.to_document() else {
             return;
         };
         for field in &self.fields {
-            let problem = match values_at(&row, &field.path).as_slice() {
-                // A field that is never written has its own warning.
-                [] if field.is_required && (written.presence)(&field.path) == Presence::Present => Some(
+            let problem = match field.check {
+                Check::Text => values_at(&row, &field.path).into_iter().find_map(problem_of),
+                Check::Omission => field.is_omitted(&row, written).then_some(
                     "is omitted from a written row, which the index then ignores: remove its `skip_serializing_if`",
                 ),
-                values => values.iter().find_map(|value| problem_of(value)),
             };
             if let Some(problem) = problem
                 && !field.has_warned.swap(true, Relaxed)
@@ -70,9 +84,23 @@ impl Samples {
     }
 }
 
+impl Field {
+    fn is_omitted(&self, row: &Document, written: &Written<'_>) -> bool {
+        let Some((_, parent)) = self.path.split_last() else {
+            return false;
+        };
+        let count = values_at(row, &self.path).len();
+        self.was_written.fetch_or(count > 0, Relaxed);
+        let parents = values_at(row, parent).into_iter();
+        // A field that is never written has its own warning.
+        parents.filter(|it| matches!(it, Document::Object(_))).count() > count
+            && (self.was_written.load(Relaxed) || (written.presence)(&self.path) == Presence::Present)
+    }
+}
+
 fn problem_of(value: &Document) -> Option<&'static str> {
     if let Document::Array(items) = value {
-        return problem_of(items.first()?);
+        return items.iter().find_map(problem_of);
     }
     let Document::String(text) = value else {
         return None;

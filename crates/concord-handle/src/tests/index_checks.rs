@@ -340,6 +340,67 @@ async fn written_rows_show_what_an_index_cannot_compare() {
 }
 
 #[tokio::test]
+async fn an_omitted_field_gets_a_warning_wherever_it_is() {
+    #[derive(Serialize, Deserialize)]
+    struct Inner {
+        #[serde(default, skip_serializing_if = "str::is_empty")]
+        code: Box<str>,
+    }
+    #[derive(Serialize, Deserialize)]
+    struct Row {
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        paid: bool,
+        inner: Inner,
+        items: Vec<Inner>,
+        optional: Option<Inner>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        tags: Vec<String>,
+        #[serde(flatten)]
+        rest: std::collections::BTreeMap<String, String>,
+    }
+    let inner = json!({"code": "a"});
+    let rows = [
+        json!({"paid": true, "inner": inner, "items": [inner], "optional": inner, "tags": ["a"], "other": "a"}),
+        json!({"inner": {}, "items": [inner, {}]}),
+    ];
+    let rows = rows.map(|row| serde_json::from_value::<Row>(row).unwrap());
+    let db = open().await;
+    let table = db.table::<Row>("t:");
+    for (extractor, count) in [
+        ("$.paid", 1),
+        ("$.inner.code", 1),
+        ("lower($.inner.code)", 1),
+        ("$.items[*].code", 1),
+        ("$.optional.code", 0),
+        ("$.tags", 0),
+        ("$.other", 0),
+    ] {
+        table.ensure_typed_index("i", extractor).await.unwrap();
+        let warnings = warnings_of_rows(&db, &table, &rows).await;
+        assert_eq!(warnings.len(), count, "{extractor}: {warnings:?}");
+        assert!(
+            warnings.iter().all(|it| it.contains("is omitted")),
+            "{warnings:?}"
+        );
+    }
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_time_that_only_late_rows_have_gets_a_warning() {
+    let db = open().await;
+    let table = db.table::<serde_json::Value>("t:");
+    table.ensure_typed_index("i", "$.at").await.unwrap();
+    let early = json!({"at": null});
+    db.transaction(async |tx| (0..1_000).try_for_each(|_| tx.put(&table, "a", &early)))
+        .await
+        .unwrap();
+    let late = vec![json!({"at": "2030-01-31T13:00:00+01:00"}); 101];
+    assert_eq!(warnings_of_rows(&db, &table, &late).await.len(), 1);
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn the_first_write_names_a_misspelled_path_that_no_type_or_stored_row_has_shown() {
     let db = open().await;
     let empty = json!({"userName": null, "home": null, "tags": []});

@@ -12,6 +12,7 @@ use concord_value::ToDoc as _;
 
 use crate::concord::Concord;
 use crate::concord::index_guard::{self, Guard, Unproven};
+use crate::concord::index_samples::Check;
 use crate::error::Error;
 use crate::shape::{Form, Found, RowType, has_ignored_value, values_at};
 
@@ -46,17 +47,16 @@ pub(super) async fn check(concord: &Concord, index: &IndexDefinition, row: &RowT
         for path in &paths.indexed {
             let found = row.at(path);
             if !check_form(index, path, &found)? {
-                // An `Option` or an empty list has nothing to index.
-                let is_plain = found.form == Form::Scalar && !found.type_name.contains('<');
-                let is_required = is_plain
-                    && !paths.has_choice
-                    && path.len() == 1
-                    && !found.is_in_variant
-                    && is_field(path, &found);
-                guard.samples.add(path.clone(), is_required);
+                guard.samples.add(path.clone(), Check::Text);
             }
             if index.is_unique() && matches!(found.form, Form::Unknown | Form::Missing(_)) {
                 guard.opaque.push(path.clone());
+            }
+        }
+        for path in paths.read.iter().filter(|_| !paths.has_choice) {
+            let found = row.at(path);
+            if found.is_required && found.form == Form::Scalar {
+                guard.samples.add(path.clone(), Check::Omission);
             }
         }
         guard.unproven.extend(unproven(index, row, &paths));
@@ -180,11 +180,6 @@ fn no_such_path(index: &IndexDefinition, row: &RowType, path: &Path) -> Error {
         index,
         &format!("`{}` has no `{}`: {fields}", row.name, text(path)),
     )
-}
-
-/// Returns whether a path is a field of a struct. A map may lack any key.
-fn is_field(path: &Path, found: &Found) -> bool {
-    matches!(path.last(), Some(PathStep::Field(name)) if found.names.contains(&name.as_str()))
 }
 
 /// Returns whether it has warned.
