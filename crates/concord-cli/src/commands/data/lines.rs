@@ -57,6 +57,7 @@ pub(crate) struct Lines {
     pub(crate) blank: Blank,
     /// The notes that were printed. Each is printed only for its first record.
     notes: Vec<&'static str>,
+    missing_flags: foreign::MissingFlags,
 }
 
 /// Where a record starts in the input, counted from 1.
@@ -145,10 +146,10 @@ impl Lines {
             self.blank.end_answer();
             return Ok(false);
         };
-        let item = Some(&found.text).filter(|_| found.place.is_item && !found.is_etcd);
-        let note = found.note.or_else(|| foreign::note_on_item(item?));
-        if let Some(note) = note.filter(|note| !self.notes.contains(note)) {
-            crate::output::note(&format!("{}, and perhaps later lines: {note}", found.place));
+        let note = found.note.map(|note| (found.place, note));
+        let note = note.or_else(|| self.missing_flags.note_on(&found));
+        if let Some((start, note)) = note.filter(|(_, note)| !self.notes.contains(note)) {
+            crate::output::note(&format!("{start}, and perhaps later lines: {note}"));
             self.notes.push(note);
         }
         let Some((record, deadline)) = record(&found).map_err(invalid)? else {

@@ -6,6 +6,9 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
+use super::Place;
+use super::split::Found;
+
 /// All fields of a record of etcd. The first three are in each one.
 const ETCD: [&str; 6] = [
     "create_revision",
@@ -122,22 +125,44 @@ pub(super) fn of_other(fields: &Fields) -> Result<Other, String> {
         .to_owned())
 }
 
-/// Returns a note for an item of an array that may be a record of Consul without `flags`.
-pub(super) fn note_on_item(text: &str) -> Option<&'static str> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields)]
-    struct Item {
-        #[serde(rename = "key")]
-        _key: IgnoredAny,
-        value: String,
+/// Looks for records of Consul without `flags` among the items of an array.
+#[derive(Debug, Default)]
+pub(super) struct MissingFlags {
+    has_flags: bool,
+    /// The first item without them whose value is valid Base64.
+    first: Option<Place>,
+}
+
+impl MissingFlags {
+    const NOTE: &str = "a value looks like Base64, and is stored as it is: if the file is for `consul kv import`, add \
+         `\"flags\": 0` to each record";
+
+    /// Many words are valid Base64. So the note needs a value that decodes to text, or another item with `flags`.
+    pub(super) fn note_on(&mut self, found: &Found) -> Option<(Place, &'static str)> {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct Item {
+            #[serde(rename = "key")]
+            _key: IgnoredAny,
+            value: String,
+            flags: Option<IgnoredAny>,
+        }
+        if !found.place.is_item || found.is_etcd {
+            return None;
+        }
+        let item: Item = serde_json::from_str(&found.text).ok()?;
+        if item.flags.is_some() {
+            self.has_flags = true;
+            return Some((self.first?, Self::NOTE));
+        }
+        let bytes = BASE64_STANDARD
+            .decode(item.value)
+            .ok()
+            .filter(|it| !it.is_empty())?;
+        let first = *self.first.get_or_insert(found.place);
+        let is_text = |text: &str| text.chars().all(|c| c.is_whitespace() || !c.is_control());
+        (self.has_flags || str::from_utf8(&bytes).is_ok_and(is_text)).then_some((first, Self::NOTE))
     }
-    let bytes = BASE64_STANDARD.decode(serde_json::from_str::<Item>(text).ok()?.value);
-    let decoded = String::from_utf8(bytes.ok()?).ok()?;
-    let is_text = !decoded.is_empty() && decoded.chars().all(|c| c.is_whitespace() || !c.is_control());
-    is_text.then_some(
-        "a value looks like Base64, and is stored as it is: if the file is for `consul kv import`, add `\"flags\": 0` \
-         to each record",
-    )
 }
 
 /// Names the form of a text that is no JSON, and how to read it. It proposes no other program, which could change values.

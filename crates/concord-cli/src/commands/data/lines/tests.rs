@@ -157,6 +157,8 @@ fn a_record_of_consul_without_flags_gets_a_note() {
         (r#""value":"aGVsbG8gd29ybGQ=","flags":0"#, false),
         (r#""value":"aGVsbG8gd29ybGQ=","format":"text""#, false),
         (r#""value":"shop""#, false),
+        (r#""value":"AAEC"},{"key":"b","value":"","flags":0"#, true),
+        (r#""value":"","flags":0},{"key":"b","value":"AAEC""#, true),
         (r#""value":"""#, false),
     ] {
         let lines = read(format!(r#"[{{"key":"a",{fields}}}]"#).as_bytes(), 1).unwrap();
