@@ -1,6 +1,7 @@
 //! Open files, the terminal and signals on Linux and macOS.
 
 mod descendants;
+mod group;
 mod guard;
 mod job;
 mod pause;

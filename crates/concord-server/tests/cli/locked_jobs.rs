@@ -146,6 +146,41 @@ async fn the_whole_job_stops_and_continues_with_the_holder() {
     }
 }
 
+#[tokio::test]
+async fn one_stop_signal_arrives_once() {
+    let cluster = Cluster::start(1).await;
+    let node = &cluster.nodes[0];
+    // Each signal ends one `read`.
+    let script = r#"for name in HUP INT TERM USR1; do trap "echo $name; again=1" $name; done
+        echo $PPID; while again=; read x || [ "$again" ]; do :; done"#;
+    let words = ["lock", "job", "--ttl", "1h", "--", "sh", "-c", script];
+    for receivers in ["holder", "guard", "group", "all"] {
+        let mut held = Running::start_through(&["setsid"], node, &words);
+        let guard = pid(&held.line());
+        // The guard and the holder pass this signal on after all others.
+        let assert_no_more = |held: &mut Running| {
+            kill_process(guard, Signal::USR1).unwrap();
+            assert_eq!(held.line(), "USR1", "{receivers}");
+        };
+        assert_no_more(&mut held);
+        for (signal, name) in [(Signal::TERM, "TERM"), (Signal::INT, "INT"), (Signal::HUP, "HUP")] {
+            match receivers {
+                "holder" => held.signal(signal),
+                "guard" => kill_process(guard, signal).unwrap(),
+                _ => kill_process_group(held.pid(), signal).unwrap(),
+            }
+            if receivers == "all" {
+                kill_process(guard, signal).unwrap();
+            }
+            assert_eq!(held.line(), name, "{receivers}");
+            assert_no_more(&mut held);
+        }
+        held.end_input();
+        assert_eq!(held.line(), "", "{receivers}");
+        assert_eq!(held.exit_code().await, Some(0));
+    }
+}
+
 fn pid(text: &str) -> Pid {
     Pid::from_raw(text.parse().unwrap()).unwrap()
 }
@@ -365,4 +400,35 @@ async fn a_job_reads_the_terminal_and_obeys_its_keys() {
         .await;
     shell.enter("", "ready>").await;
     ok(node, &TRY_LOCK);
+}
+
+#[tokio::test]
+async fn keys_reach_a_job_that_does_not_read_the_terminal() {
+    let cluster = Cluster::start(1).await;
+    let mut shell = Shell::start(&cluster.nodes[0]);
+    shell.enter("", "ready>").await;
+    // SIGUSR1 returns through the holder, after any second SIGINT.
+    let script = concat!(
+        r#"n=0; trap "n=\$((n+1)); kill -USR1 $PPID" INT; trap "echo count-\$n" USR1; "#,
+        r#"timeout 600 tail -f /dev/null & echo $! >"$0"; kill -USR1 $PPID; while kill -0 $!; do wait; done"#,
+    );
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().display();
+    let line = format!("$PROGRAM lock job --ttl 1h -- sh -c '{script}' {path} </dev/null\n");
+    shell.enter(&line, "count-0").await;
+    shell.enter("\x03", "count-1").await;
+    shell.enter("\x03", "count-2").await;
+    // `timeout` has left the foreground group.
+    let worker = std::fs::read_to_string(file.path()).unwrap();
+    let stat = format!("/proc/{}/stat", worker.trim());
+    shell.enter("\x1a", "ready>").await;
+    let is_stopped = async || {
+        std::fs::read_to_string(&stat)
+            .unwrap()
+            .contains(") T ")
+            .then_some(())
+    };
+    eventually("the job stops", is_stopped).await;
+    kill_process(pid(worker.trim()), Signal::TERM).unwrap();
+    shell.enter("fg; echo code-$?\n", "code-0").await;
 }

@@ -207,7 +207,7 @@ impl Held<'_> {
                     if signal.asks_to_end() {
                         stage = Stage::Signalled;
                     }
-                    job.forward(signal);
+                    job.forward(signal).await;
                 }
                 // A result that is ready is used, even if the name is lost at the same time.
                 outcome = job.exited() => break outcome,
@@ -237,7 +237,10 @@ impl Held<'_> {
                 biased;
                 // A signal comes first, because it decides whether daemons may stay.
                 signal = self.signals.next() => if signal.asks_to_end() {
-                    job.terminate();
+                    match signal == Signal::Terminate {
+                        true => job.forward(signal).await,
+                        false => job.terminate(),
+                    }
                     if stage != Stage::Terminated {
                         stage = Stage::Terminated;
                         timer.set(sleep(grace));

@@ -12,7 +12,7 @@ use rustix::process::{Pid, getpid};
 #[derive(Debug)]
 pub(super) struct Descendants {
     session: i32,
-    /// The children of a shell that has replaced itself with this program.
+    /// Children outside the job, such as those of a shell that has replaced itself with this program.
     inherited: Vec<Pid>,
 }
 
@@ -21,6 +21,7 @@ struct Process {
     /// By a signal, and not by a debugger.
     is_stopped: bool,
     parent: i32,
+    group: i32,
     session: i32,
 }
 
@@ -39,6 +40,11 @@ impl Descendants {
         };
         descendants.inherited = descendants.all().ok()?;
         Some(descendants)
+    }
+
+    /// Leaves a child out of all lists.
+    pub(super) fn exclude(&mut self, child: Pid) {
+        self.inherited.push(child);
     }
 
     /// Notes that a child was reaped, so that its id can be used again.
@@ -83,6 +89,11 @@ pub(super) fn is_listed(pid: Pid) -> bool {
     Process::read(pid).is_some()
 }
 
+/// Returns the process group of a process.
+pub(super) fn group_of(pid: Pid) -> Option<i32> {
+    Process::read(pid).map(|process| process.group)
+}
+
 /// Returns whether a signal has stopped a process.
 pub(super) fn is_stopped(pid: Pid) -> bool {
     Process::read(pid).is_some_and(|process| process.is_stopped)
@@ -98,7 +109,8 @@ impl Process {
         Some(Self {
             is_stopped: fields.next()? == "T",
             parent: fields.next()?.parse().ok()?,
-            session: fields.nth(1)?.parse().ok()?,
+            group: fields.next()?.parse().ok()?,
+            session: fields.next()?.parse().ok()?,
         })
     }
 }

@@ -16,7 +16,8 @@ use rustix::termios::tcgetpgrp;
 use tokio::signal::unix::{Signal as Listener, SignalKind, signal};
 use tokio::time::timeout;
 
-use super::descendants::{Descendants, is_listed};
+use super::descendants::{Descendants, group_of, is_listed};
+use super::group::{Delivery, GroupSignals};
 use super::guard::{Guard, Report};
 use super::system_signal;
 use crate::os::{Outcome, Signal};
@@ -34,6 +35,8 @@ pub(crate) struct Job {
     members: Members,
     exits: Listener,
     guard: Option<Guard>,
+    /// `None` without a guard or a shell.
+    group_signals: Option<GroupSignals>,
     /// Whether the guard has reported this.
     has_only_daemons: bool,
 }
@@ -78,6 +81,7 @@ impl Job {
                 None => Members::Group,
             },
             guard: None,
+            group_signals: None,
             has_only_daemons: false,
         })
     }
@@ -110,6 +114,11 @@ impl Job {
         }
         self.guard = Some(guard);
         self.handle_report(report);
+        // It starts after the command, so that it notes no signal which the command has missed.
+        self.group_signals = GroupSignals::start().await.ok();
+        if let (Members::Descendants(all), Some(signals)) = (&mut self.members, &self.group_signals) {
+            all.exclude(signals.pid());
+        }
         Ok(self)
     }
 
@@ -184,25 +193,43 @@ impl Job {
         }
     }
 
-    /// Forwards a signal that this process has received, unless it can be a key of the terminal at standard input. The
-    /// terminal sends those to the job too.
-    pub(crate) fn forward(&mut self, signal: Signal) {
-        let is_foreground = || {
-            let group = tcgetpgrp(io::stdin()).ok();
-            group.is_some_and(|group| process::getpgid(self.command) == Ok(group))
-        };
-        match signal {
-            Signal::Interrupt | Signal::Quit if is_foreground() => {}
-            Signal::Interrupt | Signal::Quit | Signal::Hangup | Signal::Terminate => {
-                self.send(system_signal(signal));
-            }
+    /// Forwards a signal that this process has received to the processes that have not received it too.
+    pub(crate) async fn forward(&mut self, signal: Signal) {
+        let number = system_signal(signal);
+        if !signal.asks_to_end() {
             // Such a signal would kill the processes that do not expect it.
-            Signal::User1 | Signal::User2 | Signal::Alarm => {
-                if let Some(command) = self.running_command(&self.list()) {
-                    process::kill_process(command, system_signal(signal)).ok();
-                }
+            if let Some(command) = self.running_command(&self.list()) {
+                process::kill_process(command, number).ok();
             }
+            return;
         }
+        // A key is meant for the foreground. An interactive command may keep its other processes.
+        let may_be_key = matches!(signal, Signal::Interrupt | Signal::Quit) && self.is_foreground();
+        match self.delivery_of(signal).await {
+            Some(Delivery::Group) | None if may_be_key => {}
+            Some(Delivery::Duplicate) => {}
+            Some(Delivery::Group) => {
+                // The id of a group from another PID namespace is 0, which only the process table can show.
+                let own = group_of(process::getpid());
+                self.send_to(number, |pid| group_of(pid) != own);
+            }
+            Some(Delivery::HolderOnly) | None => self.send(number),
+        }
+    }
+
+    /// Returns `None` if that is unknown.
+    async fn delivery_of(&mut self, signal: Signal) -> Option<Delivery> {
+        let mut signals = self.group_signals.take()?;
+        let delivery = signals.delivery_of(signal).await.ok()?;
+        self.group_signals = Some(signals);
+        Some(delivery)
+    }
+
+    fn is_foreground(&self) -> bool {
+        let group = File::open("/dev/tty")
+            .ok()
+            .and_then(|terminal| tcgetpgrp(terminal).ok());
+        group.is_some_and(|group| process::getpgid(self.command) == Ok(group))
     }
 
     /// Asks all processes to exit.
@@ -221,10 +248,14 @@ impl Job {
             process::kill_process_group(group, signal).ok();
             return;
         }
+        self.send_to(signal, |_| true);
+    }
+
+    fn send_to(&self, signal: process::Signal, is_wanted: impl Fn(Pid) -> bool) {
         let mut others = self.list();
         let (command, guard) = (self.running_command(&others), self.guard.as_ref().map(Guard::pid));
         others.retain(|pid| ![command, guard].contains(&Some(*pid)));
-        for pid in command.into_iter().chain(others) {
+        for pid in command.into_iter().chain(others).filter(|pid| is_wanted(*pid)) {
             process::kill_process(pid, signal).ok();
         }
     }

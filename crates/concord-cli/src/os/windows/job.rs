@@ -61,10 +61,11 @@ impl Job {
     }
 
     /// The console sends its events to the job itself.
-    pub(crate) fn forward(&mut self, signal: Signal) {
+    pub(crate) fn forward(&mut self, signal: Signal) -> std::future::Ready<()> {
         if signal == Signal::Terminate {
             self.kill();
         }
+        std::future::ready(())
     }
 
     /// A process cannot be asked to exit, so it is killed: it would otherwise work on without its lock.
