@@ -23,7 +23,7 @@ from diskless.bucket import Bucket
 from diskless.cycles import cycles
 from diskless.fleet import Fleet
 from diskless.load import FleetLoad
-from diskless.speed import speed, waits
+from diskless.speed import slow_start, speed, waits
 
 SERVERS = ["minio", "seaweedfs"]
 
@@ -50,6 +50,7 @@ PARTS = {
     "upgrade": functools.partial(under_load, failures.upgrade),
     "speed": speed,
     "waits": waits,
+    "slow-start": slow_start,
 }
 
 
@@ -90,28 +91,32 @@ def parse():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("program", type=program, help="the program `concord`")
-    add("parts", nargs="*", metavar="part", help=f"{', '.join(PARTS)}; by default all except speed and waits")
+    add("parts", nargs="*", metavar="part", help=f"{', '.join(PARTS)}; by default all except the last three")
     add("--old", type=program, help="the program of the previous release; without it, there is no part upgrade")
     add("--shop", type=program, help="the application of the guide; without it, all instances are servers")
     add("--server", choices=SERVERS, help="only this S3 server; the part refusal always uses rclone")
     add("--rounds", type=at_least(1), default=20, help="cycles: the number of rounds (20)")
     add("--minutes", type=float, help="cycles: begin no round that would probably end after this time; waits (10)")
     add("--peak", type=at_least(2), default=12, help="cycles: the highest number of instances (12)")
-    add("--mebibytes", type=at_least(1), default=100, help="speed: the size of the data (100)")
+    add("--mebibytes", type=at_least(1), default=100, help="speed, slow-start: the size of the data (100)")
     add("--repeats", type=at_least(1), default=3, help="speed: the number of samples of each figure (3)")
     add("--seconds", type=at_least(1), default=5, help="speed: the duration of each load (5)")
+    add("--cores", type=float, default=0.05, help="slow-start: the processors of each instance (0.05)")
+    add("--cpu-cgroup", type=pathlib.Path, help="slow-start: a cgroup whose children get the cpu controller")
     add("--keep", action="store_true", help="keep the logs also if all parts pass")
     options = parser.parse_intermixed_args()
     if unknown := set(options.parts) - set(PARTS):
         parser.error(f"no such part: {', '.join(sorted(unknown))}")
     if "upgrade" in options.parts and not options.old:
         parser.error("the part upgrade needs --old")
+    if "slow-start" in options.parts and not options.cpu_cgroup:
+        parser.error("the part slow-start needs --cpu-cgroup")
     return options
 
 
 def main():
     options = parse()
-    omitted = ["speed", "waits"] + ([] if options.old else ["upgrade"])
+    omitted = ["speed", "waits", "slow-start"] + ([] if options.old else ["upgrade"])
     parts = list(dict.fromkeys(options.parts)) or [name for name in PARTS if name not in omitted]
     plan = {
         server: [name for name in parts if name != "refusal"] for server in SERVERS if options.server in (None, server)

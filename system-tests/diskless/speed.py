@@ -3,11 +3,13 @@
 import concurrent.futures
 import contextlib
 import json
+import pathlib
 import secrets
 import signal
 import statistics
+import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from checked_load import wait
 
@@ -18,6 +20,7 @@ from .relay import Relay
 START_RATIO_MAX, CLOSING_MAX_S, RATE_RATIO_MIN = 1.5, 8, 0.95
 VALUE_BYTES = 1000
 WAITS_RATIO_MAX, LATENCY_S = 2, 0.03
+SLOW_RATIO_MAX, SLOW_TIMEOUT_S, PERIOD_US = 2, 1800, 100_000
 
 NewFleet = Callable[[str], Fleet]
 
@@ -173,4 +176,54 @@ def waits(new_fleet: NewFleet) -> str:
     """Compares a start after a wait for the archive with each write, and without."""
     ratio = start_after_writes(new_fleet("with"), True) / start_after_writes(new_fleet("without"), False)
     judge("start after waits, as a ratio to none", ratio, f"at most {WAITS_RATIO_MAX}", ratio <= WAITS_RATIO_MAX)
+    return "measured"
+
+
+def set_cores(group: pathlib.Path, cores: float) -> None:
+    name = "cpu.max" if (group / "cpu.max").exists() else "cpu.cfs_quota_us"
+    (group / name).write_text(str(round(cores * PERIOD_US)))
+
+
+@contextlib.contextmanager
+def throttled(parent: pathlib.Path, cores: float) -> Iterator[pathlib.Path]:
+    """Makes a cgroup with a share of a processor, in version 1 or 2."""
+    path = pathlib.Path(tempfile.mkdtemp(prefix="concord-slow-", dir=parent))
+    try:
+        set_cores(path, cores)
+        yield path
+    finally:
+        path.rmdir()
+
+
+def start_throttled(fleet: Fleet, count: int, epoch: int, keys: int) -> float:
+    """Returns the time until all of these instances are ready."""
+    parent, ready = fleet.options.cpu_cgroup, {}
+    with contextlib.ExitStack() as stack:
+        groups = [stack.enter_context(throttled(parent, fleet.options.cores)) for _ in range(count)]
+        stack.callback(fleet.close)
+        began, servers = time.monotonic(), fleet.start([SERVER] * count)
+        for group, server in zip(groups, servers, strict=True):
+            (group / "cgroup.procs").write_text(str(server.process.pid))
+        while len(ready) < count:
+            assert time.monotonic() < began + SLOW_TIMEOUT_S, f"only {list(ready)} are ready"
+            # Each question takes processor time from the instance.
+            time.sleep(1)
+            ready |= {one: time.monotonic() - began for one in servers if one not in ready and one.is_ready()}
+        for group in groups:
+            set_cores(group, 1)
+        print(f"    ready after {', '.join(f'{seconds:.0f} s' for seconds in ready.values())}", flush=True)
+        for server in servers:
+            assert server.status()["epoch"] == epoch, "an instance has lost its claim"
+            assert server.ask("GET", "/kv?prefix=data/&count_only=true")["count"] == keys
+        fleet.stop_all()
+    return max(ready.values())
+
+
+def slow_start(new_fleet: NewFleet) -> str:
+    """Compares the start of three instances with that of one, each with a small share of a processor."""
+    fleet = new_fleet("place")
+    keys = fill(fleet)
+    alone = start_throttled(fleet, 1, 2, keys)
+    ratio = start_throttled(fleet, 3, 3, keys) / alone
+    judge("start of three, as a ratio to one", ratio, f"at most {SLOW_RATIO_MAX}", ratio <= SLOW_RATIO_MAX)
     return "measured"
