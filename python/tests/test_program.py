@@ -122,7 +122,8 @@ def test_the_program_beside_the_interpreter_comes_first_and_can_be_too_old(db, t
         db.get("key")
 
 
-def test_a_start_that_is_killed_is_repeated(db, directory):
+@pytest.mark.parametrize("victim", ["server", "starter"])
+def test_a_start_that_is_killed_is_repeated(db, directory, victim):
     def servers():
         for process in Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
@@ -134,7 +135,9 @@ def test_a_start_that_is_killed_is_repeated(db, directory):
     lock = os.open(directory, os.O_RDONLY)
     fcntl.flock(lock, fcntl.LOCK_EX)
     call = background(db.increment, "runs")
-    os.kill(wait_for(lambda: next(servers(), None)), signal.SIGKILL)
+    server = wait_for(lambda: next(servers(), None))
+    starter = int(Path(f"/proc/{server}/stat").read_text().rpartition(") ")[2].split()[1])
+    os.kill(server if victim == "server" else starter, signal.SIGKILL)
     os.close(lock)
     assert call.result(PATIENCE) == 1
 

@@ -11,7 +11,7 @@ from .._errors import OpenError
 from .connection import Timeouts
 
 _OUTPUT_BYTES_MAX = 16 << 10
-# A start that is killed this often will not succeed, for example for lack of memory.
+# For a command that is killed itself. It repeats the start of a killed server.
 _STARTS_MAX = 3
 _POLL_SECONDS = 0.01
 _REMEDY = "install the wheel of crates/concord-server from the same release as this package"
@@ -30,8 +30,7 @@ async def serve(directory: str, driver: Driver, timeouts: Timeouts) -> None:
     program = find()
     for _ in range(_STARTS_MAX):
         status, output = await _run(program, directory, driver, timeouts)
-        was_killed = status < 0 or "ended with signal" in output
-        if not was_killed:
+        if status >= 0:
             break
     if "unrecognized subcommand" in output:
         raise OpenError("open_failed", f"{program} is too old, it has no command `serve`: {_REMEDY}")
