@@ -1,5 +1,6 @@
 //! The few flags of the commands. An unknown one is an error, never ignored.
 
+use std::path::PathBuf;
 use std::str::FromStr;
 
 use crate::Failure;
@@ -70,6 +71,15 @@ impl Args {
         text.parse()
             .map(Some)
             .map_err(|_| format!("{name}: `{text}` is not a valid value"))
+    }
+
+    /// Takes `--name FILE`, and returns the absolute path of that file.
+    pub(crate) fn file(&mut self, name: &str) -> Result<Option<PathBuf>, Failure> {
+        let absolute = |path: PathBuf| {
+            let found = path.canonicalize().ok().filter(|found| found.is_file());
+            found.ok_or_else(|| format!("{name}: {} is not a file", path.display()))
+        };
+        self.value::<PathBuf>(name)?.map(absolute).transpose()
     }
 
     /// Everything not taken yet, for a program that parses it itself.

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use crate::args::Args;
-use crate::{Failure, shell};
+use crate::{Failure, python, shell};
 
 /// Lets cargo build the load generator. `concord-benches/generator` would name the feature of the dependency by which the
 /// tests of that package enable it.
@@ -36,6 +36,8 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
             let with_hiqlite = args.flag("--hiqlite");
             let program = if args.flag("--jobs") {
                 embedded::prepare_jobs()?
+            } else if args.flag("--python") {
+                python::benchmark(args.file("--program")?)?
             } else if args.flag("--embedded") || with_hiqlite {
                 embedded::prepare(with_hiqlite)?
             } else {

@@ -1,4 +1,4 @@
-//! `ci` runs every gate: both tiers of tests first, then what else CI checks. `.ci/run` runs both parts side by side.
+//! `ci` runs every gate: all tests first, then what else CI checks. `.ci/run` runs both parts side by side.
 //!
 //! All builds use the same packages and features ([`ALL`]), because any other selection would compile most crates again.
 
@@ -7,16 +7,17 @@ use std::time::Instant;
 use crate::args::Args;
 use crate::crates::Crates;
 use crate::test::{self, Tests};
-use crate::{Failure, api, bench, check, deps, fuzz, packages, ruff, shell, tidy};
+use crate::{Failure, api, bench, check, deps, fuzz, packages, python, ruff, shell, tidy};
 
 type Gate = (&'static str, fn() -> Result<(), Failure>);
 
 /// All packages, with their default features.
 pub(crate) const ALL: [&str; 1] = ["--workspace"];
 
-const TESTS: [Gate; 2] = [
+const TESTS: [Gate; 3] = [
     ("tests", || test::run(&Crates::All, &Tests::Quick, false)),
     ("long tests", || test::run(&Crates::All, &Tests::Long, false)),
+    ("python", || python::test(None, None, false)),
 ];
 
 /// The gates besides the tests. The first four do not lock the build directory of the tests, so they never delay them.

@@ -1,13 +1,13 @@
-//! `dist`: builds a release for Linux: an archive and a Debian package.
+//! `dist`: builds a release for Linux: an archive, a Debian package, and the two wheels for Python.
 //!
-//! Both contain the program with its completions and manual pages, the systemd unit, example settings, alert rules
-//! and the licences.
+//! The first two contain the program with its completions and manual pages, the systemd unit, example settings, alert
+//! rules and the licences.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::args::Args;
-use crate::{Failure, shell};
+use crate::{Failure, python, shell};
 
 const SHELLS: [(&str, &str); 3] = [
     ("bash", "concord.bash"),
@@ -32,9 +32,15 @@ const FILES: [(&str, &str); 8] = [
 
 pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     args.retired_flag("--profile-guided");
+    let program = args.file("--program")?;
+    let only_wheels: Option<PathBuf> = args.value("--wheels")?;
     args.finish()?;
     let dist = target().join("dist");
-    let program = build(&target())?;
+    let program = program.map_or_else(|| build(&target()), Ok)?;
+    if let Some(directory) = only_wheels {
+        let directory = std::path::absolute(directory).map_err(|error| format!("--wheels: {error}"))?;
+        return python::wheels(&program, &directory);
+    }
     let version = env!("CARGO_PKG_VERSION");
     let machine = std::env::consts::ARCH;
     let name = format!("concord-{version}-{machine}-linux");
@@ -53,7 +59,7 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     shell::say(&format!("created {}", archive.display()));
     let package = debian(&staged, &dist, version)?;
     shell::say(&format!("created {}", package.display()));
-    Ok(())
+    python::wheels(&program, &dist)
 }
 
 fn target() -> PathBuf {
@@ -249,7 +255,7 @@ fn copy(from: &Path, to: &Path) -> Result<(), Failure> {
         .map_err(|error| format!("cannot copy {} to {}: {error}", from.display(), to.display()))
 }
 
-fn write(to: &Path, text: &str) -> Result<(), Failure> {
+pub(crate) fn write(to: &Path, text: &str) -> Result<(), Failure> {
     make_parent(to)?;
     fs::write(to, text).map_err(|error| format!("cannot write {}: {error}", to.display()))
 }

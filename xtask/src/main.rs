@@ -18,6 +18,7 @@ mod dist;
 mod fuzz;
 mod golden;
 mod packages;
+mod python;
 mod release;
 mod ruff;
 mod shell;
@@ -42,6 +43,8 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   test --long [CRATE]       the slow tests, most of which run many processes
   test --doc [CRATE] [FILTER]
                             the examples in the documentation and in the manual
+  test python [FILTER] [--program PATH]
+                            the tests of the Python package, and without FILTER also mypy
   ci [--after-tests]        every gate: the tests, then what else CI checks
   check [CRATE]             the fast half: tidy, deps, fmt, ruff, clippy
   tidy                      style rules that the compiler cannot check
@@ -60,7 +63,9 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   release [--program NEW] [--previous OLD] [--skip PART,...] [--only PART,...]
                             all checks for which CI has no time: docs/internals/releasing.md
   packages                  builds the packaged crates outside the checkout
-  dist                      a release for Linux: an archive and a Debian package, in target/dist
+  dist [--program PATH] [--wheels DIR]
+                            a release for Linux in target/dist: an archive, a Debian package and two
+                            wheels; or only the wheels, in DIR
   golden [--update] [--hashes]
                             the hashes of formats in documents, and golden files
   bench [CRITERION ARGS]    the criterion benches
@@ -69,6 +74,8 @@ Developer commands of Concord. Usage: cargo xtask COMMAND
   bench compare --embedded ARGS
                             a table beside redb and SQLite, or with --hiqlite three nodes beside hiqlite,
                             or with --jobs a queue beside apalis
+  bench compare --python [--program PATH] ARGS
+                            the Python package beside redis-py, diskcache, huey and Dramatiq
   bench capacity ARGS       memory, disk and restart of large stores, beside etcd; `bench capacity --help`
   bench instructions [--update]
                             counts of instructions, against the committed ones

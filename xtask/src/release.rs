@@ -18,8 +18,8 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
     let programs = Programs {
         // A part may build this program again. Then Linux no longer tells its path.
         xtask: std::env::current_exe().map_err(|error| format!("cannot find xtask: {error}"))?,
-        new: given(file(&mut args, "--program")?),
-        old: given(file(&mut args, "--previous")?),
+        new: given(args.file("--program")?),
+        old: given(args.file("--previous")?),
     };
     let only: Option<String> = args.value("--only")?;
     let skip: Option<String> = args.value("--skip")?;
@@ -36,14 +36,6 @@ pub(crate) fn run(mut args: Args) -> Result<(), Failure> {
 
 fn given(path: Option<PathBuf>) -> Program {
     path.map_or_else(OnceCell::new, |path| OnceCell::from(Ok(path)))
-}
-
-fn file(args: &mut Args, flag: &str) -> Result<Option<PathBuf>, Failure> {
-    let absolute = |path: PathBuf| {
-        let found = path.canonicalize().ok().filter(|found| found.is_file());
-        found.ok_or_else(|| format!("{flag}: {} is not a file", path.display()))
-    };
-    args.value::<PathBuf>(flag)?.map(absolute).transpose()
 }
 
 /// Returns the names of the parts to run. Both arguments are names with commas between them.

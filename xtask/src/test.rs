@@ -10,7 +10,7 @@ use std::thread::available_parallelism;
 
 use crate::args::Args;
 use crate::crates::Crates;
-use crate::{Failure, shell};
+use crate::{Failure, python, shell};
 
 /// The exit code of nextest if no test was selected.
 const NO_TESTS: i32 = 4;
@@ -65,8 +65,11 @@ impl Tests {
 
 /// The `test` command.
 pub(crate) fn command(mut args: Args) -> Result<(), Failure> {
-    let (is_long, is_doc) = (args.flag("--long"), args.flag("--doc"));
     let shows_output = args.flag("--no-capture") | args.flag("--nocapture");
+    if args.subcommand(&["python"]).is_some() {
+        return python::command(args, shows_output);
+    }
+    let (is_long, is_doc) = (args.flag("--long"), args.flag("--doc"));
     let (name, filter) = (args.word(), args.word());
     args.finish()?;
     let tests = Tests::of(is_long, is_doc, filter)?;

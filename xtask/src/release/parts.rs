@@ -22,6 +22,12 @@ pub(super) const PARTS: &[Part] = &[
         "promtool",
     ),
     part("console", "xtask console --program NEW", ""),
+    part("wheels", "system-tests/python/run NEW install", "python3"),
+    part(
+        "python-adapters",
+        "system-tests/python/run NEW adapters",
+        "python3",
+    ),
     part(
         "generated-python",
         "system-tests/clients/generated/run NEW python",
@@ -79,6 +85,7 @@ pub(super) const PARTS: &[Part] = &[
         "cargo test --quiet --no-fail-fast --manifest-path system-tests/clients/rust/Cargo.toml",
         "protoc",
     ),
+    part("python-kills", "system-tests/python/run NEW kills", "python3"),
     part("systems", "xtask systems", ""),
     part(
         "image",
