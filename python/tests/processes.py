@@ -66,11 +66,16 @@ def reserved_address():
         yield f"127.0.0.1:{reservation.getsockname()[1]}"
 
 
-def is_running(pid):
+def state_of(task):
+    """Returns the letter for the state of a process or thread, and Z if it is gone."""
     try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0] != "Z"
+        return Path(f"/proc/{task}/stat").read_text().rpartition(") ")[2][0]
     except (FileNotFoundError, ProcessLookupError):
-        return False
+        return "Z"
+
+
+def is_running(pid):
+    return state_of(pid) != "Z"
 
 
 def program_of(directory):
@@ -90,8 +95,7 @@ def kill_program(directory):
 def frozen(pid):
     os.kill(pid, signal.SIGSTOP)
     try:
-        threads = Path(f"/proc/{pid}/task")
-        wait_for(lambda: all(") T " in stat.read_text() for stat in threads.glob("*/stat")))
+        wait_for(lambda: all(state_of(thread) in "TZ" for thread in os.listdir(f"/proc/{pid}/task")))
         yield
     finally:
         os.kill(pid, signal.SIGCONT)

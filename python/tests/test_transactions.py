@@ -141,11 +141,30 @@ def test_endless_conflicts_end_at_the_timeout(db, directory):
     assert db.record("result") is None
 
 
-def test_writes_that_would_vanish_are_errors(db):
+def test_a_sum_is_the_same_before_and_after_the_commit(db):
+    def add(tx):
+        tx.add("n", 1)
+        return tx.get("n")
+
+    for stored, total in [(5, 6), ("5", "6"), ("-1", "0")]:
+        db.put("n", stored)
+        assert db.transaction(add) == db.get("n") == total
+    for stored in [" 5", b"5", 5.0, True, None]:
+        db.put("n", stored)
+        for function in [add, lambda tx: tx.add("n", 1)]:
+            with pytest.raises(concord_kv.Error, match="invalid_value"):
+                db.transaction(function)
+
+
+def test_writes_that_would_vanish_are_errors(db, tmp_path):
     async def never_awaited(tx):
         tx.put("key", 1)
 
     with pytest.raises(TypeError, match="concord_kv.aio"):
         db.transaction(never_awaited)
+    with pytest.raises(TypeError, match="generator"):
+        db.transaction(lambda tx: (tx.put(key, 1) for key in "ab"))
+    with pytest.raises(ValueError, match="another store"):
+        db.transaction(lambda tx: tx.enqueue(concord_kv.open(tmp_path / "other").queue("mail"), 1))
     with pytest.raises(RuntimeError, match="has ended"):
         db.transaction(lambda tx: tx).put("key", 1)

@@ -30,6 +30,9 @@ class Settings:
         if self.timeout <= 0:
             raise ValueError("the timeout must be positive")
 
+    def shares_endpoint(self, other: "Settings") -> bool:
+        return any(mine.name == theirs.name for mine in self.endpoints for theirs in other.endpoints)
+
     def __str__(self) -> str:
         return ", ".join(endpoint.name for endpoint in self.endpoints)
 

@@ -8,7 +8,7 @@ from ._operations.locks import Holder
 from ._operations.runner import Runner
 from ._operations.transactions import Attempt
 from ._times import Duration
-from ._values import text
+from ._values import Fields, text
 
 
 class BaseConcord:
@@ -33,12 +33,6 @@ class BaseQueue:
         return f"<Queue {self.name!r}>"
 
 
-def name_of(queue: BaseQueue) -> str:
-    if not isinstance(queue, BaseQueue):
-        raise TypeError(f"the queue must come from db.queue(name), and not be a {type(queue).__name__}")
-    return queue.name
-
-
 class BaseTransaction:
     def __init__(self, attempt: Attempt) -> None:
         self._attempt = attempt
@@ -54,6 +48,13 @@ class BaseTransaction:
     def delete(self, key: str) -> None:
         """Deletes a key, if it exists."""
         self._attempt.writes().delete(key)
+
+    def _enqueue(self, queue: BaseQueue, job: Fields) -> str:
+        if not isinstance(queue, BaseQueue):
+            raise TypeError(f"the queue must come from db.queue(name), and not be a {type(queue).__name__}")
+        if not queue._client.settings.shares_endpoint(self._attempt.client.settings):
+            raise ValueError("the queue belongs to another store than the transaction")
+        return self._attempt.enqueue(queue.name, job)
 
 
 class BaseGuard:

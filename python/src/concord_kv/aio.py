@@ -26,7 +26,7 @@ from ._operations import keys, limiters, locks, queues, transactions, watches, w
 from ._operations.runner import StopEvent
 from ._results import Decision, Event, JobInfo, Record, Records
 from ._settings import TIMEOUT_DEFAULT
-from ._shared import BaseConcord, BaseGuard, BaseJob, BaseQueue, BaseTransaction, name_of
+from ._shared import BaseConcord, BaseGuard, BaseJob, BaseQueue, BaseTransaction
 from ._times import Duration, Time
 from ._transport.server import Certificates, Path
 
@@ -216,7 +216,7 @@ class Transaction(BaseTransaction):
         replace: bool = False,
     ) -> str:
         """Adds a job with the commit, and returns its id. The options are those of `Queue.enqueue`."""
-        return self._attempt.enqueue(name_of(queue), queues.job_fields(value, after, at, id, replace))
+        return self._enqueue(queue, queues.job_fields(value, after, at, id, replace))
 
 
 def _with_transaction(function: Callable[[Transaction], object]) -> transactions.Function:

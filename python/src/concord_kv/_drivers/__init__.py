@@ -5,6 +5,7 @@ blocking driver blocks the thread instead, so the coroutine runs to its end in o
 """
 
 from collections.abc import Callable, Coroutine
+from types import AsyncGeneratorType, GeneratorType
 from typing import Any, Protocol, TypeVar
 
 T = TypeVar("T")
@@ -13,6 +14,13 @@ Operation = Coroutine[Any, Any, T]
 
 class TimedOut(TimeoutError):
     """A wait of this package has taken too long."""
+
+
+def refuse_generator(result: T) -> T:
+    """The code of a generator has not run yet, so its job or transaction would end without its work."""
+    if isinstance(result, GeneratorType | AsyncGeneratorType):
+        raise TypeError("the function of a transaction or a job must not yield, or return a generator")
+    return result
 
 
 class Flag(Protocol):

@@ -7,7 +7,7 @@ import select
 from collections.abc import Callable
 from typing import Any
 
-from . import Operation, T, TimedOut
+from . import Operation, T, TimedOut, refuse_generator
 
 # A loop has only weak references to its tasks.
 _background: set[asyncio.Task[Any]] = set()
@@ -99,7 +99,7 @@ class Tasks:
         return await asyncio.shield(_start(operation, "concord-release"))
 
     async def call(self, function: Callable[[], Any]) -> Any:
-        result = function()
+        result = refuse_generator(function())
         return await result if inspect.isawaitable(result) else result
 
     async def call_job(self, function: Callable[[], Any], time_limit: float) -> BaseException | None:

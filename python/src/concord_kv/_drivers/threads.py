@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Generic
 
-from . import Operation, T, TimedOut
+from . import Operation, T, TimedOut, refuse_generator
 
 _POLL_MS_MAX = 2**31 - 1
 
@@ -89,7 +89,7 @@ class Threads:
         return await operation
 
     async def call(self, function: Callable[[], Any]) -> Any:
-        result = function()
+        result = refuse_generator(function())
         if inspect.iscoroutine(result):
             result.close()
             raise TypeError("an `async def` function needs a handle of concord_kv.aio")

@@ -23,7 +23,7 @@ class Attempt:
     """One run of a transaction's function."""
 
     def __init__(self, client: Client) -> None:
-        self._client = client
+        self.client = client
         self._revision: int | None = None
         self._reads: dict[str, Fields | None] = {}
         self._ranges: list[Fields] = []
@@ -68,7 +68,7 @@ class Attempt:
     async def run(self, function: Function, commit: Commit) -> Any:
         pid = os.getpid()
         try:
-            result = await self._client.driver.call(lambda: function(self))
+            result = await self.client.driver.call(lambda: function(self))
         except Compacted:
             if not self._is_compacted:
                 raise
@@ -86,7 +86,7 @@ class Attempt:
 
     async def _read(self, key: str) -> Record | None:
         while key not in self._reads:
-            found, revision = await self._note_compaction(keys.find_at(self._client, key, self._revision))
+            found, revision = await self._note_compaction(keys.find_at(self.client, key, self._revision))
             if self._adopt(revision):
                 self._reads[key] = found
         found = self._reads[key]
@@ -95,7 +95,7 @@ class Attempt:
 
     async def _read_range(self, prefix: str, limit: int | None) -> Records:
         while True:
-            found = await self._note_compaction(keys.scan(self._client, prefix, limit, self._revision))
+            found = await self._note_compaction(keys.scan(self.client, prefix, limit, self._revision))
             if self._adopt(found.revision):
                 return found
 

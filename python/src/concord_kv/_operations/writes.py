@@ -1,5 +1,6 @@
 """The writes of a transaction before its commit. Each key has one, into which later ones are merged."""
 
+import re
 from dataclasses import dataclass
 from typing import Any
 
@@ -81,7 +82,10 @@ def _lifetime_after(earlier: Put | Add | Delete | None) -> Fields:
     return {} if isinstance(earlier, Delete) else {"keep_ttl": True}
 
 
-def _sum(key: str, value: object, delta: int) -> int:
+def _sum(key: str, value: object, delta: int) -> int | str:
+    """Text stays text, as in the store. The command line writes numbers that way."""
+    if isinstance(value, str) and re.fullmatch(r"[+-]?[0-9]{1,19}", value):
+        return str(int(value) + delta)
     if isinstance(value, bool) or not isinstance(value, int):
         raise Error("invalid_value", "cannot add to a value that is no integer", {"key": key})
     return value + delta
