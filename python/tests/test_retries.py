@@ -86,9 +86,10 @@ def test_a_write_to_a_server_that_has_ended_is_unavailable(node):
     assert caught.value.retryable and not caught.value.may_have_written
 
 
-def test_a_read_without_an_answer_is_unavailable(node):
-    with frozen(node.process.pid), pytest.raises(concord_kv.Unavailable, match="timeout"):
-        concord_kv.connect(node.url, timeout=0.3).get("key")
+def test_a_read_without_an_answer_names_the_failure_of_each_endpoint(node, dead_address):
+    causes = f"{dead_address}: .*; {node.url}: timed out .*quorum"
+    with frozen(node.process.pid), pytest.raises(concord_kv.Unavailable, match=causes):
+        concord_kv.connect([dead_address, node.url], timeout=2).get("key")
 
 
 def test_an_unknown_route_is_no_absent_key(node):

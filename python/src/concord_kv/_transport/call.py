@@ -34,6 +34,8 @@ class Call:
         self._write_id: str | None = None
         # The attempts that were sent, and are not known to have written nothing.
         self._open_writes = 0
+        # The last failure at each endpoint.
+        self._causes: dict[str, str] = {}
         self._failures = 0
         self._silences = 0
 
@@ -112,6 +114,7 @@ class Call:
             return True
         if isinstance(failure, Error) and failure.code in _THROTTLED and not self._open_writes:
             return False
+        self._causes[endpoint.name] = str(failure)
         self._pool.fail_over(endpoint)
         self._failures += 1
         self._silences += isinstance(failure, TimeoutError)
@@ -125,11 +128,14 @@ class Call:
         return time.monotonic() < self._deadline
 
     def _give_up(self, endpoint: Endpoint, failure: Exception) -> Error:
+        self._causes[endpoint.name] = str(failure)
+        causes = "; ".join(f"{name}: {cause}" for name, cause in self._causes.items())
+        if self._silences and endpoint.is_remote:
+            causes += " (a node is also silent while it waits for a quorum)"
         if self._open_writes:
             details = failure.details if isinstance(failure, OutcomeUnknown) else None
-            message = f"the write may have been applied; the last attempt at {endpoint.name} ended with: {failure}"
-            return OutcomeUnknown("outcome_unknown", message, details)
+            return OutcomeUnknown("outcome_unknown", f"the write may have been applied; {causes}", details)
         if isinstance(failure, Unavailable):
             return Unavailable(failure.code, failure.message, failure.details)
-        code = "timeout" if isinstance(failure, TimeoutError) else "no_quorum"
-        return Unavailable(code, f"no answer from {endpoint.name}: {failure}")
+        code = "timeout" if isinstance(failure, TimeoutError) else "unreachable"
+        return Unavailable(code, f"no answer from {causes}")
