@@ -5,7 +5,7 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -60,6 +60,7 @@ impl DirectorySocket {
         let stats = HttpStats::new(Arc::clone(&routes), &tables.methods, limits.connections_max);
         let shared = Arc::new(Shared {
             concord,
+            file: directory.join(name),
             body_bytes_max,
             handlers: Handlers::all(router),
             intake: Intake::new(routes, tables.without_body),
@@ -85,6 +86,8 @@ impl DirectorySocket {
 #[derive(Debug)]
 struct Shared {
     concord: Concord,
+    /// The file of the socket.
+    file: PathBuf,
     body_bytes_max: usize,
     handlers: Handlers,
     intake: Intake,
@@ -94,6 +97,11 @@ struct Shared {
 
 impl Shared {
     async fn answer(&self, request: Request<Body>, progress: &Progress) -> ApiResult {
+        // An open connection outlasts `rm -r`, and must not write into the deleted store.
+        if matches!(self.file.try_exists(), Ok(false)) {
+            let message = "the directory or its socket was deleted, so this server ends";
+            return Err(ApiError::new(ErrorKind::ShuttingDown, message));
+        }
         check_streams(&request, progress)?;
         let mut request = self.intake.checked(request).await?;
         if request.uri().path() == concord_api::login::PATH {

@@ -192,34 +192,6 @@ pub fn examine_with_keys(data_dir: &Path, disk: Arc<dyn Disk>, keys: EncryptionK
 }
 
 fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Examination) {
-    const OURS: [&str; 25] = [
-        LOCK,
-        IDENTITY,
-        RESTORING,
-        LOG,
-        SNAPSHOTS,
-        PROMISE,
-        markers::OTHER_CLUSTER,
-        markers::SEEN_CLUSTER,
-        markers::RECOVERED_FROM,
-        markers::BEGINNING,
-        markers::LAST_WRITE,
-        markers::AWAITS_RECORD,
-        markers::RECORD_LOCATION,
-        "removed",
-        OUTDATED,
-        TERMS,
-        "audit",
-        "backups",
-        "lost+found",
-        // Of processes that share the directory.
-        "program.json",
-        "running.json",
-        "GUESTS",
-        "OWNER",
-        "owner.json",
-        "owner.sock",
-    ];
     for name in entries {
         let path = root.join(name);
         if name == RECOVERING {
@@ -258,6 +230,42 @@ fn look_around(root: &Path, disk: &dyn Disk, entries: &[String], found: &mut Exa
         }
     }
 }
+
+/// The names that a data directory may have.
+const OURS: [&str; 30] = [
+    LOCK,
+    IDENTITY,
+    RESTORING,
+    LOG,
+    SNAPSHOTS,
+    PROMISE,
+    markers::OTHER_CLUSTER,
+    markers::SEEN_CLUSTER,
+    markers::RECOVERED_FROM,
+    markers::BEGINNING,
+    markers::LAST_WRITE,
+    markers::AWAITS_RECORD,
+    markers::RECORD_LOCATION,
+    "removed",
+    OUTDATED,
+    TERMS,
+    "audit",
+    "backups",
+    "lost+found",
+    // Of processes that share the directory.
+    "program.json",
+    "running.json",
+    "GUESTS",
+    "OWNER",
+    "owner.json",
+    "owner.sock",
+    // Of `concord serve`.
+    "concord.log",
+    "concord.log.1",
+    "concord.toml",
+    "http.pid",
+    "http.sock",
+];
 
 fn look_at_small_files(root: &Path, disk: &Arc<dyn Disk>, found: &mut Examination) {
     let Some(identity) = found.identity else {

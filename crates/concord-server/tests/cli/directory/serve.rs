@@ -281,6 +281,22 @@ async fn the_server_of_a_deleted_directory_leaves_the_new_one_alone() {
     assert_eq!(Server::start(dir).ask("POST kv/n/increment", "value"), 2);
 }
 
+#[test]
+fn an_open_connection_writes_nothing_into_a_deleted_directory() {
+    let root = tempfile::tempdir().unwrap();
+    let mut client = Server::start(root.path()).client.unwrap();
+    // The server may remove its own files at the same time.
+    drop(root);
+    let request = "POST /api/v1/kv/n/increment HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    let mut answer = String::new();
+    drop(
+        client
+            .write_all(request.as_bytes())
+            .and_then(|()| client.read_to_string(&mut answer)),
+    );
+    assert!(answer.is_empty() || answer.contains("shutting_down"), "{answer}");
+}
+
 #[tokio::test]
 async fn i30_a_stand_in_keeps_watches_and_locks_while_its_program_comes_and_goes() {
     let root = tempfile::tempdir().unwrap();
