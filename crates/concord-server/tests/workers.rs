@@ -112,9 +112,9 @@ impl Api {
         ];
         loop {
             match self.send(request, body, id).await {
-                // tidy-allow(sleep): the pause of a client between two attempts.
                 Err(code) if passing.contains(&code.as_str()) => {
-                    tokio::time::sleep(Duration::from_millis(10)).await
+                    // tidy-allow(sleep): the pause of a client between two attempts.
+                    tokio::time::sleep(Duration::from_millis(10)).await;
                 }
                 answer => return answer,
             }
