@@ -1,5 +1,6 @@
 """Single keys and scans."""
 
+import re
 from typing import Any
 from urllib.parse import quote, urlencode
 
@@ -11,13 +12,16 @@ from .._transport.messages import Request
 from .._values import Fields, decode_key, decode_value, encode_value, integer, text
 
 _PAGE_RECORDS = 1000
+_is_plain = re.compile(r"[A-Za-z0-9_.:-]+").fullmatch
 
 
 def _path(key: str) -> str:
     if not text(key, "a key"):
         raise Error("invalid_key", "a key must not be empty")
     # /kv/bulk is another route.
-    return "/kv/%62ulk" if key == "bulk" else f"/kv/{quote(key, safe=':')}"
+    if key == "bulk":
+        return "/kv/%62ulk"
+    return "/kv/" + (key if _is_plain(key) else quote(key, safe=":"))
 
 
 def _conditions(mod_revision: int | None, absent: bool = False, present: bool = False) -> str:

@@ -102,9 +102,7 @@ class Connection:
 
     async def exchange(self, request: bytes, timeouts: Timeouts) -> Response:
         self.is_reusable = False
-        # A server can reject a large request, and close the connection, before it has read all of it.
-        with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-            await self._send(request, timeouts)
+        await self._send(request, timeouts)
         await self._receive(timeouts)
         response = self._parts.take(self._parser.get_status_code())
         self.is_reusable = b"close" not in (response.headers.get(b"connection"), response.headers.get(b"Connection"))
@@ -117,6 +115,9 @@ class Connection:
                 sent = self._socket.send(rest)
             except (BlockingIOError, ssl.SSLWantWriteError):
                 sent = 0
+            except (BrokenPipeError, ConnectionResetError):
+                # A server can reject a large request, and close the connection, before it has read all of it.
+                return
             rest = rest[sent:]
             if rest:
                 await self._wait(select.POLLOUT, timeouts)

@@ -8,6 +8,8 @@ from .._errors import Error, OutcomeUnknown, from_server
 from .._values import Fields, text
 
 _encode = json.JSONEncoder(separators=(",", ":"), check_circular=False).encode
+# Unlike `json.loads`, it does not search for white space around the answer.
+_decode = json.JSONDecoder().raw_decode
 
 
 def segment(name: str, what: str) -> str:
@@ -50,7 +52,7 @@ class Response:
     def data(self) -> Fields:
         """Returns the data of a success, or raises the error."""
         try:
-            answer = json.loads(self.body.decode())
+            answer, _ = _decode(self.body.decode())
             if self.status == 200:
                 data: Fields = answer["data"]
                 return data
