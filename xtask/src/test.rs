@@ -14,6 +14,8 @@ use crate::{Failure, python, shell};
 
 /// The exit code of nextest if no test was selected.
 const NO_TESTS: i32 = 4;
+/// Unlike `CARGO_INCREMENTAL`, this variable changes no release build.
+const INCREMENTAL: &str = "CARGO_PROFILE_DEV_INCREMENTAL";
 
 /// Which tests of the selected crates run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,11 +77,23 @@ pub(crate) fn command(mut args: Args) -> Result<(), Failure> {
     let tests = Tests::of(is_long, is_doc, filter)?;
     let crates = Crates::named(name.as_deref())
         .map_err(|failure| format!("{failure}.\nA filter follows the crate: cargo xtask test all FILTER"))?;
+    if crates != Crates::All && !is_incremental(|name| std::env::var(name).ok()) {
+        shell::say(&format!(
+            "Incremental builds are off. To compile edits faster: export {INCREMENTAL}=true"
+        ));
+    }
     run(&crates, &tests, shows_output)?;
     if tests == Tests::Quick {
         shell::say("The quick tests passed. Any long tests (--long) and doctests (--doc) were not run.");
     }
     Ok(())
+}
+
+/// Returns whether these variables turn incremental builds on. The first one that is set decides, as in cargo.
+fn is_incremental(variable: impl Fn(&str) -> Option<String>) -> bool {
+    let names = ["CARGO_INCREMENTAL", "CARGO_BUILD_INCREMENTAL", INCREMENTAL];
+    let value = names.into_iter().find_map(variable);
+    matches!(value.as_deref(), Some("1" | "true"))
 }
 
 /// Builds and runs tests. Fails if there are none.
@@ -126,6 +140,16 @@ fn with_cargo(targets: &str, crates: &Crates, tests: &Tests, shows_output: bool)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_line_for_contributors_ends_the_advice_about_incremental_builds() {
+        assert!(include_str!("../../CONTRIBUTING.md").contains(&format!("export {INCREMENTAL}=true")));
+        assert!(is_incremental(
+            |name| (name == INCREMENTAL).then(|| "true".to_owned())
+        ));
+        assert!(!is_incremental(|_| Some("false".to_owned())));
+        assert!(!is_incremental(|_| None));
+    }
 
     #[test]
     fn the_quick_tier_skips_exactly_what_the_long_one_selects() {
