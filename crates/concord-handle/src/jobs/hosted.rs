@@ -383,7 +383,7 @@ impl HostedWorker {
 
     async fn stored_claims(&self) -> Result<(Vec<Entry>, Revision), Error> {
         let own = self.keys.numbered(RUNNING, self.lease.get(), "");
-        // In the task of a request, a scan would hold the memory of a large answer for as long as a claim waits.
+        // In the task of a request, a scan waits for the memory of large answers. Slow clients must not delay a renewal.
         let db = self.db.clone();
         let page = detached(async move { db.scan().prefix(own).all().await }).await??;
         let entries = page

@@ -65,6 +65,8 @@ where
                 missing,
             } => (concord.watch().prefix(prefix), held, missing),
         };
+        #[cfg(feature = "embedded")]
+        concord_node::room::leave();
         let moved = async {
             let permit = concord.own_watch_permit();
             if let (None, 1, Some(other)) = (&permit, held.len(), held.keys().next()) {

@@ -91,6 +91,13 @@ pub async fn enter(bytes: usize) -> Result<(), Error> {
     Ok(())
 }
 
+/// Gives back the memory for the answer to the current request, which has dropped what it has read and begins a long wait.
+#[doc(hidden)]
+pub fn leave() {
+    // Outside a request, nothing is reserved.
+    let _ = REQUEST.try_with(|request| request.borrow_mut().answer.take());
+}
+
 /// Whether the current task handles a request whose answer is sent to a client.
 pub fn is_scope() -> bool {
     REQUEST.try_with(|_| ()).is_ok()

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::future::join_all;
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -16,7 +17,8 @@ use tonic::transport::Endpoint;
 
 use self::http2::Connection;
 use crate::cluster::alone;
-use crate::process::{Cluster, PATIENCE, free_address, ready};
+use crate::process::{Cluster, PATIENCE, eventually, free_address, ready};
+use crate::workers::Api;
 
 const MIB: usize = 1 << 20;
 /// The default budget of the process: a sixth of its memory.
@@ -273,5 +275,25 @@ async fn watches_do_not_block_the_other_requests_of_their_connection() {
     for _ in 0..=last / 2 {
         let (stream, is_ok) = timeout(PATIENCE, connection.answer()).await.unwrap().unwrap();
         assert!(is_ok, "stream {stream}");
+    }
+}
+
+#[tokio::test]
+async fn clients_that_wait_for_a_lock_or_an_election_stop_no_scan() {
+    let _alone = alone().await;
+    let server = Server::start("").await;
+    let mut api = Api::new([format!("http://{}", server.http)]);
+    api.token = Some(ROOT.to_owned());
+    let lock = ("POST locks/l", json!({"ttl": 600, "wait": "5m"}));
+    let election = ("POST elections/e", json!({"ttl": 600, "wait": "5m", "value": 1}));
+    let mut clients = tokio::task::JoinSet::new();
+    for (count, (request, body)) in (1..=16).zip([lock, election].into_iter().cycle()) {
+        let client = api.clone();
+        clients.spawn(async move { client.send(request, &body, None).await });
+        eventually("the client is in its queue", async || {
+            let keys = api.send("GET kv", &Value::Null, None).await.unwrap();
+            (keys["count"] == count).then_some(())
+        })
+        .await;
     }
 }

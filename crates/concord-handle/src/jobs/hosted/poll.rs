@@ -135,6 +135,7 @@ impl Poll<'_> {
             let message = format!("this worker holds {JOB_CONCURRENCY_MAX} claims: end some, and renew");
             return Err(Error::new(ErrorKind::Overloaded, message));
         }
+        concord_node::room::leave();
         pool.changed.notify_one();
         let mut answer = timeout_at(deadline, &mut answered).await;
         if answer.is_err() {
