@@ -40,6 +40,7 @@ pub enum Step<'a> {
 
 /// The result of a step.
 #[derive(Debug)]
+#[non_exhaustive]
 pub enum StepOutcome {
     /// That of a get, a put, a delete or a touch.
     Plain(StepResult),

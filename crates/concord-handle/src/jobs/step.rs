@@ -28,6 +28,7 @@ enum Kind<'a> {
 
 /// The answer to a [`JobStep`].
 #[derive(Debug)]
+#[non_exhaustive]
 pub enum JobOutcome {
     /// The answer to an enqueue.
     Enqueued(Enqueued),

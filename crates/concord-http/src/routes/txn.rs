@@ -216,8 +216,8 @@ fn answer(done: &Outcome) -> TxnAnswer<'_> {
         StepOutcome::Job(JobOutcome::Cancelled(id, state)) => {
             ResultBody::Cancel(Some(CancelledBody::new(id, *state)))
         }
-        StepOutcome::Job(JobOutcome::NotFound(_)) => ResultBody::Cancel(None),
         StepOutcome::Nested(nested) => ResultBody::Txn(answer(nested)),
+        StepOutcome::Job(_) | _ => ResultBody::Cancel(None),
     });
     TxnAnswer {
         succeeded: done.succeeded,

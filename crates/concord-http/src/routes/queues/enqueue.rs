@@ -112,7 +112,7 @@ pub(super) async fn change_jobs(
         .await?;
     let outcomes = done.results.into_iter().filter_map(|result| match result {
         StepOutcome::Job(outcome) => Some(outcome),
-        StepOutcome::Plain(_) | StepOutcome::Added | StepOutcome::Nested(_) => None,
+        StepOutcome::Plain(_) | StepOutcome::Added | StepOutcome::Nested(_) | _ => None,
     });
     Ok(outcomes.collect())
 }
@@ -120,7 +120,7 @@ pub(super) async fn change_jobs(
 fn enqueued(outcomes: Vec<JobOutcome>) -> impl Iterator<Item = EnqueuedBody> {
     outcomes.into_iter().filter_map(|outcome| match outcome {
         JobOutcome::Enqueued(job) => Some(job.into()),
-        JobOutcome::Cancelled(..) | JobOutcome::NotFound(_) => None,
+        JobOutcome::Cancelled(..) | JobOutcome::NotFound(_) | _ => None,
     })
 }
 

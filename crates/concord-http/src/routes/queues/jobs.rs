@@ -222,7 +222,7 @@ pub(crate) async fn cancel_job(
     {
         Some(JobOutcome::Cancelled(id, state)) => unversioned(CancelledBody::new(&id, state)),
         Some(JobOutcome::NotFound(error)) => Err(error.into()),
-        Some(JobOutcome::Enqueued(_)) | None => Err(ApiError::new(
+        Some(_) | None => Err(ApiError::new(
             ErrorKind::OutcomeUnknown,
             "the reply is not that of a cancellation",
         )),
