@@ -1,6 +1,7 @@
 //! Starts that are slow, and a record or an archive that is damaged (I27, I28).
 
 use std::process::Command;
+use std::time::Duration;
 
 use super::Fleet;
 use crate::process::{eventually, ready, retry, run, status, succeeded};
@@ -125,11 +126,13 @@ async fn an_instance_without_its_record_gives_an_administrator_a_backup() {
 async fn an_operator_continues_before_a_damaged_part() {
     let mut fleet = Fleet::new(&FAST).await;
     fleet.start_ready(&[1]).await;
-    let mut intact = fleet.put(1, "k").await;
-    // No later part is merged into one that is far larger. Keys are not compressed.
-    for number in 0..16 {
-        intact = fleet.put(1, &format!("{number:0900}")).await;
-    }
+    fleet.put(1, "k").await;
+    // No later part is merged into one that is far larger. Keys are not compressed, and one write is in one part.
+    let db = concord_kv::Concord::connect([format!("http://{}", fleet.node(1).http)]).unwrap();
+    let large = db.put_many((0..64).map(|number| (format!("{number:0900}"), 0)));
+    large.timeout(Duration::from_secs(60)).await.unwrap();
+    let intact = db.revision();
+    drop(db);
     fleet.stop(&[1]).await;
     fleet.set(&[("CONCORD_BACKUP_ARCHIVE_INTERVAL", "1m")]);
     fleet.start_ready(&[2]).await;
