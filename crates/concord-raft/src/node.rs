@@ -160,6 +160,8 @@ impl<M: Machine> Node<M> {
         let (engine, lost_files) = (started.engine, lost_files::LostFiles::new(directory.root()));
         let formation = Formation::new(Arc::clone(&engine), directory, (promises, marks), &ports, &config);
         let formation = Arc::new(formation);
+        // After a long stop, the first entry compacts the whole history.
+        formation.track_writes().await;
         let transport = Arc::clone(&ports.transport);
         let members = Members::new(
             Arc::clone(&engine),

@@ -33,7 +33,6 @@ use tokio::time::Instant;
 use crate::blocking::Blocking;
 use crate::config::{NodeConfig, StartMode, StartRules, Timing};
 use crate::consensus::engine::Engine;
-use crate::consensus::interface::Consensus as _;
 use crate::consensus::message::admin::{
     Acquaintance, Describe, Description, Join, Joined, MembershipAnswer, PromiseRequest, Seat,
 };
@@ -123,7 +122,7 @@ impl<M: Machine> Formation<M> {
     pub(crate) fn new(
         engine: Arc<Engine<M>>,
         directory: DataDirectory,
-        (promises, mut marks): (PromiseBook, markers::Marks),
+        (promises, marks): (PromiseBook, markers::Marks),
         ports: &crate::ports::Ports,
         config: &NodeConfig,
     ) -> Self {
@@ -150,11 +149,6 @@ impl<M: Machine> Formation<M> {
         if let Some(reason) = replaced.or(held) {
             let held = Phase::Held { reason, other: None };
             engine.lifecycle.enter(|phase| !phase.is_outside(), held);
-        }
-        if config.peer_address.is_some() {
-            // After a long stop, the first entry compacts the whole history.
-            let view = &engine.views().load().view;
-            marks.writes.see(M::contents_of(view), M::revision_of(view));
         }
         Self {
             epochs: Epochs::new(uptime, marks.claim()),

@@ -1,4 +1,4 @@
-//! Remembers the last write of a client when the history no longer shows it (I28).
+//! Remembers the last write of a client before the history stops showing it (I28).
 //!
 //! A compacted expiry looks like a write. An abandoned recovery whose inherited leases have expired would then stop the
 //! cluster in use.
@@ -39,34 +39,37 @@ impl LastWrite {
 pub(super) struct WriteTracker {
     seen: Option<LastWrite>,
     stored: Option<LastWrite>,
+    /// Whether the last attempt to write the mark has failed.
+    has_failed: bool,
 }
 
 impl WriteTracker {
     pub(super) fn of_mark(text: Option<&str>) -> Self {
         let stored = text.and_then(LastWrite::parse);
-        Self { seen: stored, stored }
+        Self {
+            seen: stored,
+            stored,
+            has_failed: false,
+        }
     }
 
-    /// Notes a state. Returns the text of a new mark if a start could no longer find the write, which is rare.
-    fn note(&mut self, shown: Contents, revision: Revision) -> Option<String> {
-        self.see(shown, revision);
-        if corrected(shown, self.stored) == corrected(shown, self.seen) {
+    /// Notes a state. Returns a new mark if a start after the next compaction could not find the write.
+    fn note(&mut self, shown: Contents, revision: Revision) -> Option<LastWrite> {
+        // After a start, the state can be behind the mark.
+        if self.seen.is_some_and(|seen| seen.expiries_upto > revision) {
             return None;
         }
-        self.stored = self.seen;
-        self.stored.map(LastWrite::text)
-    }
-
-    pub(super) fn see(&mut self, shown: Contents, revision: Revision) {
-        // After a start, the state can be behind the mark.
-        if self.seen.is_none_or(|seen| seen.expiries_upto <= revision) {
-            let contents = corrected(shown, self.seen);
-            self.seen = Some(LastWrite {
-                revision: contents.written,
-                at: contents.written_at,
-                expiries_upto: revision,
-            });
-        }
+        let contents = corrected(shown, self.seen);
+        let seen = LastWrite {
+            revision: contents.written,
+            at: contents.written_at,
+            expiries_upto: revision,
+        };
+        // While clients write, a mark would be out of date at once.
+        let is_idle = self.seen.is_none_or(|before| before.revision == seen.revision);
+        self.seen = Some(seen);
+        let has_new_expiry = is_idle && seen.revision < revision && self.stored != self.seen;
+        (has_new_expiry || corrected(shown, self.stored) != contents).then_some(seen)
     }
 }
 
@@ -95,11 +98,18 @@ impl<M: Machine> Formation<M> {
             let view = &self.engine.views().load().view;
             (M::contents_of(view), M::revision_of(view))
         };
-        let text = self.marks.lock().writes.note(shown, revision);
-        if let Some(text) = text
-            && let Err(error) = self.try_mark(markers::LAST_WRITE, &text).await
-        {
-            tracing::warn!(%error, "cannot record the last client write: the next start may take an expiry for one");
+        let Some(mark) = self.marks.lock().writes.note(shown, revision) else {
+            return;
+        };
+        let written = self.try_mark(markers::LAST_WRITE, &mark.text()).await;
+        let writes = &mut self.marks.lock().writes;
+        let had_failed = std::mem::replace(&mut writes.has_failed, written.is_err());
+        match written {
+            Ok(()) => writes.stored = Some(mark),
+            Err(_) if had_failed => {}
+            Err(error) => {
+                tracing::warn!(%error, "cannot record the last client write: the next start may take an expiry for one");
+            }
         }
     }
 }
@@ -115,16 +125,23 @@ mod tests {
     }
 
     #[test]
-    fn the_committed_mark_hides_compacted_expiry_and_no_later_write() {
+    fn an_expiry_is_marked_before_its_compaction_and_until_the_mark_is_stored() {
         let (mut tracker, write) = (WriteTracker::of_mark(Some("")), written(5, Some(70)));
-        assert_eq!(tracker.note(write, Revision::new(9)), None);
-        let mark = tracker.note(written(7, None), Revision::new(10));
-        assert_eq!(mark.as_deref(), Some("5 10 70"));
+        assert_eq!(tracker.note(write, Revision::new(5)), None);
+        let mark = tracker.note(write, Revision::new(10));
+        assert_eq!(mark.unwrap().text(), "5 10 70");
+        assert_eq!(tracker.note(write, Revision::new(10)), mark);
+        tracker.stored = mark;
+        assert_eq!(tracker.note(write, Revision::new(10)), None);
+        assert_eq!(WriteTracker::of_mark(None).note(write, Revision::new(10)), mark);
+    }
 
-        let mut tracker = WriteTracker::of_mark(mark.as_deref());
+    #[test]
+    fn the_committed_mark_hides_compacted_expiry_and_no_later_write() {
+        let mut tracker = WriteTracker::of_mark(Some("5 10 70"));
         for (shown, revision, expected) in [
             (written(3, None), 3, written(3, None)),
-            (written(10, None), 10, write),
+            (written(10, None), 10, written(5, Some(70))),
             (written(11, None), 12, written(11, None)),
         ] {
             assert_eq!(tracker.note(shown, Revision::new(revision)), None);

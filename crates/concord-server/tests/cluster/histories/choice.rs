@@ -276,8 +276,12 @@ async fn an_abandoned_recovery_stops_for_the_cluster_in_use() {
     site.0.node(3).kill();
     prints(site.node(1), &["cluster", "recover", "--yes"], "done:").await;
     // The inherited keys expire, and the history forgets that. Node 5 never sees it.
-    let is_compacted = async || site.node(1).data_dir().join("last-write").exists().then_some(());
-    eventually("the expiry is compacted", is_compacted).await;
+    let db = concord_kv::Concord::connect([format!("http://{}", site.node(1).http)]).unwrap();
+    let has_expired = async || db.exists("26s").await.ok().filter(|found| !found.data);
+    eventually("the last key expires", has_expired).await;
+    // A kill right after the compaction loses nothing.
+    site.0.node(1).kill();
+    site.start(&[1]);
     site.start(&[5]);
     has(site.node(5), "first").await;
     prints(site.node(5), &["cluster", "choose"], "none since it began").await;
