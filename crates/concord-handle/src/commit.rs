@@ -4,14 +4,15 @@
 //! has read a job, or the transaction completes one, the failure branch also tells why it has run:
 //!
 //! ```text
-//!   compares: the client's, the claim, the jobs that were read
-//!   failure:  [ the claim holds? ]  [ the claim and the jobs hold? then the client's failure branch ]
+//!   compares: the client's, the claims, the jobs that were read
+//!   failure:  [ a claim holds? ]…   [ the claims and the jobs hold? then the client's failure branch ]
 //!                no: it is lost        no: a conflict, so the jobs are read again
 //! ```
 
 mod checks;
 mod steps;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use concord_core::command::Command;
@@ -52,8 +53,15 @@ pub struct CommitOptions {
     pub compress: Option<bool>,
     /// See `Write::idempotency_key`.
     pub idempotency_key: Option<Vec<u8>>,
-    /// The claim that must be held. `success` then also completes its job.
-    pub completes: Option<(HostedWorker, ClaimToken)>,
+    /// The claims that must all be held. `success` then also completes their jobs.
+    pub completes: Option<(HostedWorker, BTreeSet<ClaimToken>)>,
+}
+
+impl CommitOptions {
+    fn claims(&self) -> impl Iterator<Item = (&HostedWorker, &ClaimToken)> {
+        let completes = self.completes.iter();
+        completes.flat_map(|(worker, claims)| std::iter::repeat(worker).zip(claims))
+    }
 }
 
 /// The result of a transaction.
@@ -159,18 +167,18 @@ impl<'a> Commit<'a> {
         let Command::Txn(txn) = &mut request.command else {
             return Err(unexpected_reply());
         };
-        let mut fence = None;
+        let mut fences = Vec::new();
         let mut completed = Vec::new();
-        if let Some((worker, claim)) = &options.completes {
+        for (worker, claim) in options.claims() {
             let (state, value) = worker.keys_of(claim)?;
             // I29: the commit compares and deletes the claim, so only one can succeed.
-            fence = Some(Compare {
+            fences.push(Compare {
                 keys: Keys::One(state.clone()),
                 test: Test::CreateRevision(Operator::Equal, claim.revision()),
             });
-            completed = vec![state, value];
-            tx.edit(completed.iter().map(|key| (key.clone(), None)))?;
+            completed.extend([state, value]);
         }
+        tx.edit(completed.iter().map(|key| (key.clone(), None)))?;
         let mut ids = Vec::new();
         for (position, (step, operation)) in self.success.iter().zip(&mut txn.success).enumerate() {
             if let Step::Job(job) = step {
@@ -190,10 +198,11 @@ impl<'a> Commit<'a> {
             }
         }
         if self.is_guarded(options) {
-            let guards = tx.compares(fence.clone())?;
+            let guards = [fences.clone(), tx.compares()?].concat();
             txn.compares.extend(guards.iter().cloned());
             let failure = std::mem::take(&mut txn.failure);
-            txn.failure = vec![group(Vec::from_iter(fence), Vec::new()), group(guards, failure)];
+            let fences = fences.into_iter().map(|fence| group(vec![fence], Vec::new()));
+            txn.failure = fences.chain([group(guards, failure)]).collect();
         }
         Ok(ids)
     }
@@ -201,18 +210,18 @@ impl<'a> Commit<'a> {
     /// Returns the result of the client's own steps, or `None` after a conflict.
     fn unguarded(&self, mut done: Transacted, options: &CommitOptions) -> Result<Option<Transacted>, Error> {
         if done.succeeded || !self.is_guarded(options) {
-            if let Some((worker, claim)) = &options.completes {
+            for (worker, claim) in options.claims() {
                 worker.forget(claim);
             }
             return Ok(Some(done));
         }
-        let Ok([StepResult::Transacted(fence), StepResult::Transacted(guards)]) =
-            <[StepResult; 2]>::try_from(done.results)
-        else {
+        let Some(StepResult::Transacted(guards)) = done.results.pop() else {
             return Err(unexpected_reply());
         };
-        if let (false, Some((_, claim))) = (fence.succeeded, &options.completes) {
-            return Err(claim.lost());
+        for ((_, claim), fence) in options.claims().zip(&done.results) {
+            if !matches!(fence, StepResult::Transacted(fence) if fence.succeeded) {
+                return Err(claim.lost());
+            }
         }
         done.results = guards.results;
         Ok(guards.succeeded.then_some(done))

@@ -115,7 +115,7 @@ async fn derive(
                 extension.revision = *since;
             }
             extension.lookups.extend(checks);
-            tx.compares(None)
+            tx.compares()
         }
     }
 }

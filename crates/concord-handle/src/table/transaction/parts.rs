@@ -23,9 +23,9 @@ impl Tx {
         tx
     }
 
-    /// Returns the fence, and the compares that prove that the records which were read are unchanged.
-    pub(crate) fn compares(&self, fence: Option<Compare>) -> Result<Vec<Compare>, Error> {
-        self.state.lock().compares(fence)
+    /// Returns the compares that prove that the records which were read are unchanged.
+    pub(crate) fn compares(&self) -> Result<Vec<Compare>, Error> {
+        self.state.lock().compares(None)
     }
 
     /// Runs a lookup, and returns the checks that it has no new match.

@@ -251,6 +251,9 @@ pub(crate) async fn renew_worker(
 pub(crate) struct CompleteBody {
     /// The claim.
     claim: String,
+    /// Further claims of this worker. Their jobs are completed too, or none is.
+    #[serde(default)]
+    also: Vec<String>,
     /// If one of these is false, the worker keeps the job.
     #[serde(default)]
     compare: Vec<CompareBody>,
@@ -264,7 +267,7 @@ pub(crate) struct CompleteBody {
 
 /// Completes a job, together with the steps of a transaction.
 ///
-/// If the worker does not hold the claim, the request fails with 412 `condition_failed`, and writes nothing.
+/// If the worker does not hold a claim, the request fails with 412 `condition_failed`, and writes nothing.
 #[utoipa::path(
     post, path = "/api/v1/queues/{name}/workers/{id}/complete", tag = "queues",
     params(WorkerParams, WriteParams, IdempotencyParams),
@@ -281,7 +284,12 @@ pub(crate) async fn complete_job(
     Json(body): Json<CompleteBody>,
 ) -> ApiResult {
     let mut options: CommitOptions = common.commit_options(&app, &idempotency)?;
-    options.completes = Some((worker, body.claim.parse()?));
+    let claims = body
+        .also
+        .iter()
+        .chain([&body.claim])
+        .map(|claim| claim.parse::<ClaimToken>());
+    options.completes = Some((worker, claims.collect::<Result<_, _>>()?));
     let txn = TxnBody {
         compare: body.compare,
         success: body.success,

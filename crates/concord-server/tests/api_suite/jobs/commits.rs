@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{start, twice};
+use super::{Worker, start, twice};
 use crate::workers::Api;
 
 async fn holds(api: &Api, compare: Value) -> bool {
@@ -144,5 +144,37 @@ async fn a_transaction_has_the_parts_of_a_closure_and_a_wrong_one_writes_nothing
     }
     assert_eq!(db.increment("n", 0).await.unwrap().value, 10_000);
     assert_eq!(db.queue::<u8>("q").status().await.unwrap().waiting, 3_333);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn several_jobs_are_completed_together_or_not_at_all() {
+    let (cluster, db, api) = start(1).await;
+    let jobs = vec![json!({"enqueue": {"queue": "q", "value": 1}}); 129];
+    api.write("POST txn", json!({"success": jobs})).await.unwrap();
+    let worker = Worker::start(&api, 600).await;
+    let mut claims = Vec::new();
+    while claims.len() < 129 {
+        claims.extend(worker.claim(128, 60).await.iter().map(|job| job["claim"].clone()));
+    }
+    let left = async || {
+        db.scan()
+            .prefix("@queue:q#job#")
+            .all()
+            .await
+            .unwrap()
+            .records
+            .len()
+    };
+    let complete = async |body| twice(&api, &worker.request("complete"), body).await;
+    complete(json!({"claim": claims[70]})).await.unwrap();
+
+    let refused = complete(json!({"claim": claims[0], "also": claims})).await;
+    assert!(refused.unwrap_err().contains("condition_failed"));
+    assert_eq!(left().await, 128);
+    claims.remove(70);
+    let done = complete(json!({"claim": claims[0], "also": claims})).await;
+    assert_eq!(done.unwrap()["succeeded"], true);
+    assert_eq!(left().await, 0);
     cluster.stop().await;
 }
