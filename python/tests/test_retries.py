@@ -1,6 +1,7 @@
 """Lost answers: a write applies once, and its error says whether it may have."""
 
 import itertools
+import threading
 
 import pytest
 from processes import PATIENCE, frozen, program_of, wait_for, working
@@ -49,6 +50,32 @@ def test_a_job_commits_once_in_its_first_attempt(relayed, relay, route, fault):
     with working(relayed):
         wait_for(lambda: attempts)
     assert (attempts, relayed.get("sent")) == ([1], 1)
+
+
+def test_jobs_that_end_together_share_a_completion_and_a_cancelled_one_spoils_none(relayed, relay):
+    mail = relayed.queue("mail")
+    ids = [mail.enqueue(number) for number in range(8)]
+    is_first_complete = threading.Event()
+    jobs = []
+
+    def delay_the_first_answer():
+        mail.cancel(ids[3])
+        is_first_complete.set()
+        wait_for(lambda: len(jobs) == 8 and not any(job.is_held() for job in jobs))
+        yield from [None, None, LOSE]
+
+    @mail.worker(ttl=3600)
+    def send(job):
+        jobs.append(job)
+        wait_for(lambda: len(jobs) == 8)
+        if job.value > 0:
+            is_first_complete.wait(PATIENCE)
+
+    relay.path_part, relay.writes, relay.faults = "/complete", [], delay_the_first_answer()
+    with working(relayed):
+        wait_for(lambda: not relayed.scan("@queue:mail#job#"))
+    assert sorted(job.id for job in jobs) == sorted(ids)
+    assert len(relay.writes) < 8
 
 
 def test_all_attempts_have_one_id(relayed, relay):

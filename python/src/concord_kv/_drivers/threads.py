@@ -41,6 +41,9 @@ class _Channel(Generic[T]):
     def __init__(self) -> None:
         self._items: queue.SimpleQueue[T] = queue.SimpleQueue()
 
+    def empty(self) -> bool:
+        return self._items.empty()
+
     def put_nowait(self, item: T) -> None:
         self._items.put(item)
 

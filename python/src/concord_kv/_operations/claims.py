@@ -28,6 +28,24 @@ class WorkerLease(Lease):
         for token in claims.keys() & {*answer["cancelled"], *answer["lost"]}:
             claims[token].is_lost = True
 
+    async def complete(self, claims: list["Claim"]) -> None:
+        """Completes jobs in one request. If that fails, no renewal lists them, so they run again."""
+        left = {claim.token: claim for claim in claims}
+        try:
+            while left and not self.scope.is_over():
+                first, *others = left
+                try:
+                    await self.client.write("POST", f"{self.path}/complete", {"claim": first, "also": others})
+                    return
+                except Lost as error:
+                    log.info("%s was cancelled, or has lost its claim", left.pop(error.details["claim"]))
+        except Error as failure:
+            for claim in left.values():
+                log.warning("cannot report the end of %s, so it may run again: %s", claim, failure)
+        finally:
+            for claim in claims:
+                self.claims.pop(claim.token, None)
+
 
 class Claim:
     def __init__(self, lease: WorkerLease, job: Fields) -> None:
@@ -36,31 +54,37 @@ class Claim:
         self.attempt: int = job["attempt"]
         self.due: float = job["due"] / 1000
         self.is_lost = False
-        self._lease = lease
-        self._token: str = job["claim"]
+        self.lease = lease
+        self.token: str = job["claim"]
         self._deadline: float = lease_clock() + job["time_limit_ms"] / 1000
         self._has_ended = False
-        lease.claims[self._token] = self
+        lease.claims[self.token] = self
 
     def __str__(self) -> str:
-        return f"attempt {self.attempt} of the job {self.id!r} in {self._lease.queue!r}"
+        return f"attempt {self.attempt} of the job {self.id!r} in {self.lease.queue!r}"
 
     def time_left(self) -> float:
         return self._deadline - lease_clock()
 
     def is_held(self) -> bool:
-        return self._may_complete() and self._lease.is_alive()
+        return self._may_complete() and self.lease.is_alive()
 
     async def complete(self, function: transactions.Function | None) -> Any:
         self._check_may_complete()
         if function is not None:
-            return await transactions.run_with(self._lease.client, function, self._commit)
+            return await transactions.run_with(self.lease.client, function, self._commit)
         await self._commit([], [])
         return None
 
+    def end_as_success(self) -> bool:
+        """Returns whether the attempt was still open. Its lease then has to complete it."""
+        is_open = not self._has_ended and self.time_left() > 0
+        self._has_ended |= is_open
+        return is_open
+
     async def finish(self, error: BaseException | None) -> None:
-        """Reports how the function has ended. If that fails, no renewal lists the job, so it runs again."""
-        if self._lease.scope.is_over():
+        """Reports any other end. If that fails, no renewal lists the job, so it runs again."""
+        if self.lease.scope.is_over():
             return
         try:
             if not self._has_ended:
@@ -73,14 +97,12 @@ class Claim:
         except Error as failure:
             log.warning("cannot report the end of %s, so it may run again: %s", self, failure)
         finally:
-            self._lease.claims.pop(self._token, None)
+            self.lease.claims.pop(self.token, None)
 
     async def _report(self, error: BaseException | None) -> None:
-        if self.time_left() <= 0:
+        if error is None or self.time_left() <= 0:
             log.warning("%s has exceeded its time limit", self)
             await self._send("fail", error="the attempt has exceeded its time limit")
-        elif error is None:
-            await self._send("complete")
         elif isinstance(error, Wait):
             await self._send("wait", after=encode_duration(error.after))
         elif isinstance(error, GiveUp):
@@ -101,11 +123,11 @@ class Claim:
         return self._has_ended
 
     async def _send(self, action: str, **fields: object) -> Fields:
-        return await self._lease.client.write("POST", f"{self._lease.path}/{action}", {"claim": self._token, **fields})
+        return await self.lease.client.write("POST", f"{self.lease.path}/{action}", {"claim": self.token, **fields})
 
     def _may_complete(self) -> bool:
         """Late renewals do not count here: an outage extends the lease, and the server fences the completion."""
-        return not (self._has_ended or self.is_lost or self._lease.scope.is_over()) and self.time_left() > 0
+        return not (self._has_ended or self.is_lost or self.lease.scope.is_over()) and self.time_left() > 0
 
     def _check_may_complete(self) -> None:
         if not self._may_complete():

@@ -1,4 +1,7 @@
-"""The worker of one queue. One task claims as many jobs as there are free slots, and each slot is a task."""
+"""The worker of one queue. One task claims as many jobs as there are free slots, and each slot is a task.
+
+A further task completes the jobs that have succeeded, as many in one request as have ended since its last one.
+"""
 
 from collections.abc import Callable
 from functools import partial
@@ -60,11 +63,13 @@ class Worker:
         self._slots = 0
         # `None` ends a slot.
         self._claimed: Channel[Claim | None] = client.driver.channel()
+        self._succeeded: Channel[Claim | None] = client.driver.channel()
         self._changed = client.driver.flag()
         self._cancellations: list[Callable[[], object]] = []
 
     def start(self) -> None:
         self._cancellations.append(self._client.driver.spawn(self._work(), "concord-worker"))
+        self._cancellations.append(self._client.driver.spawn(self._complete_jobs(), "concord-completions"))
 
     def stop(self) -> None:
         """Takes no further job. The worker ends after its running ones."""
@@ -95,6 +100,7 @@ class Worker:
         finally:
             for _ in range(self._slots):
                 self._claimed.put_nowait(None)
+            self._succeeded.put_nowait(None)
             self.has_ended = True
 
     async def _claim_until_stopped(self) -> None:
@@ -155,12 +161,32 @@ class Worker:
             claim = await self._claimed.get()
             if claim is None or self._claiming.is_inherited():
                 return
+            has_succeeded = False
             try:
                 error = await self._client.driver.call_job(partial(self._handler, claim), claim.time_left())
-                await claim.finish(error)
+                has_succeeded = error is None and claim.end_as_success()
+                if has_succeeded:
+                    self._succeeded.put_nowait(claim)
+                else:
+                    await claim.finish(error)
             finally:
-                self._running.discard(claim)
-                self._changed.set()
+                if not has_succeeded:
+                    self._free_slots([claim])
+
+    async def _complete_jobs(self) -> None:
+        batch: list[Claim | None] = []
+        while None not in batch and not self._claiming.is_inherited():
+            batch = [await self._succeeded.get()]
+            while len(batch) < _CLAIM_JOBS_MAX and not self._succeeded.empty():
+                batch.append(await self._succeeded.get())
+            claims = [claim for claim in batch if claim]
+            for lease in {claim.lease for claim in claims}:
+                await lease.complete([claim for claim in claims if claim.lease is lease])
+            self._free_slots(claims)
+
+    def _free_slots(self, claims: list[Claim]) -> None:
+        self._running.difference_update(claims)
+        self._changed.set()
 
     async def _wait_for_running_jobs(self) -> None:
         """Does not wait beyond their time limits, because a thread may never return."""
