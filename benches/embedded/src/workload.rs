@@ -1,4 +1,4 @@
-//! The rows, the seven operations and their checks. The program for hiqlite uses this file too.
+//! The rows, the operations and their checks. The program for hiqlite uses this file too.
 //!
 //! Every write changes its row, because SQLite neither writes nor syncs a row that stays the same. Every answer is
 //! checked, and after each measurement the whole table is compared with what was written.
@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use tokio::task::JoinHandle;
 
 const ROWS: usize = 10_000;
 const BATCH_ROWS: usize = 500;
@@ -59,9 +60,16 @@ pub(crate) trait Store: Send + Sync + 'static {
 pub(crate) enum Operation {
     Get,
     List,
-    Put { callers: usize },
+    Put {
+        callers: usize,
+    },
     PutMany,
-    Update { callers: usize },
+    Update {
+        callers: usize,
+    },
+    /// One caller in a spawned task, as in a web handler.
+    PutInTask,
+    UpdateInTask,
 }
 
 /// The operations whose names contain `only`, in the order of the table.
@@ -70,9 +78,11 @@ pub(crate) fn operations(only: &str) -> impl Iterator<Item = (&'static str, Oper
         ("get, 1 caller", Operation::Get),
         ("list of all rows", Operation::List),
         ("put, 1 caller", Operation::Put { callers: 1 }),
+        ("put, 1 caller in a task", Operation::PutInTask),
         ("put, 64 callers", Operation::Put { callers: CALLERS }),
         ("put_many of 500", Operation::PutMany),
         ("update of one row, 1 caller", Operation::Update { callers: 1 }),
+        ("update of one row, 1 caller in a task", Operation::UpdateInTask),
         (
             "update of one row, 64 callers",
             Operation::Update { callers: CALLERS },
@@ -100,6 +110,9 @@ pub(crate) async fn measure<S: Store>(store: S, only: &str, length: Duration) ->
             Operation::Put { callers } => puts(&store, &mut rows, callers, end).await,
             Operation::PutMany => batches(&*store, &mut rows, end).await,
             Operation::Update { callers } => updates(&store, &mut rows[0], callers, end).await,
+            Operation::PutInTask | Operation::UpdateInTask => {
+                in_task(&store, &mut rows, operation, end).await
+            }
         };
         let seconds = start.elapsed().as_secs_f64();
         let count = count.map_err(|error| format!("{name}: {error}"))?;
@@ -233,6 +246,33 @@ async fn updates<S: Store>(store: &Arc<S>, row: &mut Row, callers: usize, end: I
     Ok(sums.len())
 }
 
+async fn in_task<S: Store>(
+    store: &Arc<S>,
+    rows: &mut Vec<Row>,
+    operation: Operation,
+    end: Instant,
+) -> Outcome<usize> {
+    let (store, mut own) = (Arc::clone(store), std::mem::take(rows));
+    let caller = start::<S, _>(async move {
+        let count = match operation {
+            Operation::PutInTask => puts(&store, &mut own, 1, end).await,
+            _ => updates(&store, &mut own[0], 1, end).await,
+        };
+        (own, count)
+    });
+    let (own, count) = caller.await?;
+    *rows = own;
+    count
+}
+
+fn start<S: Store, T: Send + 'static>(caller: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    if S::BLOCKS {
+        tokio::task::spawn_blocking(|| tokio::runtime::Handle::current().block_on(caller))
+    } else {
+        tokio::spawn(caller)
+    }
+}
+
 /// Runs the callers at once. A single one runs in `main`, as in the README's program.
 pub(crate) async fn together<S: Store, T: Send + 'static>(
     mut callers: Vec<impl Future<Output = Outcome<T>> + Send + 'static>,
@@ -240,15 +280,8 @@ pub(crate) async fn together<S: Store, T: Send + 'static>(
     if callers.len() == 1 {
         return Ok(vec![callers.remove(0).await?]);
     }
-    let start = |caller| {
-        if S::BLOCKS {
-            tokio::task::spawn_blocking(|| tokio::runtime::Handle::current().block_on(caller))
-        } else {
-            tokio::spawn(caller)
-        }
-    };
     let mut results = Vec::new();
-    for running in callers.into_iter().map(start).collect::<Vec<_>>() {
+    for running in callers.into_iter().map(start::<S, _>).collect::<Vec<_>>() {
         results.push(running.await??);
     }
     Ok(results)
