@@ -35,8 +35,8 @@ class Site:
         self.http = [f"127.0.0.1:{port}" for port in ports[:6]]
         self.peers = ports[6:]
 
-    def start(self, numbers, seeds):
-        names = ",".join(f"localhost:{self.peers[seed]}" for seed in seeds)
+    def start(self, numbers, seeds, host="localhost"):
+        names = ",".join(f"{host}:{self.peers[seed]}" for seed in seeds)
         for number in numbers:
             command = [self.programs[number], "start", "--data-dir", self.work / str(number), "--seeds", names]
             command += ["--http", self.http[number], "--peer", f"127.0.0.1:{self.peers[number]}"]
@@ -58,6 +58,14 @@ class Site:
             command = [PROGRAMS["n"], "--endpoints", self.http[numbers[0]], "put", "k", "v"]
             subprocess.run(command, check=True, capture_output=True)
 
+    def check_that_only_the_higher_serves(self):
+        marks = [self.work / str(number) / "other-cluster" for number in LOWER]
+        wait(f"the lower cluster stops; see {self.work}", lambda: all(mark.exists() for mark in marks))
+        wait(f"only the higher cluster serves; see {self.work}", lambda: self.ready() == HIGHER)
+        end = time.monotonic() + STABLE_SECONDS
+        while time.monotonic() < end:
+            assert self.ready() == HIGHER, f"the result has changed; see {self.work}"
+
 
 def check(layout):
     site = Site(layout)
@@ -66,17 +74,38 @@ def check(layout):
         site.form(HIGHER, writes=8)
         site.kill(LOWER)
         site.start(LOWER, LOWER + HIGHER)
-        marks = [site.work / str(number) / "other-cluster" for number in LOWER]
-        wait(f"the lower cluster stops; see {site.work}", lambda: all(mark.exists() for mark in marks))
-        wait(f"only the higher cluster serves; see {site.work}", lambda: site.ready() == HIGHER)
-        end = time.monotonic() + STABLE_SECONDS
-        while time.monotonic() < end:
-            assert site.ready() == HIGHER, f"{layout}: the result has changed; see {site.work}"
+        site.check_that_only_the_higher_serves()
     finally:
         site.kill(site.nodes)
     shutil.rmtree(site.work)
     print(f"{layout}: only the cluster with the higher revision serves")
 
 
+def check_equal_lists():
+    """Release 0.6.0 does not stop for an equal list of addresses. So one cluster has to finish its upgrade."""
+    site = Site("onn noo")
+    everyone = LOWER + HIGHER
+
+    def is_reported():
+        health = subprocess.run([PROGRAMS["n"], "--endpoints", site.http[1], "health"], capture_output=True, text=True)
+        return health.returncode != 0 and "two clusters" in health.stdout
+
+    try:
+        site.form(LOWER, writes=2)
+        site.form(HIGHER, writes=8)
+        site.kill(everyone)
+        site.start(everyone, everyone, "127.0.0.1")
+        wait(f"health reports both clusters; see {site.work}", is_reported)
+        site.kill([0])
+        site.programs[0] = PROGRAMS["n"]
+        site.start([0], everyone, "127.0.0.1")
+        site.check_that_only_the_higher_serves()
+    finally:
+        site.kill(site.nodes)
+    shutil.rmtree(site.work)
+    print("equal lists: the cluster without an old node stops")
+
+
+check_equal_lists()
 for layout in LAYOUTS:
     check(layout)
