@@ -6,12 +6,13 @@ use tempfile::TempDir;
 use super::{answers_as_before, directory, facts, is_raised, open, replays_to_the_byte, testdata};
 use crate::process::{concord, succeeded};
 
-const RELEASES: [&str; 5] = [
+const RELEASES: [&str; 6] = [
     "release-0.1.0",
     "release-0.2.0",
     "release-0.4.0",
     "release-0.5.0",
     "release-0.6.0",
+    "release-0.7.0",
 ];
 
 #[tokio::test]
