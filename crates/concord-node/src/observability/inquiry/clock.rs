@@ -80,3 +80,20 @@ impl LocalNode {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use concord_core::wire::Wire as _;
+
+    use super::*;
+
+    #[test]
+    fn the_question_and_its_answer_keep_the_bytes_of_release_0_7() {
+        assert_eq!(Question::Clocks.to_wire(), vec![40]);
+        let bytes = vec![0xAC, 2, 7, 1].into();
+        let clocks = Clocks::from_wire(&bytes).unwrap();
+        assert_eq!((clocks.wall.get(), clocks.cluster.get()), (300, 7));
+        assert!(clocks.leads);
+        assert_eq!(clocks.to_wire(), bytes);
+    }
+}
