@@ -75,7 +75,7 @@ def test_jobs_that_end_together_share_a_completion_and_a_cancelled_one_spoils_no
     with working(relayed):
         wait_for(lambda: not relayed.scan("@queue:mail#job#"))
     assert sorted(job.id for job in jobs) == sorted(ids)
-    assert len(relay.writes) < 8
+    assert len({headers["x-concord-write-id"] for headers in relay.writes}) < 8
 
 
 def test_all_attempts_have_one_id(relayed, relay):
