@@ -293,13 +293,9 @@ async fn an_operator_continues_from_a_closed_record_with_a_missing_part_or_from_
     fleet.start_ready(&[2]).await;
     let issued = fleet.put(2, "lost").await;
     fleet.stop(&[2]).await;
-    let newest = fleet
-        .server
-        .keys()
-        .into_iter()
-        .rfind(|key| key.ends_with(".changes"))
-        .unwrap();
-    fleet.server.state().objects.remove(&newest);
+    // A stop during a merge leaves the last write in two parts.
+    let has_write = |key: &str| key.ends_with(".changes") && key.contains(&format!("-r{issued}-"));
+    fleet.server.state().objects.retain(|key, _| !has_write(key));
     fleet.start(&[3]);
     fleet.says(3, "concord backup continue").await;
     assert_eq!(fleet.continue_with(&[]).status.code(), Some(2));
