@@ -41,7 +41,9 @@ def redis_server(directory: str) -> Iterator[int]:
         port = free.getsockname()[1]
     command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--unixsocket", "redis.sock"]
     command += ["--appendonly", "yes", "--appendfsync", "always", "--save", ""]
-    with subprocess.Popen(command, cwd=directory, stdout=subprocess.PIPE, text=True) as server:
+    # Cargo sets this variable for the compiler. The allocator of Redis would read it too.
+    environment = {name: value for name, value in os.environ.items() if name != "MALLOC_CONF"}
+    with subprocess.Popen(command, cwd=directory, env=environment, stdout=subprocess.PIPE, text=True) as server:
         try:
             if not any("ready to accept" in line.lower() for line in server.stdout):
                 sys.exit("redis-server has not started")

@@ -107,6 +107,8 @@ impl Cluster {
             };
             fs::create_dir(seat.dir())?;
             let mut command = concord_launch::isolated(&program.path);
+            // Cargo sets it for the compiler. The allocator of Redis would read it too.
+            command.env_remove("MALLOC_CONF");
             match program.kind {
                 StoreKind::Concord => {
                     command = seat.start(command);
