@@ -71,9 +71,11 @@ impl Directory {
     fn make_folder(&self, path: &Path) -> Result<(), StorageError> {
         let folder = path.parent().unwrap_or(&self.directory);
         if !self.has(folder)? {
-            if let Some(record) = self.record_folder.get().filter(|record| *record != folder)
-                && !self.has(record)?
-            {
+            let needs_record = match self.record_folder.get().filter(|record| *record != folder) {
+                Some(record) => !self.has(record)?,
+                None => is_later_record(path),
+            };
+            if needs_record {
                 let cause = "the folder of the cluster record is gone. Check that the directory is mounted";
                 let error = std::io::Error::new(std::io::ErrorKind::NotFound, cause);
                 return Err(StorageError::io("write to", &self.directory, 0, error));
@@ -99,6 +101,14 @@ impl Directory {
             .remove(path)
             .map_err(|e| StorageError::io("remove", path, 0, e))
     }
+}
+
+/// Returns whether a file is a version of the cluster record that follows another one.
+fn is_later_record(path: &Path) -> bool {
+    let number = path
+        .file_name()
+        .and_then(|name| name.to_str()?.strip_suffix(".record")?.parse::<u64>().ok());
+    number.is_some_and(|number| number > 1)
 }
 
 impl BackupTarget for Directory {

@@ -266,6 +266,24 @@ mod tests {
         assert_eq!(store.hint(), Some(768));
     }
 
+    /// The mount can vanish between the listing and the write.
+    #[test]
+    fn only_the_first_version_creates_the_folder() {
+        let disk = SimDisk::new(1);
+        let store = RecordStore::new(BackupRepository::directory(
+            Path::new("/store"),
+            Arc::new(disk.clone()),
+        ));
+        let create = |number| {
+            store
+                .target()
+                .create_in_folder(&file(number, RECORD), &version(number, 1).encode())
+        };
+        assert!(create(2).unwrap_err().with_cause().contains("is mounted"));
+        assert!(disk.paths().is_empty());
+        assert!(create(1).unwrap() && create(2).unwrap());
+    }
+
     #[test]
     fn of_concurrent_writers_in_a_directory_exactly_one_wins() {
         let directory = tempfile::tempdir().unwrap();
