@@ -82,6 +82,8 @@ struct Progress {
     write_error: Option<String>,
     /// Whether a node that only reads has found the end of the archive, which then stays.
     is_final: bool,
+    /// The series that this node writes has no base yet, so no restore can use it.
+    lacks_base: bool,
     /// Why the last upkeep has failed.
     upkeep_error: Option<String>,
     /// The last gap or damage.
@@ -170,6 +172,11 @@ impl Past {
             let reached = async {
                 self.reach(|end| end.index >= applied).await;
                 self.flush_index().await;
+                // A base of the next start would not restore the states before it.
+                let is_over = |progress: &Progress| {
+                    !progress.lacks_base || progress.is_stuck() || progress.upkeep_error.is_some()
+                };
+                drop(self.0.progress.subscribe().wait_for(is_over).await);
             };
             drop(tokio::time::timeout(FLUSH_TIMEOUT, reached).await);
         }

@@ -61,3 +61,21 @@ async fn the_index_in_a_bucket_is_read_and_memory_does_not_wait_for_it() {
     server.fail(None);
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stop_waits_for_the_first_base_until_its_timeout() {
+    let (server, dir) = (Server::start().await, TempDir::new().unwrap());
+    server.fail(Fault::SlowWrite(".backup"));
+    let mut config = crate::s3::config(dir.path(), crate::s3::bucket(&server, URL, crate::s3::keys()));
+    config.backup.continuous = true;
+    let db = Concord::open(config).await.unwrap();
+    db.put("k", "v").await.unwrap();
+    let began = std::time::Instant::now();
+    db.shutdown().await.unwrap();
+    let (waited, keys) = (began.elapsed(), server.keys());
+    let has_base = keys.iter().any(|key| key.ends_with(".backup"));
+    assert!(
+        has_base || waited >= Duration::from_secs(2),
+        "{waited:?} {keys:?}"
+    );
+}

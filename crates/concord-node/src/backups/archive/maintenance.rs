@@ -120,7 +120,7 @@ impl Maintenance {
             self.known.lock().checked = None;
             self.past.update(|progress| {
                 (progress.proof, progress.unreplayed, progress.upkeep_error) = (None, None, None);
-                progress.histories = 0;
+                (progress.histories, progress.lacks_base) = (0, false);
             });
         }
     }
@@ -264,8 +264,11 @@ impl Run {
             .series()
             .iter()
             .find(|series| series.id == self.series)
-            .cloned();
-        Ok((catalog, series.ok_or_else(|| unread(unlisted(archive)))?))
+            .cloned()
+            .ok_or_else(|| unread(unlisted(archive)))?;
+        self.past
+            .update(|progress| progress.lacks_base = series.bases.is_empty());
+        Ok((catalog, series))
     }
 
     /// Reports the damage that the names of the files show.

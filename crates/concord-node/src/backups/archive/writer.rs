@@ -466,6 +466,7 @@ impl Writer {
             tracing::info!("the archive begins with {mark}");
         }
         (self.last_history, self.keeps_from) = (self.last_history.max(history), Some(Instant::now()));
+        self.past.update(|progress| progress.lacks_base = true);
         self.advance(series, end);
         // A history that branches off earlier gets its base when it has caught up.
         if end == mark {
