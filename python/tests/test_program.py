@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from processes import PATIENCE, background, is_running, kill_program, program_of, wait_for
+from processes import PATIENCE, background, frozen, is_running, kill_program, program_of, wait_for
 
 import concord_kv
 from concord_kv._transport import directory as directory_module
@@ -79,7 +79,8 @@ def test_a_directory_can_be_long_and_relative(tmp_path, monkeypatch, has_proc):
 def test_a_removed_directory_starts_empty_and_the_old_program_leaves_it_alone(db, directory):
     db.put("old", 1)
     old = program_of(directory)
-    shutil.rmtree(directory)
+    with frozen(old):  # A running program can create a file during the removal.
+        shutil.rmtree(directory)
     with concord_kv.open(directory, timeout=PATIENCE) as new:
         new.put("new", 1)
         db.close()

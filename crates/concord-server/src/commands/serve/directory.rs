@@ -133,7 +133,7 @@ impl Directory {
             tracing::warn!("{message}");
             // For a starter that still waits.
             drop(writeln!(io::stderr(), "error: {message}"));
-            self.remove_process_id();
+            // No file is removed either: Python's `rmtree` fails if a listed file vanishes.
             std::process::exit(Exit::Storage as i32);
         }
     }

@@ -266,6 +266,14 @@ async fn the_server_of_a_deleted_directory_leaves_the_new_one_alone() {
     let old = Server::start(dir);
     assert_eq!(old.ask("POST kv/n/increment", "value"), 1);
     old.signal(Signal::STOP);
+    let is_stopped = |task: fs::DirEntry| {
+        fs::read_to_string(task.path().join("stat")).is_ok_and(|stat| stat.contains(") T "))
+    };
+    eventually("all threads of the server stop", async || {
+        let tasks = fs::read_dir(old.in_proc("task")).unwrap();
+        tasks.flatten().all(is_stopped).then_some(())
+    })
+    .await;
     let _pending = old.send("", "POST cluster/snapshot");
     let new = std::panic::catch_unwind(|| {
         fs::remove_dir_all(dir).unwrap();
@@ -285,7 +293,6 @@ async fn the_server_of_a_deleted_directory_leaves_the_new_one_alone() {
 fn an_open_connection_writes_nothing_into_a_deleted_directory() {
     let root = tempfile::tempdir().unwrap();
     let mut client = Server::start(root.path()).client.unwrap();
-    // The server may remove its own files at the same time.
     drop(root);
     let request = "POST /api/v1/kv/n/increment HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     let mut answer = String::new();
