@@ -84,3 +84,34 @@ async fn a_producer_and_a_tenant_reach_no_other_job() {
     assert_eq!(waited.unwrap_err(), "unauthorized");
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_tenant_completes_no_foreign_job_together_with_its_own() {
+    let cluster = Cluster::start_with_auth(1).await;
+    cluster.node(0).tenants().create("acme").await.unwrap();
+    let admin = with_role(&cluster, "admin").await;
+    enqueue(&admin, json!({"value": 1})).await;
+    let other = Worker::start(&admin, 600).await;
+    let foreign = other.claim_one().await;
+
+    let tenant = with_role(&cluster, "tenant_acme").await;
+    let post = async |path: &str, body| tenant.write(&format!("POST queues/acme%23q/{path}"), body).await;
+    let started = post("workers", json!({"ttl": 600})).await.unwrap();
+    let worker = format!("workers/{}", started["worker"].as_str().unwrap());
+    let mut own = Vec::new();
+    for value in 0..2 {
+        post("jobs", json!({"value": value})).await.unwrap();
+        let claimed = post(&format!("{worker}/claim"), json!({"wait": 60})).await;
+        own.push(claimed.unwrap()["jobs"][0]["claim"].clone());
+    }
+    let complete = format!("{worker}/complete");
+    let refused = post(&complete, json!({"claim": own[0], "also": [foreign]})).await;
+    assert_eq!(refused.unwrap_err(), "condition_failed");
+    let done = post(&complete, json!({"claim": own[0], "also": [own[1]]})).await;
+    assert_eq!(done.unwrap()["succeeded"], true);
+    let kept = admin
+        .write(&other.request("complete"), json!({"claim": foreign}))
+        .await;
+    assert_eq!(kept.unwrap()["succeeded"], true);
+    cluster.stop().await;
+}
