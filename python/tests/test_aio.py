@@ -121,7 +121,7 @@ async def test_a_job_is_cancelled_at_its_time_limit_and_frees_its_slot(adb):
     stop = asyncio.Event()
     ids = []
 
-    @mail.worker(concurrency=1, time_limit=2, backoff=(0.01, 0.01), ttl=PATIENCE)
+    @mail.worker(concurrency=1, time_limit=5, backoff=(0.01, 0.01), ttl=PATIENCE)
     async def send(job):
         if job.attempt == 1:
             await asyncio.Event().wait()

@@ -59,10 +59,13 @@ async fn waits_for(db: &Concord, text: &str) {
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
-        match entry.path().is_dir() {
-            true => copy(&entry.path(), &to.join(entry.file_name())),
-            // A running node merges and removes files.
-            false => drop(std::fs::copy(entry.path(), to.join(entry.file_name()))),
+        let target = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy(&entry.path(), &target);
+        } else if let Err(error) = std::fs::copy(entry.path(), target) {
+            assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{error}");
+            // A running node has replaced it with a file that this listing may lack.
+            return copy(from, to);
         }
     }
 }

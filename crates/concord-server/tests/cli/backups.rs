@@ -469,6 +469,11 @@ async fn an_archive_is_verified_and_restored_up_to_a_revision_or_a_time() {
             .then_some(())
     };
     eventually("the archive has all writes", has_all).await;
+    let is_proven = async || {
+        let (_, printed, _) = here(&["backup", "verify", "--replay", place]);
+        printed.contains("equals the live").then_some(())
+    };
+    eventually("the node has recorded its state", is_proven).await;
     assert!(ok(node, &["backup", "restore", place, "--to-revision", "3"]).contains("backup of revision 3"));
     assert_eq!(ok(node, &["get", "k"]), "second\n");
     ok(node, &["token", "revoke", "thief"]);
@@ -507,7 +512,11 @@ async fn an_archive_is_verified_and_restored_up_to_a_revision_or_a_time() {
         "no token is issued twice"
     );
 
-    let mut folders = std::fs::read_dir(&backups).unwrap();
+    assert_damage_to_the_last_part_is_named(&backups);
+}
+
+fn assert_damage_to_the_last_part_is_named(backups: &Path) {
+    let mut folders = std::fs::read_dir(backups).unwrap();
     let folder = folders.next().unwrap().unwrap().path();
     let files = std::fs::read_dir(&folder)
         .unwrap()
@@ -519,7 +528,7 @@ async fn an_archive_is_verified_and_restored_up_to_a_revision_or_a_time() {
     std::fs::write(&last, "not a part of an archive").unwrap();
     let (exit, _, said) = here(&["backup", "verify", text(&folder)]);
     assert!(exit == 10 && said.contains(text(&last)), "{exit} {said}");
-    assert!(restore(&[]).contains(text(&last)));
+    assert!(restore_archive(text(backups), &[]).contains(text(&last)));
 }
 
 #[test]

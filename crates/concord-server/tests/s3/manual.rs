@@ -65,13 +65,13 @@ impl Scene {
         let request = concord_server::client::Request::get("/api/v1/archived?revision=2");
         node.client().send(&request).await.unwrap();
         let name = succeeded(run(node, &["backup", "create"])).unwrap();
-        for file in files(&archive) {
+        let read = |file: std::path::PathBuf| {
             let key = format!("of/us/{}", file.strip_prefix(&archive).unwrap().display());
-            server
-                .state()
-                .objects
-                .extend(std::fs::read(file).ok().map(|bytes| (key, bytes.into())));
-        }
+            Some((key, bytes::Bytes::from(std::fs::read(file).ok()?)))
+        };
+        let copy = async || files(&archive).into_iter().map(read).collect::<Option<Vec<_>>>();
+        let objects = eventually("a copy during which no file is merged", copy).await;
+        server.state().objects.extend(objects);
         std::fs::write(work.path().join("concord.toml"), "").unwrap();
         let now = concord_raft::ports::Clock::now(&concord_raft::os::OsClock);
         let words = vec![

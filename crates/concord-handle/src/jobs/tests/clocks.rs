@@ -26,7 +26,7 @@ async fn a_remote_handle_follows_the_clock_of_the_leader() {
     queue.enqueue(&1).id("month").after(HOUR * 24 * 30).await.unwrap();
     queue.enqueue(&2).at(node.now() + HOUR).await.unwrap();
     let next = queue
-        .ensure_schedule("s", Schedule::every(HOUR * 24 * 3_650).unwrap(), &3)
+        .ensure_schedule("s", Schedule::every(HOUR * 24 * 36_500).unwrap(), &3)
         .await;
     assert!(next.unwrap() > node.now() && db.now() < node.now() + MINUTE);
     queue.enqueue(&4).after(Duration::from_millis(50)).await.unwrap();

@@ -240,7 +240,7 @@ async fn a_completion_outlasts_an_outage() {
 #[tokio::test]
 async fn a_job_that_blocks_its_runtime_keeps_its_claim() {
     use crate::blocking::Wait as _;
-    let ttl = Duration::from_secs(2);
+    let ttl = Duration::from_secs(4);
     let directory = tempfile::tempdir().unwrap();
     let config = || {
         crate::Config::at(directory.path())

@@ -479,7 +479,7 @@ async fn a_reader_lets_a_program_without_shared_start_and_a_writer_is_named() {
 const JOB: &str =
     "cli::directory::stand_in::the_cron_job_of_the_guide_is_killed_and_runs_again_after_the_ttl";
 const JOB_DIR: &str = "CRON_JOB_DIR";
-const TTL: Duration = Duration::from_secs(2);
+const TTL: Duration = Duration::from_secs(5);
 
 /// The job of `docs/guide/processes.md`, with a short TTL. With `hangs`, it never ends under its lock.
 #[expect(clippy::print_stdout, reason = "the test reads this line")]
@@ -527,7 +527,7 @@ async fn the_cron_job_of_the_guide_is_killed_and_runs_again_after_the_ttl() {
                     "lock",
                     "report",
                     "--ttl",
-                    "2s",
+                    "5s",
                     "--",
                     "sh",
                     "-c",

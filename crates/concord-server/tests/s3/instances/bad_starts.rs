@@ -92,12 +92,15 @@ async fn an_instance_without_its_record_gives_an_administrator_a_backup() {
         succeeded(as_root(&fleet, 1, &["put", "late", "kept"]))
     })
     .await;
-    fleet
-        .server
-        .state()
-        .objects
-        .retain(|key, _| !key.contains("cluster-record"));
-    let has_stopped = async || (!as_root(&fleet, 1, &["get", "late"]).status.success()).then_some(());
+    let has_stopped = async || {
+        // A renewal that has already listed the folder brings the record back.
+        fleet
+            .server
+            .state()
+            .objects
+            .retain(|key, _| !key.contains("cluster-record"));
+        (!as_root(&fleet, 1, &["get", "late"]).status.success()).then_some(())
+    };
     eventually("the instance stops serving", has_stopped).await;
 
     let directory = fleet.node(2).data_dir().to_owned();

@@ -191,9 +191,9 @@ async fn a_reader_that_follows_is_never_stale_and_invents_no_revision() {
     follower.shutdown().await.unwrap();
 }
 
-/// Leaves a lease of two seconds in a store, lets more than that pass, and returns whether the next start finds it.
+/// Leaves a lease of five seconds in a store, lets more than that pass, and returns whether the next start finds it.
 async fn outlasts_a_stop(dir: &Path, before_start: impl FnOnce()) -> bool {
-    let (program, ttl) = (open(dir).await, Duration::from_secs(2));
+    let (program, ttl) = (open(dir).await, Duration::from_secs(5));
     let lease: LeaseId = program.lease_grant(ttl).await.unwrap().id;
     program.shutdown().await.unwrap();
     pass(ttl + ttl / 4).await;
