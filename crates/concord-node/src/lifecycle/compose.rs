@@ -22,7 +22,7 @@ mod repair;
 pub(crate) mod start_rules;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use concord_core::Store;
@@ -116,7 +116,7 @@ async fn open_node(config: &Config, around: &Arc<dyn Surroundings>) -> Result<Lo
         directory.identity(),
         certificates,
     );
-    running.waits_for_root = AtomicBool::new(root.is_some());
+    running.pending_root.send_replace(root.as_ref().map(Root::hash));
     let listener = match (&config.peers, addresses.peers.take()) {
         (Some(peers), Some(socket)) => Some(open_peers(peers, socket, &mut running).await?),
         _ => None,
@@ -198,6 +198,7 @@ async fn start_service(
         audit,
         (traces, telemetry),
         backups,
+        running.pending_root.subscribe(),
     ))
 }
 

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use concord_auth::policy::{Lifetime, NewToken};
-use concord_auth::token::{ENTROPY_BYTES, Secret, TokenId};
+use concord_auth::token::{ENTROPY_BYTES, Secret, TokenHash, TokenId};
 use concord_auth::{BuiltinRole, Name, Permissions};
 use concord_core::PolicyChange;
 use concord_input::secret::read_credential;
@@ -75,6 +75,10 @@ impl Root {
             is_drawn,
             is_recovery: config.recover_root,
         }))
+    }
+
+    pub(crate) fn hash(&self) -> TokenHash {
+        self.secret.hash()
     }
 
     /// Creates the token as soon as the node can, unless another token can administer the cluster.

@@ -28,7 +28,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use concord_auth::{AdminAction, Policy, PolicyError, Principal, Read, SealKey, authorize};
+use concord_auth::{AdminAction, Policy, PolicyError, Principal, Read, SealKey, TokenHash, authorize};
 use concord_core::command::Command;
 use concord_core::ids::{NodeId, Revision, Timestamp};
 use concord_core::record::PinnedRecord;
@@ -40,6 +40,7 @@ use concord_raft::node::Node;
 use concord_raft::ports::Entropy;
 use concord_raft::tasks::spawn_alone;
 use concord_raft::{NodeStatus, Published, ReadConsistency, ReadRequest, Views};
+use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
@@ -102,6 +103,8 @@ pub struct Service {
     reserve: Reserve,
     slow: SlowLog,
     authorizer: Arc<Authorizer>,
+    /// The first token, while this node may still have to create it.
+    pending_root: Receiver<Option<TokenHash>>,
     entropy: Arc<dyn Entropy>,
     passwords: Passwords,
     bcrypt_cost: u32,
@@ -127,6 +130,7 @@ impl Service {
         audit: Recorder,
         (traces, telemetry): (Traces, Telemetry),
         backups: BackupPlace,
+        pending_root: Receiver<Option<TokenHash>>,
     ) -> Self {
         if !node.only_reads() {
             spawn_alone(size::report(node.clone(), budget.clone(), config));
@@ -147,6 +151,7 @@ impl Service {
                 config.shared_leases,
                 config.surroundings.clock(),
             )),
+            pending_root,
             entropy: config.surroundings.entropy(),
             passwords: Passwords::new(),
             bcrypt_cost: config.bcrypt_cost,
@@ -304,7 +309,12 @@ impl Service {
         };
         drop(latest);
         let known = if caller.may_become_known() {
-            match self.node.read(FRESH, Instant::now() + timeout).await {
+            let deadline = Instant::now() + timeout;
+            let is_pending =
+                matches!(caller, Caller::Token(hash) if *self.pending_root.borrow() == Some(*hash));
+            match self.node.read(FRESH, deadline).await {
+                // Boxed, because its future would enlarge every request.
+                Ok(_) if is_pending => Box::pin(self.identify_root(caller, deadline)).await,
                 Ok(snapshot) => self.authorizer.principal(caller, &snapshot.view),
                 Err(_) if matches!(caller, Caller::Anonymous) => Err(refused),
                 Err(unread) => Err(undecided(&self.error_for(caller, unread.into()))),
@@ -313,6 +323,21 @@ impl Service {
             Err(refused)
         };
         known.inspect_err(|refused| self.audit.turned_away(refused))
+    }
+
+    /// Returns the principal of a caller with the first token, after this node has decided whether to create it.
+    async fn identify_root(&self, caller: &Caller, deadline: Instant) -> Result<Arc<Principal>, Error> {
+        let mut pending = self.pending_root.clone();
+        let decided = tokio::time::timeout_at(deadline, pending.wait_for(Option::is_none));
+        if decided.await.is_err() {
+            return Err(Error::new(
+                ErrorKind::NotReady,
+                "the first token does not exist yet",
+            ));
+        }
+        let read = self.node.read(FRESH, deadline).await;
+        let snapshot = read.map_err(|unread| undecided(&self.error_for(caller, unread.into())))?;
+        self.authorizer.principal(caller, &snapshot.view)
     }
 
     /// Returns the recorder of the audit log.

@@ -336,6 +336,31 @@ async fn a_node_that_is_ready_knows_its_first_token() {
     }
 }
 
+/// A client can start together with its server. A root token that the cluster does not create stays unknown.
+#[tokio::test]
+async fn a_client_with_the_root_token_waits_for_its_creation() {
+    use concord_server::{Config, RootToken, Secret};
+    let dir = tempfile::tempdir().unwrap();
+    let other = format!("sk_concord_{}A", "x".repeat(42));
+    for (secret, expected) in [
+        (super::cluster::ROOT, Ok(())),
+        (other.as_str(), Err("unauthorized")),
+    ] {
+        let config = Config::at(dir.path()).with_auth();
+        let db = Concord::open(config.root_token(RootToken::Given(Secret::new(secret))))
+            .await
+            .unwrap();
+        let client = db.as_principal(secret);
+        let node = client.node().unwrap();
+        let admitted = node
+            .service()
+            .admit(node.caller().clone(), Duration::from_secs(60))
+            .await;
+        assert_eq!(admitted.map(drop).map_err(|error| error.code()), expected);
+        db.shutdown().await.unwrap();
+    }
+}
+
 /// A file for the root token is written for its owner alone, before the token is made, and read again.
 #[tokio::test]
 async fn the_root_token_can_come_from_a_file() {

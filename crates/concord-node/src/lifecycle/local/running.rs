@@ -22,7 +22,7 @@ use super::latest::Latest;
 use crate::configuration::certificates::Certificates;
 use crate::configuration::settings::temporary::Temporary;
 use crate::error::Error;
-use concord_auth::Secret;
+use concord_auth::{Secret, TokenHash};
 use futures::future::BoxFuture;
 
 type AfterStop = Box<dyn FnOnce(&Node<Store>) + Send>;
@@ -65,8 +65,8 @@ pub struct Running {
     pub(crate) root: Mutex<Option<oneshot::Receiver<Option<Secret>>>>,
     /// Whether all interfaces accept connections.
     pub(crate) is_serving: AtomicBool,
-    /// Whether the store may still have no tokens.
-    pub(crate) waits_for_root: AtomicBool,
+    /// The first token, while this node may still have to create it.
+    pub(crate) pending_root: watch::Sender<Option<TokenHash>>,
     /// The running interfaces.
     pub(crate) servers: Mutex<Vec<Box<dyn Server>>>,
     /// The addresses of the interfaces, by name. They stay known after the interfaces have stopped.
@@ -117,7 +117,7 @@ impl Running {
             renewing: Mutex::new(None),
             root: Mutex::new(None),
             is_serving: AtomicBool::new(false),
-            waits_for_root: AtomicBool::new(false),
+            pending_root: watch::Sender::new(None),
             servers: Mutex::default(),
             addresses: Mutex::default(),
             stopped: OnceCell::new(),
@@ -221,13 +221,13 @@ impl Running {
         if !self.is_serving.load(Ordering::Acquire) {
             return Some("this node starts its listeners");
         }
-        let is_rootless = self.waits_for_root.load(Ordering::Relaxed);
+        let is_rootless = self.pending_root.borrow().is_some();
         is_rootless.then_some("the first token does not exist yet")
     }
 
     /// Records that the store has tokens.
     pub(crate) fn root_is_there(&self) {
-        self.waits_for_root.store(false, Ordering::Relaxed);
+        self.pending_root.send_replace(None);
     }
 
     /// Returns the temporary data directory, which exists until this value is dropped, if the node has one.
