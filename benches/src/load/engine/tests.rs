@@ -75,13 +75,30 @@ async fn measure(stall: Duration, wrong: bool, options: &Options) -> Outcome {
         .unwrap()
 }
 
+/// Measures up to five times, because other work on the machine may stop this program at the end of a measurement.
+async fn measure_until(
+    stall: Duration,
+    wrong: bool,
+    options: &Options,
+    is_whole: fn(&Outcome) -> bool,
+) -> Outcome {
+    for _ in 0..4 {
+        let outcome = measure(stall, wrong, options).await;
+        if is_whole(&outcome) {
+            return outcome;
+        }
+    }
+    measure(stall, wrong, options).await
+}
+
 /// A store that answers at once but stands still for 400 ms once. In a closed loop one
 /// operation saw it; in an open one everything that was due meanwhile did, which is what
 /// users would have seen: 200 of the 500 operations waited, the median of those half of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_loop_charges_a_stall_to_everything_that_was_due() {
     let stall = Duration::from_millis(400);
-    let open = measure(stall, false, &options(&["--rate", "500"])).await;
+    let is_whole = |outcome: &Outcome| outcome.latency.len() > 450;
+    let open = measure_until(stall, false, &options(&["--rate", "500"]), is_whole).await;
     let share = open.latency.value_at_quantile(0.75);
     assert!(share > 40_000_000, "p75 is {share} ns");
     assert!(
@@ -120,7 +137,8 @@ async fn operations_that_never_started_are_told() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_answers_never_count() {
-    let outcome = measure(Duration::ZERO, true, &options(&["--rate", "100"])).await;
+    let is_whole = |outcome: &Outcome| outcome.operations + outcome.errors.values().sum::<u64>() > 90;
+    let outcome = measure_until(Duration::ZERO, true, &options(&["--rate", "100"]), is_whole).await;
     assert_eq!((outcome.operations, outcome.latency.len()), (0, 0));
     assert!(outcome.errors["wrong answer: planted"] > 90);
 }

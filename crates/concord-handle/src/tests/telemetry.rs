@@ -46,7 +46,7 @@ async fn a_program_receives_events_of_writes_and_reads() {
     let directory = tempfile::tempdir().unwrap();
     let (db, events) = node(directory.path()).await;
     db.put("secret-key", "secret-value")
-        .ttl(Duration::from_millis(50))
+        .ttl(Duration::from_secs(3_600))
         .await
         .unwrap();
     expect_event!(
@@ -60,6 +60,7 @@ async fn a_program_receives_events_of_writes_and_reads() {
             ..
         }
     );
+    db.touch("secret-key", Duration::from_millis(1)).await.unwrap();
     expect_event!(events, Event::Expired { keys: 1, .. });
     db.touch("absent", Duration::from_secs(1)).await.unwrap_err();
     expect_event!(

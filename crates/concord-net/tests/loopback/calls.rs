@@ -291,13 +291,18 @@ async fn call_that_was_taken_is_interrupted_when_its_peer_goes() {
 async fn call_without_an_answer_times_out_and_its_connection_lives_on() {
     let node = Node::start(2).await;
     let transport = transport(1, 1);
-    let short = Duration::from_millis(50);
+    // Connects first, because the timeout includes the handshake.
+    transport
+        .call(&node.peer(), Lane::Append, Bytes::from("x"), PATIENCE)
+        .await
+        .unwrap();
+    let short = Duration::from_millis(500);
     let error = transport
         .call(&node.peer(), Lane::Append, Bytes::from("hold"), short)
         .await
         .unwrap_err();
     assert!(
-        matches!(error, TransportError::Timeout { waited_ms: 50.., .. }),
+        matches!(error, TransportError::Timeout { waited_ms: 500.., .. }),
         "{error:?}"
     );
     node.engine.release(1);

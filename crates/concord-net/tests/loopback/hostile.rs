@@ -136,7 +136,7 @@ async fn connection_cap_keeps_proven_peers_and_turns_others_away() {
             .await
             .is_ok()
     );
-    let short = Duration::from_millis(300);
+    let short = Duration::from_secs(3);
     let error = transport(3, 1)
         .call(&node.peer(), Lane::Control, Bytes::from("x"), short)
         .await

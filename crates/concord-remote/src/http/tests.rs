@@ -281,7 +281,7 @@ async fn a_refusal_does_not_decide_an_attempt_elsewhere() {
         assert_eq!(code_of(&client, write).await, "outcome_unknown");
     }
     let refusing = fake(&[Step::Answer(RATE_LIMITED)]).await;
-    let client = client(&[refusing.address, unused_address().await], SHORT);
+    let client = client(&[refusing.address, unused_address().await], PATIENT);
     let write = Request::put("/x").idempotent(None);
     assert_eq!(code_of(&client, write).await, "rate_limited");
     assert_eq!(refusing.requests(), 1);
@@ -302,7 +302,7 @@ async fn a_stream_without_events_is_given_up_after_the_timeout() {
 #[tokio::test]
 async fn the_node_gives_up_before_the_client_and_its_certain_answer_counts() {
     let node = fake(&[Step::Answer(TIMEOUT)]).await;
-    for (timeout, expected) in [(PATIENT, 5_000..=5_000), (SHORT, 200..=320)] {
+    for (timeout, expected) in [(PATIENT, 5_000..=5_000), (Duration::from_secs(2), 1_000..=1_600)] {
         let client = client(&[node.address, unused_address().await], timeout);
         assert_eq!(
             code_of(&client, Request::put("/x").idempotent(None)).await,

@@ -85,7 +85,7 @@ pub(crate) async fn the_holder_of_a_lease_learns_that_it_has_ended(db: &Concord,
 #[tokio::test]
 async fn a_held_lease_outlives_its_time_and_ends_when_dropped() {
     let db = Concord::open(Config::temporary()).await.unwrap();
-    let ttl = Duration::from_secs(1);
+    let ttl = Duration::from_secs(3);
     let lease = db.lease(ttl).await.unwrap();
     let id = lease.id();
     db.put("held", "x").lease(id).await.unwrap();

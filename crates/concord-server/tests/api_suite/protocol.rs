@@ -271,12 +271,12 @@ async fn dots_are_keys() {
 }
 
 /// Starts a node with small limits.
-async fn small() -> (Concord, String, tempfile::TempDir) {
+async fn small(header_timeout: Duration) -> (Concord, String, tempfile::TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let mut http = HttpConfig::new("127.0.0.1:0");
     http.body_bytes_max = 4_096;
     http.connections_max = 2;
-    http.header_timeout = Duration::from_millis(100);
+    http.header_timeout = header_timeout;
     http.allowed_hosts = Some(vec!["db.example".to_owned()]);
     let db = Concord::open(Config::at(dir.path()).http_config(http).value_bytes_max(1_024))
         .await
@@ -287,7 +287,7 @@ async fn small() -> (Concord, String, tempfile::TempDir) {
 
 #[tokio::test]
 async fn bodies_and_values_over_their_limits_are_refused() {
-    let (db, url, _dir) = small().await;
+    let (db, url, _dir) = small(Duration::from_secs(60)).await;
     let text = "content-type: text/plain";
     let before = db.revision();
     assert_eq!(
@@ -330,7 +330,7 @@ async fn bodies_and_values_over_their_limits_are_refused() {
 
 #[tokio::test]
 async fn foreign_host_names_are_refused() {
-    let (db, url, _dir) = small().await;
+    let (db, url, _dir) = small(Duration::from_secs(60)).await;
     for (host, status) in [
         ("db.example", 200),
         ("DB.example:4000", 200),
@@ -415,7 +415,7 @@ async fn pages_of_named_origins_may_ask() {
 /// Connections over the limit wait. Those without a complete request are closed, which frees their places.
 #[tokio::test]
 async fn idle_connections_cannot_lock_others_out() {
-    let (db, url, _dir) = small().await;
+    let (db, url, _dir) = small(Duration::from_millis(500)).await;
     // Nothing; what may become the preface of HTTP/2; half a head of HTTP/1; a preface and no more.
     for said in [
         &b""[..],

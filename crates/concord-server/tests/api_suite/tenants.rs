@@ -147,14 +147,14 @@ async fn d_sec_8_usage_is_what_the_keys_are() {
         .await
         .unwrap();
     assert_eq!(used().await, (3, 3 * 6 + 6 + 2));
-    acme.put("acme:4", "gone soon")
-        .ttl(std::time::Duration::from_millis(20))
-        .await
-        .unwrap();
     let mut watch = acme
         .watch()
         .key("acme:4")
         .kinds(&[concord_server::ChangeKind::Expire])
+        .await
+        .unwrap();
+    acme.put("acme:4", "gone soon")
+        .ttl(std::time::Duration::from_millis(20))
         .await
         .unwrap();
     watch.next().await.unwrap().unwrap();

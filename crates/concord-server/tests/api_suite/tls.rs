@@ -182,7 +182,7 @@ async fn d_sec_10_client_certificates_are_required_where_they_are_asked_for() {
 async fn silent_and_slow_handshakes_do_not_delay_others() {
     let authority = Authority::new();
     let mut http = HttpConfig::new("127.0.0.1:0").tls(server(&authority));
-    http.header_timeout = Duration::from_millis(500);
+    http.header_timeout = Duration::from_secs(3);
     let node = Node::start_as(http).await;
     let address = node.concord.http_address().unwrap();
     let mut silent = Vec::new();

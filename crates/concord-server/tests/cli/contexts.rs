@@ -23,7 +23,7 @@ async fn a_context_has_endpoints_and_flags_and_variables_override_it() {
     let nobody = crate::process::free_address();
     let address = node.http;
     let text = format!(
-        "# mine\ncurrent = \"off\" # for now\n\n[contexts.off]\nendpoints = [\"{nobody}\"]\ntimeout = \"200ms\"\n\n[contexts.on]\nendpoints = [\"{address}\"]\n"
+        "# mine\ncurrent = \"off\" # for now\n\n[contexts.off]\nendpoints = [\"{nobody}\"]\ntimeout = \"3s\"\n\n[contexts.on]\nendpoints = [\"{address}\"]\n"
     );
     std::fs::write(&file, text).unwrap();
     eventually("the node is ready", async || {

@@ -6,6 +6,7 @@ use concord_server::ErrorKind;
 
 use super::{EDIT, READ, confined};
 use crate::api_suite::cluster::Cluster;
+use crate::api_suite::patience::eventually;
 
 /// A watch ends when its token does: within one apply and 100 ms, also while nothing is written (CVE-2024-23944 of
 /// `ZooKeeper`: events are authorized when they are delivered).
@@ -69,13 +70,15 @@ async fn queued_events_are_authorized_when_they_are_sent() {
 async fn a_watch_ends_with_the_time_of_its_token() {
     let cluster = Cluster::start(1).await;
     let db = cluster.node(0);
-    let token = db
-        .create_token()
-        .role("viewer")
-        .ttl(Duration::from_millis(300))
-        .await
-        .unwrap();
-    let mut watcher = db.as_principal(token.secret.expose()).watch().await.unwrap();
+    // On a slow machine, the token may expire before the watch begins.
+    let mut watcher = eventually("a watch", async || {
+        let token = db.create_token().role("viewer").ttl(Duration::from_millis(300));
+        db.as_principal(token.await.unwrap().secret.expose())
+            .watch()
+            .await
+            .ok()
+    })
+    .await;
     let ended = tokio::time::timeout(Duration::from_secs(10), watcher.next()).await;
     assert_eq!(
         ended.unwrap().unwrap().unwrap_err().kind(),

@@ -48,12 +48,13 @@ pub(crate) async fn instances_are_found_on_every_node_for_as_long_as_they_live(d
 #[tokio::test]
 async fn an_instance_that_expired_against_its_will_is_registered_again() {
     let (db, _dir) = open().await;
-    let ttl = std::time::Duration::from_millis(300);
+    // A pause of three seconds would count as an outage, which extends all leases.
+    let ttl = std::time::Duration::from_secs(1);
     let registration = db.registry().ttl(ttl).register("web", "one", "a").await.unwrap();
     registration.update("b").await.unwrap();
     let before = instances(&db, "web").await.remove(0);
     // tidy-allow(sleep): the whole process stands still, longer than its leases live.
-    std::thread::sleep(2 * ttl);
+    std::thread::sleep(ttl + ttl / 2);
     until("it is there again", async || {
         instances(&db, "web")
             .await
