@@ -289,6 +289,16 @@ async fn the_server_of_a_deleted_directory_leaves_the_new_one_alone() {
     assert_eq!(Server::start(dir).ask("POST kv/n/increment", "value"), 2);
 }
 
+#[tokio::test]
+async fn a_server_removes_no_file_while_its_directory_is_being_deleted() {
+    let root = tempfile::tempdir().unwrap();
+    let server = Server::start(root.path());
+    assert_eq!(server.ask("POST kv/n/increment", "value"), 1);
+    fs::remove_file(root.path().join("http.sock")).unwrap();
+    server.ended().await;
+    assert!(root.path().join("http.pid").exists());
+}
+
 #[test]
 fn an_open_connection_writes_nothing_into_a_deleted_directory() {
     let root = tempfile::tempdir().unwrap();
