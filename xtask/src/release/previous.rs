@@ -5,8 +5,8 @@ use std::process::Command;
 
 use crate::{Failure, shell};
 
-/// The commit of the last release, 0.6.0.
-const COMMIT: &str = "05686ac0faa5897260d0311c7d339076c1d7be40";
+/// The commit of the last release, 0.7.0.
+const COMMIT: &str = "9e56198b4e9034731a0366ac54e966555140d805";
 
 /// Builds that commit without optimization, in a directory of its own, and returns the path of `concord`.
 pub(super) fn build() -> Result<PathBuf, Failure> {
