@@ -139,7 +139,8 @@ fn content<'a>(stored: &'a Value, before: &[u8]) -> Result<Cow<'a, [u8]>, UnfitV
     };
     let json = without_mark(text);
     let (kind, start) = (head(before).map(|(kind, _)| kind), json.trim_start());
-    let is_plain = matches!(kind, Some(Head::String(_))) && !start.starts_with('"');
+    let is_string = matches!(kind, Some(Head::String(_)));
+    let is_plain = is_string && (!start.starts_with('"') || pack(text, Rules::Json)? == before);
     match packed_from_json(json) {
         Ok(json) if !is_plain => Ok(Cow::Owned(json)),
         Err(error) if matches!(kind, Some(Head::List(_) | Head::Map(_))) && start.starts_with(['{', '[']) => {

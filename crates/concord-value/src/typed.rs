@@ -17,6 +17,7 @@
 //! ```
 
 mod direct;
+mod verbatim;
 
 use concord_core::document::Document;
 use concord_core::record::Record;
@@ -50,8 +51,9 @@ pub trait ToDoc: sealed::Sealed {
     /// If the value is not a document, or does not match `T`.
     fn to_doc<T: DeserializeOwned>(&self) -> Result<T, UnfitValue>;
 
-    /// Returns a document or text as a `T`. Text is read as JSON, and if that does not fit, as a string. So the text
-    /// `5` gives the number 5 or the string "5".
+    /// Returns a document or text as a `T`. A type that expects a string gets text unchanged. For any other
+    /// type, text is read as JSON, and if that does not fit, as a string. So the text `5` gives the number 5 or the
+    /// string "5".
     ///
     /// # Errors
     ///
@@ -123,6 +125,9 @@ pub fn read_document<T: DeserializeOwned>(
 ///
 /// If the text matches `T` neither as JSON nor as a string.
 pub fn read_text<T: DeserializeOwned>(text: &str) -> Result<T, UnfitValue> {
+    if let Some(string) = verbatim::read(text) {
+        return Ok(string);
+    }
     let json = without_mark(text);
     serde_json::from_str(json).or_else(|as_json| {
         serde_json::from_value(text.into()).map_err(|as_string| {
@@ -204,13 +209,21 @@ mod tests {
         for (text, string) in [
             ("5", "5"),
             ("alice", "alice"),
-            ("\"a\"", "a"),
+            ("\"a\"", "\"a\""),
+            ("\"a\\n\"", "\"a\\n\""),
+            ("null", "null"),
             ("{", "{"),
             ("", ""),
             ("\u{feff}alice", "\u{feff}alice"),
         ] {
             assert_eq!(Value::text(text).parse(), Ok(string.to_owned()));
+            assert_eq!(Value::text(text).parse(), Ok(Some(string.to_owned())));
         }
+        assert_eq!(Value::text("null").parse(), Ok(None::<u32>));
+        assert_eq!(Value::text("\"a\"").parse(), Ok('a'));
+        let mut title: String = Value::text("\"Hamlet\"").parse().unwrap();
+        let edited = crate::row::edited(&Value::text("\"Hamlet\""), &mut title, |title| title.push('!'));
+        assert_eq!(edited.unwrap().unwrap().parse(), Ok("\"Hamlet\"!".to_owned()));
         assert_eq!(Value::text(r#"{"n": 1}"#).parse(), Ok(Inner { n: 1 }));
         assert_eq!(Value::text("\u{feff}{\"n\": 1}\r\n").parse(), Ok(Inner { n: 1 }));
         assert_eq!(Doc([1]).into_value().unwrap().parse(), Ok(Inner { n: 1 }));
