@@ -102,8 +102,17 @@ pub const WRITE_ID_BYTES_MAX: u64 = 32 << 20;
 /// The bytes that write ids may take however small the limit of the store is.
 pub const WRITE_ID_BYTES_MIN: u64 = 1 << 20;
 
-/// A longer reply is remembered only while the write ids take at most half of their bytes.
+/// Longer replies take at most half of the bytes of the write ids.
 pub const WRITE_ID_SMALL_REPLY_BYTES: usize = 64;
+
+/// The keys by which workers of queues may exceed the quota of a tenant.
+pub(crate) const WORKER_RESERVE_KEYS: u64 = 128;
+
+/// The same in bytes.
+pub(crate) const WORKER_RESERVE_BYTES: u64 = 64 << 10;
+
+/// The longest message of an error, and the longest text among its facts. A longer one loses its middle.
+pub(crate) const ERROR_TEXT_BYTES_MAX: usize = 4 << 10;
 
 /// The maximum number of write ids that one batch forgets because of their age, besides two for each new id.
 pub const WRITE_IDS_FORGOTTEN_PER_BATCH: usize = 64;

@@ -31,7 +31,7 @@ impl MachineVersion {
     /// The version of a state that was never raised.
     pub const BASE: Self = Self(1);
     /// The newest version that this program supports.
-    pub const NEWEST: Self = Self(7);
+    pub const NEWEST: Self = Self(8);
     /// The first version whose state contains the version itself.
     pub(crate) const KEEPS_VERSION: Self = Self(2);
     /// The first version in which leases survive a stop of the cluster
@@ -46,6 +46,8 @@ impl MachineVersion {
     pub const SIXTH: Self = Self(6);
     /// The first version in which the index entries of a tenant have a bound.
     pub const SEVENTH: Self = Self(7);
+    /// The first version in which large replies give way to small ones, and a tenant's quota has a reserve for workers.
+    pub const EIGHTH: Self = Self(8);
 
     /// Wraps a number.
     #[must_use]
@@ -157,6 +159,11 @@ pub const SUPPORTED: &[Features] = &[
         version: MachineVersion::SEVENTH,
         release: Release::new(0, 6, 0),
         what: "the index entries of a tenant have a bound, and a full store accepts the reindex of a ready index",
+    },
+    Features {
+        version: MachineVersion::EIGHTH,
+        release: Release::new(0, 8, 0),
+        what: "large replies do not displace small ones under write ids, and a tenant with a full quota can start workers",
     },
 ];
 

@@ -8,6 +8,7 @@ use core::fmt;
 
 use super::{Detail, ErrorKind};
 use crate::ids::Revision;
+use crate::limits::ERROR_TEXT_BYTES_MAX;
 use crate::record::Record;
 use crate::reply::{Quota, RequestPart};
 
@@ -33,11 +34,11 @@ struct Parts {
 }
 
 impl Error {
-    /// Creates an error of this kind with a message for people.
+    /// Creates an error of this kind with a message for people. A message above 4 KiB loses its middle.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self(Box::new(Parts {
             kind,
-            message: message.into(),
+            message: shortened(message.into()),
             details: Vec::new(),
             current: None,
             revision: None,
@@ -47,14 +48,19 @@ impl Error {
     /// Adds a fact that programs can read.
     #[must_use]
     pub fn with(mut self, name: &'static str, detail: impl Into<Detail>) -> Self {
-        self.0.details.push((name, detail.into()));
+        let detail = match detail.into() {
+            // A client sends a cursor back, so it must stay whole.
+            Detail::Text(text) if name != "cursor" => Detail::Text(shortened(text)),
+            whole @ (Detail::Text(_) | Detail::Number(_)) => whole,
+        };
+        self.0.details.push((name, detail));
         self
     }
 
     /// Replaces the description for people.
     #[must_use]
     pub fn with_message(mut self, message: impl Into<String>) -> Self {
-        self.0.message = message.into();
+        self.0.message = shortened(message.into());
         self
     }
 
@@ -144,6 +150,22 @@ impl Error {
     }
 }
 
+/// Bounds a text that may quote the input of a request. It keeps both ends, because the cause can stand at either.
+fn shortened(text: String) -> String {
+    if text.len() <= ERROR_TEXT_BYTES_MAX {
+        return text;
+    }
+    let kept = ERROR_TEXT_BYTES_MAX / 8;
+    let head = text.get(..text.floor_char_boundary(kept)).unwrap_or_default();
+    let tail = text
+        .get(text.ceil_char_boundary(text.len() - kept)..)
+        .unwrap_or_default();
+    format!(
+        "{head}[{} more bytes]{tail}",
+        text.len() - head.len() - tail.len()
+    )
+}
+
 /// The name of the fact that contains the oldest revision that can be read.
 pub const COMPACT_REVISION: &str = "compact_revision";
 /// The name of the fact that contains the current revision.
@@ -168,3 +190,22 @@ impl fmt::Debug for Error {
 }
 
 impl core::error::Error for Error {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_quotes_a_bounded_part_of_its_input() {
+        let input = "é".repeat(1 << 20);
+        let error = Error::invalid_request(format!("no field `{input}` here"))
+            .with("field", input.clone())
+            .in_part(RequestPart::Item, 3);
+        assert!(error.message().starts_with("item 3: no field `éé"), "{error}");
+        assert!(error.message().ends_with("éé` here"), "{error}");
+        assert!(format!("{error:?}").len() < ERROR_TEXT_BYTES_MAX);
+        assert!(error.with_message(input.clone()).message().len() < ERROR_TEXT_BYTES_MAX);
+        let stopped = Error::invalid_request("stopped").with("cursor", input.clone());
+        assert!(stopped.details().eq([("cursor", &Detail::Text(input))]));
+    }
+}

@@ -68,10 +68,10 @@ impl Draft {
         self.attached.entry(lease).or_default()
     }
 
-    /// Returns each changed key with the size of its new value, or `None` if the key is deleted.
-    pub(super) fn outcome(&self) -> impl Iterator<Item = (&Key, Option<usize>)> {
+    /// Returns each changed key with the size of its new value and its lease, or `None` if the key is deleted.
+    pub(super) fn outcome(&self) -> impl Iterator<Item = (&Key, Option<(usize, Option<LeaseId>)>)> {
         self.changes().map(|(key, staged)| match staged {
-            Staged::Record { value, .. } => (key, Some(value.len())),
+            Staged::Record { header, value, .. } => (key, Some((value.len(), header.lease))),
             Staged::Absent | Staged::Gone => (key, None),
         })
     }

@@ -157,7 +157,7 @@ impl Store {
         value: &[u8],
         before: Option<usize>,
     ) -> Result<(), Rejection> {
-        self.check_quota(key, before, value.len())?;
+        self.check_quota(key, before, value.len(), header.lease)?;
         self.check_size([(key, Some((header, value)))].into_iter())?;
         self.check_unique([(key, header, value)].into_iter(), |_| false)
     }

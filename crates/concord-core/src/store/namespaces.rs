@@ -7,11 +7,16 @@ use alloc::vec::Vec;
 use super::Store;
 use super::draft::Draft;
 use super::mutate::{bytes, signed};
+use super::restore::holders::is_holder;
+use crate::ids::LeaseId;
 use crate::key::namespace_of;
-use crate::limits::{NAMESPACE_KEYS_EMPTIED_PER_BATCH, NAMESPACES_MAX};
+use crate::limits::{
+    NAMESPACE_KEYS_EMPTIED_PER_BATCH, NAMESPACES_MAX, WORKER_RESERVE_BYTES, WORKER_RESERVE_KEYS,
+};
 use crate::namespace::{NamespaceCell, NamespaceEdit, is_namespace};
 use crate::record::RecordRef;
 use crate::reply::{InvalidRequestReason, Quota, Rejection};
+use crate::version::MachineVersion;
 use crate::view::ChangeKind;
 
 /// The change that a request makes to one namespace.
@@ -20,10 +25,23 @@ struct Delta {
     keys: i64,
     bytes: i64,
     writes: bool,
+    /// Whether it writes a key that is not that of a worker.
+    writes_data: bool,
+}
+
+/// Returns whether a key is that of a queue's worker: `#worker#` and the id of its lease end it.
+fn is_worker(key: &[u8], lease: Option<LeaseId>) -> bool {
+    lease.is_some_and(|lease| {
+        let stem = key.get(..key.len().saturating_sub(16)).unwrap_or_default();
+        stem.ends_with(b"#worker#") && is_holder(key, lease)
+    })
 }
 
 impl Delta {
-    fn add(&mut self, key: &[u8], before: Option<usize>, after: Option<usize>) {
+    /// `after` has the size of the new value, and its lease.
+    fn add(&mut self, key: &[u8], before: Option<usize>, after: Option<(usize, Option<LeaseId>)>) {
+        self.writes_data |= after.is_some_and(|(_, lease)| !is_worker(key, lease));
+        let after = after.map(|(value_bytes, _)| value_bytes);
         let size = |value: Option<usize>| value.map_or(0, |value| signed(key.len().saturating_add(value)));
         self.keys = self
             .keys
@@ -42,12 +60,13 @@ impl Store {
         key: &[u8],
         before: Option<usize>,
         value_bytes: usize,
+        lease: Option<LeaseId>,
     ) -> Result<(), Rejection> {
         if self.state.namespaces.is_empty() {
             return Ok(());
         }
         let mut delta = Delta::default();
-        delta.add(key, before, Some(value_bytes));
+        delta.add(key, before, Some((value_bytes, lease)));
         self.check_delta(namespace_of(key), delta)
     }
 
@@ -81,14 +100,22 @@ impl Store {
         if is_emptying && delta.writes {
             return Err(Rejection::NamespaceEmptying);
         }
-        let is_over = |limit: Option<u64>, held: u64, grown: i64| {
-            limit.filter(|limit| grown > 0 && held.saturating_add_signed(grown) > *limit)
+        // The jobs of a tenant can fill its quota, and only a worker makes room again.
+        let has_reserve = !delta.writes_data && self.state.version.version >= MachineVersion::EIGHTH;
+        let is_over = |limit: Option<u64>, reserve: u64, held: u64, grown: i64| {
+            let most = |limit: u64| limit.saturating_add(if has_reserve { reserve } else { 0 });
+            limit.filter(|limit| grown > 0 && held.saturating_add_signed(grown) > most(*limit))
         };
-        if let Some(limit) = is_over(quota.max_keys, usage.keys, delta.keys) {
+        if let Some(limit) = is_over(quota.max_keys, WORKER_RESERVE_KEYS, usage.keys, delta.keys) {
             let quota = Quota::NamespaceKeys;
             return Err(Rejection::QuotaExceeded { quota, limit });
         }
-        if let Some(limit) = is_over(quota.max_storage_bytes, usage.bytes, delta.bytes) {
+        if let Some(limit) = is_over(
+            quota.max_storage_bytes,
+            WORKER_RESERVE_BYTES,
+            usage.bytes,
+            delta.bytes,
+        ) {
             let quota = Quota::NamespaceBytes;
             return Err(Rejection::QuotaExceeded { quota, limit });
         }

@@ -4,9 +4,12 @@
 //! | --- | --- |
 //! | 0 | the position of the last forgotten id (8 bytes), once there is one |
 //! | position (8 bytes), random bytes, principal | time of apply (8 bytes), reply; no reply if it had no room |
+//! | from 254 on | see [`large`] |
 //!
 //! Ids are forgotten in the order of their keys. An unknown id after the last forgotten position was therefore never
 //! applied. Every other unknown id is rejected.
+
+mod large;
 
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -26,8 +29,11 @@ use crate::limits::{
 use crate::policy::PrincipalId;
 use crate::reply::{Rejection, Reply};
 use crate::request::{Request, WriteId};
+use crate::version::MachineVersion;
 
 const FORGOTTEN: &[u8] = &[0];
+/// The length of the time, with which the cell of an id begins.
+const TIME_BYTES: usize = 8;
 
 impl Store {
     /// Applies a request that was never applied, or returns the reply to its first attempt.
@@ -35,7 +41,9 @@ impl Store {
         let position = id.position.get().to_be_bytes();
         let name = [&position, id.random.as_slice(), self.caller.principal.as_bytes()].concat();
         if let Some(cell) = self.state.write_ids.get(&name) {
-            let reply = Reply::decode(&Bytes::copy_from_slice(cell.get(8..).unwrap_or_default()));
+            let reply = Reply::decode(&Bytes::copy_from_slice(
+                cell.get(TIME_BYTES..).unwrap_or_default(),
+            ));
             return reply.unwrap_or(Reply::Rejected(Rejection::WriteForgotten));
         }
         let last = self.state.write_ids.get(FORGOTTEN);
@@ -45,18 +53,22 @@ impl Store {
             return Reply::Rejected(Rejection::WriteForgotten);
         }
         let reply = self.perform(request);
-        let mut cell = Vec::with_capacity(8 + WRITE_ID_SMALL_REPLY_BYTES);
+        let mut cell = Vec::with_capacity(TIME_BYTES + WRITE_ID_SMALL_REPLY_BYTES);
         cell.extend_from_slice(&self.state.now.get().to_be_bytes());
         reply.encode(&mut cell);
         let share = self.state.limit.affordable().map_or(u64::MAX, margin);
         let bytes_max = share.clamp(WRITE_ID_BYTES_MIN, WRITE_ID_BYTES_MAX);
         // Large replies must not displace the ids of other writes.
-        if cell.len() > 8 + WRITE_ID_SMALL_REPLY_BYTES
-            && bytes(self.state.write_ids.bytes().saturating_add(cell.len())) > bytes_max / 2
-        {
-            cell.truncate(8);
+        let is_large = cell.len() > TIME_BYTES + WRITE_ID_SMALL_REPLY_BYTES;
+        let ids = &mut self.state.write_ids;
+        if is_large && self.state.version.version >= MachineVersion::EIGHTH {
+            large::remember(ids, &name, &cell, bytes_max / 2);
+        } else {
+            if is_large && bytes(ids.bytes().saturating_add(cell.len())) > bytes_max / 2 {
+                cell.truncate(TIME_BYTES);
+            }
+            ids.set(&name, &cell);
         }
-        self.state.write_ids.set(&name, &cell);
         // Each write forgets more old ids than it adds, however large the batches are.
         self.forget_old_writes(2);
         while bytes(self.state.write_ids.bytes()) > bytes_max && self.forget_first_write(|_| true) {}
@@ -82,14 +94,16 @@ impl Store {
     /// Forgets the first id if `is_due` accepts its time. Returns whether it did.
     fn forget_first_write(&mut self, is_due: impl Fn(Timestamp) -> bool) -> bool {
         let ids = &mut self.state.write_ids;
-        let first = ids.range((Bound::Excluded(FORGOTTEN), Bound::Unbounded)).next();
+        let all = (Bound::Excluded(FORGOTTEN), Bound::Excluded(large::START));
+        let first = ids.range(all).next();
         let first = first.filter(|(_, cell)| {
             let at = cell.first_chunk().map_or(0, |at| u64::from_be_bytes(*at));
             is_due(Timestamp::new(at))
         });
-        let Some(name) = first.map(|(name, _)| name.to_vec()) else {
+        let Some((name, cell_bytes)) = first.map(|(name, cell)| (name.to_vec(), cell.len())) else {
             return false;
         };
+        large::forget(ids, &name, cell_bytes);
         ids.remove(&name);
         ids.set(FORGOTTEN, name.get(..8).unwrap_or_default());
         true
@@ -103,6 +117,9 @@ impl Store {
 
 /// Checks an item of a snapshot whose last entry is `applied`.
 pub(crate) fn check_write_id(name: &[u8], cell: &[u8], applied: u64) -> Result<(), DecodeError> {
+    if name >= large::START {
+        return large::check(name, cell);
+    }
     let mut reader = Reader::new(if name == FORGOTTEN { cell } else { name });
     if u64::from_be_bytes(reader.array()?) >= applied {
         return Err(reader.error("write id is newer than the snapshot"));

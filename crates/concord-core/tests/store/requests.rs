@@ -153,6 +153,62 @@ fn large_replies_displace_no_id() {
     assert_eq!(one(&mut log, &small), first);
 }
 
+/// I33. A flood of large replies, and then one of small writes.
+#[test]
+fn large_replies_give_way_to_smaller_ones() {
+    let mut log = at_version(8);
+    let (node, bytes) = (NodeId::new(1), Some(limits::STORE_BYTES_MIN));
+    log.bytes(vec![settings::LimitChange::Capacity { node, bytes }.to_bytes()]);
+    let read = |log: &Log, name: &str, number| {
+        let get = Operation::Get {
+            keys: Keys::One(key(name)),
+            limit: None,
+        };
+        let txn = Txn {
+            success: vec![get],
+            ..Txn::default()
+        };
+        with_id(Command::Txn(txn), log.index, number)
+    };
+    log.put("large", &"x".repeat(100_000));
+    log.put("medium", &"x".repeat(400));
+    let earlier = read(&log, "medium", 0);
+    let first = one(&mut log, &earlier);
+    let mut large = Vec::new();
+    for number in 1..=200 {
+        large.push(read(&log, "large", number));
+        one(&mut log, large.last().unwrap());
+    }
+    log.bytes((0..1_500).map(|n| with_id(add_one("n"), log.index, n)).collect());
+    log.store = restored(&log.view());
+
+    assert_eq!(one(&mut log, &earlier), first);
+    let later = read(&log, "medium", 0);
+    assert_eq!(one(&mut log, &later), one(&mut log, &later));
+    assert!(one(&mut log, &large[0]) == FORGOTTEN);
+    assert!(matches!(one(&mut log, &large[199]), Reply::Txn { .. }));
+    assert_eq!(invariants::check(&log.store), Ok(()));
+
+    // Ids that have aged leave nothing of their replies behind.
+    let snapshot_bytes = |log: &Log| {
+        Store::snapshot(&log.view())
+            .map(|chunk| chunk.len())
+            .sum::<usize>()
+    };
+    log.run(Command::Delete {
+        key: key("large"),
+        condition: None,
+        return_previous: false,
+    });
+    let before = snapshot_bytes(&log);
+    for _ in 0..30 {
+        log.tick(log.clock + WRITE_ID_KEEP_MS);
+    }
+    assert!(snapshot_bytes(&log) + 400_000 < before);
+    let again = read(&log, "medium", 0);
+    assert_eq!(one(&mut log, &again), one(&mut log, &again));
+}
+
 #[test]
 fn a_put_can_keep_the_deadline_or_the_lease() {
     let mut log = at_version(4);
