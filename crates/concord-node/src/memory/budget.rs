@@ -60,6 +60,8 @@ struct Shared {
     old_views: AtomicU64,
     /// The [`Buffer`]s of uploads and of the archive. They borrow from the part for writes.
     buffers: AtomicU64,
+    /// The most that large writes and long work have reserved at once.
+    peak: AtomicU64,
     /// Returns the memory of the audit lines that wait for the disk. They borrow from it too.
     audit_bytes: OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>,
     /// Writes get their memory in order, so that a large one is not passed for ever.
@@ -91,6 +93,7 @@ impl Budget {
             writes: AtomicU64::new(0),
             old_views: AtomicU64::new(0),
             buffers: AtomicU64::new(0),
+            peak: AtomicU64::new(0),
             audit_bytes: OnceLock::new(),
             line: Mutex::new(()),
             undos: Undos::default(),
@@ -175,6 +178,12 @@ impl Budget {
             self.borrowed_bytes(),
         ];
         parts.into_iter().fold(0, u64::saturating_add)
+    }
+
+    /// Returns the most that was reserved at once since the last call, for tests.
+    #[doc(hidden)]
+    pub fn take_peak(&self) -> u64 {
+        self.0.peak.swap(0, SeqCst)
     }
 
     /// Returns the bytes that were taken without a reservation.
@@ -392,6 +401,14 @@ impl Reserved {
         let held = self.bytes;
         let fits = |used: u64| (used - held).checked_add(bytes).filter(|sum| *sum <= size);
         let grown = self.budget.used(self.part).fetch_update(SeqCst, SeqCst, fits);
+        let shared = &self.budget.0;
+        shared.peak.fetch_max(
+            shared
+                .long
+                .load(SeqCst)
+                .saturating_add(shared.writes.load(SeqCst)),
+            SeqCst,
+        );
         grown.map_err(|used| size.saturating_sub(used - held))?;
         self.bytes = bytes;
         Ok(())

@@ -8,10 +8,13 @@
 //!   a large body arrives ─▶ bodies ─▶ it is complete ─▶ work ─▶ a large answer is created ─▶ answers ─▶ it is read
 //! ```
 //!
+//! A small request that causes much work, such as a long list of compares, also takes memory from the part for work.
+//!
 //! A request waits for the parts in this order only, and never for a part of which it holds something. So requests
 //! cannot wait for each other in a circle. Small requests that arrive whole and small answers use no part. Neither do
 //! the calls of a program that embeds the node, because the program keeps their data anyway.
 
+mod caused;
 mod part;
 #[cfg(test)]
 mod tests;
@@ -25,6 +28,7 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
+pub use self::caused::{keep_for_answer, reserve_work};
 use self::part::{ANSWERS, BODIES, SMALL_BODIES, WITHOUT_TOKEN, WORK};
 pub use self::part::{Seat, Usage, set_budget};
 pub(crate) use self::part::{follow, process_plan};
@@ -46,8 +50,12 @@ tokio::task_local! {
 #[derive(Debug)]
 struct Request {
     answer: Option<Seat>,
-    /// The memory of a large body and of its copies. Boxed, because every request moves this state.
-    body: Option<Box<[Seat; 2]>>,
+    /// The bytes that its answer has so far, if it is made of several reads.
+    kept_bytes: usize,
+    /// The memory of a large body.
+    body: Option<Seat>,
+    /// The memory for the copies of that body, and for what the node makes of it.
+    work: Option<Seat>,
     /// The factor for the memory of its answer.
     answer_copies: u8,
     /// The number of other open requests on its connection. `None`: the connection takes one request at a time.
@@ -57,6 +65,13 @@ struct Request {
 /// Returns the use of each part of the budget.
 pub fn usage() -> [Usage; 5] {
     [&ANSWERS, &BODIES, &SMALL_BODIES, &WORK, &WITHOUT_TOKEN].map(part::Part::usage)
+}
+
+/// Returns the most that answers, and bodies with their work, have reserved at once since the last call, for tests.
+#[doc(hidden)]
+pub fn take_peaks() -> (usize, usize) {
+    let bodies = [&BODIES, &SMALL_BODIES, &WORK].map(part::Part::take_peak);
+    (ANSWERS.take_peak(), bodies.into_iter().sum())
 }
 
 /// Reserves one of the concurrent exports until the result is dropped. Each export holds a thread, an old view or a
@@ -74,28 +89,43 @@ pub async fn enter(bytes: usize) -> Result<(), Error> {
     if bytes <= ANSWER_SMALL_BYTES {
         return Ok(());
     }
-    match REQUEST.try_with(|request| request.borrow().answer.is_some()) {
+    let state = |request: &RefCell<Request>| (request.borrow().answer.is_some(), request.borrow().kept_bytes);
+    match REQUEST.try_with(state) {
         // The request has its reservation already, or the caller is the embedding program, which sends no answer.
-        Ok(true) | Err(_) => return Ok(()),
-        Ok(false) => {}
+        Ok((true, 0)) | Err(_) => Ok(()),
+        Ok((_, kept_bytes)) => reserve_answer(kept_bytes.saturating_add(bytes)).await,
     }
+}
+
+/// Makes the reservation for the answer to the current request at least this large. Only the first one may wait.
+async fn reserve_answer(bytes: usize) -> Result<(), Error> {
     // The values, their encoding, and its copy in the response.
     check_copies(bytes, 3, ANSWER_BYTES_ALWAYS)?;
-    let Some(seat) = ANSWERS.take_in_time(bytes).await else {
-        return Err(Error::new(
-            ErrorKind::Overloaded,
-            "too many large answers are waiting for slow clients: try again, or request less at once",
-        ));
-    };
-    REQUEST.with(|request| request.borrow_mut().answer = Some(seat));
-    Ok(())
+    let grow = |request: &RefCell<Request>| Some(request.borrow_mut().answer.as_mut()?.try_grow(bytes));
+    match REQUEST.with(grow) {
+        Some(true) => return Ok(()),
+        Some(false) => ANSWERS.refuse(),
+        None => {
+            if let Some(seat) = ANSWERS.take_in_time(bytes).await {
+                REQUEST.with(|request| request.borrow_mut().answer = Some(seat));
+                return Ok(());
+            }
+        }
+    }
+    Err(Error::new(
+        ErrorKind::Overloaded,
+        "too many large answers are waiting for slow clients: try again, or request less at once",
+    ))
 }
 
 /// Gives back the memory for the answer to the current request, which has dropped what it has read and begins a long wait.
 #[doc(hidden)]
 pub fn leave() {
     // Outside a request, nothing is reserved.
-    let _ = REQUEST.try_with(|request| request.borrow_mut().answer.take());
+    let _ = REQUEST.try_with(|request| {
+        let mut request = request.borrow_mut();
+        (request.answer, request.kept_bytes) = (None, 0);
+    });
 }
 
 /// Whether the current task handles a request whose answer is sent to a client.
@@ -126,7 +156,9 @@ pub fn scope_on<T>(
     let work = work.map(|done| (done, REQUEST.with(|request| request.borrow_mut().answer.take())));
     let request = Request {
         answer: None,
+        kept_bytes: 0,
         body: None,
+        work: None,
         answer_copies: 1,
         others,
     };

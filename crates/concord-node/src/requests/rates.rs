@@ -7,6 +7,7 @@
 
 pub(crate) mod shares;
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -24,6 +25,23 @@ const READ: u64 = 1_000_000;
 
 /// The retry time for tenants with a rate of zero, the same as for writes.
 const NEVER_MS: u64 = 60_000;
+
+tokio::task_local! {
+    /// Present while the reads of a task count as one. Says whether that one has been counted.
+    static IS_COUNTED: Cell<bool>;
+}
+
+/// Runs the work of one request, of whose reads only the first counts against the rate of a tenant.
+#[doc(hidden)]
+pub fn counted_once<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    IS_COUNTED.scope(Cell::new(false), work)
+}
+
+/// Runs work that the node does for requests that have been counted, so that its reads do not count.
+#[doc(hidden)]
+pub fn uncounted<F: Future>(work: F) -> impl Future<Output = F::Output> {
+    IS_COUNTED.scope(Cell::new(true), work)
+}
 
 /// The remaining reads of a tenant.
 #[derive(Clone, Copy, Debug)]
@@ -105,10 +123,16 @@ impl ReadRates {
         let Some((tenant, max)) = limited(principal, view) else {
             return Ok(());
         };
+        if IS_COUNTED.try_with(Cell::get).unwrap_or(false) {
+            return Ok(());
+        }
         self.spend(tenant, max, Instant::now()).map_err(|wait_ms| {
             let message = format!("too many requests from this tenant, try again in {wait_ms} ms");
             Error::new(ErrorKind::RateLimited, message).with(RETRY_AFTER_MS, wait_ms)
-        })
+        })?;
+        // Outside such work, each read counts.
+        _ = IS_COUNTED.try_with(|is_counted| is_counted.set(true));
+        Ok(())
     }
 
     /// Returns the remaining requests of the principal, if its rate is limited.

@@ -89,7 +89,9 @@ impl Footprint {
                 self.applied_bytes = DELETE_WHERE_KEYS_MAX.min(view.len()) * REMOVAL_BYTES
             }
             Command::LeaseRevoke { lease } => {
-                self.applied_bytes = view.lease_keys(*lease, None).count() * REMOVAL_BYTES
+                // Apply lists the keys, and each is then in its tombstone and its change.
+                let removals = view.lease_keys(*lease, None);
+                self.applied_bytes = removals.map(|key| REMOVAL_BYTES + 3 * key.len()).sum();
             }
             // Apply fills an index in steps, and its entries count against the limit of the store.
             Command::CreateIndex { .. } | Command::Reindex { .. } => {

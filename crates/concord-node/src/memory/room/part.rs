@@ -96,6 +96,8 @@ pub(super) struct Part {
     name: &'static str,
     shares: usize,
     used: AtomicUsize,
+    /// The most that was in use at once.
+    peak: AtomicUsize,
     /// The number of requests in `line`.
     waiting: AtomicUsize,
     /// Requests get their memory in the order of their arrival, so that a large one is not passed for ever.
@@ -113,6 +115,7 @@ impl Part {
             name,
             shares,
             used: AtomicUsize::new(0),
+            peak: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
             line: Mutex::const_new(()),
             freed: Notify::const_new(),
@@ -138,6 +141,10 @@ impl Part {
         }
     }
 
+    pub(super) fn take_peak(&self) -> usize {
+        self.peak.swap(0, Ordering::Relaxed)
+    }
+
     /// Counts a request that has failed for lack of memory.
     pub(super) fn refuse(&self) {
         self.refused.fetch_add(1, Ordering::Relaxed);
@@ -154,7 +161,9 @@ impl Part {
 
     /// Counts memory that is in use already.
     pub(super) fn count(&'static self, bytes: usize) -> Seat {
-        self.used.fetch_add(bytes, Ordering::SeqCst);
+        let before = self.used.fetch_add(bytes, Ordering::SeqCst);
+        self.peak
+            .fetch_max(before.saturating_add(bytes), Ordering::Relaxed);
         Seat { part: self, bytes }
     }
 
@@ -232,6 +241,9 @@ impl Seat {
 
     fn grow(&mut self, bytes: usize) -> bool {
         let (more, size) = (bytes.saturating_sub(self.bytes), self.part.size());
+        if more == 0 && self.bytes > 0 {
+            return true;
+        }
         // Every size fits if three quarters of the part are free. So the largest requests and answers run one by one.
         let needed = bytes.min(size / 4 * 3);
         let fits = |used: usize| (used - self.bytes + needed <= size).then(|| used + more);
@@ -239,7 +251,10 @@ impl Seat {
             .part
             .used
             .fetch_update(Ordering::SeqCst, Ordering::SeqCst, fits);
-        if grown.is_ok() {
+        if let Ok(before) = grown {
+            self.part
+                .peak
+                .fetch_max(before.saturating_add(more), Ordering::Relaxed);
             self.bytes += more;
         }
         grown.is_ok()

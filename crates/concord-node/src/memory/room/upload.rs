@@ -26,7 +26,7 @@ struct Look {
     missed: u64,
 }
 
-fn no_memory() -> Error {
+pub(super) fn no_memory() -> Error {
     let message = "the memory for request bodies is in use, and nothing was done: try again, send fewer \
                    large requests at once, or raise http.in_flight_bytes_max";
     Error::new(ErrorKind::Overloaded, message)
@@ -150,10 +150,15 @@ impl Upload {
         let Some(body) = self.seat.filter(|_| bytes > BODY_SMALL_BYTES) else {
             return Ok(());
         };
+        // A request must not wait for a part of which it holds something, such as for the conversion of this body.
+        let _ = REQUEST.try_with(|request| request.borrow_mut().work.take());
         let work = WORK.take_in_time(bytes.saturating_mul(BODY_COPIES)).await;
-        let seats = Box::new([body, work.ok_or_else(no_memory)?]);
+        let work = work.ok_or_else(no_memory)?;
         // Outside a request, nothing keeps the body.
-        let _ = REQUEST.try_with(|request| request.borrow_mut().body = Some(seats));
+        let _ = REQUEST.try_with(|request| {
+            let mut request = request.borrow_mut();
+            (request.body, request.work) = (Some(body), Some(work));
+        });
         Ok(())
     }
 }
