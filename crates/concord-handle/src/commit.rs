@@ -10,6 +10,8 @@
 //! ```
 
 mod checks;
+mod memory;
+mod refusal;
 mod steps;
 
 use std::collections::BTreeSet;
@@ -23,11 +25,15 @@ use concord_core::request::Request;
 use concord_core::txn::extension::Extension;
 use concord_core::txn::{Compare, Keys, Operation, Operator, Test, Txn};
 use concord_core::{Idempotency, IdempotencyKey, WriteId};
+use concord_node::rates::counted_once;
+use concord_node::room;
 
 pub use self::checks::Check;
+use self::memory::Reservation;
 pub use self::steps::{Step, StepOutcome};
 use self::steps::{Writes, group, outcome};
-use crate::concord::write_id::next_write_id;
+use crate::concord::retried::refused_before;
+use crate::concord::write_id::{next_write_id, reuse_write_id};
 use crate::concord::{Concord, WriteKind as _, unexpected_reply};
 use crate::error::Error;
 use crate::jobs::hosted::{ClaimToken, HostedWorker};
@@ -88,29 +94,59 @@ impl<'a> Commit<'a> {
 
     /// Runs the transaction. Errors are those of `Concord::txn`, and `condition_failed` for a lost claim.
     pub async fn run(self, db: &Concord, options: CommitOptions) -> Result<Outcome, Error> {
-        let timeout = options.timeout.unwrap_or(db.request_timeout());
+        let (request, first_id) = (self.request(&options)?, next_write_id());
+        let mut unanswered = first_id;
+        match counted_once(self.commit(db, request, &options, &mut unanswered)).await {
+            Err(error) if unanswered.is_some() && refusal::may_precede_the_store(db, &error) => {
+                reuse_write_id(unanswered);
+                let first = Box::pin(self.first_outcome(db, &options, first_id)).await?;
+                first.ok_or(error)
+            }
+            done => done,
+        }
+    }
+
+    /// Reads what the request needs, and sends it until it has no conflict. `unanswered` follows the write ids: it is the
+    /// first one whose reply has not been read.
+    async fn commit(
+        &self,
+        db: &Concord,
+        mut base: Request,
+        options: &CommitOptions,
+        unanswered: &mut Option<WriteId>,
+    ) -> Result<Outcome, Error> {
+        let (timeout, first_id) = (options.timeout.unwrap_or(db.request_timeout()), *unanswered);
+        let mut memory = Reservation::for_jobs(self, options).await?;
+        checks::add(db, timeout, &self.checks, &mut base, &mut memory).await?;
         let packing = CompressionMode::from(options.compress);
-        let base = self.request(db, timeout, &options).await?;
         let send = |request| async move {
             let reply = db.send_packed(admitted(request)?, packing, timeout).await?;
             Transaction::answer(reply).ok_or_else(unexpected_reply)
         };
         if options.completes.is_none() && !self.has_jobs() {
-            return outcome(&self, send(base).await?, Vec::new());
+            let done = send(base).await?;
+            return match self.is_refusal(&done, options) {
+                true => Err(refused_before()),
+                false => outcome(self, done, Vec::new()),
+            };
         }
-        let first_id = next_write_id();
         let mut attempts = Attempts::new(db, timeout, None);
         loop {
             let tx = attempts.begin();
             let mut request = base.clone();
-            let ids = self.add_jobs(&mut request, &tx, first_id, &options).await;
+            let ids = self.add_jobs(&mut request, &tx, first_id, options).await;
             if !tx.must_repeat() {
-                let ids = ids?;
-                if let Some(done) = self.unguarded(send(request).await?, &options)? {
-                    return outcome(&self, done, ids);
+                let (ids, done) = (ids?, send(request).await?);
+                if self.is_refusal(&done, options) {
+                    return Err(refused_before());
                 }
+                if let Some(done) = self.unguarded(done, options)? {
+                    return outcome(self, done, ids);
+                }
+                *unanswered = next_write_id();
             }
             attempts.wait_after_conflict(tx).await?;
+            room::leave();
         }
     }
 
@@ -124,25 +160,18 @@ impl<'a> Commit<'a> {
         options.completes.is_some() || self.success.iter().any(reads)
     }
 
-    /// Returns the request, with an empty step for each job.
-    async fn request(
-        &self,
-        db: &Concord,
-        timeout: Duration,
-        options: &CommitOptions,
-    ) -> Result<Request, Error> {
+    /// Returns the request without its checks, and with an empty step for each job.
+    fn request(&self, options: &CommitOptions) -> Result<Request, Error> {
         let writes = Writes::of(self);
-        let mut extension = Extension::new(Revision::EMPTY, Vec::new(), Vec::new(), writes.adds());
+        let extension = Extension::new(Revision::EMPTY, Vec::new(), Vec::new(), writes.adds());
         let txn = Txn {
             success: writes.operations(RequestPart::Success, &self.success, true)?,
             failure: writes.operations(RequestPart::Failure, &self.failure, false)?,
-            compares: checks::compares(db, timeout, &self.checks, &mut extension).await?,
+            compares: Vec::new(),
         };
         let mut request = Request::from(Command::Txn(txn));
         request.keeps_lifetime = writes.keeps_lifetime;
-        if extension.conditions() > 0 || !extension.adds.is_empty() {
-            request.extension = Some(Box::new(extension));
-        }
+        request.extension = Some(Box::new(extension));
         if let Some(key) = &options.idempotency_key {
             if self.has_jobs() {
                 return Err(Error::invalid_request(
@@ -190,7 +219,7 @@ impl<'a> Commit<'a> {
         }
         for key in completed {
             // A step may have enqueued the same id again.
-            if tx.value(Ok(key.clone())).await?.is_none() {
+            if !tx.has(key.clone()).await? {
                 txn.success.push(Operation::Delete {
                     keys: Keys::One(key),
                     return_previous: false,

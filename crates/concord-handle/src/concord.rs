@@ -68,6 +68,7 @@ mod local;
 mod operation;
 #[cfg(feature = "embedded")]
 pub mod report;
+pub(crate) mod request_memory;
 pub(crate) mod retried;
 mod turns;
 pub(crate) mod write_id;

@@ -12,9 +12,11 @@
 //! A cancellation deletes a job in any state.
 
 // What programs and operators ask for.
+mod clear;
 mod dead;
 mod enqueue;
 mod find;
+mod list;
 mod schedule;
 mod status;
 
@@ -24,10 +26,12 @@ mod claim;
 mod end;
 mod monitor;
 mod stored;
+mod suspects;
 
 // The worker of a Rust program.
 mod attempt;
 mod dispatch;
+mod signals;
 mod worker;
 
 // The jobs and the workers of an interface's clients.
@@ -42,11 +46,13 @@ mod tests;
 use std::fmt;
 use std::marker::PhantomData;
 
-pub use self::attempt::{GiveUp, Job, JobError, Snooze};
+pub use self::attempt::Job;
 pub use self::dead::{DeadJob, DeadJobs};
 pub use self::enqueue::{Enqueue, Enqueued};
-pub use self::find::{JobInfo, JobPage, JobState};
+pub use self::find::{JobInfo, JobState};
+pub use self::list::JobPage;
 pub use self::schedule::{Schedule, ScheduleInfo};
+pub use self::signals::{GiveUp, JobError, Snooze};
 pub use self::status::QueueStatus;
 use self::stored::Keys;
 pub use self::worker::Worker;

@@ -3,20 +3,26 @@
 //! For "unchanged since a revision", the node reads what the client has read, at that revision. So the client sends no
 //! list of keys.
 
-use std::pin::pin;
 use std::time::Duration;
 
+use concord_core::command::Command;
 use concord_core::ids::Revision;
 use concord_core::key::{Key, KeyRange};
 use concord_core::reply::RequestPart;
+use concord_core::request::Request;
 use concord_core::txn::extension::Extension;
 use concord_core::txn::{Compare, Keys, Operator, Test};
-use futures::TryStreamExt as _;
 
-use crate::concord::{Concord, Lookup};
+use super::memory::Reservation;
+use crate::concord::{Concord, Lookup, Page, unexpected_reply};
 use crate::error::{Error, ErrorKind};
 use crate::limits::TRANSACTION_PARTS_MAX;
 use crate::table::{Tx, only, too_many_parts};
+
+/// The records that are read before their number is known. Their compares need no reservation.
+const FIRST_PAGE: usize = 64;
+/// The records of each further read.
+const PAGE: usize = 512;
 
 /// A condition of a transaction. A nested transaction has only compares.
 #[derive(Debug)]
@@ -41,12 +47,33 @@ pub enum Check<'a> {
     },
 }
 
+/// Adds the checks to a request. Removes its extension if that has nothing to do.
+pub(super) async fn add(
+    db: &Concord,
+    timeout: Duration,
+    checks: &[Check<'_>],
+    request: &mut Request,
+    memory: &mut Reservation,
+) -> Result<(), Error> {
+    let (Command::Txn(txn), Some(mut extension)) = (&mut request.command, request.extension.take()) else {
+        return Err(unexpected_reply());
+    };
+    txn.compares = compares(db, timeout, checks, &mut extension, memory).await?;
+    // The records of lookups are no longer needed.
+    concord_node::room::leave();
+    if extension.conditions() > 0 || !extension.adds.is_empty() {
+        request.extension = Some(extension);
+    }
+    Ok(())
+}
+
 /// Returns the compares, and adds the other conditions to `extension`.
-pub(super) async fn compares(
+async fn compares(
     db: &Concord,
     timeout: Duration,
     checks: &[Check<'_>],
     extension: &mut Extension,
+    memory: &mut Reservation,
 ) -> Result<Vec<Compare>, Error> {
     let mut compares = Vec::with_capacity(checks.len());
     let mut derived = Vec::new();
@@ -66,7 +93,7 @@ pub(super) async fn compares(
             Keys::Range(range) => range.clone(),
         };
         let in_part = |error: Error| error.in_part(RequestPart::Compare, position);
-        let operator = match Box::pin(derive(db, timeout, check, &range, extension)).await {
+        let operator = match Box::pin(derive(db, timeout, check, &range, extension, memory)).await {
             Ok(more) => {
                 derived.extend(more);
                 Operator::NotEqual
@@ -92,6 +119,7 @@ async fn derive(
     check: &Check<'_>,
     range: &KeyRange,
     extension: &mut Extension,
+    memory: &mut Reservation,
 ) -> Result<Vec<Compare>, Error> {
     match check {
         Check::Compare(compare) => Ok(vec![compare.clone()]),
@@ -101,7 +129,7 @@ async fn derive(
         }
         Check::Unchanged(_, since) => {
             // I5: if each record is unchanged and their number is equal, there is no other one.
-            let compares = unchanged_records(db, timeout, range, *since).await?;
+            let compares = unchanged_records(db, timeout, range, *since, memory).await?;
             extension.counts.push((range.clone(), compares.len() as u64));
             Ok(compares)
         }
@@ -115,7 +143,9 @@ async fn derive(
                 extension.revision = *since;
             }
             extension.lookups.extend(checks);
-            tx.compares()
+            let compares = tx.compares()?;
+            memory.add_compares(&compares).await?;
+            Ok(compares)
         }
     }
 }
@@ -125,18 +155,34 @@ async fn unchanged_records(
     timeout: Duration,
     range: &KeyRange,
     since: Revision,
+    memory: &mut Reservation,
 ) -> Result<Vec<Compare>, Error> {
-    let scan = db.scan().within(range.clone()).keys_only();
-    let mut records = pin!(scan.revision(since).timeout(timeout).records());
-    let mut compares = Vec::new();
-    while let Some(record) = records.try_next().await? {
-        if compares.len() >= TRANSACTION_PARTS_MAX {
-            return Err(too_many_parts());
-        }
-        compares.push(Compare {
+    let scan = || db.scan().within(range.clone()).timeout(timeout);
+    let split = |page: Page| {
+        let compares = page.records.into_iter().map(|record| Compare {
             keys: Keys::One(record.key),
             test: Test::ModRevision(Operator::Equal, record.mod_revision),
         });
+        // The compares count as work from here on.
+        concord_node::room::leave();
+        (Vec::from_iter(compares), page.cursor)
+    };
+    let (mut compares, mut cursor) = split(scan().keys_only().revision(since).limit(FIRST_PAGE).await?);
+    if cursor.is_some() {
+        let count = scan().revision(since).count().await?.count;
+        let count = usize::try_from(count)
+            .ok()
+            .filter(|count| *count <= TRANSACTION_PARTS_MAX);
+        memory
+            .expect(count.ok_or_else(too_many_parts)?, &compares)
+            .await?;
+    }
+    memory.add_compares(&compares).await?;
+    while let Some(position) = cursor {
+        let more;
+        (more, cursor) = split(scan().keys_only().cursor(position).limit(PAGE).await?);
+        memory.add_compares(&more).await?;
+        compares.extend(more);
     }
     Ok(compares)
 }

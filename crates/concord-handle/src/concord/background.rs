@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub(crate) use self::release::TrackedLease;
-pub(crate) use self::standby::Standby;
+pub(crate) use self::standby::{LeaseTrust, Standby};
 use super::{Chains, Concord, Reservations, Turns, by_backend, carried};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{OUTAGE_CAUSE_AGE_MAX, OUTAGE_WARNING_INTERVAL, RECIPE_RETRY_PAUSE};

@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 
+use concord_core::ids::Revision;
 use concord_core::key::Key;
 use concord_query::queue::{DEAD, QueueKeys, RUNNING, WAITING};
 use futures::TryStreamExt as _;
@@ -10,30 +11,38 @@ use super::{Concord, call};
 use crate::error::{Error, ErrorKind};
 
 impl Concord {
-    /// Returns the key that has the state of a job. The job can move before the caller reads that key.
-    pub(crate) async fn locate_job(&self, keys: &QueueKeys, id: &str) -> Result<Option<Key>, Error> {
-        match call::locate_job(self, self.read_plan(), keys.name.to_string(), id.to_owned()).await {
+    /// Returns the key that has the state of a job, and the revision at which it has, which is not before `since`. The job
+    /// can move before the caller reads that key.
+    pub(crate) async fn locate_job(
+        &self,
+        keys: &QueueKeys,
+        id: &str,
+        since: Option<Revision>,
+    ) -> Result<(Option<Key>, Revision), Error> {
+        let mut plan = self.read_plan();
+        plan.min_revision = plan.min_revision.max(since);
+        match call::locate_job(self, plan, keys.name.to_string(), id.to_owned()).await {
             Err(error) if error.kind() == ErrorKind::Unsupported => self.scan_for_job(keys, id).await,
-            located => Ok(located?.data),
+            located => located.map(|located| (located.data, located.revision)),
         }
     }
 
-    async fn scan_for_job(&self, keys: &QueueKeys, id: &str) -> Result<Option<Key>, Error> {
+    async fn scan_for_job(&self, keys: &QueueKeys, id: &str) -> Result<(Option<Key>, Revision), Error> {
         let dead = Key::new(keys.of(DEAD, id))?;
         let found = self.exists(&dead).await?;
         if found.data {
-            return Ok(Some(dead));
+            return Ok((Some(dead), found.revision));
         }
         for part in [RUNNING, WAITING] {
             let scan = self.scan().within(keys.range(part)).keys_only();
             let mut records = pin!(scan.revision(found.revision).records());
             while let Some(record) = records.try_next().await? {
                 if keys.parse(part, record.key.as_bytes()).1 == id {
-                    return Ok(Some(record.key));
+                    return Ok((Some(record.key), found.revision));
                 }
             }
         }
-        Ok(None)
+        Ok((None, found.revision))
     }
 
     /// Returns the tenants with queues that the caller may read, whose ids have this prefix.

@@ -465,6 +465,16 @@ impl HeldLease {
         self.concord.lease_revoke(self.id).await
     }
 
+    /// Returns [`HeldLease::is_alive`] as a function that outlives this value.
+    pub(crate) fn liveness(&self) -> impl Fn() -> bool + Send + Sync + use<> {
+        let (concord, held) = (self.concord.clone(), self.held.clone());
+        move || {
+            held.borrow()
+                .until
+                .is_some_and(|until| clock::now(&concord) < until)
+        }
+    }
+
     /// Returns a function that tells until when the lease is certainly alive, or `None` after its end.
     pub(crate) fn alive_until(&self) -> impl Fn() -> Option<Instant> + Send + use<> {
         let held = self.held.clone();

@@ -5,6 +5,7 @@ pub(super) mod consumer;
 mod cut_off;
 mod index;
 pub(super) mod jobs;
+mod key_pages;
 mod keys;
 mod lease;
 mod lookup_rows;

@@ -244,6 +244,10 @@ pub struct Exists<'a, K>(Get<'a, K>);
 impl<'a, K: AsRef<[u8]> + Send + 'a> Exists<'a, K> {
     read_options!(0.plan);
 
+    pub(crate) fn plan(self, plan: ReadPlan) -> Self {
+        Self(self.0.plan(plan))
+    }
+
     /// Checks the key as it was at this revision.
     pub fn revision(mut self, revision: Revision) -> Self {
         self.0 = self.0.revision(revision);

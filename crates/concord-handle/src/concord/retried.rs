@@ -2,7 +2,11 @@
 //!
 //! Not here: how writes get their ids (`write_id`).
 
+use concord_core::command::Command;
 use concord_core::ids::LogIndex;
+use concord_core::reply::Reply;
+use concord_core::request::Request;
+use concord_core::txn::Txn;
 
 use super::write_id::next_write_id;
 use super::{Concord, call};
@@ -15,7 +19,32 @@ pub fn has_write_id() -> bool {
     next_write_id().is_some()
 }
 
+/// The error of a retry that gets the reply to the empty transaction of a refused attempt.
+pub(crate) fn refused_before() -> Error {
+    Error::invalid_request(
+        "an earlier attempt with this write id was refused, and nothing was written: use a new id to repeat it",
+    )
+}
+
 impl Concord {
+    /// I33: returns whether an earlier attempt of the current request has committed its closure. If none has, no delayed
+    /// one can. Call it before you refuse the request because of what the closure has read.
+    pub(crate) async fn has_committed_before(&self) -> Result<bool, Error> {
+        while has_write_id() {
+            let empty = Request::from(Command::Txn(Txn::default()));
+            match self.send(empty, self.request_timeout()).await {
+                Ok(Reply::Txn { outcome, .. }) if outcome.succeeded => {
+                    return Ok(!outcome.results.is_empty());
+                }
+                // That attempt had a conflict, and has tried again.
+                Ok(Reply::Txn { .. }) => {}
+                Err(error) if error.kind() == ErrorKind::ConditionFailed => {}
+                written => return written.map(|_| true),
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the position for new write ids. `None` before machine version 4.
     #[doc(hidden)]
     pub async fn write_position(&self) -> Result<Option<LogIndex>, Error> {

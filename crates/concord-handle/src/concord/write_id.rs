@@ -30,6 +30,12 @@ pub(crate) fn next_write_id() -> Option<WriteId> {
     NEXT.try_with(Cell::get).ok().flatten()
 }
 
+/// Makes the next write of the current request get this id again, after a write that has not reached the store.
+pub(crate) fn reuse_write_id(id: Option<WriteId>) {
+    // Outside a request, no write has an id.
+    _ = NEXT.try_with(|next| next.set(id));
+}
+
 /// Gives a write the next id of the current request, if that has ids.
 #[inline]
 pub(super) fn identify(request: &mut Request) {

@@ -1,6 +1,6 @@
 //! One attempt of a job in a Rust program: what its closure gets, and how the result of the closure ends it.
 
-use std::fmt::{self, Display};
+use std::fmt;
 use std::ops::Deref;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -15,47 +15,14 @@ use tokio::time::Instant;
 
 use super::claim::{ClaimId, read_value};
 use super::end::End;
+use super::signals::{JobError, cause_of, end_of};
 use super::stored::{Entry, Keys, stopped_key, system_time, worker_key};
 use super::worker::{Shared, outlast};
 use crate::concord::Concord;
+use crate::concord::background::LeaseTrust;
 use crate::error::Error;
 use crate::limits::{JOB_CANCEL_GRACE, RECIPE_RETRY_PAUSE};
 use crate::table::{Attempts, Completion, Holder, Tx};
-
-/// How many causes of an error are read.
-const CAUSES_MAX: usize = 8;
-
-/// The error of an attempt. `?` converts any error to it. A dead job keeps its text.
-pub type JobError = Box<dyn std::error::Error + Send + Sync>;
-
-/// The error with which a job waits, without using an attempt: `Err(Snooze::new(pause).into())`.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("the job waits for {pause:?}")]
-pub struct Snooze {
-    pause: Duration,
-}
-
-impl Snooze {
-    /// Makes the job due again after this pause.
-    pub const fn new(pause: Duration) -> Self {
-        Self { pause }
-    }
-}
-
-/// The error with which a job is dead at once, whatever attempts it has left: `Err(GiveUp::new(reason).into())`.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{reason}")]
-pub struct GiveUp {
-    reason: String,
-}
-
-impl GiveUp {
-    /// Sets the reason, which becomes the error of the dead job.
-    pub fn new(reason: impl Display) -> Self {
-        let reason = reason.to_string();
-        Self { reason }
-    }
-}
 
 /// A job that a worker runs. Dereferences to its value.
 #[derive(Debug)]
@@ -78,6 +45,7 @@ pub(super) struct Claim {
     job: Key,
     pub(super) limit: Duration,
     deadline: Instant,
+    lease: Arc<LeaseTrust>,
     cancelled: SetOnce<()>,
     is_completed: AtomicBool,
     has_ended: AtomicBool,
@@ -97,7 +65,7 @@ impl<T> Job<T> {
     /// Runs a [transaction](Concord::transaction) whose commit also completes the job. Its writes happen exactly once,
     /// however often the job runs. After a commit, the result of the worker's closure no longer matters.
     ///
-    /// During an outage, it runs the closure again for as long as this attempt [has the job](Job::is_held). If the answer
+    /// During an outage, it runs the closure again until the time limit, or until the job is lost. If the answer
     /// to the commit is lost, it waits for the cluster and finds out the outcome.
     ///
     /// # Errors
@@ -129,7 +97,8 @@ impl<T> Job<T> {
                 }),
             };
             let attempts = Attempts::new(db, db.request_timeout(), Some(holder));
-            let error = match attempts.run(body.clone()).await {
+            let (done, last_outage) = db.with_last_outage(attempts.run(body.clone())).await;
+            let error = match done {
                 Ok(committed) => {
                     claim.is_completed.store(true, Ordering::SeqCst);
                     return Ok(committed.value);
@@ -138,8 +107,12 @@ impl<T> Job<T> {
             };
             // A timeout after conflicts has the number of their attempts, and is no outage.
             let is_outage = |cause: &&Error| db.is_outage(cause) && cause.number("attempts").is_none();
-            match cause_of::<Error>(&error).filter(is_outage) {
-                Some(outage) if claim.is_held() => db.log_retry("the completion of a job", outage),
+            // An error of `anyhow` hides the type of its cause.
+            match cause_of::<Error>(&error)
+                .or(last_outage.as_ref())
+                .filter(is_outage)
+            {
+                Some(outage) if claim.is_open() => db.log_retry("the completion of a job", outage),
                 Some(_) | None => return Err(error),
             }
             tokio::time::sleep(RECIPE_RETRY_PAUSE).await;
@@ -147,9 +120,12 @@ impl<T> Job<T> {
     }
 
     /// Returns `false` if this attempt has ended, has reached its time limit, or its job was cancelled, as far as the
-    /// worker knows. Work on another thread can ask this between its steps. Only [`Job::complete`] is fenced.
+    /// worker knows. If the worker cannot renew its lease, this is `false` before another worker can start the job. It
+    /// becomes `true` again if the lease has survived the outage.
+    ///
+    /// Work on another thread can ask this between its steps. Only [`Job::complete`] is fenced.
     pub fn is_held(&self) -> bool {
-        self.claim.is_held()
+        self.claim.is_open() && self.claim.lease.is_alive()
     }
 
     /// Completes when the job is [cancelled](super::Queue::cancel). The closure then has five seconds to clean up, before
@@ -168,7 +144,7 @@ impl<T> Deref for Job<T> {
 }
 
 impl Claim {
-    pub(super) fn new(shared: &Shared, entry: Entry) -> Result<Self, Error> {
+    pub(super) fn new(shared: &Shared, entry: Entry, lease: Arc<LeaseTrust>) -> Result<Self, Error> {
         let limit = shared.options.limit_of(&entry);
         Ok(Self {
             db: shared.db.clone(),
@@ -177,6 +153,7 @@ impl Claim {
             entry,
             limit,
             deadline: shared.db.instant() + limit,
+            lease,
             cancelled: SetOnce::new(),
             is_completed: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
@@ -201,7 +178,8 @@ impl Claim {
         self.has_ended.store(true, Ordering::SeqCst);
     }
 
-    fn is_held(&self) -> bool {
+    /// Returns whether a completion can still succeed, as far as the worker knows.
+    fn is_open(&self) -> bool {
         let is_over = self.has_ended.load(Ordering::SeqCst) || self.is_completed.load(Ordering::SeqCst);
         !is_over && !self.is_cancelled() && self.db.instant() < self.deadline
     }
@@ -263,24 +241,4 @@ impl Shared {
         drop(value);
         Ok(work.await.map_or_else(|error| end_of(&error), |()| End::Done))
     }
-}
-
-fn end_of(error: &JobError) -> End {
-    if let Some(snooze) = cause_of::<Snooze>(error) {
-        return End::Snoozed(snooze.pause);
-    }
-    let reason = Vec::from_iter(causes(error).map(ToString::to_string)).join(": ");
-    match cause_of::<GiveUp>(error) {
-        Some(_) => End::GivenUp(reason),
-        None => End::Failed(reason),
-    }
-}
-
-fn causes(error: &JobError) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
-    let first: &(dyn std::error::Error + 'static) = &**error;
-    std::iter::successors(Some(first), |error| error.source()).take(CAUSES_MAX)
-}
-
-fn cause_of<E: std::error::Error + 'static>(error: &JobError) -> Option<&E> {
-    causes(error).find_map(|cause| cause.downcast_ref())
 }

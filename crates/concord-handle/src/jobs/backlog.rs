@@ -34,7 +34,7 @@ struct Lane {
 #[derive(Clone, Copy)]
 pub(super) struct Demand {
     pub(super) jobs: usize,
-    /// Whether one of them may be a suspect.
+    /// Whether suspects may be among them. The caller then selects those that fit [its group](super::suspects::Group).
     pub(super) takes_suspect: bool,
     /// The number of workers of the queue.
     pub(super) workers: usize,
@@ -136,9 +136,8 @@ impl Backlog {
             let start = usize::from(u16::from_le_bytes(db.random()?)) % due.len();
             due.rotate_left(start);
         }
-        let mut takes_suspect = demand.takes_suspect;
         let entries = due.iter().map(|record| Entry::of(keys, WAITING, record));
-        let allowed = entries.filter(|entry| !entry.state.is_suspect() || std::mem::take(&mut takes_suspect));
+        let allowed = entries.filter(|entry| demand.takes_suspect || !entry.state.is_suspect());
         found.claimable = allowed.take(wanted).collect();
         Ok(found)
     }

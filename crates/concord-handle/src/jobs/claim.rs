@@ -12,11 +12,14 @@ use concord_core::limits::TXN_OPERATIONS_MAX;
 use concord_core::record::Record;
 use concord_query::queue::{JOB, PAUSED, RUNNING, STOPPED, WORKER};
 use futures::TryStreamExt as _;
+use futures::future::try_join_all;
 
 use super::end::{End, Retries};
 use super::stored::{Entry, FORMAT, Keys, State, succeeded, worker_key};
+use super::suspects::Crash;
 use crate::concord::Concord;
 use crate::error::Error;
+use crate::limits::{JOB_CONCURRENCY_MAX, SCAN_PAGE_DEFAULT};
 use crate::txn::key;
 
 /// The error of a suspect that no voter may start.
@@ -66,7 +69,7 @@ pub(super) async fn claim(
     })
 }
 
-/// Returns the value of a claimed job, or the end of an attempt that cannot run.
+/// Returns the value of a waiting or claimed job, or the end of an attempt that cannot run.
 pub(super) async fn read_value(
     db: &Concord,
     keys: &Keys,
@@ -156,23 +159,36 @@ impl Workers {
         is_abandoned: impl Fn(&Entry) -> bool,
     ) -> Result<(), Error> {
         let keys = &self.keys;
-        let mut pages = pin!(
-            db.scan()
-                .within(keys.range(RUNNING))
-                .revision(self.revision)
-                .pages()
-        );
-        while let Some(page) = pages.try_next().await? {
-            let mut ends = Vec::new();
-            for entry in page.records.iter().map(|record| Entry::of(keys, RUNNING, record)) {
-                if !self.has(entry.number) {
-                    ends.push((entry, End::Crashed));
-                } else if is_abandoned(&entry) {
-                    ends.push((entry, End::Released));
-                }
+        let scan = db.scan().within(keys.range(RUNNING));
+        let mut records = pin!(scan.revision(self.revision).records());
+        // The claims of one worker follow each other.
+        let mut ended: Vec<Entry> = Vec::new();
+        while let Some(record) = records.try_next().await? {
+            let entry = Entry::of(keys, RUNNING, &record);
+            let is_other = ended.first().is_some_and(|first| first.number != entry.number);
+            if is_other || ended.len() >= JOB_CONCURRENCY_MAX {
+                self.end_claims(db, retries, &std::mem::take(&mut ended)).await?;
             }
-            futures::future::try_join_all(ends.iter().map(|(entry, end)| retries.end(db, keys, entry, end)))
-                .await?;
+            if !self.has(entry.number) || is_abandoned(&entry) {
+                ended.push(entry);
+            }
+        }
+        self.end_claims(db, retries, &ended).await
+    }
+
+    /// Ends claims of one worker.
+    async fn end_claims(&self, db: &Concord, retries: &Retries, claims: &[Entry]) -> Result<(), Error> {
+        let end = match claims.first() {
+            Some(first) if !self.has(first.number) => End::Crashed(Crash::of(claims)),
+            Some(_) | None => End::Released,
+        };
+        for claims in claims.chunks(SCAN_PAGE_DEFAULT) {
+            try_join_all(
+                claims
+                    .iter()
+                    .map(|entry| retries.end(db, &self.keys, entry, &end)),
+            )
+            .await?;
         }
         Ok(())
     }

@@ -18,6 +18,7 @@ use super::backlog::Demand;
 use super::claim::{self, ClaimId, Workers};
 use super::monitor::Monitor;
 use super::stored::{Entry, worker_key};
+use super::suspects::Group;
 use super::worker::{Shared, outlast};
 use crate::concord::background::{Standby, TrackedLease, is_history_lost};
 use crate::concord::{HeldLease, carried};
@@ -82,9 +83,18 @@ struct Session {
 struct Attempts {
     tasks: JoinSet<Result<ClaimId, Error>>,
     claims: BTreeMap<ClaimId, Arc<Claim>>,
-    has_suspect: bool,
+    /// The sizes of the groups that the suspects among them allow.
+    suspects: BTreeMap<ClaimId, u32>,
+    /// Whether a suspect waits for the end of one of these.
+    has_refused: bool,
     /// The longest time limit since the worker was last idle.
     longest_limit: Duration,
+}
+
+impl Attempts {
+    fn group(&self) -> Group {
+        Group::of(self.suspects.values().copied(), self.has_refused)
+    }
 }
 
 impl Drop for Attempts {
@@ -161,7 +171,7 @@ impl Session {
         }
         // A look at the voters is not cheap, so `claim` takes the first one when it meets a suspect.
         let was_needed = self.is_needed.is_some_and(|(is_needed, _)| is_needed);
-        let takes_suspect = !(self.attempts.has_suspect || was_needed && self.is_needed());
+        let takes_suspect = self.attempts.group().is_open() && !(was_needed && self.is_needed());
         if takes_suspect && !self.took_suspect {
             self.monitor.backlog.recall_suspects();
         }
@@ -173,7 +183,7 @@ impl Session {
             self.claim(takes_suspect, now).await?;
         }
         let waits_for_quorum =
-            !takes_suspect && !self.attempts.has_suspect && self.monitor.backlog.has_suspects();
+            !takes_suspect && self.attempts.group().is_open() && self.monitor.backlog.has_suspects();
         let has_room = self.has_room();
         self.monitor.next_work(db, has_room, waits_for_quorum).await
     }
@@ -244,8 +254,8 @@ impl Session {
             let Some(claim) = attempts.claims.remove(&ended.map_err(stopped)??) else {
                 continue;
             };
-            if claim.entry.state.is_suspect() {
-                attempts.has_suspect = false;
+            if attempts.suspects.remove(&claim.id()).is_some() {
+                attempts.has_refused = false;
             }
             if claim.is_cancelled() {
                 // The sweep deletes its notice.
@@ -298,13 +308,18 @@ impl Session {
             seen: self.monitor.seen,
             now,
         };
-        let found = self.monitor.backlog.find(db, demand).await?;
+        let mut found = self.monitor.backlog.find(db, demand).await?;
         if !found.passed.is_empty() && self.is_needed() {
             claim::report_wait_for_voter(db, keys, &found.passed).await;
         }
         if found.claimable.iter().any(|entry| entry.state.is_suspect()) && self.is_needed() {
             // The next step passes over the suspects.
             return Ok(());
+        }
+        if takes_suspect {
+            let mut group = self.attempts.group();
+            found.claimable.retain(|entry| group.admit(&entry.state));
+            self.attempts.has_refused = group.has_refused;
         }
         let (Some(written), false) = (self.written, found.claimable.is_empty()) else {
             return Ok(());
@@ -314,15 +329,14 @@ impl Session {
         self.monitor.seen = self.monitor.seen.max(claimed.revision);
         self.is_unsure = claimed.entries.is_none();
         for entry in claimed.entries.into_iter().flatten() {
-            self.start(Arc::new(Claim::new(&shared, entry)?));
+            self.start(Arc::new(Claim::new(&shared, entry, self.standby.trust())?));
         }
         Ok(())
     }
 
     fn start(&mut self, claim: Arc<Claim>) {
-        if claim.entry.state.is_suspect() {
-            self.attempts.has_suspect = true;
-            self.took_suspect = false;
+        if let Some(size) = claim.entry.state.group_size() {
+            self.attempts.suspects.insert(claim.id(), size);
         }
         if claim.limit > self.attempts.longest_limit {
             self.attempts.longest_limit = claim.limit;

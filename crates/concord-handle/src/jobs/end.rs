@@ -7,6 +7,7 @@ use std::time::Duration;
 use concord_query::queue::{AT_ONCE, DEAD, JOB, WAITING};
 
 use super::stored::{Entry, Keys, State, cut, succeeded};
+use super::suspects::Crash;
 use crate::concord::{Concord, Now};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{JOB_CRASHES_MAX, JOB_ERROR_BYTES_MAX};
@@ -31,7 +32,7 @@ pub(super) enum End {
     Failed(String),
     /// No attempt can succeed.
     GivenUp(String),
-    Crashed,
+    Crashed(Crash),
 }
 
 impl End {
@@ -58,23 +59,17 @@ impl Retries {
         entry: &Entry,
         end: &End,
     ) -> Result<bool, Error> {
-        let uncounted = || State {
-            attempts: entry.state.attempts.saturating_sub(1),
-            ..entry.state.clone()
-        };
         let change = match end {
             End::Done => entry.removal().then(key(keys.of(JOB, &entry.id)).delete()),
-            End::Released => entry.moved(
-                &keys.numbered(AT_ONCE, entry.state.due.get(), &entry.id),
-                &uncounted(),
-            ),
+            End::Released => release(keys, entry),
             End::Snoozed(pause) => {
-                entry.moved(&waiting_key(keys, entry, db.clock().await?, *pause), &uncounted())
+                let to = waiting_key(keys, entry, db.clock().await?, *pause);
+                entry.moved(&to, &uncounted(&entry.state))
             }
             End::Failed(reason) | End::GivenUp(reason) => {
                 return self.fail(db, keys, entry, end, reason).await;
             }
-            End::Crashed => return self.fail(db, keys, entry, end, WORKER_LOST).await,
+            End::Crashed(_) => return self.fail(db, keys, entry, end, WORKER_LOST).await,
         };
         send(db, change).await
     }
@@ -88,16 +83,21 @@ impl Retries {
         reason: &str,
     ) -> Result<bool, Error> {
         let (before, now) = (&entry.state, db.clock().await?);
-        let is_crash = matches!(end, End::Crashed);
+        let (is_crash, (counts, group)) = match end {
+            End::Crashed(crash) => (true, crash.verdict(before)),
+            End::Done | End::Released | End::Snoozed(_) | End::Failed(_) | End::GivenUp(_) => {
+                (false, (true, before.group))
+            }
+        };
         let mut state = State {
-            crashes: before.crashes.saturating_add(is_crash.into()),
+            crashes: before.crashes.saturating_add((is_crash && counts).into()),
             error: cut(reason, JOB_ERROR_BYTES_MAX).to_owned(),
             failed_at: Some(Some(now.at)),
-            ..before.clone()
+            group,
+            ..if counts { before.clone() } else { uncounted(before) }
         };
-        let is_dead = matches!(end, End::GivenUp(_))
-            || state.attempts >= self.attempts
-            || is_crash && state.crashes >= JOB_CRASHES_MAX;
+        let is_used_up = state.attempts >= self.attempts || is_crash && state.crashes >= JOB_CRASHES_MAX;
+        let is_dead = matches!(end, End::GivenUp(_)) || counts && is_used_up;
         let to = match is_dead {
             true => keys.of(DEAD, &entry.id),
             false => waiting_key(keys, entry, now, self.pause(db, &state, is_crash)?),
@@ -111,6 +111,11 @@ impl Retries {
             let room = before.error.len() + if is_dead { DEAD_SAVES_BYTES } else { 0 };
             state.error = cut(&state.error, room).to_owned();
             state.failed_at = before.failed_at.map(|time| time.and(Some(now.at)));
+            // A new size of the group fits in place of an empty time.
+            if state.group.is_some() && before.group.is_none() {
+                let has_room = state.failed_at.take_if(|time| time.is_none()).is_some();
+                state.group = state.group.filter(|_| has_room);
+            }
             has_ended = send(db, entry.moved(&to, &state)).await;
         }
         let has_ended = has_ended?;
@@ -134,6 +139,19 @@ impl Retries {
             .min(longest);
         let is_guarded = is_crash && !self.risks_quorum;
         Ok((pause - pause / 1_024 * share.into()).max(if is_guarded { CRASH_PAUSE } else { Duration::ZERO }))
+    }
+}
+
+/// Returns the change that makes a claimed job due again at once, without counting its attempt.
+pub(super) fn release(keys: &Keys, entry: &Entry) -> Transaction {
+    let to = keys.numbered(AT_ONCE, entry.state.due.get(), &entry.id);
+    entry.moved(&to, &uncounted(&entry.state))
+}
+
+fn uncounted(state: &State) -> State {
+    State {
+        attempts: state.attempts.saturating_sub(1),
+        ..state.clone()
     }
 }
 

@@ -170,6 +170,16 @@ impl<'a> Enqueue<'a> {
         self.id.is_some()
     }
 
+    #[cfg(feature = "embedded")]
+    pub(super) fn given_id(&self) -> Option<&str> {
+        self.id.as_deref()
+    }
+
+    #[cfg(feature = "embedded")]
+    pub(super) fn keys(&self) -> Option<&Keys> {
+        self.job.as_ref().ok().map(|(keys, _)| keys)
+    }
+
     async fn run(self) -> Result<Enqueued, Error> {
         let (job, db) = (self.prepare(None).await?, self.concord);
         match self.tx {
@@ -251,7 +261,7 @@ impl NewJob {
                 Some(_) => return Ok(edits),
                 None => {}
             }
-        } else if self.has_given_id && tx.value(Ok(job.clone())).await?.is_some() {
+        } else if self.has_given_id && tx.has(job.clone()).await? {
             return Ok(edits);
         }
         edits.push((job, Some(self.value.clone())));

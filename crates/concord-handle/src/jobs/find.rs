@@ -1,23 +1,21 @@
-//! Finds and cancels a job by its id, and lists the jobs of a state.
+//! Finds and cancels a job by its id.
 
 use std::time::SystemTime;
 
 use concord_core::ids::Timestamp;
-use concord_core::key::{Key, KeyRange};
+use concord_core::key::Key;
 use concord_core::mutant;
 use concord_core::value::Value;
 use concord_query::queue::{DEAD, JOB, RUNNING, WAITING};
+use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::Queue;
-use super::stored::{Entry, Keys, stopped_key, system_time, worker_key};
+use super::stored::{Entry, Keys, cut, stopped_key, system_time, typed, worker_key};
 use crate::concord::Operation;
 use crate::error::{Error, ErrorKind};
-use crate::limits::{DEAD_JOBS_PAGE_MAX, JOB_ID_BYTES_MAX};
+use crate::limits::JOB_ID_BYTES_MAX;
 use crate::table::{Edit, Tx};
-
-/// A page of jobs ends when its values have this size.
-const PAGE_BYTES: usize = 1 << 20;
 
 /// The state of a job. A job that is complete or cancelled no longer exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +39,7 @@ impl JobState {
         }
     }
 
-    const fn part(self) -> &'static str {
+    pub(super) const fn part(self) -> &'static str {
         match self {
             Self::Waiting => WAITING,
             Self::Running => RUNNING,
@@ -66,7 +64,8 @@ pub struct JobInfo {
     pub id: String,
     /// The state.
     pub state: JobState,
-    /// The stored value, which need not fit the type of the queue. `None` if it was deleted by hand.
+    /// The stored value, which need not fit the type of the queue: see [`Queue::value_of`]. `None` if it was deleted by
+    /// hand.
     pub value: Option<Value>,
     /// The number of attempts, with one that is running.
     pub attempts: u32,
@@ -79,7 +78,7 @@ pub struct JobInfo {
 }
 
 impl JobInfo {
-    fn new(state: JobState, entry: Entry, value: Option<Value>) -> Self {
+    pub(super) fn new(state: JobState, entry: Entry, value: Option<Value>) -> Self {
         let due = match state {
             JobState::Waiting => Timestamp::new(entry.number),
             JobState::Running | JobState::Dead => entry.state.due,
@@ -96,16 +95,6 @@ impl JobInfo {
     }
 }
 
-/// One page of jobs: see [`Queue::jobs`].
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct JobPage {
-    /// The jobs.
-    pub jobs: Vec<JobInfo>,
-    /// The position after which the next page starts, or `None` after the last page.
-    pub next: Option<String>,
-}
-
 impl<T> Queue<T> {
     /// Returns a job, or `None` if it is complete, was cancelled, or has never existed.
     ///
@@ -116,7 +105,7 @@ impl<T> Queue<T> {
         let (db, keys) = (&self.concord, self.keys()?);
         let deadline = Instant::now() + db.request_timeout();
         while is_possible(id)
-            && let Some(key) = db.locate_job(keys, id).await?
+            && let (Some(key), _) = db.locate_job(keys, id, None).await?
         {
             let found = db.get_many([&key, &Key::new(keys.of(JOB, id))?]).await?.data;
             if let [Some(stored), value] = found.as_slice() {
@@ -150,39 +139,16 @@ impl<T> Queue<T> {
             .transaction(async |tx| cancel(tx, keys, id).await)
             .await
     }
+}
 
-    /// Returns up to 100 jobs in a state. Pass `None` for the first page, and then [`JobPage::next`].
-    ///
-    /// Waiting jobs without a delay come first, and then the others by their due times. Dead jobs are ordered by their ids.
+impl<T: DeserializeOwned + 'static> Queue<T> {
+    /// Returns the value of a job as the type of the queue, as a worker gets it. `None`: it was deleted by hand.
     ///
     /// # Errors
     ///
-    /// Those of [`Concord::scan`](crate::Concord::scan).
-    pub async fn jobs(&self, state: JobState, after: Option<&str>) -> Result<JobPage, Error> {
-        let (db, keys, part) = (&self.concord, self.keys()?, state.part());
-        let start = keys.of(part, &after.map(|last| format!("{last}\0")).unwrap_or_default());
-        let range = keys.range(part).intersection(&KeyRange::from(start));
-        let page = db.scan().within(range).limit(DEAD_JOBS_PAGE_MAX).await?;
-        let (mut jobs, mut bytes, mut last) = (Vec::new(), 0, None);
-        for record in &page.records {
-            let entry = Entry::of(keys, part, record);
-            let read = db
-                .get(keys.of(JOB, &entry.id))
-                .eventual()
-                .min_revision(page.revision);
-            let value = read.await?.data.map(|value| value.to_value());
-            bytes += value.as_ref().map_or(0, |value| value.bytes().len());
-            jobs.push(JobInfo::new(state, entry, value));
-            last = keys.rest(part, record.key.as_bytes());
-            if bytes >= PAGE_BYTES {
-                break;
-            }
-        }
-        let has_more = page.cursor.is_some() || jobs.len() < page.records.len();
-        let next = last
-            .filter(|_| has_more)
-            .map(|last| String::from_utf8_lossy(last).into_owned());
-        Ok(JobPage { jobs, next })
+    /// `invalid_value` if the value does not fit the type.
+    pub fn value_of(&self, job: &JobInfo) -> Result<Option<T>, Error> {
+        Ok(job.value.as_ref().map(typed).transpose()?)
     }
 }
 
@@ -197,6 +163,16 @@ impl Tx {
         let keys = queue.keys();
         Operation::waiting(async move { cancel(self, keys?, id).await })
     }
+
+    /// Does the same as [`Tx::cancel`], but returns `None` if the queue has no job with this id.
+    pub fn cancel_if_exists<'a, T>(
+        &'a self,
+        queue: &'a Queue<T>,
+        id: &'a str,
+    ) -> Operation<'a, Result<Option<JobState>, Error>> {
+        let keys = queue.keys();
+        Operation::waiting(async move { cancel_if_exists(self, keys?, id).await })
+    }
 }
 
 fn is_possible(id: &str) -> bool {
@@ -204,13 +180,19 @@ fn is_possible(id: &str) -> bool {
 }
 
 async fn cancel(tx: &Tx, keys: &Keys, id: &str) -> Result<JobState, Error> {
-    let (state, edits) = cancellation(tx, keys, id)
-        .await?
-        .ok_or_else(|| no_such_job(keys, id))?;
-    tx.edit(edits).map(|()| state)
+    let state = cancel_if_exists(tx, keys, id).await?;
+    state.ok_or_else(|| no_such_job(keys, id))
+}
+
+async fn cancel_if_exists(tx: &Tx, keys: &Keys, id: &str) -> Result<Option<JobState>, Error> {
+    let Some((state, edits)) = cancellation(tx, keys, id).await? else {
+        return Ok(None);
+    };
+    tx.edit(edits).map(|()| Some(state))
 }
 
 pub(super) fn no_such_job(keys: &Keys, id: &str) -> Error {
+    let id = cut(id, JOB_ID_BYTES_MAX);
     Error::new(
         ErrorKind::NotFound,
         format!("the queue {} has no job {id:?}", keys.name),
@@ -238,7 +220,7 @@ pub(super) async fn cancellation(
             return Ok(Some((state, edits)));
         }
         let lease = keys.parse(RUNNING, key.as_bytes()).0;
-        if tx.value(Ok(Key::new(worker_key(keys, lease))?)).await?.is_some() {
+        if tx.has(Key::new(worker_key(keys, lease))?).await? {
             let notice = Key::new(stopped_key(keys, lease, claim.mod_revision, id))?;
             edits.push((notice, Some(Value::text(""))));
         }
@@ -250,16 +232,27 @@ pub(super) async fn cancellation(
 
 /// Returns the state of a job as a transaction sees it, and its key. The commit requires that the job has not moved.
 pub(super) async fn find_in(tx: &Tx, keys: &Keys, id: &str) -> Result<Option<(JobState, Key)>, Error> {
-    if !is_possible(id) || tx.value(Ok(Key::new(keys.of(JOB, id))?)).await?.is_none() {
+    if !is_possible(id) {
+        return Ok(None);
+    }
+    let (db, job) = (tx.concord(), Key::new(keys.of(JOB, id))?);
+    if !tx.has(job.clone()).await? {
         return Ok(None);
     }
     let has_id = |key: &Key| keys.parse(WAITING, key.as_bytes()).1 == id;
     if let Some(key) = tx.find_put(&keys.range(WAITING), has_id) {
         return Ok(Some((JobState::Waiting, key)));
     }
-    // If the job has ended since the revision of the transaction, the compare of its value fails.
-    let Some(key) = tx.concord().locate_job(keys, id).await? else {
-        return Ok(None);
+    // I5: the index shows a later revision. The closure may end without a commit, so no compare can be relied on.
+    let (located, revision) = db.locate_job(keys, id, tx.revision()).await?;
+    let Some(key) = located else {
+        let value = db.exists(job).min_revision(revision).revision(revision);
+        return match value.await {
+            // Its state was deleted by hand.
+            Ok(value) if value.data || mutant!("ended-job-is-not-found") => Ok(None),
+            Err(error) if error.kind() != ErrorKind::Compacted => Err(error),
+            Ok(_) | Err(_) => Err(tx.conflict()),
+        };
     };
     match tx.value(Ok(key.clone())).await? {
         Some(_) => Ok(Some((JobState::of(keys, &key), key))),

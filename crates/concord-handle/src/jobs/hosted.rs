@@ -22,15 +22,15 @@ use std::time::Duration;
 use concord_core::ids::{LeaseId, Revision};
 use concord_core::key::Key;
 use concord_core::limits::TXN_OPERATIONS_MAX;
+use concord_node::rates::uncounted;
 use concord_query::queue::{JOB, RUNNING, STOPPED};
 use concord_value::ToDoc as _;
-use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
 pub use self::poll::ClaimedJob;
 use self::pool::{Member, Pool};
 use super::claim::claim_of;
-use super::end::End;
+use super::end::{End, release};
 use super::stored::{Entry, FORMAT, Keys, State, keys_of, millis, worker_key};
 use super::worker::Options;
 use crate::concord::Concord;
@@ -163,6 +163,8 @@ pub struct Renewal {
     pub cancelled: Vec<ClaimToken>,
     /// Its other claims that have ended.
     pub lost: Vec<ClaimToken>,
+    /// What the next renewal passes to [`HostedWorker::renew_after`].
+    pub revision: Revision,
 }
 
 /// A hosted worker, on behalf of the caller of one request. Errors are those of reads and writes, and `lease_not_found` if
@@ -200,8 +202,9 @@ impl HostedWorker {
             keys,
             lease: lease.id,
         };
-        Pool::join(&worker, Member::new(checked, written, memory));
-        Ok((worker, lease.ttl))
+        let ttl = lease.ttl;
+        Pool::join(&worker, Member::new(Options { ttl, ..checked }, written, memory));
+        Ok((worker, ttl))
     }
 
     /// Names a worker by its id. Does not check that it exists.
@@ -225,24 +228,35 @@ impl HostedWorker {
 
     /// Renews the lease, and compares the claims that the client holds with those of the store.
     pub async fn renew(&self, held: BTreeSet<ClaimToken>) -> Result<Renewal, Error> {
-        // Each repetition has to renew, and to answer for its own time.
-        with_write_id(None, async {
+        self.renew_after(held, None).await
+    }
+
+    /// Does the same for a list that the client has made after it had received this [`Renewal::revision`].
+    pub async fn renew_after(
+        &self,
+        held: BTreeSet<ClaimToken>,
+        listed_after: Option<Revision>,
+    ) -> Result<Renewal, Error> {
+        let renewal = async {
             let pool = self.pool().await?;
             let ttl = self.db.lease_keep_alive(self.lease).await?.ttl;
             let mut stored = pool.read_claims(self).await?;
             let existing: BTreeSet<ClaimToken> = stored.iter().map(ClaimToken::of).collect();
-            // The answer with a younger claim may be on its way.
-            stored.retain(|entry| {
-                let claim = ClaimToken::of(entry);
-                !held.contains(&claim) && pool.age_of(self.lease, &claim) >= ttl
-            });
+            let (abandoned, revision) = pool.compare_list(self.lease, &held, listed_after);
+            stored.retain(|entry| abandoned.contains(&ClaimToken::of(entry)));
             self.release(&stored).await?;
             let notices = self.read_notices(&held).await?;
             let ended = held.difference(&existing).cloned();
             let (cancelled, lost) = ended.partition(|claim| notices.contains(claim));
-            Ok(Renewal { ttl, cancelled, lost })
-        })
-        .await
+            Ok(Renewal {
+                ttl,
+                cancelled,
+                lost,
+                revision,
+            })
+        };
+        // Each repetition has to renew, and to answer for its own time. Its write counts against the rate of a tenant.
+        with_write_id(None, uncounted(renewal)).await
     }
 
     /// Ends an attempt as failed.
@@ -306,6 +320,11 @@ impl HostedWorker {
         Ok((Key::new(state)?, Key::new(self.keys.of(JOB, &claim.id))?))
     }
 
+    /// Returns the length of the start that all keys of its queue share.
+    pub(crate) fn prefix_bytes(&self) -> usize {
+        self.keys.prefix().len()
+    }
+
     /// Stops the timer of a claim that has ended.
     pub(crate) fn forget(&self, claim: &ClaimToken) {
         if let Some(pool) = Pool::of(self) {
@@ -338,14 +357,12 @@ impl HostedWorker {
     }
 
     async fn release(&self, claims: &[Entry]) -> Result<(), Error> {
-        let (retries, end) = (Options::DEFAULT.retries, End::Released);
         for claims in claims.chunks(TXN_OPERATIONS_MAX) {
-            try_join_all(
-                claims
-                    .iter()
-                    .map(|entry| retries.end(&self.db, &self.keys, entry, &end)),
-            )
-            .await?;
+            let txn = self.db.txn().compress(false);
+            claims
+                .iter()
+                .fold(txn, |txn, entry| txn.then(release(&self.keys, entry)))
+                .await?;
             claims
                 .iter()
                 .for_each(|entry| self.forget(&ClaimToken::of(entry)));
@@ -360,10 +377,11 @@ impl HostedWorker {
         }
         let (options, written) = self.read_options().await?.ok_or_else(worker_ended)?;
         // Only a caller that may renew the lease acts as this worker.
-        self.db.lease_keep_alive(self.lease).await?;
+        let ttl = self.db.lease_keep_alive(self.lease).await?.ttl;
+        let memory = memory::reserve(&self.keys)?;
         Ok(Pool::join(
             self,
-            Member::new(options, written, memory::reserve(&self.keys)?),
+            Member::new(Options { ttl, ..options }, written, memory),
         ))
     }
 
@@ -385,7 +403,7 @@ impl HostedWorker {
         let own = self.keys.numbered(RUNNING, self.lease.get(), "");
         // In the task of a request, a scan waits for the memory of large answers. Slow clients must not delay a renewal.
         let db = self.db.clone();
-        let page = detached(async move { db.scan().prefix(own).all().await }).await??;
+        let page = detached(uncounted(async move { db.scan().prefix(own).all().await })).await??;
         let entries = page
             .records
             .iter()

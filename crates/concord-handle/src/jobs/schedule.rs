@@ -144,20 +144,21 @@ impl<T: Serialize + DeserializeOwned> Queue<T> {
         let table = db.table::<Row>(keys.of(SCHEDULE, ""));
         let ensured = db.transaction(async |tx| {
             let stored = tx.get(&table, name).await?;
-            if stored.is_none() && table.count().await? >= SCHEDULES_MAX {
-                let message = format!("a queue has at most {SCHEDULES_MAX} schedules");
-                return Err(Error::new(ErrorKind::QuotaExceeded, message));
-            }
+            let is_refused = stored.is_none() && table.count().await? >= SCHEDULES_MAX;
             let now = db.read_clock().await?;
             let mut row = Row::ensured(stored.clone(), &schedule, job.clone(), now)?;
             let wrong = row.correct(now)?;
             // I21: a request with a write id must use it, or a late retry could undo a later change.
-            if stored.as_ref() != Some(&row) || has_write_id() {
+            if !is_refused && (stored.as_ref() != Some(&row) || has_write_id()) {
                 tx.put(&table, name, &row)?;
             }
-            Ok((row.next, wrong))
+            Ok::<_, Error>((row.next, wrong, is_refused))
         });
-        let (next, wrong) = ensured.await?;
+        let (next, wrong, is_refused) = ensured.await?;
+        if is_refused && !db.has_committed_before().await? {
+            let message = format!("a queue has at most {SCHEDULES_MAX} schedules");
+            return Err(Error::new(ErrorKind::QuotaExceeded, message));
+        }
         ticker::report_correction(keys, name, wrong, next);
         Ok(system_time(next))
     }

@@ -14,7 +14,7 @@ use crate::concord::retried::has_write_id;
 use crate::concord::{Concord, Scan};
 use crate::error::{Error, ErrorKind};
 use crate::limits::QUEUES_LISTED_MAX;
-use crate::txn::key;
+use crate::txn::{StepResult, key};
 
 /// The numbers of a queue, at one revision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -133,10 +133,13 @@ impl<T> Queue<T> {
     ///
     /// Those of [`Queue::pause`].
     pub async fn resume(&self) -> Result<bool, Error> {
-        let (exists, keys) = (self.exists_for_change().await?, self.keys()?);
-        match self.concord.delete(keys.of(PAUSED, "")).await?.existed {
-            false if !exists => Err(no_queue(keys)),
-            was_paused => Ok(was_paused),
+        let (keys, mut resume) = (self.keys()?, self.concord.txn());
+        if self.exists_for_change().await? {
+            resume = resume.then(key(keys.of(PAUSED, "")).delete());
+        }
+        match resume.await?.results.first() {
+            Some(deleted) => Ok(matches!(deleted, StepResult::Deleted { count: 1, .. })),
+            None => Err(no_queue(keys)),
         }
     }
 

@@ -64,7 +64,29 @@ impl<'a> JobStep<'a> {
         }
     }
 
-    /// Returns the id of the job, and the writes. A new id follows from the request and the position, so a retry has it too.
+    /// Returns the length of the start that all keys of its queue share.
+    pub(crate) fn prefix_bytes(&self) -> usize {
+        let keys = match &self.0 {
+            Kind::Enqueue(job) => job.keys(),
+            Kind::Cancel(keys, _) => Some(keys),
+        };
+        keys.map_or(0, |keys| keys.prefix().len())
+    }
+
+    /// Returns the id of the job, unless it is random. A new id follows from the request and the position, so a retry
+    /// has it too.
+    pub(crate) fn id(&self, request: Option<WriteId>, position: usize) -> Option<String> {
+        let derived = |id: WriteId| {
+            let random = u128::from_be_bytes(id.random);
+            format!("{:010x}{random:032x}{position:04x}", id.position.get())
+        };
+        match &self.0 {
+            Kind::Enqueue(job) => job.given_id().map(str::to_owned).or_else(|| request.map(derived)),
+            Kind::Cancel(_, id) => Some(id.clone()),
+        }
+    }
+
+    /// Returns the id of the job, and the writes.
     pub(crate) async fn plan(
         &self,
         tx: &Tx,
@@ -73,14 +95,7 @@ impl<'a> JobStep<'a> {
     ) -> Result<(String, Vec<Operation>), Error> {
         let (id, edits) = match &self.0 {
             Kind::Enqueue(job) => {
-                let id = request.map(|id| {
-                    format!(
-                        "{:010x}{:032x}{position:04x}",
-                        id.position.get(),
-                        u128::from_be_bytes(id.random)
-                    )
-                });
-                let job = job.prepare(id).await?;
+                let job = job.prepare(self.id(request, position)).await?;
                 (job.id.clone(), job.edits(tx).await?)
             }
             Kind::Cancel(keys, id) => {

@@ -3,15 +3,18 @@
 //! A job has two keys. One holds its value. The other one holds its state, and moves. Waiting and running jobs have keys
 //! of the same length, so a move adds nothing to a full store.
 
+use std::any::Any;
 use std::time::{Duration, SystemTime};
 
 use concord_auth::policy::TenantId;
 use concord_core::ids::{Revision, Timestamp};
 use concord_core::key::Key;
 use concord_core::record::Record;
+use concord_core::value::{Value, ValueFormat};
 pub(super) use concord_query::queue::QueueKeys as Keys;
 use concord_query::queue::{DEAD, STOPPED, WORKER};
-use concord_value::ToDoc as _;
+use concord_value::{ToDoc as _, UnfitValue};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::error::Error;
@@ -51,7 +54,7 @@ pub(super) fn stopped_key(keys: &Keys, lease: u64, claim: Revision, id: &str) ->
     keys.numbered(STOPPED, lease, &format!("{:016x}#{id}", claim.get()))
 }
 
-/// The last two fields are `None` if they are not stored at all, and `Some(None)` if they are null.
+/// `failed_at` and `limit_ms` are `None` if they are not stored at all, and `Some(None)` if they are null.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct State {
     pub(super) format: u32,
@@ -73,6 +76,9 @@ pub(super) struct State {
         skip_serializing_if = "Option::is_none"
     )]
     pub(super) limit_ms: Option<Option<u64>>,
+    /// The most suspects that may run on its worker, with itself. `None`: one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) group: Option<u32>,
 }
 
 fn present<'de, T: Deserialize<'de>, D: Deserializer<'de>>(field: D) -> Result<Option<T>, D::Error> {
@@ -101,6 +107,11 @@ impl State {
     /// Returns whether the job may have caused the loss of a worker.
     pub(super) const fn is_suspect(&self) -> bool {
         self.crashes > 0
+    }
+
+    /// Returns the size of the largest group in which a suspect may run, and `None` for any other job.
+    pub(super) fn group_size(&self) -> Option<u32> {
+        self.is_suspect().then(|| self.group.unwrap_or(1).max(1))
     }
 }
 
@@ -156,6 +167,17 @@ impl Entry {
     pub(super) fn moved(&self, to: &str, state: &State) -> Transaction {
         self.removal().then(key(to).put_doc(state))
     }
+}
+
+/// Reads the value of a job. A binary one, which other languages can enqueue, fits only `Vec<u8>`.
+pub(super) fn typed<T: DeserializeOwned + 'static>(value: &Value) -> Result<T, UnfitValue> {
+    if value.format() == ValueFormat::Binary {
+        let bytes: Box<dyn Any> = Box::new(value.bytes().to_vec());
+        if let Ok(bytes) = bytes.downcast() {
+            return Ok(*bytes);
+        }
+    }
+    value.parse()
 }
 
 pub(super) fn cut(text: &str, bytes_max: usize) -> &str {

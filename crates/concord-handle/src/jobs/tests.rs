@@ -3,6 +3,7 @@
 mod by_id;
 mod clocks;
 mod failures;
+mod operators;
 mod released;
 mod schedules;
 

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use concord_core::record::Record;
-use concord_value::{ToDoc as _, UnfitValue};
+use concord_value::UnfitValue;
 use futures::future::{BoxFuture, FutureExt as _};
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
-use super::attempt::{Claim, Job, JobError};
+use super::attempt::{Claim, Job};
 use super::end::Retries;
-use super::stored::{Entry, Keys};
+use super::signals::JobError;
+use super::stored::{Entry, Keys, typed};
 use super::{Queue, dispatch};
 use crate::concord::{Concord, carried};
 use crate::error::{Error, ErrorKind};
@@ -111,8 +112,10 @@ impl<T: DeserializeOwned + Send + 'static> Worker<T> {
     ) -> Result<(), Error> {
         let Self(Queue { concord, keys, .. }, options) = self;
         options.check()?;
-        let work: Work =
-            Box::new(move |claim, record| Ok(work.clone()(Job::new(claim, record.parse()?)).boxed()));
+        let work: Work = Box::new(move |claim, record| {
+            let value = typed(&record.value).map_err(|error| error.of_key(&record.key))?;
+            Ok(work.clone()(Job::new(claim, value)).boxed())
+        });
         let (keys, (drain, draining)) = (keys?, watch::channel(false));
         let shared = Shared {
             db: concord,

@@ -20,6 +20,7 @@
 //! A request with a write id follows the replies of its first attempt. It therefore also writes where it would decide
 //! alone: a transaction without steps records a denial, and one with an empty step the end of a grant.
 
+mod stagger;
 #[cfg(test)]
 mod tests;
 
@@ -67,6 +68,7 @@ impl Concord {
             concord: self.clone(),
             place: Place::new(Kind::RateLimiter, name),
             rate,
+            staggers: false,
         }
     }
 }
@@ -135,6 +137,7 @@ pub struct RateLimiter {
     concord: Concord,
     place: Result<Place, Error>,
     rate: Rate,
+    staggers: bool,
 }
 
 /// The answer to a request for permits.
@@ -147,7 +150,8 @@ pub enum Decision {
     },
     /// The permits were denied, and none were taken.
     Denied {
-        /// How long until the permits are available, if no other client takes any.
+        /// How long until the permits are available, if no other client takes any. With [`RateLimiter::staggered`], the
+        /// callers that were denied before come first.
         retry_after: Duration,
     },
 }
@@ -165,6 +169,8 @@ struct Bucket {
     full_at: u64,
     now: Timestamp,
     revision: Revision,
+    /// When its key was created, which is when the bucket was last full.
+    created: Revision,
 }
 
 /// How far a bucket may move between a look and the attempt that follows it, in ticks.
@@ -236,14 +242,18 @@ impl RateLimiter {
         charged_at: &mut Option<Revision>,
     ) -> Result<Decision, Error> {
         let deadline = Instant::now() + self.concord.request_timeout();
-        let (mut bucket, mut drift) = (self.look(name, None).await?, Drift::default());
+        let (mut bucket, mut drift) = match self.look(name, None).await {
+            // I33: an earlier attempt may have got its permits before the key was overwritten.
+            Err(error) if error.kind() == ErrorKind::InvalidValue && has_write_id() => {
+                let first = self.conclude(false, charged_at, Duration::ZERO).await?;
+                return Some(first).filter(Decision::is_granted).ok_or(error);
+            }
+            bucket => (bucket?, Drift::default()),
+        };
         let mut attempts = 0_u32;
         loop {
             if let Some(retry_after) = self.denies(bucket, missing) {
-                return match has_write_id() {
-                    true => self.conclude(false, charged_at, retry_after).await,
-                    false => Ok(Decision::Denied { retry_after }),
-                };
+                return Box::pin(self.deny(name, (bucket, missing), charged_at, retry_after)).await;
             }
             if attempts >= ATTEMPTS_MIN && Instant::now() >= deadline {
                 let message = "other clients were faster at every attempt";
@@ -292,6 +302,24 @@ impl RateLimiter {
             }
             return Ok(Decision::Granted { token: at });
         }
+    }
+
+    async fn deny(
+        &self,
+        name: &str,
+        (bucket, permits): (Bucket, u64),
+        charged_at: &mut Option<Revision>,
+        mut retry_after: Duration,
+    ) -> Result<Decision, Error> {
+        if has_write_id()
+            && let granted @ Decision::Granted { .. } = self.conclude(false, charged_at, retry_after).await?
+        {
+            return Ok(granted);
+        }
+        if self.staggers {
+            retry_after = retry_after.max(self.next_retry(name, bucket, permits).await);
+        }
+        Ok(Decision::Denied { retry_after })
     }
 
     /// Records the decision of a request with a write id, unless the replies of an earlier attempt lead to another one.
@@ -368,6 +396,9 @@ impl RateLimiter {
             full_at,
             now: found.now,
             revision: found.revision,
+            created: found
+                .as_ref()
+                .map_or(Revision::EMPTY, |entry| entry.create_revision()),
         })
     }
 
@@ -396,7 +427,8 @@ impl RateLimiter {
         let (now, least) = (rate.tick(bucket.now), self.least(bucket));
         let put = |from: u64| {
             let full_at = from.saturating_add(permits);
-            let ttl = rate.ticks(full_at.saturating_sub(now));
+            let kept = if self.staggers { stagger::IDLE_TICKS } else { 0 };
+            let ttl = rate.ticks(full_at.saturating_sub(now).saturating_add(kept));
             key(name).put(text(full_at)).ttl(ttl)
         };
         // Above `most`, the bucket has too few permits left when the attempt arrives.

@@ -44,7 +44,7 @@ pub(crate) use self::state::{only, too_many_parts};
 pub(super) use self::update::Update;
 use super::any::{id_text, parse_id};
 use super::{Id, TakesId, encode};
-use crate::concord::{Concord, Operation, ttl_millis};
+use crate::concord::{Concord, Operation, request_memory, ttl_millis};
 use crate::error::{Error, ErrorKind};
 
 /// A key with its encoded value, or with `None` for a delete.
@@ -151,6 +151,41 @@ impl Tx {
             let value = self.state.lock().visible(&key).flatten();
             Ok(value.map(|value| (key, value)))
         })
+    }
+
+    /// Returns whether this transaction sees a key, without reading its value. The commit requires only that.
+    pub(crate) async fn has(&self, key: Key) -> Result<bool, Error> {
+        {
+            let state = self.state.lock();
+            if let Some(value) = state.visible(&key) {
+                return Ok(value.is_some());
+            }
+            if state.present.contains(&key) || state.pending_add(&key).is_some() {
+                return Ok(true);
+            }
+        }
+        let read = |plan, revision: Option<Revision>| {
+            let exists = self.concord.exists(key.clone()).plan(plan);
+            revision
+                .into_iter()
+                .fold(exists, |exists, revision| exists.revision(revision))
+                .into_future()
+        };
+        let exists = self.at_revision(read, |answer| answer.revision).await?.data;
+        let mut state = self.state.lock();
+        if exists {
+            let count = state.reads.len() + state.present.len() + 1;
+            state.check_reads(count)?;
+            state.present.insert(key);
+        } else {
+            state.observe(key, None)?;
+        }
+        Ok(exists)
+    }
+
+    /// Returns the revision of the reads, after the first one.
+    pub(crate) fn revision(&self) -> Option<Revision> {
+        self.state.lock().revision
     }
 
     /// Reads the deadline or the lease of a row, or returns `None` if the row does not exist. For the commit, this counts
@@ -363,6 +398,7 @@ impl Tx {
         };
         let found = self.at_revision(read, |answer| answer.revision).await?;
         let record = found.data.map(|entry| entry.to_record(key.clone()));
+        request_memory::keep(record.as_ref().map_or(0, |record| record.bytes().len())).await?;
         self.state.lock().observe(key.clone(), record.clone())?;
         Ok(record)
     }

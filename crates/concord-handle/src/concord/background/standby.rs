@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::concord::{Concord, HeldLease, by_backend};
 use crate::error::{Error, ErrorKind};
+use crate::limits::LEASE_MARGIN;
 
 /// The runtime of the thread, which lasts as long as the process.
 static RUNTIME: Mutex<Option<Handle>> = Mutex::new(None);
@@ -23,11 +24,32 @@ static RUNTIME: Mutex<Option<Handle>> = Mutex::new(None);
 pub(crate) struct Standby {
     task: Option<JoinHandle<()>>,
     until: Arc<Mutex<Instant>>,
+    trust: Arc<LeaseTrust>,
+}
+
+/// Knows whether a lease is certainly alive, by the renewals of its holder and by those of the thread.
+pub(crate) struct LeaseTrust {
+    by_holder: Box<dyn Fn() -> bool + Send + Sync>,
+    by_thread_until: Mutex<Option<Instant>>,
+}
+
+impl LeaseTrust {
+    pub(crate) fn is_alive(&self) -> bool {
+        (self.by_holder)()
+            || self
+                .by_thread_until
+                .lock()
+                .is_some_and(|until| Instant::now() < until)
+    }
 }
 
 impl Standby {
     pub(crate) fn start(db: &Concord, lease: &HeldLease, ttl: Duration) -> Self {
         let until = Arc::new(Mutex::new(Instant::now()));
+        let trust = Arc::new(LeaseTrust {
+            by_holder: Box::new(lease.liveness()),
+            by_thread_until: Mutex::new(None),
+        });
         let spawn = || {
             let work = look_after(
                 db.clone(),
@@ -35,13 +57,18 @@ impl Standby {
                 ttl,
                 lease.alive_until(),
                 Arc::clone(&until),
+                Arc::clone(&trust),
             );
             let runtime =
                 runtime().inspect_err(|error| tracing::warn!(%error, "cannot start the thread for leases"));
             Some(runtime.ok()?.spawn(work))
         };
         let task = db.works_without_this_runtime().then(spawn).flatten();
-        Self { task, until }
+        Self { task, until, trust }
+    }
+
+    pub(crate) fn trust(&self) -> Arc<LeaseTrust> {
+        Arc::clone(&self.trust)
     }
 
     /// Sets the time after which the thread no longer renews the lease.
@@ -62,13 +89,17 @@ async fn look_after(
     ttl: Duration,
     alive_until: impl Fn() -> Option<Instant>,
     until: Arc<Mutex<Instant>>,
+    trust: Arc<LeaseTrust>,
 ) {
     while let Some(alive_until) = alive_until() {
         let now = Instant::now();
         // The holder renews after a third of the time to live. This is after half of it.
         if alive_until < now + ttl * 2 / 5 && now < *until.lock() {
             match db.renew_from_other_thread(id, ttl / 3).await {
-                Ok(()) => sleep(ttl / 8).await,
+                Ok(()) => {
+                    *trust.by_thread_until.lock() = Some(now + (ttl - ttl / LEASE_MARGIN));
+                    sleep(ttl / 8).await;
+                }
                 Err(error) if error.kind() == ErrorKind::LeaseNotFound => return,
                 Err(error) => tracing::debug!(%error, "cannot renew the lease of a blocked runtime"),
             }

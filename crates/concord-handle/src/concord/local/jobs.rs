@@ -11,7 +11,7 @@ use std::time::Duration;
 use concord_auth::Read;
 use concord_core::Store;
 use concord_core::ids::Revision;
-use concord_core::key::{Key, KeyRange};
+use concord_core::key::{Key, KeyRange, check_key};
 use concord_core::machine::Machine as _;
 use concord_core::options::ReadPlan;
 use concord_core::txn::Keys;
@@ -165,6 +165,7 @@ impl Local {
 
     /// Needs `read` for all keys of the queue.
     pub(in crate::concord) async fn locate_job(&self, plan: ReadPlan, queue: String, id: String) -> Located {
+        check_key(queue.as_bytes())?;
         let (deadline, keys) = (Instant::now() + plan.timeout, QueueKeys::new(&queue));
         let all = [Keys::Range(keys.range(""))];
         let seen = self.view(all, |all| Read::Whole(all), &plan).await?;

@@ -6,12 +6,29 @@ use concord_core::key::Key;
 use concord_core::options::ReadPlan;
 use concord_node::service::AuthorizedView;
 
-use super::{Local, Reading};
+use super::{Local, Reading, key_pages};
+use crate::answer::Answer;
+use crate::concord::Operation;
 use crate::concord::{LeaseInfo, Leased};
 use crate::error::{Error, ErrorKind};
 
 impl Local {
     pub(in crate::concord) fn lease(
+        &self,
+        plan: ReadPlan,
+        id: LeaseId,
+        after: Option<Key>,
+        limit: usize,
+    ) -> Reading<'_, LeaseInfo> {
+        if !concord_node::room::is_scope() {
+            return self.read_lease(plan, id, after, limit);
+        }
+        let read = move || self.read_lease(plan, id, after.clone(), limit);
+        let bytes_of = |found: &Answer<LeaseInfo>| key_pages::bytes_of(found.data.keys.iter());
+        Operation::waiting(key_pages::reserved(read, bytes_of))
+    }
+
+    fn read_lease(
         &self,
         plan: ReadPlan,
         id: LeaseId,

@@ -50,7 +50,7 @@ impl Local {
             (Start::Behind(cursor), Some(seal)) => Start::Behind(cursor.opened(&seal)?),
             (start, _) => start,
         };
-        if output == Output::Pairs {
+        if matches!(output, Output::Pairs | Output::Keys) {
             // Each selected field can be a copy of the value. Together they take at most eight times this room.
             let fields = steps
                 .iter()

@@ -11,7 +11,7 @@ use concord_node::service::AuthorizedView;
 use concord_query::Cursor;
 use tokio::time::Instant;
 
-use super::Local;
+use super::{Local, key_pages};
 use crate::concord::Page;
 use crate::error::Error;
 use crate::limits;
@@ -23,6 +23,20 @@ const RECORD_BYTES: usize = 128;
 
 impl Local {
     pub(in crate::concord) async fn scan(
+        &self,
+        plan: ReadPlan,
+        request: ScanRequest,
+        cursor: Option<Cursor>,
+    ) -> Result<Page, Error> {
+        if request.output != ScanOutput::Keys || !room::is_scope() {
+            return self.read_page(plan, request, cursor).await;
+        }
+        let read = || self.read_page(plan, request.clone(), cursor.clone());
+        let bytes_of = |page: &Page| key_pages::bytes_of(page.records.iter().map(|record| &record.key));
+        Box::pin(key_pages::reserved(read, bytes_of)).await
+    }
+
+    async fn read_page(
         &self,
         mut plan: ReadPlan,
         mut request: ScanRequest,

@@ -2,7 +2,7 @@
 //!
 //! It reads the queue once for all its workers, and wakes only those that get a job. It ends with its last worker.
 
-use std::collections::VecDeque;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use futures::future::try_join_all;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use super::pool::{Member, Offer, Pool, State};
+use super::pool::{Offer, Pool, State};
 use super::{ClaimToken, HostedWorker};
 use crate::concord::background::is_history_lost;
 use crate::error::{Error, ErrorKind};
@@ -22,6 +22,7 @@ use crate::jobs::claim::Workers;
 use crate::jobs::end::End;
 use crate::jobs::monitor::Monitor;
 use crate::jobs::stored::Entry;
+use crate::jobs::suspects::Group;
 use crate::jobs::worker::{Options, outlast};
 
 /// How long the next offers wait for the claims of the last ones. A request that stalls must not stop the others.
@@ -174,7 +175,8 @@ impl Dispatcher {
                 .sum(),
             takes_suspect: waiters
                 .values()
-                .any(|waiter| takes_suspect(members.get(&waiter.lease))),
+                .filter_map(|waiter| members.get(&waiter.lease))
+                .any(|member| member.group().is_open()),
             // The workers of a pool do not conflict with each other.
             workers: self.monitor.workers.saturating_sub(members.len()) + 1,
             seen: self.monitor.seen,
@@ -219,32 +221,32 @@ impl Dispatcher {
     }
 }
 
-fn takes_suspect(member: Option<&Member>) -> bool {
-    member.is_some_and(|member| !member.has_suspect())
-}
-
-/// Offers jobs to the waiters that have waited longest. At most one of the jobs is a suspect.
-fn distribute(state: &mut State, jobs: Vec<Entry>) -> Vec<oneshot::Receiver<Revision>> {
-    let mut jobs = VecDeque::from(jobs);
-    let mut first = None;
-    let position = jobs.iter().position(|entry| entry.state.is_suspect());
-    if let Some(suspect) = position.and_then(|position| jobs.remove(position)) {
-        let mut waiters = state.waiters.iter();
-        if let Some((&ticket, _)) =
-            waiters.find(|(_, waiter)| takes_suspect(state.members.get(&waiter.lease)))
-        {
-            first = state.waiters.remove_entry(&ticket);
-            jobs.push_front(suspect);
+/// Offers jobs to the waiters that have waited longest. Each gets only the suspects that fit the group of its worker.
+fn distribute(state: &mut State, mut jobs: Vec<Entry>) -> Vec<oneshot::Receiver<Revision>> {
+    let mut groups: BTreeMap<LeaseId, Group> = BTreeMap::new();
+    let mut offers = Vec::new();
+    for (ticket, waiter) in &state.waiters {
+        if jobs.is_empty() {
+            break;
+        }
+        let Some(member) = state.members.get_mut(&waiter.lease) else {
+            continue;
+        };
+        let group = groups.entry(waiter.lease).or_insert_with(|| member.group());
+        let admitted = jobs.extract_if(.., |entry| group.admit(&entry.state));
+        let offered: Vec<Entry> = admitted.take(waiter.jobs).collect();
+        member.has_refused = group.has_refused;
+        if !offered.is_empty() {
+            offers.push((*ticket, offered));
         }
     }
     let mut claims = Vec::new();
-    while !jobs.is_empty()
-        && let Some((_, waiter)) = first.take().or_else(|| state.waiters.pop_first())
-    {
-        let (claimed, claim) = oneshot::channel();
-        let jobs = jobs.drain(..waiter.jobs.min(jobs.len())).collect();
-        drop(waiter.answer.send(Ok(Some(Offer { jobs, claimed }))));
-        claims.push(claim);
+    for (ticket, jobs) in offers {
+        if let Some(waiter) = state.waiters.remove(&ticket) {
+            let (claimed, claim) = oneshot::channel();
+            drop(waiter.answer.send(Ok(Some(Offer { jobs, claimed }))));
+            claims.push(claim);
+        }
     }
     claims
 }

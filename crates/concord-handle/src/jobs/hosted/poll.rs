@@ -1,27 +1,39 @@
-//! The long poll of a hosted worker: it waits in its pool for an offer, claims those jobs, and reads their values.
+//! The long poll of a hosted worker: it waits in its pool for an offer, reads the values of those jobs, and claims them.
 //!
-//! The request writes the claim itself, so the audit log and the traces show its caller.
+//! The values come first, so that nothing can fail between the claim and its answer. The request writes the claim itself,
+//! so the audit log and the traces show its caller.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use concord_core::WriteId;
 use concord_core::limits::TXN_OPERATIONS_MAX;
 use concord_core::value::Value;
+use concord_node::rates::counted_once;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::pool::{Member, Offer, Pool, Waiter};
 use super::{ClaimToken, HostedWorker, memory, worker_ended};
+use crate::concord::request_memory;
 use crate::concord::write_id::{next_write_id, with_write_id};
 use crate::error::{Error, ErrorKind};
 use crate::jobs::claim;
-use crate::jobs::stored::{Entry, system_time};
+use crate::jobs::end::End;
+use crate::jobs::stored::{Entry, split_name, system_time};
+use crate::jobs::suspects::Group;
+use crate::jobs::worker::Options;
 use crate::limits::{JOB_CONCURRENCY_MAX, REQUEST_TIMEOUT_MAX};
 
 /// An answer takes no further job when its values have this size.
 const ANSWER_BYTES: usize = 1 << 20;
 /// A watch can be behind. So a claim with a shorter wait asks the leader before it says that no job is due.
 const BRIEF_WAIT: Duration = Duration::from_secs(1);
+/// How often the claim of an overdue worker looks for a renewal, which can arrive at any node.
+const RENEWAL_LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A job with its value, or with the end of an attempt that cannot run.
+type Loaded = (Entry, Result<Value, End>);
 
 /// A job that a hosted worker has claimed.
 #[derive(Debug)]
@@ -51,8 +63,11 @@ impl HostedWorker {
             return Err(Error::invalid_request("a claim waits for at most 10 minutes"));
         }
         let request = next_write_id();
-        // A retry chooses other jobs, so the replies of the first attempt would not fit its writes.
-        with_write_id(None, async {
+        let claim = async {
+            if split_name(&self.keys.name)?.0.is_some() {
+                // The one read that counts against the rate of a tenant, also if no job is due.
+                self.db.exists(self.key()).eventual().await?;
+            }
             let pool = Box::pin(self.pool()).await?;
             let _memory = memory::reserve(&self.keys)?;
             let ticket = pool.state.lock().next_ticket(self.lease, request);
@@ -61,10 +76,12 @@ impl HostedWorker {
                 pool: &pool,
                 ticket,
                 request,
+                arrived: self.db.instant(),
             };
             poll.run(jobs, wait).await
-        })
-        .await
+        };
+        // A retry chooses other jobs, so the replies of the first attempt would not fit its writes.
+        with_write_id(None, counted_once(claim)).await
     }
 }
 
@@ -74,6 +91,7 @@ struct Poll<'a> {
     /// Its position among the waiters, which it keeps if another worker was faster.
     ticket: u64,
     request: Option<WriteId>,
+    arrived: Instant,
 }
 
 impl Drop for Poll<'_> {
@@ -86,19 +104,54 @@ impl Poll<'_> {
     // The steps are boxed, so that a request is small while it waits.
     async fn run(&self, jobs: usize, wait: Duration) -> Result<Vec<ClaimedJob>, Error> {
         let deadline = Instant::now() + wait;
-        let mut entries = Box::pin(self.earlier_claims()).await?;
-        loop {
-            if !entries.is_empty() {
-                let claimed = Box::pin(self.read_values(entries)).await.map_err(undelivered)?;
-                if !claimed.is_empty() {
-                    return Ok(claimed);
-                }
+        let mut claimed = Box::pin(self.deliver_again()).await?;
+        while claimed.is_empty()
+            && let Some(offer) = self.offer(jobs, deadline, wait < BRIEF_WAIT).await?
+        {
+            if !Box::pin(self.is_overdue()).await? {
+                claimed = Box::pin(self.accept(offer)).await?;
+                continue;
             }
-            match self.offer(jobs, deadline, wait < BRIEF_WAIT).await? {
-                Some(offer) => entries = Box::pin(self.accept(offer)).await?,
-                None => return Ok(Vec::new()),
+            // The dispatcher offers the jobs to the next waiter.
+            drop(offer);
+            while Box::pin(self.is_overdue()).await? {
+                if Instant::now() >= deadline {
+                    return Ok(Vec::new());
+                }
+                sleep_until(deadline.min(Instant::now() + RENEWAL_LOOK_INTERVAL)).await;
             }
         }
+        Ok(claimed)
+    }
+
+    /// Returns whether the worker has missed a renewal since this request arrived. Its process may be gone, and a job
+    /// that it got would count a crash.
+    async fn is_overdue(&self) -> Result<bool, Error> {
+        let HostedWorker { db, lease, .. } = self.worker;
+        let ttl = self.options()?.ttl;
+        // A worker renews after a third of its TTL.
+        let silence_max = ttl / 8 * 3;
+        if db.instant() < self.arrived + silence_max {
+            return Ok(false);
+        }
+        let found = match db.lease_info(*lease).limit(1).eventual().await {
+            Err(error) if error.kind() == ErrorKind::LeaseNotFound => return Err(worker_ended()),
+            found => found?,
+        };
+        let left = Duration::from_millis(found.data.lease.expires_at.since(found.now).get());
+        Ok(left + silence_max < ttl)
+    }
+
+    fn options(&self) -> Result<Options, Error> {
+        self.pool.member(self.worker.lease, |member| member.options)
+    }
+
+    /// Returns the jobs that an earlier attempt of this request has claimed here, and releases those that it cannot return.
+    async fn deliver_again(&self) -> Result<Vec<ClaimedJob>, Error> {
+        let (mut entries, options) = (self.earlier_claims().await?, self.options()?);
+        let loaded = self.load(&mut entries).await;
+        self.worker.release(&entries).await.map_err(undelivered)?;
+        Ok(self.deliver(loaded?, options).await)
     }
 
     /// Returns the claims that an earlier attempt of this request has made here.
@@ -152,68 +205,90 @@ impl Poll<'_> {
         }
     }
 
-    /// Claims the offered jobs that no other worker has taken.
-    async fn accept(&self, mut offer: Offer) -> Result<Vec<Entry>, Error> {
+    /// Claims the offered jobs that fit into the answer, and that no other worker has taken.
+    async fn accept(&self, mut offer: Offer) -> Result<Vec<ClaimedJob>, Error> {
         let HostedWorker { db, keys, lease } = self.worker;
-        let is_suspect = |entry: &Entry| entry.state.is_suspect();
-        // The worker may have got a suspect from another node.
-        if offer.jobs.iter().any(is_suspect)
-            && self.pool.read_claims(self.worker).await?.iter().any(is_suspect)
-        {
-            offer.jobs.retain(|entry| !is_suspect(entry));
+        if offer.jobs.iter().any(|entry| entry.state.is_suspect()) {
+            // The worker may have got suspects from another node.
+            let running = self.pool.read_claims(self.worker).await?;
+            let mut group = Group::of(running.iter().filter_map(|entry| entry.state.group_size()), false);
+            offer.jobs.retain(|entry| group.admit(&entry.state));
         }
-        let written = self.pool.member(*lease, |member| member.written)?;
-        let claimed = claim::claim(db, keys, (*lease, written), offer.jobs).await?;
+        let (options, written) = self
+            .pool
+            .member(*lease, |member| (member.options, member.written))?;
+        // The claim compares the state of each job, which changes with its value.
+        let loaded = self.load(&mut offer.jobs).await?;
+        let jobs = loaded.iter().map(|(entry, _)| entry.clone()).collect();
+        let claimed = claim::claim(db, keys, (*lease, written), jobs).await?;
         // The dispatcher may have stopped to wait.
         _ = offer.claimed.send(claimed.revision);
-        match claimed.entries {
-            Some(entries) => Ok(entries),
-            // The queue is paused.
-            None if self
-                .worker
-                .read_options()
-                .await?
-                .is_some_and(|(_, at)| at == written) =>
-            {
-                Ok(Vec::new())
-            }
-            None => Err(worker_ended()),
-        }
+        let Some(entries) = claimed.entries else {
+            return match self.worker.read_options().await? {
+                // The queue is paused.
+                Some((_, at)) if at == written => Ok(Vec::new()),
+                Some(_) | None => Err(worker_ended()),
+            };
+        };
+        let mut values: BTreeMap<_, _> = loaded
+            .into_iter()
+            .map(|(entry, value)| (entry.id, value))
+            .collect();
+        let with_value = |entry: Entry| values.remove(&entry.id).map(|value| (entry, value));
+        let won = entries.into_iter().filter_map(with_value).collect();
+        Ok(self.deliver(won, options).await)
     }
 
-    /// Ends the claims that cannot run, and releases those that do not fit into the answer.
-    async fn read_values(&self, mut entries: Vec<Entry>) -> Result<Vec<ClaimedJob>, Error> {
-        let HostedWorker { db, keys, lease } = self.worker;
-        entries
-            .iter()
-            .for_each(|entry| self.pool.track(entry, self.request));
-        let options = self.pool.member(*lease, |member| member.options)?;
+    /// Reads the values of the first jobs, as many as fit into an answer. The others stay in `entries`.
+    async fn load(&self, entries: &mut Vec<Entry>) -> Result<Vec<Loaded>, Error> {
         entries.sort_by_cached_key(|entry| (entry.state.due, entry.id.clone()));
-        let mut entries = entries.into_iter();
-        let mut jobs = Vec::new();
-        let mut bytes = 0;
-        while bytes < ANSWER_BYTES
-            && let Some(entry) = entries.next()
-        {
-            match claim::read_value(db, keys, &entry).await? {
-                Ok(record) => {
-                    bytes += record.value.bytes().len();
-                    jobs.push(ClaimedJob {
-                        claim: ClaimToken::of(&entry),
-                        value: record.value,
-                        attempt: entry.state.attempts,
-                        due: system_time(entry.state.due),
-                        time_limit: options.limit_of(&entry),
-                    });
+        let (mut values, mut bytes) = (Vec::new(), 0);
+        for entry in &*entries {
+            match self.read_value(entry).await {
+                Ok(value) => {
+                    bytes += value.as_ref().map_or(0, |value| value.bytes().len());
+                    values.push(value);
                 }
-                Err(end) => {
-                    options.retries.end(db, keys, &entry, &end).await?;
-                    self.pool.forget(*lease, &ClaimToken::of(&entry));
-                }
+                Err(error) if values.is_empty() => return Err(error),
+                Err(_) => break,
+            }
+            if bytes >= ANSWER_BYTES {
+                break;
             }
         }
-        self.worker.release(entries.as_slice()).await?;
-        Ok(jobs)
+        Ok(entries.drain(..values.len()).zip(values).collect())
+    }
+
+    async fn read_value(&self, entry: &Entry) -> Result<Result<Value, End>, Error> {
+        let read = claim::read_value(&self.worker.db, &self.worker.keys, entry).await?;
+        request_memory::keep(read.as_ref().map_or(0, |record| record.bytes().len())).await?;
+        Ok(read.map(|record| record.value))
+    }
+
+    /// Starts the timers of claims, and ends the claims that cannot run.
+    async fn deliver(&self, claims: Vec<Loaded>, options: Options) -> Vec<ClaimedJob> {
+        let HostedWorker { db, keys, lease } = self.worker;
+        claims
+            .iter()
+            .for_each(|(entry, _)| self.pool.track(entry, self.request));
+        let mut jobs = Vec::new();
+        for (entry, value) in claims {
+            match value {
+                Ok(value) => jobs.push(ClaimedJob {
+                    claim: ClaimToken::of(&entry),
+                    value,
+                    attempt: entry.state.attempts,
+                    due: system_time(entry.state.due),
+                    time_limit: options.limit_of(&entry),
+                }),
+                Err(end) => match options.retries.end(db, keys, &entry, &end).await {
+                    Ok(_) => self.pool.forget(*lease, &ClaimToken::of(&entry)),
+                    // The other jobs are still delivered. A renewal releases this one.
+                    Err(error) => db.log_retry("the end of a job that cannot run", &error),
+                },
+            }
+        }
+        jobs
     }
 }
 

@@ -2,12 +2,12 @@
 //!
 //! Callers share no pool, so that its dispatcher needs no rights beyond theirs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use concord_core::WriteId;
 use concord_core::ids::{LeaseId, Revision};
+use concord_node::rates::uncounted;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -18,6 +18,7 @@ use super::{ClaimToken, HostedWorker};
 use crate::concord::Concord;
 use crate::error::Error;
 use crate::jobs::stored::{Entry, Keys};
+use crate::jobs::suspects::Group;
 use crate::jobs::worker::Options;
 
 /// How many claims of a worker can have ended on other nodes before the pool reads them again.
@@ -50,6 +51,7 @@ pub(super) struct State {
 }
 
 pub(super) struct Member {
+    /// Its options, with the TTL of its lease.
     pub(super) options: Options,
     /// The revision of its key, which each claim compares.
     pub(super) written: Revision,
@@ -59,14 +61,19 @@ pub(super) struct Member {
     last_poll: Option<(WriteId, u64)>,
     /// With this many claims, they are read again.
     check_at: usize,
+    /// Whether a suspect waits for the end of one that it runs.
+    pub(super) has_refused: bool,
     _memory: Unit,
 }
 
 pub(super) struct Timer {
     /// When this process has learned of the claim.
-    pub(super) since: Instant,
+    since: Instant,
+    /// Since when no renewal has listed it, from the first one that has not.
+    unlisted_since: Option<Instant>,
     pub(super) deadline: Instant,
-    is_suspect: bool,
+    /// Present for a suspect.
+    group_size: Option<u32>,
     /// The request that has made the claim.
     pub(super) request: Option<WriteId>,
 }
@@ -95,12 +102,17 @@ impl Member {
             claims: BTreeMap::new(),
             last_poll: None,
             check_at: 0,
+            has_refused: false,
             _memory: memory,
         }
     }
 
-    pub(super) fn has_suspect(&self) -> bool {
-        self.claims.values().any(|timer| timer.is_suspect)
+    fn group_sizes(&self) -> impl Iterator<Item = u32> {
+        self.claims.values().filter_map(|timer| timer.group_size)
+    }
+
+    pub(super) fn group(&self) -> Group {
+        Group::of(self.group_sizes(), self.has_refused)
     }
 
     /// Returns whether a later attempt of this claim has arrived.
@@ -110,7 +122,7 @@ impl Member {
     }
 
     pub(super) fn needs_check(&self) -> bool {
-        self.claims.len() >= self.check_at || self.has_suspect()
+        self.claims.len() >= self.check_at || self.group_sizes().next().is_some()
     }
 }
 
@@ -165,7 +177,8 @@ impl Pool {
         pool.state.lock().members.insert(worker.lease, member);
         pools.push(Arc::clone(&pool));
         drop(all);
-        tokio::spawn(Dispatcher::new(Arc::clone(&pool)).run());
+        // A claim is one request against the rate of its tenant, whatever the dispatcher reads for it.
+        tokio::spawn(uncounted(Dispatcher::new(Arc::clone(&pool)).run()));
         pool
     }
 
@@ -198,12 +211,13 @@ impl Pool {
         let mut stored: Vec<ClaimToken> = entries.iter().map(ClaimToken::of).collect();
         stored.sort();
         if let Some(member) = self.state.lock().members.get_mut(&worker.lease) {
-            let had_suspect = member.has_suspect();
+            let suspects = member.group_sizes().count();
             member
                 .claims
                 .retain(|claim, _| claim.revision > revision || stored.binary_search(claim).is_ok());
             member.check_at = stored.len() + UNCHECKED_CLAIMS_MAX;
-            if had_suspect && !member.has_suspect() {
+            if member.group_sizes().count() < suspects {
+                member.has_refused = false;
                 self.changed.notify_one();
             }
         }
@@ -221,8 +235,9 @@ impl Pool {
         let deadline = since + member.options.limit_of(entry);
         let timer = member.claims.entry(ClaimToken::of(entry)).or_insert(Timer {
             since,
+            unlisted_since: None,
             deadline,
-            is_suspect: entry.state.is_suspect(),
+            group_size: entry.state.group_size(),
             request,
         });
         if request.is_some() {
@@ -238,21 +253,51 @@ impl Pool {
 
     pub(super) fn forget(&self, lease: LeaseId, claim: &ClaimToken) {
         let mut state = self.state.lock();
-        let timer = state
-            .members
-            .get_mut(&lease)
-            .and_then(|member| member.claims.remove(claim));
-        if timer.is_some_and(|timer| timer.is_suspect) {
+        if let Some(member) = state.members.get_mut(&lease)
+            && let Some(timer) = member.claims.remove(claim)
+            && timer.group_size.is_some()
+        {
+            member.has_refused = false;
             self.changed.notify_one();
         }
     }
 
-    pub(super) fn age_of(&self, lease: LeaseId, claim: &ClaimToken) -> Duration {
-        let since = self.member(lease, |member| Some(member.claims.get(claim)?.since));
-        since
-            .ok()
-            .flatten()
-            .map_or(Duration::ZERO, |since| self.db.instant() - since)
+    /// Compares the list of a renewal with the known claims. Returns those that the client has certainly never received
+    /// or has dropped, and the revision upto which all claims are older than the TTL.
+    ///
+    /// The answer with a younger claim may be on its way, and so may a renewal whose list is older than a claim.
+    /// `listed_after` is such a revision that the client had received before it made its list. Without it, a claim must
+    /// be missing from all lists for half of the TTL.
+    pub(super) fn compare_list(
+        &self,
+        lease: LeaseId,
+        held: &BTreeSet<ClaimToken>,
+        listed_after: Option<Revision>,
+    ) -> (BTreeSet<ClaimToken>, Revision) {
+        let (now, mut state) = (self.db.instant(), self.state.lock());
+        let Some(member) = state.members.get_mut(&lease) else {
+            return (BTreeSet::new(), Revision::EMPTY);
+        };
+        let (ttl, mut abandoned) = (member.options.ttl, BTreeSet::new());
+        let (mut old_upto, mut has_young) = (member.written, false);
+        // In the order of their revisions.
+        for (claim, timer) in &mut member.claims {
+            let is_old = now.saturating_duration_since(timer.since) >= ttl;
+            has_young |= !is_old;
+            old_upto = match has_young {
+                true => old_upto.min(Revision::new(claim.revision.get().saturating_sub(1))),
+                false => claim.revision,
+            };
+            timer.unlisted_since = (!held.contains(claim)).then(|| timer.unlisted_since.unwrap_or(now));
+            let is_missing = timer.unlisted_since.is_some_and(|since| match listed_after {
+                Some(revision) => claim.revision <= revision,
+                None => now.saturating_duration_since(since) >= ttl / 2,
+            });
+            if is_old && is_missing {
+                abandoned.insert(claim.clone());
+            }
+        }
+        (abandoned, old_upto)
     }
 
     /// Reads something of a worker, or fails if it has ended.

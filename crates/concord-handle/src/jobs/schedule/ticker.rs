@@ -221,8 +221,8 @@ async fn tick(db: &Concord, keys: &Keys, name: &str) -> Result<Option<Outcome>, 
 /// Enqueues the job of the next tick. Returns `false` if the tick is skipped.
 async fn add_job(tx: &Tx, keys: &Keys, name: &str, row: &mut Row) -> Result<bool, Error> {
     if let Some(due) = row.job_due.filter(|_| row.skips_overlaps) {
-        let read = |part| tx.value(Key::new(keys.of(part, &format!("{name}@{due}"))).map_err(Error::from));
-        if read(JOB).await?.is_some() && read(DEAD).await?.is_none() {
+        let key = |part| Key::new(keys.of(part, &format!("{name}@{due}")));
+        if tx.has(key(JOB)?).await? && !tx.has(key(DEAD)?).await? {
             return Ok(false);
         }
     }

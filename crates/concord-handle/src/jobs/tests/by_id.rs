@@ -178,6 +178,45 @@ async fn a_transaction_cancels_only_with_its_commit_and_follows_a_job_that_moves
     db.shutdown().await.unwrap();
 }
 
+/// I5. The job ends after the first read of the transaction, which then writes nothing or fails.
+#[tokio::test]
+async fn a_transaction_runs_again_if_its_job_has_ended_meanwhile() {
+    let node = open().await;
+    for db in [node.clone(), remote(&node), of_release_0_6(&node)] {
+        let (queue, rows) = (db.queue::<u32>("q"), db.table::<u32>("row:"));
+        for case in ["cancel and enqueue", "debounce", "only cancel"] {
+            queue.enqueue(&1).id("a").await.unwrap();
+            let runs = std::sync::atomic::AtomicU32::new(0);
+            let changed = db.transaction(async |tx| {
+                tx.get(&rows, "first").await?;
+                if runs.fetch_add(1, std::sync::atomic::Ordering::Relaxed) == 0 {
+                    queue.cancel("a").await?;
+                }
+                let enqueue = || tx.enqueue(&queue, &2).id("a");
+                match case {
+                    "cancel and enqueue" => {
+                        tx.cancel_if_exists(&queue, "a").await?;
+                    }
+                    "debounce" if !enqueue().await?.is_new => {
+                        tx.cancel(&queue, "a").await?;
+                    }
+                    "only cancel" => assert!(tx.cancel(&queue, "a").await.is_err()),
+                    _ => return Ok(true),
+                }
+                Ok::<_, Error>(enqueue().await?.is_new)
+            });
+            assert_eq!((changed.await.unwrap(), runs.into_inner()), (true, 2), "{case}");
+            let job = queue.get("a").await.unwrap().unwrap();
+            assert_eq!(queue.value_of(&job).unwrap(), Some(2), "{case}");
+            queue.cancel("a").await.unwrap();
+        }
+        // A value without a state is no reason to run again.
+        db.put("@queue:q#job#orphan", 1).await.unwrap();
+        assert_eq!(queue.cancel("orphan").await.unwrap_err().code(), "not_found");
+    }
+    node.shutdown().await.unwrap();
+}
+
 #[tokio::test]
 async fn a_replacement_postpones_a_waiting_job_and_leaves_a_running_one() {
     let cluster = cluster(1).await;

@@ -163,45 +163,108 @@ async fn a_rollback_brings_a_finished_job_back() {
 }
 
 /// The loss of its lease is a crash for a worker.
+async fn crash(db: &Concord) {
+    let lease = db.leases().await.unwrap().data[0].0.id;
+    db.lease_revoke(lease).await.unwrap();
+}
+
+/// Returns a worker whose jobs run again at once, with as many attempts as three crashes need.
+fn eager(queue: &Queue<u32>, slots: usize) -> Worker<u32> {
+    let worker = worker(queue).backoff(Duration::ZERO, Duration::ZERO);
+    worker.risk_quorum().attempts(3).concurrency(slots)
+}
+
 #[tokio::test]
 async fn only_the_job_that_crashes_its_worker_dies() {
     let db = open().await;
     let queue = db.queue::<u32>("q");
-    let crash = async || {
-        let lease = db.leases().await.unwrap().data[0].0.id;
-        db.lease_revoke(lease).await.unwrap();
-    };
-    for number in 0..6 {
+    for number in 0..16 {
         queue.enqueue(&number).await.unwrap();
     }
-    let mut puppet = Puppet::start(
-        worker(&queue)
-            .backoff(Duration::ZERO, Duration::ZERO)
-            .risk_quorum(),
-    );
+    let mut puppet = Puppet::start(eager(&queue, 20));
     let mut orders = Vec::new();
-    while orders.len() < 6 {
+    while orders.len() < 16 {
         orders.push(puppet.next().await.1);
     }
-    crash().await;
-    // Five innocent jobs run once more, and the guilty one twice.
-    for left in (0..7).rev() {
+    crash(&db).await;
+    // The guilty job runs in a group of up to 8, perhaps in smaller ones, and twice alone.
+    let mut groups = Vec::new();
+    while groups.iter().filter(|(attempt, _)| *attempt == 3).count() == 0 {
         let (suspect, order) = puppet.next().await;
-        // A new job passes the other suspects.
-        queue.enqueue(&9).await.unwrap();
-        let (fresh, _order) = puppet.next().await;
-        assert_eq!(fresh.value, 9, "{left}");
-        fresh.complete(async |_| Ok(())).await.unwrap();
-        assert_eq!(queue.status().await.unwrap().running, 1);
-        if suspect.value == 0 {
-            orders.push(order);
-            crash().await;
+        if suspect.value != 0 {
+            assert_eq!(suspect.attempt, 2);
+            continue;
         }
+        // A new job passes the other suspects.
+        queue.enqueue(&99).await.unwrap();
+        let fresh = loop {
+            let (job, order) = puppet.next().await;
+            orders.push(order);
+            if job.value == 99 {
+                break job;
+            }
+        };
+        fresh.complete(async |_| Ok(())).await.unwrap();
+        groups.push((suspect.attempt, queue.status().await.unwrap().running));
+        orders.push(order);
+        crash(&db).await;
     }
+    assert!((3..=5).contains(&groups.len()) && groups[0].1 <= 8, "{groups:?}");
+    assert_eq!(groups[groups.len() - 2..], [(2, 1), (3, 1)]);
+    drop(puppet.jobs);
     until(&queue, [0, 0, 1]).await;
     let dead = queue.dead_jobs(None).await.unwrap().jobs.remove(0);
     assert_eq!(dead.value.unwrap().bytes()[..], [0]);
     db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn five_hundred_healthy_suspects_run_in_two_rounds() {
+    let db = open().await;
+    let queue = db.queue::<u32>("q");
+    let add = db.transaction(async |tx| {
+        for number in 0..500 {
+            tx.enqueue(&queue, &number).await?;
+        }
+        Ok::<_, Error>(())
+    });
+    add.await.unwrap();
+    let mut puppet = Puppet::start(eager(&queue, 500));
+    let mut round = async |size| {
+        let mut orders = Vec::new();
+        while orders.len() < size {
+            orders.push(puppet.next().await.1);
+        }
+        orders
+    };
+    let _lost = round(500).await;
+    crash(&db).await;
+    for waiting in [250, 0] {
+        let _running = round(250).await;
+        until(&queue, [waiting, 250, 0]).await;
+    }
+    until(&queue, [0, 0, 0]).await;
+    db.shutdown().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_job_is_not_held_when_another_worker_starts_it() {
+    let cluster = cluster(3).await;
+    let cut = (cluster.leader().await.unwrap() + 1) % 3;
+    let start = |number: usize| {
+        let queue = cluster.node(number).queue::<u32>("q");
+        Puppet::start(eager(&queue, 1).ttl(Duration::from_secs(4)))
+    };
+    cluster.node(cut).queue("q").enqueue(&1).await.unwrap();
+    let mut first = start(cut);
+    let (job, _order) = first.next().await;
+    assert!(job.is_held());
+    cluster.partition(&[cut]);
+    let mut second = start((cut + 1) % 3);
+    let (again, _order) = second.next().await;
+    assert_eq!((again.attempt, job.is_held()), (2, false));
+    cluster.heal();
+    cluster.stop().await.unwrap();
 }
 
 /// Without a quorum, the reads of the closure and the commit fail, and write nothing.
@@ -260,7 +323,11 @@ async fn a_job_that_blocks_its_runtime_keeps_its_claim() {
                 (0..2).for_each(|_| drop(expired.next().wait()));
             });
             waiting.join().unwrap();
-            Ok(sender.send((job.attempt, job.complete(async |_| Ok(())).await.is_ok()))?)
+            let is_held = job.is_held();
+            Ok(sender.send((
+                job.attempt,
+                job.complete(async |_| Ok(())).await.is_ok() && is_held,
+            ))?)
         }));
         assert_eq!(results.recv().await, Some((1, true)), "{name}");
         worker.abort();

@@ -49,3 +49,38 @@ async fn a_slow_client_pays_little_more_than_its_permits_beside_a_busy_one() {
     assert!(near.try_acquire(left - 3).await.unwrap().is_granted());
     db.shutdown().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_staggered_limiter_gives_each_denial_a_later_time_until_its_bucket_is_full_again() {
+    let cluster = crate::testing::Cluster::start(1).await.unwrap();
+    let hour = Duration::from_hours(1);
+    let limiter = cluster
+        .node(0)
+        .rate_limiter("r", Rate::new(1, hour).unwrap())
+        .staggered();
+    let hours_to_wait = async || match limiter.try_acquire(1).await.unwrap() {
+        Decision::Granted { .. } => 0,
+        Decision::Denied { retry_after } => retry_after.as_micros().div_ceil(hour.as_micros()),
+    };
+    // The test must not cross a tick by itself.
+    hours_to_wait().await;
+    if let Decision::Denied { retry_after } = limiter.try_acquire(1).await.unwrap() {
+        cluster.advance(retry_after + hour * 5 + hour / 4).await.unwrap();
+    }
+    for expected in 0..50 {
+        assert_eq!(hours_to_wait().await, expected);
+    }
+    for _ in 0..3 {
+        cluster.advance(hour).await.unwrap();
+        assert_eq!(
+            hours_to_wait().await,
+            0,
+            "a caller gets its permit at its second start"
+        );
+    }
+    assert_eq!(hours_to_wait().await, 47);
+    // The other callers never return.
+    cluster.advance(hour * 5).await.unwrap();
+    assert_eq!([hours_to_wait().await, hours_to_wait().await], [0, 1]);
+    cluster.stop().await.unwrap();
+}

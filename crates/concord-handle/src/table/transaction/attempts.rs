@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::state::{Change, State};
 use super::{Committed, Tx};
 use crate::concord::background::note_failure;
+use crate::concord::retried::refused_before;
 use crate::concord::{Concord, Reservation, Turn, unexpected_reply, writes_into};
 use crate::error::{Error, ErrorKind};
 use crate::limits::{
@@ -213,6 +214,10 @@ impl<'a> Attempts<'a> {
         self.wait_for_reservations(|keys| writes_into(&request.command, keys))
             .await;
         match self.propose(request).await {
+            // A commit has steps, so this is the reply to an earlier attempt of a client's request.
+            Ok(Reply::Txn { outcome, .. }) if outcome.succeeded && outcome.results.is_empty() => {
+                Err(refused_before())
+            }
             Ok(Reply::Txn { revision, outcome }) => Ok(outcome.succeeded.then_some(revision)),
             Ok(Reply::Written { revision, .. }) => Ok(Some(revision)),
             Ok(_) => Err(unexpected_reply()),

@@ -1,6 +1,6 @@
 //! What one attempt has read and wants to write, and the request that commits it. Nothing here waits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use concord_core::command::{Command, Condition, Lifetime, PutItem, TouchItem};
@@ -25,6 +25,8 @@ pub(super) struct State {
     pub(super) revision: Option<Revision>,
     /// The stored records at that revision; `None` for an absent key.
     pub(super) reads: BTreeMap<Key, Option<Record>>,
+    /// The keys that exist at that revision, and whose records were not needed.
+    pub(super) present: BTreeSet<Key>,
     /// The ranges whose records are all in `reads`.
     pub(super) ranges: RangeSet,
     /// What the commit has to check of lookups and counts.
@@ -167,7 +169,8 @@ impl State {
         let counted = self.counts.iter().map(|(range, _)| range);
         let searched = self.lookups.iter().map(LookupCheck::keys);
         let ranges = self.ranges.iter().chain(counted).chain(searched).cloned();
-        ranges.chain(self.reads.keys().map(only)).collect()
+        let keys = self.reads.keys().chain(&self.present);
+        ranges.chain(keys.map(only)).collect()
     }
 
     /// Returns the error that the attempt has whatever other clients do.
@@ -242,6 +245,11 @@ impl State {
                 test,
             });
         }
+        let present = self.present.iter().filter(|key| !self.reads.contains_key(*key));
+        compares.extend(present.map(|key| Compare {
+            keys: Keys::One(key.clone()),
+            test: Test::Exists(true),
+        }));
         compares.extend(
             self.unread(|write| write.must_be_new)
                 .into_iter()

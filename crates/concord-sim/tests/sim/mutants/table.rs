@@ -490,6 +490,11 @@ pub(super) const MUTANTS: &[Mutant] = &[
         "a cancellation that only signals the worker",
     ),
     mutant(
+        "ended-job-is-not-found",
+        "a transaction does not find a job that has ended after its revision, but sees that its id is in use",
+        "Concord 0.7",
+    ),
+    mutant(
         "transaction-ignores-index-phantoms",
         "a closure commits although a lookup that it has made has a new match",
         "phantoms in an index without predicate locks",

@@ -22,6 +22,8 @@ const RECEIPTS: &str = "@receipt:";
 const CANCELLED: &str = "@cancelled:";
 /// The value with which each job has completed.
 const COMPLETED_WITH: &str = "@with:";
+/// The one id that is used again and again.
+const AGAIN: &str = "again";
 
 /// How often a leader notes its wall clock.
 const SAMPLE_MS: u64 = 10;
@@ -39,6 +41,8 @@ pub(crate) struct Enqueued {
     /// The time of the run, and what the wall clock of a leader has shown then.
     leader_clocks: Vec<(u64, u64)>,
     starts: Vec<Start>,
+    /// The revisions at which a transaction has found its job gone, and yet could not use the id.
+    contradictions: Vec<u64>,
 }
 
 /// The start of a job that had a due time.
@@ -55,6 +59,7 @@ impl Client {
     pub(super) async fn run_producer(self, mut random: Random) {
         let queue = self.db.queue::<Order>("q");
         let schedule = Schedule::every(Duration::from_millis(500)).expect("a valid interval");
+        let restarts = self.restart_job(&queue, Random::new(random.bits()));
         let work = async {
             while queue
                 .ensure_schedule("tick", schedule.clone(), &(0, Some(0)))
@@ -75,8 +80,29 @@ impl Client {
                 });
             }
         };
-        self.until_stopped(async { tokio::join!(work, self.note_leader_clock()).0 })
+        self.until_stopped(async { tokio::join!(work, restarts, self.note_leader_clock()).0 })
             .await;
+    }
+
+    /// Cancels and enqueues one id in transactions, during which its job can end.
+    async fn restart_job(&self, queue: &Queue<Order>, mut random: Random) {
+        let unrelated = self.db.table::<i64>("@none:");
+        loop {
+            sleep(random.millis(1..200)).await;
+            let (order, pause) = ((random.bits(), None), random.millis(0..400));
+            let restart = self.db.transaction_with_revision(async |tx| {
+                tx.get(&unrelated, AGAIN).await?;
+                sleep(pause).await;
+                let cancelled = tx.cancel_if_exists(queue, AGAIN).await?;
+                Ok::<_, Error>((cancelled, tx.enqueue(queue, &order).id(AGAIN).await?.is_new))
+            });
+            let Ok(done) = restart.await else { continue };
+            match done.value {
+                (_, false) => self.jobs.lock().contradictions.push(done.revision.get()),
+                (None, true) => self.trace.mark("ended job restarted"),
+                (Some(_), true) => self.trace.mark("job restarted"),
+            }
+        }
     }
 
     async fn note_leader_clock(&self) {
@@ -263,6 +289,11 @@ impl Enqueued {
     /// cancelled once. Returns the number of completed jobs. After a large step of a clock, an interval may tick again.
     pub(crate) fn check(&self, ledger: &Ledger, clocks_jump: bool) -> Result<u64, String> {
         self.check_starts()?;
+        if let Some(revision) = self.contradictions.first() {
+            return Err(format!(
+                "I29: job {AGAIN} is lost: at revision {revision}, it was both gone and there"
+            ));
+        }
         let mut before: BTreeMap<&str, Traces> = BTreeMap::new();
         for revision in 1..=ledger.last() {
             let Some(state) = ledger.state(revision) else {
@@ -276,11 +307,11 @@ impl Enqueued {
             state.values().for_each(|record| Traces::add(&mut jobs, record));
             for (id, job) in &jobs {
                 let ends = job.completions + job.cancellations;
-                let may_repeat = clocks_jump && id.starts_with("tick");
+                let may_repeat = *id == AGAIN || clocks_jump && id.starts_with("tick");
                 let is_changed = before.get(id).is_some_and(|before| before.order != job.order);
                 let problem = if job.completions > 0 && job.cancellations > 0 {
                     "I31: it is both cancelled and completed"
-                } else if job.completions > 0 && is_changed {
+                } else if job.completions > 0 && is_changed && *id != AGAIN {
                     "I31: it has completed with a value that was replaced"
                 } else if job.values != job.states || job.values + ends != 1 && !may_repeat {
                     "I29: it is lost or repeated"
@@ -357,6 +388,8 @@ fn i31_no_job_starts_early_and_none_is_both_cancelled_and_completed() {
         "job cancelled",
         "running job cancelled",
         "job replaced",
+        "job restarted",
+        "ended job restarted",
         "tick completed",
     ];
     run_seeds(&[ClockJump, ClockJump, Transfer, Kill], &expected);
